@@ -1,0 +1,28 @@
+#!/bin/sh
+# Builds the static binary of a release for amd64 or arm64, and prints its path.
+# With the same compilers, two builds of a commit are equal, in any folder and at any time.
+set -eu
+cd "$(dirname "$0")/.."
+case "${1:-}" in
+amd64) cpu=x86_64 ;;
+arm64) cpu=aarch64 ;;
+*) echo "usage: $0 amd64|arm64" >&2 && exit 2 ;;
+esac
+triple=$cpu-unknown-linux-gnu
+cc=cc
+[ "$(uname -m)" = $cpu ] || cc=$cpu-linux-gnu-gcc
+if ! command -v $cc >/dev/null || [ ! -d "$(rustc --print target-libdir --target $triple)" ]; then
+  echo "a build for $1 needs $cc with a static C library, and: rustup target add $triple" >&2
+  exit 1
+fi
+sources=${CARGO_HOME:-$HOME/.cargo}
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+
+# Messages of panics and assertions hold paths, and mimalloc holds the date of its build.
+export RUSTFLAGS="-C target-feature=+crt-static --remap-path-prefix=$sources=/cargo --remap-path-prefix=$target=/target"
+export CFLAGS="-ffile-prefix-map=$sources=/cargo -ffile-prefix-map=$target=/target"
+export SOURCE_DATE_EPOCH=0
+export OXETCD_GIT_SHA="${OXETCD_GIT_SHA:-$(git describe --always --dirty --abbrev=7 --exclude '*')}"
+[ $cc = cc ] || RUSTFLAGS="$RUSTFLAGS -C linker=$cc"
+cargo build --locked --release -p oxetcd --target $triple >&2
+echo "$target/$triple/release/oxetcd"
