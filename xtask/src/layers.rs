@@ -23,7 +23,7 @@ pub(crate) const LAYERS: &[&[&str]] = &[
         "discovery",
         "front",
     ],
-    &["driver"],
+    &["driver", "sh"],
     &["server", "ctl", "ctlv2", "explore", "utl", "proxy"],
     &["oxetcd", "bench", "sim", "conformance", "cluster", "fuzzed", "xtask"],
 ];

@@ -7,6 +7,7 @@
 //! etcdctl's to the byte; help texts are our own.
 
 mod commands;
+mod console;
 mod global;
 mod log;
 mod printer;
@@ -18,6 +19,8 @@ use std::{ffi::OsString, io::Write, os::unix::ffi::OsStringExt, process::ExitCod
 
 use cli::{Asked, Command, Misused, exit::Failure, usage};
 use commands::ROOT;
+
+pub use console::console;
 
 /// Runs the command line; the first of `args` is the program's name.
 ///

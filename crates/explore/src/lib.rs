@@ -14,7 +14,11 @@ use cli::Command;
 
 pub use history::{diff::difference, revision};
 pub use reading::{arguments, read};
-pub use shell::{Etcdctl, run as shell};
+pub use shell::{
+    Etcdctl,
+    console::{Connect, run as console},
+    run as shell,
+};
 pub use tree::{
     Look, View,
     keyspace::{Keyspace, decoded},

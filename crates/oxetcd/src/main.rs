@@ -1,11 +1,12 @@
 //! The multi-call binary: server, command-line tools and load generator in one file.
 //!
-//! The name it is called by decides (`etcd`, `etcdctl`, `etcdutl`); called by its own name, the
-//! first argument does (`server`, `ctl`, `utl`, `bench`). Anything else is the server's: `oxetcd
+//! The name it is called by decides (`etcd`, `etcdctl`, `etcdutl`, `sh`); called by its own name, the
+//! first argument does (`server`, `ctl`, `utl`, `bench`, `sh`). Anything else is the server's: `oxetcd
 //! --data-dir x` is `etcd --data-dir x`. The server's first argument may name a proxy instead
 //! (`gateway`, `grpc-proxy`).
 
 mod allocator;
+mod overview;
 mod pipe;
 
 use std::{ffi::OsString, path::Path, process::ExitCode};
@@ -21,13 +22,17 @@ enum Role {
     Utl,
     Bench,
     Proxy,
+    Sh,
+    /// The server, for want of a name or a word that says which program is meant.
+    Unnamed,
 }
 
 fn main() -> ExitCode {
     pipe::end_quietly_when_closed();
     let (role, args) = role(std::env::args_os().collect());
     match role {
-        Role::Server => {
+        Role::Unnamed if overview::answer(&args) => ExitCode::SUCCESS,
+        Role::Server | Role::Unnamed => {
             let (give_back, in_use) = (allocator::give_back, allocator::in_use);
             server::main(named("etcd", args), server::Allocator { give_back, in_use })
         }
@@ -35,6 +40,7 @@ fn main() -> ExitCode {
         Role::Utl => utl::main(named("etcdutl", args)),
         Role::Bench => bench::main(named("oxetcd bench", args)),
         Role::Proxy => proxy::main(args),
+        Role::Sh => sh::main(args, ctl::console),
     }
 }
 
@@ -51,6 +57,7 @@ fn role(mut args: Vec<OsString>) -> (Role, Vec<OsString>) {
         "etcd" => return (server_or_proxy(&args), args),
         "etcdctl" => return (Role::Ctl, args),
         "etcdutl" => return (Role::Utl, args),
+        "sh" | "-sh" => return (Role::Sh, args),
         _ => {}
     }
     let by_word = match args.first().and_then(|word| word.to_str()) {
@@ -58,6 +65,7 @@ fn role(mut args: Vec<OsString>) -> (Role, Vec<OsString>) {
         Some("ctl" | "etcdctl") => Some(Role::Ctl),
         Some("utl" | "etcdutl") => Some(Role::Utl),
         Some("bench") => Some(Role::Bench),
+        Some("sh") => Some(Role::Sh),
         _ => None,
     };
     match by_word {
@@ -68,7 +76,8 @@ fn role(mut args: Vec<OsString>) -> (Role, Vec<OsString>) {
                 role => (role, args),
             }
         }
-        None => (server_or_proxy(&args), args),
+        None if server_or_proxy(&args) == Role::Proxy => (Role::Proxy, args),
+        None => (Role::Unnamed, args),
     }
 }
 
@@ -95,8 +104,9 @@ mod tests {
         assert_eq!(of(&["etcdctl", "server"]), (Role::Ctl, 1));
         assert_eq!(of(&["oxetcd", "utl", "version"]), (Role::Utl, 1));
         assert_eq!(of(&["oxetcd", "bench"]), (Role::Bench, 0));
-        assert_eq!(of(&["oxetcd", "--version"]), (Role::Server, 1));
-        assert_eq!(of(&["oxetcd"]), (Role::Server, 0));
+        assert_eq!(of(&["oxetcd", "--version"]), (Role::Unnamed, 1));
+        assert_eq!(of(&["oxetcd"]), (Role::Unnamed, 0));
+        assert_eq!(of(&["/bin/sh", "-c", "etcd"]), (Role::Sh, 2));
         assert_eq!(of(&["etcd", "gateway", "start"]), (Role::Proxy, 2));
         assert_eq!(of(&["oxetcd", "server", "grpc-proxy"]), (Role::Proxy, 1));
         assert_eq!(of(&["oxetcd", "grpc-proxy", "--help"]), (Role::Proxy, 2));

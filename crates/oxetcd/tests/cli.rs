@@ -27,6 +27,20 @@ fn version_has_the_four_lines_of_etcd() {
 }
 
 #[test]
+fn help_names_the_programs_before_the_flags_of_the_server() {
+    let (all, server) = (oxetcd(&["--help"]), oxetcd(&["server", "--help"]));
+    let overview = oxetcd(&["help"]);
+    assert!(all.status.success() && overview.status.success());
+    assert_eq!(text(&all.stdout), text(&overview.stdout) + &text(&server.stdout));
+    for program in ["ctl", "utl", "bench", "gateway", "grpc-proxy", "sh"] {
+        assert!(text(&overview.stdout).contains(&format!("  oxetcd {program} ")), "{program}");
+        assert!(oxetcd(&[program, "--help"]).status.success(), "{program}");
+    }
+    let astray = oxetcd(&["get", "a"]);
+    assert!(!astray.status.success() && text(&astray.stderr).contains("oxetcd ctl COMMAND"));
+}
+
+#[test]
 fn an_unknown_flag_ends_with_2() {
     let output = oxetcd(&["--no-such-flag"]);
     assert_eq!(output.status.code(), Some(2));

@@ -6,5 +6,6 @@ mod http;
 mod kubeadm;
 mod process;
 mod proxy;
+mod sh;
 mod systemd;
 mod tls;

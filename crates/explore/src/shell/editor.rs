@@ -35,12 +35,12 @@ pub(super) struct Editor<'a> {
 /// What completion works with.
 struct Assistant<'a> {
     runtime: &'a Runtime,
-    place: Place,
+    place: Option<Place>,
 }
 
 impl<'a> Editor<'a> {
     /// An editor with the lines of earlier times.
-    pub(super) fn open(runtime: &'a Runtime, place: &Place) -> std::result::Result<Self, Failure> {
+    pub(super) fn open(runtime: &'a Runtime) -> std::result::Result<Self, Failure> {
         let failed = |error: ReadlineError| Failure::error(error);
         let builder = Config::builder().completion_type(CompletionType::List);
         let builder = builder.max_history_size(REMEMBERED).map_err(failed)?;
@@ -48,7 +48,7 @@ impl<'a> Editor<'a> {
         let config = builder.history_ignore_space(true).color_mode(ColorMode::Enabled).build();
         let history = FileHistory::with_config(&config);
         let mut inner = rustyline::Editor::with_history(config, history).map_err(failed)?;
-        inner.set_helper(Some(Assistant { runtime, place: place.clone() }));
+        inner.set_helper(Some(Assistant { runtime, place: None }));
         let file = file();
         if let Some(file) = &file {
             // The first time there is none.
@@ -57,13 +57,16 @@ impl<'a> Editor<'a> {
         Ok(Editor { inner, file })
     }
 
-    /// The next line; `None` at the end.
-    pub(super) fn line(&mut self, place: &Place) -> std::result::Result<Option<String>, Failure> {
+    /// The next line; `None` at the end. Without a place there is no client to complete keys by.
+    pub(super) fn line(
+        &mut self,
+        place: Option<&Place>,
+    ) -> std::result::Result<Option<String>, Failure> {
         if let Some(helper) = self.inner.helper_mut() {
-            helper.place = place.clone();
+            helper.place = place.cloned();
         }
         loop {
-            match self.inner.readline(&place.prompt()) {
+            match self.inner.readline(&place.map_or_else(|| "etcd> ".to_owned(), Place::prompt)) {
                 Ok(line) => {
                     // A line that is not remembered is no failure.
                     let _ = self.inner.add_history_entry(&line);
@@ -74,6 +77,20 @@ impl<'a> Editor<'a> {
                 Err(error) => return Err(Failure::error(error)),
             }
         }
+    }
+
+    /// Adds lines to one for as long as it is `unfinished`; `None` when it is given up.
+    pub(super) fn continued(
+        &mut self,
+        mut line: String,
+        unfinished: fn(&str) -> bool,
+    ) -> Option<String> {
+        while unfinished(&line) {
+            line = format!("{line}\n{}", self.inner.readline("> ").ok()?);
+        }
+        // A single line is there already, and is not remembered twice.
+        let _ = self.inner.add_history_entry(&line);
+        Some(line)
     }
 
     /// Asks a question; anything but yes is no.
@@ -112,7 +129,8 @@ impl Completer for Assistant<'_> {
     type Candidate = Pair;
 
     fn complete(&self, line: &str, at: usize, _: &Context<'_>) -> Result<(usize, Vec<Pair>)> {
-        let (start, candidates) = candidates(self.runtime, &self.place, &line[..at]);
+        let Some(place) = &self.place else { return Ok((at, Vec::new())) };
+        let (start, candidates) = candidates(self.runtime, place, &line[..at]);
         let pairs = candidates
             .into_iter()
             .map(|(display, replacement)| Pair { display, replacement })
@@ -123,7 +141,8 @@ impl Completer for Assistant<'_> {
 
 impl Highlighter for Assistant<'_> {
     fn highlight_prompt<'b, 's: 'b, 'p: 'b>(&'s self, prompt: &'p str, _: bool) -> Cow<'b, str> {
-        Cow::Owned(self.place.view.look.screen.paint.prefix(prompt))
+        let Some(place) = &self.place else { return prompt.into() };
+        Cow::Owned(place.view.look.screen.paint.prefix(prompt))
     }
 }
 

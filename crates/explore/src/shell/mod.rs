@@ -6,6 +6,7 @@
 //! the first failure ends the shell and nothing is asked.
 
 mod complete;
+pub(crate) mod console;
 mod editor;
 mod etcdctl;
 mod help;
@@ -78,10 +79,7 @@ pub fn run(
     start: Option<&[u8]>,
 ) -> Outcome {
     view.keys.revision = flags.int("rev").max(0);
-    // A signal ends what runs, not the shell.
-    runtime.block_on(async {
-        tokio::signal::unix::signal(tokio::signal::unix::SignalKind::interrupt()).map(drop)
-    })?;
+    outlive_interrupts(runtime)?;
     let at = match start {
         Some(path) => prefix_of(path),
         None => runtime.block_on(beginning(&view))?,
@@ -103,6 +101,17 @@ pub fn run(
         }
     }
     Ok(())
+}
+
+/// Has Ctrl-C end what runs, not the shell.
+fn outlive_interrupts(runtime: &Runtime) -> Outcome {
+    let _within = runtime.enter();
+    Ok(tokio::signal::unix::signal(tokio::signal::unix::SignalKind::interrupt()).map(drop)?)
+}
+
+/// Lets a signal pass that ended another process: it came here too, and is not for what comes next.
+fn pass_signal(runtime: &Runtime) {
+    runtime.block_on(async { tokio::time::sleep(SIGNAL_PASSES).await });
 }
 
 /// Where all keys begin; for who may not see that, the empty prefix.
@@ -133,21 +142,27 @@ impl Shell<'_> {
 
     /// Reads lines from the terminal until it ends.
     fn interactive(&mut self) -> Outcome {
-        let mut editor = Editor::open(self.runtime, &self.place)?;
+        let mut editor = Editor::open(self.runtime)?;
         println!("Keys are paths, `help` lists the verbs, Ctrl-D ends.");
-        while let Some(line) = editor.line(&self.place)? {
-            let mut confirm = |question: &str| Ok(editor.confirm(question));
-            match self.lines(&line, &mut confirm) {
-                Ok(false) => {}
-                Ok(true) => break,
-                // Behind the ^C that the terminal shows.
-                Err(Failure { code, .. }) if code == Code::Interrupted as u8 => println!(),
-                Err(failure) if !failure.message.is_empty() => eprintln!("{failure}"),
-                Err(_) => {}
+        while let Some(line) = editor.line(Some(&self.place))? {
+            if self.typed(&line, &mut editor) {
+                break;
             }
             editor.save();
         }
         Ok(())
+    }
+
+    /// Runs a line from the terminal and tells its failure; true when it ends the shell.
+    fn typed(&mut self, line: &str, editor: &mut Editor<'_>) -> bool {
+        match self.lines(line, &mut |question| Ok(editor.confirm(question))) {
+            Ok(ends) => return ends,
+            // Behind the ^C that the terminal shows.
+            Err(Failure { code, .. }) if code == Code::Interrupted as u8 => println!(),
+            Err(failure) if !failure.message.is_empty() => eprintln!("{failure}"),
+            Err(_) => {}
+        }
+        false
     }
 
     fn lines(
@@ -203,8 +218,7 @@ impl Shell<'_> {
                 }
             };
             let outcome = self.place.etcdctl.run(words, output.take());
-            // A signal that ended it came here too, and is not for what comes next.
-            self.runtime.block_on(async { tokio::time::sleep(SIGNAL_PASSES).await });
+            pass_signal(self.runtime);
             return outcome.map(|()| false);
         };
         let invocation = cli::parse(vec![verb], rest).map_err(Failure::bad_args)?;

@@ -1,0 +1,62 @@
+//! The standard input, output and error of one command.
+
+use std::{
+    fs::File,
+    io::{self, Write},
+    os::fd::{AsFd, OwnedFd},
+    path::Path,
+    process::Command,
+};
+
+use crate::{syntax::Redirection, variables::os};
+
+/// Three open files, by their numbers.
+pub(crate) struct Streams([File; 3]);
+
+impl Streams {
+    /// Copies the streams of this process.
+    pub(crate) fn of_process() -> io::Result<Streams> {
+        Streams::copies([&io::stdin(), &io::stdout(), &io::stderr()])
+    }
+
+    pub(crate) fn try_clone(&self) -> io::Result<Streams> {
+        Streams::copies([&self.0[0], &self.0[1], &self.0[2]])
+    }
+
+    fn copies(files: [&dyn AsFd; 3]) -> io::Result<Streams> {
+        let [input, output, error] = files.map(|file| file.as_fd().try_clone_to_owned());
+        Ok(Streams([input?, output?, error?].map(File::from)))
+    }
+
+    pub(crate) fn set(&mut self, number: usize, file: impl Into<OwnedFd>) {
+        self.0[number] = File::from(file.into());
+    }
+
+    /// Opens the file that a redirection names, seen from `folder`.
+    pub(crate) fn open(&self, how: Redirection, folder: &Path, word: &[u8]) -> io::Result<File> {
+        let path = folder.join(os(word));
+        match (how, word) {
+            // Opened by name these would be the streams of the shell, not those of the command.
+            (_, b"/dev/stdin") => self.0[0].try_clone(),
+            (Redirection::Copy, b"1") | (_, b"/dev/stdout") => self.0[1].try_clone(),
+            (Redirection::Copy, b"2") | (_, b"/dev/stderr") => self.0[2].try_clone(),
+            (Redirection::Copy, _) => Err(io::Error::other(">& takes 1 or 2")),
+            (Redirection::Read, _) => File::open(path),
+            (Redirection::Write, _) => File::create(path),
+            (Redirection::Append, _) => File::options().append(true).create(true).open(path),
+        }
+    }
+
+    /// Writes a line to standard error.
+    pub(crate) fn tell(&self, line: &str) {
+        // A failure to tell has no other place to be told.
+        let _ = writeln!(&self.0[2], "{line}");
+    }
+
+    /// Makes them the streams of a program.
+    pub(crate) fn give_to(&self, command: &mut Command) -> io::Result<()> {
+        let Streams([input, output, error]) = self.try_clone()?;
+        command.stdin(input).stdout(output).stderr(error);
+        Ok(())
+    }
+}

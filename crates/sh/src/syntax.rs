@@ -1,0 +1,319 @@
+//! Reads a script: pipelines of simple commands, joined by `;`, `&&` and `||`.
+
+use std::fmt;
+
+/// The deepest nesting of `$(...)` and `${...}`: reading and running take stack for each level.
+const DEPTH_MAX: usize = 32;
+/// Words that begin a compound command in a POSIX shell.
+const RESERVED: [&str; 9] = ["if", "for", "while", "until", "case", "function", "{", "!", "[["];
+
+/// Commands whose outputs are the inputs of the next.
+#[derive(Debug)]
+pub(crate) struct Pipeline {
+    pub(crate) when: When,
+    pub(crate) commands: Vec<Simple>,
+}
+
+/// The condition of a pipeline on the exit code before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum When {
+    Always,
+    Succeeded,
+    Failed,
+}
+
+/// One command with its variables and redirections.
+#[derive(Debug, Default)]
+pub(crate) struct Simple {
+    pub(crate) assignments: Vec<(Vec<u8>, Word)>,
+    pub(crate) words: Vec<Word>,
+    pub(crate) redirections: Vec<(usize, Redirection, Word)>,
+}
+
+/// The use of the word behind `<`, `>`, `>>` and `>&`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Redirection {
+    Read,
+    Write,
+    Append,
+    Copy,
+}
+
+/// A word before its expansion.
+pub(crate) type Word = Vec<Part>;
+
+/// A part of a word. Values that are not quoted are split at blanks.
+#[derive(Debug)]
+pub(crate) enum Part {
+    Text(Vec<u8>),
+    Variable { name: Vec<u8>, default: Option<Word>, quoted: bool },
+    Output { script: Vec<Pipeline>, quoted: bool },
+}
+
+/// The reason for which a script does not run.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Refused {
+    /// More lines could complete it.
+    Unfinished,
+    Unexpected(u8),
+    /// A POSIX shell has this syntax.
+    Missing(String),
+}
+
+impl fmt::Display for Refused {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Refused::Unfinished => f.write_str("syntax error: a quote or a command does not end"),
+            Refused::Unexpected(byte) => write!(f, "syntax error at '{}'", byte.escape_ascii()),
+            Refused::Missing(what) => {
+                write!(f, "the sh of oxetcd has no {what}; nothing was run (see sh --help)")
+            }
+        }
+    }
+}
+
+fn missing<T>(what: &str) -> Result<T, Refused> {
+    Err(Refused::Missing(what.to_owned()))
+}
+
+/// Reads a whole script.
+pub(crate) fn parse(text: &[u8]) -> Result<Vec<Pipeline>, Refused> {
+    Reader { rest: text, depth: 0 }.script(None)
+}
+
+/// Tells whether a line goes on in the next one: behind a backslash or an operator, or within quotes.
+pub fn is_unfinished(line: &str) -> bool {
+    matches!(parse(line.as_bytes()), Err(Refused::Unfinished))
+}
+
+/// Measures the name of a variable at the beginning of `text`.
+pub(crate) fn name_length(text: &[u8]) -> usize {
+    if text.first().is_some_and(u8::is_ascii_digit) {
+        return 0;
+    }
+    text.iter().take_while(|byte| byte.is_ascii_alphanumeric() || **byte == b'_').count()
+}
+
+fn ends_word(byte: u8) -> bool {
+    b" \t\n;&|<>()".contains(&byte)
+}
+
+fn push(word: &mut Word, bytes: &[u8]) {
+    match word.last_mut() {
+        Some(Part::Text(text)) => text.extend_from_slice(bytes),
+        _ => word.push(Part::Text(bytes.to_vec())),
+    }
+}
+
+struct Reader<'a> {
+    rest: &'a [u8],
+    depth: usize,
+}
+
+impl<'a> Reader<'a> {
+    fn peek(&self) -> Option<u8> {
+        self.rest.first().copied()
+    }
+
+    fn take(&mut self, length: usize) -> &'a [u8] {
+        let (taken, rest) = self.rest.split_at(length);
+        self.rest = rest;
+        taken
+    }
+
+    fn eat(&mut self, text: &str) -> bool {
+        self.rest.strip_prefix(text.as_bytes()).map(|rest| self.rest = rest).is_some()
+    }
+
+    fn unexpected(&self) -> Refused {
+        self.peek().map_or(Refused::Unfinished, Refused::Unexpected)
+    }
+
+    /// Passes blanks and comments, and with `lines` the ends of lines.
+    fn skip(&mut self, lines: bool) {
+        loop {
+            if self.peek() == Some(b'#') {
+                self.take(self.rest.iter().take_while(|byte| **byte != b'\n').count());
+            }
+            if !(self.eat(" ") || self.eat("\t") || self.eat("\\\n") || lines && self.eat("\n")) {
+                return;
+            }
+        }
+    }
+
+    /// Reads pipelines up to the byte `end`, which stays.
+    fn script(&mut self, end: Option<u8>) -> Result<Vec<Pipeline>, Refused> {
+        let (mut script, mut when) = (Vec::new(), When::Always);
+        loop {
+            self.skip(true);
+            if self.peek() == end && when == When::Always {
+                return Ok(script);
+            }
+            let mut commands = vec![self.simple()?];
+            while !self.rest.starts_with(b"||") && self.eat("|") {
+                self.skip(true);
+                commands.push(self.simple()?);
+            }
+            script.push(Pipeline { when, commands });
+            when = if self.eat("&&") {
+                When::Succeeded
+            } else if self.eat("||") {
+                When::Failed
+            } else if self.eat("&") {
+                return missing("background jobs (&)");
+            } else if self.eat(";") || self.eat("\n") || self.peek() == end {
+                When::Always
+            } else {
+                return Err(self.unexpected());
+            };
+        }
+    }
+
+    fn simple(&mut self) -> Result<Simple, Refused> {
+        let first = self.rest.split(|byte| ends_word(*byte)).next().unwrap_or_default();
+        if let Some(word) = RESERVED.iter().find(|word| word.as_bytes() == first) {
+            return missing(&format!("`{word}`"));
+        }
+        let (mut command, length) = (Simple::default(), self.rest.len());
+        loop {
+            self.skip(false);
+            let name = name_length(self.rest);
+            match self.rest {
+                [b'(', ..] => return missing("subshells or functions"),
+                [b'<' | b'>', ..] | [b'0'..=b'9', b'<' | b'>', ..] | [b'&', b'>', ..] => {
+                    self.redirection(&mut command)?;
+                }
+                _ if self.peek().is_none_or(ends_word) => break,
+                rest if command.words.is_empty() && name > 0 && rest.get(name) == Some(&b'=') => {
+                    let name = self.take(name + 1)[..name].to_vec();
+                    command.assignments.push((name, self.word(ends_word, false)?));
+                }
+                _ => command.words.push(self.word(ends_word, false)?),
+            }
+        }
+        if self.rest.len() == length { Err(self.unexpected()) } else { Ok(command) }
+    }
+
+    fn redirection(&mut self, command: &mut Simple) -> Result<(), Refused> {
+        let both = self.eat("&");
+        let number = ["0", "1", "2"].iter().position(|digit| self.eat(digit));
+        if self.eat("<<") {
+            return missing("here-documents (<<)");
+        }
+        let kinds = [
+            ("<", 0, Redirection::Read),
+            (">>", 1, Redirection::Append),
+            (">&", 1, Redirection::Copy),
+            (">", 1, Redirection::Write),
+        ];
+        let Some((_, usual, kind)) = kinds.into_iter().find(|(text, ..)| self.eat(text)) else {
+            return missing("file descriptors above 2");
+        };
+        self.skip(false);
+        if self.peek().is_none_or(ends_word) {
+            return Err(self.unexpected());
+        }
+        command.redirections.push((number.unwrap_or(usual), kind, self.word(ends_word, false)?));
+        if both {
+            command.redirections.push((2, Redirection::Copy, vec![Part::Text(b"1".to_vec())]));
+        }
+        Ok(())
+    }
+
+    /// Reads parts up to a byte that `ends` them, which stays. `quoted`: within double quotes.
+    fn word(&mut self, ends: fn(u8) -> bool, quoted: bool) -> Result<Word, Refused> {
+        let mut word = Word::new();
+        while let Some(byte) = self.peek().filter(|byte| !ends(*byte)) {
+            self.take(1);
+            match byte {
+                b'\\' => match self.peek().ok_or(Refused::Unfinished)? {
+                    b'\n' => _ = self.take(1),
+                    next if quoted && !b"$`\"\\".contains(&next) => push(&mut word, b"\\"),
+                    _ => push(&mut word, self.take(1)),
+                },
+                b'\'' if !quoted => {
+                    let length = self.rest.iter().take_while(|byte| **byte != b'\'').count();
+                    push(&mut word, self.take(length));
+                    self.close("'")?;
+                }
+                b'"' if self.eat("\"") => push(&mut word, b""),
+                b'"' => {
+                    word.extend(self.word(|byte| byte == b'"', true)?);
+                    self.close("\"")?;
+                }
+                b'`' => return missing("backquotes (it has $(...))"),
+                b'$' if self.depth == DEPTH_MAX => return missing("nesting so deep"),
+                b'$' => {
+                    self.depth += 1;
+                    word.push(self.dollar(quoted)?);
+                    self.depth -= 1;
+                }
+                _ => push(&mut word, &[byte]),
+            }
+        }
+        Ok(word)
+    }
+
+    fn close(&mut self, text: &str) -> Result<(), Refused> {
+        if self.eat(text) { Ok(()) } else { Err(self.unexpected()) }
+    }
+
+    /// Reads what follows a `$`.
+    fn dollar(&mut self, quoted: bool) -> Result<Part, Refused> {
+        if self.eat("((") {
+            return missing("arithmetic");
+        }
+        if !quoted && self.eat("'") {
+            return missing("quotes of the form $'...'");
+        }
+        if self.eat("(") {
+            let script = self.script(Some(b')'))?;
+            self.close(")")?;
+            return Ok(Part::Output { script, quoted });
+        }
+        let braced = self.eat("{");
+        let special = self.peek().is_some_and(|byte| b"0123456789?@*#$".contains(&byte));
+        let name = self.take(if special { 1 } else { name_length(self.rest) }).to_vec();
+        let default = (braced && self.eat(":-")).then(|| self.word(|byte| byte == b'}', quoted));
+        let default = default.transpose()?;
+        if braced && (name.is_empty() || !self.eat("}")) {
+            return missing("forms of ${...} but ${NAME} and ${NAME:-default}");
+        }
+        if name.is_empty() {
+            return Ok(Part::Text(b"$".to_vec()));
+        }
+        Ok(Part::Variable { name, default, quoted })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_goes_on_behind_a_backslash_an_operator_or_an_open_quote() {
+        for line in ["a \\", "a &&", "a |", "a 'b", "a \"b", "a $(b"] {
+            assert!(is_unfinished(line), "{line}");
+        }
+        for line in ["", "a;", "a \\\\", "a # it's", "| a", "a )"] {
+            assert!(!is_unfinished(line), "{line}");
+        }
+    }
+
+    #[test]
+    fn deep_nesting_is_refused() {
+        for open in ["$(", "${a:-\""] {
+            let refused = parse(open.repeat(100_000).as_bytes()).unwrap_err();
+            assert_eq!(refused, Refused::Missing("nesting so deep".into()));
+        }
+    }
+
+    #[test]
+    fn every_short_text_of_marks_is_read_without_a_panic() {
+        let marks = b"a2= \n;&|<>(){}$\\'\"#";
+        for number in 0..marks.len().pow(4) {
+            let text = [0, 1, 2, 3].map(|at| marks[number / marks.len().pow(at) % marks.len()]);
+            let _ = parse(&text);
+        }
+    }
+}
