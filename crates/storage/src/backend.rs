@@ -27,6 +27,31 @@ pub trait Backend: Send + Sync {
 
     /// How large the store is.
     fn size(&self) -> Result<Size, Error>;
+
+    /// Takes the next step of a defragmentation, or the first of a new one: about as much work as
+    /// copying `bytes`. Reads and commits go on meanwhile. An error abandons it and leaves the content
+    /// as it is; the steps after that free what was copied, up to [`Defragmented::Done`].
+    fn defragment(&self, _bytes: usize) -> Result<Defragmented, Error> {
+        Ok(Defragmented::Done)
+    }
+
+    /// Gives up the copy that is under way, if there is one. The next steps free it.
+    fn abandon_defragmentation(&self) {}
+}
+
+/// What a step of a defragmentation did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Defragmented {
+    /// It copied so many bytes.
+    Copied(usize),
+    /// It made the copy the store. Commits waited for this step, and for no other.
+    Swapped,
+    /// Nothing: views still read the old file.
+    Held,
+    /// It gave a part of a file back to the file system.
+    Released,
+    /// It was the last one.
+    Done,
 }
 
 /// Refuses a key that no backend takes.

@@ -114,7 +114,7 @@ impl Live {
             },
         };
         let consensus = Consensus::new(node, snapshots, ELECTION_MS, MANY_ENTRIES);
-        Ok(Live { consensus, hands, inputs: Vec::new(), is_busy: false })
+        Ok(Live { consensus, hands, inputs: Vec::new(), is_busy: false, defragments: false })
     }
 }
 

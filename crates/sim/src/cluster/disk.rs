@@ -16,7 +16,7 @@ use std::{
 use bytes::Bytes;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use storage::{
-    Backend, Bucket, Damage, Error, Op, ReadTx, Size,
+    Backend, Bucket, Damage, Defragmented, Error, Op, ReadTx, Size,
     engine::{LmdbBackend, LmdbOptions},
     image::{self, Image},
     mem::MemBackend,
@@ -55,8 +55,11 @@ impl Store {
             Store::Memory(backend) => Store::Memory(backend.fork()),
             Store::Engine(dir) => {
                 let copy = folder();
-                std::fs::copy(dir.path().join(FILE), copy.path().join(FILE))
-                    .expect("the engine's file can be copied");
+                // With the copy of a defragmentation, if one is under way.
+                for file in std::fs::read_dir(dir.path()).expect("the folder is there").flatten() {
+                    std::fs::copy(file.path(), copy.path().join(file.file_name()))
+                        .expect("the engine's files can be copied");
+                }
                 Store::Engine(copy)
             }
         }
@@ -228,5 +231,13 @@ impl Backend for Failing {
 
     fn size(&self) -> Result<Size, Error> {
         self.inner.size()
+    }
+
+    fn defragment(&self, bytes: usize) -> Result<Defragmented, Error> {
+        self.inner.defragment(bytes)
+    }
+
+    fn abandon_defragmentation(&self) {
+        self.inner.abandon_defragmentation();
     }
 }

@@ -18,7 +18,7 @@ use member::{
 };
 use mutants::{Mutant, is_on};
 use replica::Input;
-use storage::{Backend, Op, ReadTx, schema};
+use storage::{Backend, Defragmented, Op, ReadTx, schema};
 use vfs::fault::{Fault, Operation};
 
 use super::{
@@ -30,6 +30,8 @@ use super::{
 pub(super) const SEGMENT_BYTES: u64 = 1 << 10;
 /// So many syncs a snapshot of the leader takes, with the ready after it.
 const SYNCS_MAX: u64 = 5;
+/// Bytes that a step of a defragmentation copies for each revision that one of a compaction removes.
+const COPIED_BYTES: usize = 128;
 /// Files of the log kept on disk behind the last snapshot.
 pub(super) const KEEP: Keep = Keep { segments: 1, snapshots: 1 };
 
@@ -70,6 +72,8 @@ pub(super) enum Happened {
     /// A leader's disk is stuck: leadership goes elsewhere, or is given up.
     HandingOver,
     SteppedDown,
+    /// A defragmented copy became the store.
+    Swapped,
     /// This member was removed.
     RemovedSelf,
 }
@@ -130,6 +134,8 @@ pub(super) struct Live {
     pub(super) inputs: Vec<Input>,
     /// Whether that has more to do before it takes them in.
     pub(super) is_busy: bool,
+    /// Whether a defragmentation is under way.
+    pub(super) defragments: bool,
 }
 
 pub(super) fn wal_dir() -> PathBuf {
@@ -261,9 +267,18 @@ impl Live {
         self.settle(now_ms)
     }
 
-    /// Takes a step of a compaction, if one is under way, and commits the window.
+    /// Takes a step of a compaction and of a defragmentation, if they are under way, and commits the window.
     pub(super) fn flush(&mut self, compaction_batch: usize, now_ms: u64) -> Result<(), Died> {
-        self.hands.rest.parts().compact(compaction_batch)?;
+        let step = self.hands.rest.parts().compact(compaction_batch)?;
+        // Stores here are too small for the server's threshold: every compaction counts as enough.
+        self.defragments |= step.is_some_and(|step| step.is_last);
+        if self.defragments {
+            let step = self.hands.rest.backend.defragment(compaction_batch * COPIED_BYTES)?;
+            self.defragments = step != Defragmented::Done;
+            if step == Defragmented::Swapped {
+                self.hands.rest.happened.push(Happened::Swapped);
+            }
+        }
         self.flush_store(now_ms)
     }
 
@@ -273,13 +288,14 @@ impl Live {
         self.settle(now_ms)
     }
 
-    /// A client asks for a defragmentation: the window is committed out of turn.
+    /// A client asks for a defragmentation: the window is committed out of turn, and a copy begins.
     pub(super) fn defragment(&mut self, now_ms: u64) -> Result<(), Died> {
         if is_on(Mutant::DefragIndex) {
             let (index, term) = self.hands.apply.at();
             let index: Vec<Op> = schema::meta::put_consistent(index, term).into_iter().collect();
             return Ok(self.hands.rest.backend.commit(&index)?);
         }
+        self.defragments = true;
         self.flush_store(now_ms)
     }
 

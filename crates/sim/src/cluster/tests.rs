@@ -56,3 +56,16 @@ fn an_old_sin_is_caught() {
         assert!(row.caught.is_some(), "{} is not caught by 20 seeds", mutant.name());
     }
 }
+
+#[test]
+fn stores_of_the_real_engine_are_defragmented_under_faults() {
+    use rand::{SeedableRng, rngs::StdRng};
+
+    let is_real = |seed: &u64| super::Swarm::draw(&mut StdRng::seed_from_u64(*seed)).real;
+    let mut swaps = 0;
+    for seed in (0..).filter(is_real).take(3) {
+        let report = run(seed).unwrap_or_else(|what| panic!("{what}"));
+        swaps += report.faults.get("defragmented copies become the store").unwrap_or(&0);
+    }
+    assert!(swaps > 0);
+}

@@ -11,7 +11,7 @@ use heed::{Database, PutFlags, RwTxn, types::Bytes};
 use super::{
     error::engine,
     seal::{PLAIN_KEYS, Seals},
-    store::LmdbBackend,
+    store::DataFile,
 };
 use crate::{Bucket, Error};
 
@@ -34,7 +34,7 @@ pub(super) fn note_pieces(
 }
 
 /// Brings a store to the format of this release, or refuses one of a later release.
-pub(super) fn upgrade(backend: &LmdbBackend) -> Result<(), Error> {
+pub(super) fn upgrade(backend: &DataFile) -> Result<(), Error> {
     let format = {
         let txn = backend.env.read_txn().map_err(engine)?;
         backend.state.get(&txn, FORMAT_KEY).map_err(engine)?.map(<[u8]>::to_vec)

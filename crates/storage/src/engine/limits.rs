@@ -28,3 +28,14 @@ pub(super) const DATABASES_MAX: u32 = 2 * (Bucket::ALL.len() as u32 + 2) + 1;
 /// A longer value is cut into pieces of a page (`pieces`). A whole one needs adjacent pages, for which
 /// LMDB searches its list of free pages: up to here five, which it finds at once.
 pub(super) const WHOLE_BYTES_MAX: usize = 16 << 10;
+
+/// The most that a step of a defragmentation copies beyond its own share, to keep up with commits: one
+/// transaction, which is held in memory and synced at once.
+pub(super) const CATCH_UP_BYTES_MAX: usize = 8 << 20;
+
+/// Changed rows that may wait for the next step of a defragmentation, some 64 bytes each. A copy that
+/// falls so far behind is given up.
+pub(super) const CHANGED_ROWS_MAX: usize = 2 << 20;
+
+/// A step frees so many times the bytes that it would copy: freeing writes only the file system's records.
+pub(super) const RELEASE_FACTOR: u64 = 16;

@@ -3,18 +3,17 @@
 //! Invariants: what is locked is a prefix of the mapping, and after each commit it is as long as the
 //! file; the mapping moves only while `writer` is held, as everything here is done.
 
-use std::{fs, io};
+use std::io;
 
 use super::{
     error::io as io_error,
-    store::{LmdbBackend, Locked},
+    store::{DataFile, Locked},
 };
 use crate::Error;
 
-impl LmdbBackend {
-    /// Keeps every page of the file in memory from now on, those to come included. Fails where the
-    /// process may not lock that much; a later commit fails when the file outgrows what it may.
-    pub fn lock_memory(&self) -> Result<(), Error> {
+impl DataFile {
+    /// Keeps every page of the file in memory from now on.
+    pub(super) fn lock_memory(&self) -> Result<(), Error> {
         let _one_writer = self.writer.lock();
         self.locked.lock().get_or_insert_default();
         self.extend_lock()
@@ -24,7 +23,7 @@ impl LmdbBackend {
     pub(super) fn extend_lock(&self) -> Result<(), Error> {
         let mut locked = self.locked.lock();
         let Some(locked) = &mut *locked else { return Ok(()) };
-        let file = fs::metadata(&self.data_file).map_err(io_error("stat", &self.data_file))?;
+        let file = self.data.metadata().map_err(io_error("stat", &self.data_file))?;
         let bytes = usize::try_from(file.len()).unwrap_or(usize::MAX);
         let bytes = bytes.min(self.env.info().map_size);
         let refused = |source| Error::MemoryLock { bytes, source };
@@ -34,7 +33,7 @@ impl LmdbBackend {
         let start = locked.start.or_else(|| self.map_start());
         let start = start.ok_or_else(|| refused(io::ErrorKind::NotFound.into()))?;
         // SAFETY: the range is part of the mapping, which only the holder of `writer` moves, and of
-        // the file, which never shrinks. Locking changes no byte.
+        // the file, which never shrinks in use. Locking changes no byte.
         let code = unsafe {
             let from = (start + locked.bytes) as *const libc::c_void;
             libc::mlock(from, bytes - locked.bytes)

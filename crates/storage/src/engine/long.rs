@@ -7,7 +7,7 @@
 use heed::{RoTxn, RwTxn, WithoutTls};
 use sha2::{Digest, Sha256};
 
-use super::store::{LmdbBackend, LmdbRead};
+use super::store::{DataFile, LmdbRead};
 use crate::{Bucket, Error, Op};
 
 /// The longest key that the engine itself takes.
@@ -26,7 +26,7 @@ pub(super) fn is_long(key: &[u8]) -> bool {
 }
 
 /// What a row is found by.
-fn place(bucket: Bucket, key: &[u8]) -> Vec<u8> {
+pub(super) fn place(bucket: Bucket, key: &[u8]) -> Vec<u8> {
     let mut place = vec![bucket as u8];
     place.extend_from_slice(&Sha256::digest(key));
     place
@@ -38,7 +38,7 @@ fn split(row: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(u32::from_be_bytes(*length) as usize)
 }
 
-impl LmdbBackend {
+impl DataFile {
     /// Applies a change of a row with a long key.
     pub(super) fn apply_long(
         &self,

@@ -2,9 +2,9 @@
 
 use heed::{Database, types::Bytes};
 
-use super::store::LmdbBackend;
+use super::store::DataFile;
 
-impl LmdbBackend {
+impl DataFile {
     /// Lets go of the pages of the file that were read, as far as only this mapping holds them. What is
     /// touched again comes from the page cache. The caller holds the gate, so the map stays where it is.
     /// Pages that are locked in memory stay.
@@ -62,7 +62,7 @@ mod tests {
     use crate::{Backend, Bucket, Op};
 
     /// Where the kernel says that the file is mapped.
-    fn listed(backend: &LmdbBackend) -> usize {
+    fn listed(backend: &DataFile) -> usize {
         let inode = std::fs::metadata(&backend.data_file).unwrap().ino().to_string();
         let maps = std::fs::read_to_string("/proc/self/maps").unwrap();
         let mut lines = maps.lines().map(|line| line.split_ascii_whitespace().collect::<Vec<_>>());
@@ -74,7 +74,7 @@ mod tests {
     fn the_map_is_found_wherever_the_engine_puts_it() {
         let dir = tempfile::tempdir().unwrap();
         let options = LmdbOptions { map_size: 1 << 20, ..LmdbOptions::default() };
-        let backend = LmdbBackend::open(dir.path(), options).unwrap();
+        let backend = DataFile::open(dir.path(), options).unwrap();
         assert_eq!(backend.map_start(), Some(listed(&backend)));
         // More than fits: the map grows, and the list of databases is on another page.
         let value = bytes::Bytes::from_static(&[9; 1000]);

@@ -14,7 +14,7 @@ use std::{
 };
 
 use super::{
-    io as io_error,
+    error::io as io_error,
     layout::{
         BRANCH, DATABASES, DEPTH_MAX, ENTRY, FREE_LIST, HEADER, IS_DATABASE, IS_LONG, LAST_PAGE,
         LEAF, LONG_VALUE, MAGIC, META, META_BYTES, NOWHERE, PAGE_BYTES, ROOT, TRANSACTION, TREE,

@@ -18,7 +18,7 @@ use super::{
     limits::WHOLE_BYTES_MAX,
     long::SHORT_BYTES_MAX,
     seal::{Plain, Seals},
-    store::{LmdbBackend, LmdbRead},
+    store::{DataFile, LmdbRead},
 };
 use crate::{Bucket, Error};
 
@@ -76,7 +76,7 @@ impl Head {
 }
 
 /// The key of a piece.
-fn place(bucket: Bucket, key: &[u8], number: u32) -> Vec<u8> {
+pub(super) fn place(bucket: Bucket, key: &[u8], number: u32) -> Vec<u8> {
     let mut place = Vec::with_capacity(key.len() + PLACE_BYTES);
     place.push(bucket as u8);
     place.extend_from_slice(key);
@@ -84,7 +84,7 @@ fn place(bucket: Bucket, key: &[u8], number: u32) -> Vec<u8> {
     place
 }
 
-fn between<'k>(first: &'k [u8], last: &'k [u8]) -> (Bound<&'k [u8]>, Bound<&'k [u8]>) {
+pub(super) fn between<'k>(first: &'k [u8], last: &'k [u8]) -> (Bound<&'k [u8]>, Bound<&'k [u8]>) {
     (Bound::Included(first), Bound::Included(last))
 }
 
@@ -101,7 +101,7 @@ pub(super) fn append(
     }
 }
 
-impl LmdbBackend {
+impl DataFile {
     /// Writes the pieces of a value, of which there are none yet.
     pub(super) fn put_pieces(
         &self,

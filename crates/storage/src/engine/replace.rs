@@ -10,7 +10,7 @@ use crate::{Error, Op, backend::check_key};
 use super::{
     error::engine,
     seal::Plain,
-    store::{ACTIVE, LmdbBackend},
+    store::{ACTIVE, DataFile},
 };
 
 /// A transaction is committed when it holds so many bytes of keys and values.
@@ -20,7 +20,7 @@ const BATCH_OPS: usize = 1 << 17;
 
 /// See [`crate::Backend::replace`].
 pub(super) fn replace(
-    backend: &LmdbBackend,
+    backend: &DataFile,
     ops: &mut dyn Iterator<Item = Result<Op, Error>>,
 ) -> Result<(), Error> {
     let _one_writer = backend.writer.lock();
@@ -41,7 +41,7 @@ pub(super) fn replace(
     Ok(())
 }
 
-impl LmdbBackend {
+impl DataFile {
     /// Empties what an unfinished [`replace`] of an earlier process left.
     pub(super) fn clear_unfinished(&self) -> Result<(), Error> {
         let spare = self.spare()?;

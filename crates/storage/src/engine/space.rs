@@ -6,7 +6,7 @@ use super::{
     error::engine,
     freed,
     limits::{ADDRESSES_LEFT_BYTES, MAP_STEP_BYTES},
-    store::LmdbBackend,
+    store::DataFile,
 };
 use crate::Error;
 
@@ -41,7 +41,7 @@ fn are_addresses_free(bytes: usize) -> bool {
 }
 
 /// Bytes that the disk of `path` has left for this process; `None` when it does not tell.
-pub(super) fn disk_room(path: &Path) -> Option<u64> {
+pub fn disk_room(path: &Path) -> Option<u64> {
     let path = CString::new(path.as_os_str().as_bytes()).ok()?;
     // SAFETY: the path ends with a zero, and all of the structure may be zeros.
     let stat = unsafe {
@@ -51,7 +51,7 @@ pub(super) fn disk_room(path: &Path) -> Option<u64> {
     stat.map(|stat| stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-impl LmdbBackend {
+impl DataFile {
     /// Makes the map larger, once no transaction is open. Views that are asked meanwhile what they pin
     /// say everything, so that long ones make way.
     pub(super) fn grow(&self) -> Result<(), Error> {

@@ -3,7 +3,10 @@
 use std::{
     fs::File,
     path::PathBuf,
-    sync::atomic::{AtomicBool, AtomicU64},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU64},
+    },
 };
 
 use heed::{Database, Env, MdbError, RoTxn, WithoutTls, types::Bytes};
@@ -18,8 +21,8 @@ use crate::{Bucket, Error, damage::DamageLog};
 /// The key, in a database of its own, of the number of the generation that is the store.
 pub(super) const ACTIVE: &[u8] = b"active";
 
-/// A directory with an LMDB file, open for this process alone.
-pub struct LmdbBackend {
+/// An open file of LMDB.
+pub(super) struct DataFile {
     pub(super) env: Env<WithoutTls>,
     /// The buckets of both generations.
     pub(super) generations: [Vec<Database<Bytes, Bytes>>; 2],
@@ -43,12 +46,13 @@ pub struct LmdbBackend {
     /// What is kept in memory; `None` for nothing.
     pub(super) locked: Mutex<Option<Locked>>,
     pub(super) seals: Seals,
-    pub(super) damage: DamageLog,
+    pub(super) damage: Arc<DamageLog>,
+    /// The name that it has as the store.
     pub(super) data_file: PathBuf,
-    /// The same, open for reading.
+    /// The file itself, whatever its name.
     pub(super) data: File,
-    /// Dropped after `env`: the directory is free once the file is closed.
-    pub(super) _lock: File,
+    /// The file that has taken its place, and what that had given back by then.
+    pub(super) successor: OnceLock<(Arc<DataFile>, u64)>,
 }
 
 /// The prefix of the mapping that is locked.
@@ -61,7 +65,7 @@ pub(super) struct Locked {
 
 /// A view. The transaction ends before the gate opens.
 pub(super) struct LmdbRead<'a> {
-    pub(super) backend: &'a LmdbBackend,
+    pub(super) backend: &'a DataFile,
     /// Of the generation that was the store when the view was opened.
     pub(super) buckets: &'a [Database<Bytes, Bytes>],
     /// Its rows with long keys.
@@ -74,9 +78,11 @@ pub(super) struct LmdbRead<'a> {
     pub(super) freed_before: u64,
     pub(super) txn: RoTxn<'a, WithoutTls>,
     pub(super) _gate: RwLockReadGuard<'a, ()>,
+    /// Keeps `backend` open. It must be the last field.
+    pub(super) file: Option<Arc<DataFile>>,
 }
 
-impl LmdbBackend {
+impl DataFile {
     /// The generation that is the store, in the eyes of a transaction.
     pub(super) fn active(&self, txn: &RoTxn<'_, WithoutTls>) -> Result<usize, heed::Error> {
         Ok(usize::from(self.state.get(txn, ACTIVE)? == Some(&[1])))

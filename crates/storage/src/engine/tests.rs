@@ -1,22 +1,22 @@
 //! The engine beside its twin in memory, and what only the engine does.
 
-use std::ops::ControlFlow;
+use std::{fs, ops::ControlFlow};
 
 use bytes::Bytes;
 
 use super::*;
-use crate::{KEY_BYTES_MAX, hash_all, mem::MemBackend};
+use crate::{Backend, Bucket, Error, KEY_BYTES_MAX, Op, ReadTx, hash_all, mem::MemBackend};
 
-fn options() -> LmdbOptions {
+pub(super) fn options() -> LmdbOptions {
     LmdbOptions { map_size: 1 << 20, max_readers: 16 }
 }
 
-fn put(bucket: Bucket, key: &[u8], value: &[u8]) -> Op {
+pub(super) fn put(bucket: Bucket, key: &[u8], value: &[u8]) -> Op {
     let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
     Op::Put { bucket, key, value }
 }
 
-fn entries(tx: &dyn ReadTx, bucket: Bucket, from: &[u8]) -> Vec<(Vec<u8>, Vec<u8>)> {
+pub(super) fn entries(tx: &dyn ReadTx, bucket: Bucket, from: &[u8]) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut found = Vec::new();
     tx.scan(bucket, from, &mut |key, value| {
         found.push((key.to_vec(), value.to_vec()));
@@ -111,7 +111,7 @@ fn the_map_grows_when_it_is_full() {
         backend.commit(&ops).unwrap();
     }
     assert_eq!(entries(&*backend.read().unwrap(), Bucket::Key, b"").len(), 4000);
-    assert!(backend.env.info().map_size >= 4 << 20);
+    assert!(backend.map_bytes() >= 4 << 20);
     drop(backend);
     LmdbBackend::open(dir.path(), options()).unwrap();
 }
@@ -256,12 +256,13 @@ fn what_an_unfinished_replacement_left_is_gone_at_the_next_start() {
     let dir = tempfile::tempdir().unwrap();
     let backend = LmdbBackend::open(dir.path(), options()).unwrap();
     backend.commit(&[put(Bucket::Lease, b"a", b"1")]).unwrap();
-    let spare = &backend.generations[1][Bucket::Key as usize];
-    backend.write(|txn| spare.put(txn, b"half", b"way")).unwrap();
+    let spare = backend.file().generations[1][Bucket::Key as usize];
+    backend.file().write(|txn| spare.put(txn, b"half", b"way")).unwrap();
     drop(backend);
     let backend = LmdbBackend::open(dir.path(), options()).unwrap();
-    let txn = backend.env.read_txn().unwrap();
-    assert!(backend.generations[1][Bucket::Key as usize].is_empty(&txn).unwrap());
+    let file = backend.file();
+    let txn = file.env.read_txn().unwrap();
+    assert!(file.generations[1][Bucket::Key as usize].is_empty(&txn).unwrap());
     assert_eq!(
         backend.read().unwrap().get(Bucket::Lease, b"a").unwrap().as_deref(),
         Some(&b"1"[..])
@@ -357,7 +358,7 @@ fn what_is_forgotten_in_a_visit_is_still_there() {
     backend.replace(&mut numbered(2000, 1000)).unwrap();
     let view = backend.read().unwrap();
     let first = view.get(Bucket::Key, &0_u64.to_be_bytes()).unwrap().unwrap();
-    assert!(backend.map_start().is_some());
+    assert!(backend.file().map_start().is_some());
     let mut count = 0;
     view.scan(Bucket::Key, b"", &mut |_, value| {
         view.forget();

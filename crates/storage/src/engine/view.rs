@@ -59,6 +59,9 @@ impl ReadTx for LmdbRead<'_> {
         if self.backend.growing.load(Ordering::Relaxed) {
             return u64::MAX;
         }
-        self.backend.freed.load(Ordering::Acquire) - self.freed_before
+        // A view of a file that was replaced ages as it would have in that file.
+        let successor = self.backend.successor.get();
+        let since = successor.map_or(0, |(file, then)| file.freed.load(Ordering::Acquire) - then);
+        self.backend.freed.load(Ordering::Acquire) - self.freed_before + since
     }
 }

@@ -6,11 +6,11 @@ use super::{
     long,
     pieces::{self, Head, append},
     seal::Plain,
-    store::LmdbBackend,
+    store::DataFile,
 };
 use crate::{Error, Op};
 
-impl LmdbBackend {
+impl DataFile {
     /// One write transaction, again in a larger map as long as that is full. The caller holds
     /// `writer`.
     pub(super) fn write(

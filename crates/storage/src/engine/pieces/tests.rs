@@ -10,8 +10,8 @@ use crate::{
     Backend, Op, ReadTx, engine::LmdbOptions, hash_all, mem::MemBackend, schema::key::RevisionKey,
 };
 
-fn open(dir: &Path) -> LmdbBackend {
-    LmdbBackend::open(dir, LmdbOptions { map_size: 64 << 20, max_readers: 16 }).unwrap()
+fn open(dir: &Path) -> DataFile {
+    DataFile::open(dir, LmdbOptions { map_size: 64 << 20, max_readers: 16 }).unwrap()
 }
 
 fn revision(main: i64) -> Buf {
@@ -37,7 +37,7 @@ fn rows(tx: &dyn ReadTx, bucket: Bucket) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 /// Pieces of all rows of both generations.
-fn pieces(backend: &LmdbBackend) -> u64 {
+fn pieces(backend: &DataFile) -> u64 {
     let txn = backend.env.read_txn().unwrap();
     backend.pieces.iter().map(|pieces| pieces.len(&txn).unwrap()).sum()
 }
@@ -183,7 +183,7 @@ fn no_row_is_both_whole_and_a_head() {
 #[test]
 fn the_first_large_value_changes_the_format() {
     let dir = tempfile::tempdir().unwrap();
-    let format = |lmdb: &LmdbBackend| {
+    let format = |lmdb: &DataFile| {
         let txn = lmdb.env.read_txn().unwrap();
         lmdb.state.get(&txn, b"format").unwrap().unwrap().to_vec()
     };

@@ -9,16 +9,17 @@ use super::*;
 use crate::{
     Backend, Error, Op, ReadTx,
     engine::{
-        LmdbBackend, LmdbOptions,
+        LmdbOptions, compact,
         format::{FORMAT_KEY, FORMAT_WITH_PIECES},
+        store::DataFile,
     },
     hash_all,
     schema::key::RevisionKey,
     scrub,
 };
 
-fn open(dir: &Path) -> LmdbBackend {
-    LmdbBackend::open(dir, LmdbOptions { map_size: 1 << 20, max_readers: 16 }).unwrap()
+fn open(dir: &Path) -> DataFile {
+    DataFile::open(dir, LmdbOptions { map_size: 1 << 20, max_readers: 16 }).unwrap()
 }
 
 fn put(bucket: Bucket, key: &[u8], value: &[u8]) -> Op {
@@ -34,7 +35,7 @@ fn value(number: i64) -> Vec<u8> {
     format!("<value number {number:04}>").into_bytes()
 }
 
-fn fill(backend: &LmdbBackend, revisions: std::ops::Range<i64>) {
+fn fill(backend: &DataFile, revisions: std::ops::Range<i64>) {
     for number in revisions {
         let ops = [
             put(Bucket::Key, &revision(number), &value(number)),
@@ -168,6 +169,9 @@ fn a_store_without_checksums_is_read_and_gets_them() {
         assert_eq!(scan(&*tx, Bucket::Revision).0 as i64, new);
         assert_eq!(tx.get(Bucket::Lease, b"a").unwrap().as_deref(), Some(&b"lease a"[..]));
     }
+    // A defragmentation keeps both kinds of rows as they are.
+    compact(dir.path()).unwrap();
+    assert_eq!(scan(&*open(dir.path()).read().unwrap(), Bucket::Key).0, 22);
     // New rows and small buckets have checksums; an old row has none, and damage is not seen.
     flip(dir.path(), &value(21), 3);
     flip(dir.path(), b"lease a", 1);
@@ -198,6 +202,6 @@ fn a_store_of_a_later_format_is_refused() {
     txn.commit().unwrap();
     drop(backend);
     let options = LmdbOptions { map_size: 1 << 20, max_readers: 16 };
-    let error = LmdbBackend::open(dir.path(), options).err().unwrap().to_string();
+    let error = DataFile::open(dir.path(), options).err().unwrap().to_string();
     assert!(error.contains("format"), "{error}");
 }

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use super::*;
 use crate::{Backend, Bucket, Op, engine::LmdbOptions, schema::key::RevisionKey};
 
-fn open(dir: &Path, max_readers: u32) -> LmdbBackend {
-    LmdbBackend::open(dir, LmdbOptions { map_size: 64 << 20, max_readers }).unwrap()
+fn open(dir: &Path, max_readers: u32) -> DataFile {
+    DataFile::open(dir, LmdbOptions { map_size: 64 << 20, max_readers }).unwrap()
 }
 
 fn put(main: i64, bytes: usize) -> Op {
@@ -98,7 +98,7 @@ fn one_view_too_many_waits() {
 fn a_view_in_the_way_of_the_map_is_told() {
     let dir = tempfile::tempdir().unwrap();
     let options = LmdbOptions { map_size: 1 << 20, max_readers: 16 };
-    let backend = LmdbBackend::open(dir.path(), options).unwrap();
+    let backend = DataFile::open(dir.path(), options).unwrap();
     let view = backend.read().unwrap();
     thread::scope(|scope| {
         let writer = scope.spawn(|| backend.commit(&[put(1, 4 << 20)]));
@@ -128,7 +128,7 @@ fn the_room_for_growth_is_that_of_the_disk() {
 fn a_commit_larger_than_the_engine_keeps_in_memory() {
     let dir = tempfile::tempdir().unwrap();
     let options = LmdbOptions { map_size: 2 << 30, max_readers: 16 };
-    let backend = LmdbBackend::open(dir.path(), options).unwrap();
+    let backend = DataFile::open(dir.path(), options).unwrap();
     backend.commit(&(1..=700).map(|n| put(n, 1_000_000)).collect::<Vec<_>>()).unwrap();
     let view = backend.read().unwrap();
     for main in [1, 350, 700] {

@@ -1,0 +1,106 @@
+//! The directory of a store as a backend: its lock, and the file that is the store now.
+
+use std::{
+    fs::{self, File},
+    os::fd::AsRawFd,
+    path::Path,
+    sync::Arc,
+};
+
+use parking_lot::Mutex;
+
+use super::{
+    defragment::{Current, Defragmenter},
+    error::io,
+    file::LmdbOptions,
+    store::DataFile,
+};
+use crate::{Backend, Damage, Defragmented, Error, Op, ReadTx, Size};
+
+/// A directory with an LMDB file, open for this process alone.
+pub struct LmdbBackend {
+    current: Current,
+    defragmenter: Mutex<Defragmenter>,
+    /// Dropped last: the directory is free once its files are closed.
+    _lock: File,
+}
+
+impl LmdbBackend {
+    /// Opens the store in `dir`, which is created if it is missing. Fails with [`Error::Locked`] when
+    /// it is open already.
+    pub fn open(dir: &Path, options: LmdbOptions) -> Result<LmdbBackend, Error> {
+        fs::create_dir_all(dir).map_err(io("create directory", dir))?;
+        let lock = hold(dir)?;
+        let defragmenter = Mutex::new(Defragmenter::new(dir, options)?);
+        let current = Current::new(DataFile::open(dir, options)?);
+        Ok(LmdbBackend { current, defragmenter, _lock: lock })
+    }
+
+    /// How many bytes of the file can be mapped as it is: fewer than were asked for where the process
+    /// may not have so many addresses.
+    pub fn map_bytes(&self) -> u64 {
+        self.file().map_bytes()
+    }
+
+    /// Keeps every page of the file in memory from now on, those to come included. Fails where the
+    /// process may not lock that much; a later commit fails when the file outgrows what it may.
+    pub fn lock_memory(&self) -> Result<(), Error> {
+        self.file().lock_memory()
+    }
+
+    pub(super) fn file(&self) -> Arc<DataFile> {
+        self.current.file()
+    }
+}
+
+impl Backend for LmdbBackend {
+    fn read(&self) -> Result<Box<dyn ReadTx + '_>, Error> {
+        let file = self.file();
+        // SAFETY: the file does not move, and lives as long as the view: that owns it in its last
+        // field, which is dropped after all that borrow from it, and lends nothing beyond its own life.
+        let mut view = unsafe { &*Arc::as_ptr(&file) }.view()?;
+        view.file = Some(file);
+        Ok(Box::new(view))
+    }
+
+    fn commit(&self, ops: &[Op]) -> Result<(), Error> {
+        self.current.commit(ops)
+    }
+
+    fn replace(&self, ops: &mut dyn Iterator<Item = Result<Op, Error>>) -> Result<(), Error> {
+        self.current.replace(ops)
+    }
+
+    fn take_damage(&self) -> Vec<Damage> {
+        self.file().take_damage()
+    }
+
+    fn size(&self) -> Result<Size, Error> {
+        self.file().size()
+    }
+
+    fn defragment(&self, bytes: usize) -> Result<Defragmented, Error> {
+        self.defragmenter.lock().step(&self.current, bytes)
+    }
+
+    fn abandon_defragmentation(&self) {
+        self.defragmenter.lock().abandon(&self.current);
+    }
+}
+
+/// Keeps everybody from opening the store in `dir`, which is not opened itself, while the answer lives.
+pub fn hold(dir: &Path) -> Result<File, Error> {
+    let path = dir.join("LOCK");
+    let mut open = File::options();
+    let file = open.read(true).write(true).create(true).truncate(false).open(&path);
+    let file = file.map_err(io("open", &path))?;
+    // SAFETY: the descriptor is open for the whole call.
+    if unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } == 0 {
+        return Ok(file);
+    }
+    let error = std::io::Error::last_os_error();
+    if error.kind() == std::io::ErrorKind::WouldBlock {
+        return Err(Error::Locked(dir.to_owned()));
+    }
+    Err(io("lock", &path)(error))
+}

@@ -1,0 +1,225 @@
+//! Defragmentation beside commits, replacements, views and crashes, compared with the twin in memory.
+
+use std::{sync::atomic::AtomicBool, thread};
+
+use proptest::{collection::vec, prelude::*};
+use tempfile::TempDir;
+
+use super::*;
+use crate::{
+    Bucket, ReadTx,
+    engine::{
+        LmdbBackend, check_pages,
+        tests::{entries, options, put},
+    },
+    mem::MemBackend,
+};
+
+const STEP: usize = 32 << 10;
+
+fn is_same(one: &dyn ReadTx, other: &dyn ReadTx) -> bool {
+    Bucket::ALL.into_iter().all(|bucket| entries(one, bucket, b"") == entries(other, bucket, b""))
+}
+
+fn names(dir: &Path) -> Vec<String> {
+    let names = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name());
+    let mut names: Vec<_> = names.map(|name| name.into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+fn run_until(backend: &LmdbBackend, last: Defragmented) -> Vec<Defragmented> {
+    let steps = std::iter::repeat_with(|| backend.defragment(STEP).unwrap());
+    let steps: Vec<_> = steps.take(100_000).take_while(|step| *step != last).collect();
+    assert!(steps.len() < 100_000, "never {last:?}");
+    steps
+}
+
+/// A store of 5,000 rows of which every fifth is left.
+fn thinned() -> (TempDir, LmdbBackend) {
+    let dir = tempfile::tempdir().unwrap();
+    let options = LmdbOptions { map_size: 256 << 20, ..options() };
+    let backend = LmdbBackend::open(dir.path(), options).unwrap();
+    let rows = (0..5000_u32).map(|n| put(Bucket::Key, &n.to_be_bytes(), &[n as u8; 900]));
+    backend.commit(&rows.collect::<Vec<_>>()).unwrap();
+    let gone = (0..5000_u32).filter(|n| n % 5 != 0);
+    let gone =
+        gone.map(|n| Op::Delete { bucket: Bucket::Key, key: n.to_be_bytes().to_vec().into() });
+    backend.commit(&gone.collect::<Vec<_>>()).unwrap();
+    (dir, backend)
+}
+
+fn rows(backend: &LmdbBackend) -> usize {
+    entries(&*backend.read().unwrap(), Bucket::Key, b"").len()
+}
+
+#[test]
+fn the_file_shrinks_to_its_rows_and_the_old_one_goes_in_pieces() {
+    let (dir, backend) = thinned();
+    let before = backend.size().unwrap().allocated;
+    let old = File::open(dir.path().join(DATA_NAME)).unwrap();
+    run_until(&backend, Defragmented::Released);
+    assert_eq!(old.metadata().unwrap().len(), before - RELEASE_FACTOR * STEP as u64);
+    run_until(&backend, Defragmented::Done);
+    let after = fs::metadata(dir.path().join(DATA_NAME)).unwrap().len();
+    assert!(after < before / 4, "{before} to {after}");
+    assert_eq!((backend.size().unwrap().allocated, rows(&backend)), (after, 1000));
+    assert_eq!(names(dir.path()), ["LOCK", "data.mdb", "lock.mdb"]);
+    assert!(matches!(LmdbBackend::open(dir.path(), options()), Err(Error::Locked(_))));
+    drop(backend);
+    check_pages(dir.path(), &mut |fault| panic!("{fault}")).unwrap();
+}
+
+#[test]
+fn a_view_keeps_the_old_file_and_goes_on_ageing() {
+    let (_dir, backend) = thinned();
+    let view = backend.read().unwrap();
+    assert!(run_until(&backend, Defragmented::Held).contains(&Defragmented::Swapped));
+    assert_eq!(view.pinned_bytes(), 0);
+    backend.commit(&[put(Bucket::Key, b"new", b"row")]).unwrap();
+    assert!(view.pinned_bytes() > 0);
+    assert_eq!(backend.defragment(STEP).unwrap(), Defragmented::Held);
+    assert_eq!((entries(&*view, Bucket::Key, b"").len(), rows(&backend)), (1000, 1001));
+    drop(view);
+    run_until(&backend, Defragmented::Done);
+}
+
+#[test]
+fn a_hard_link_to_the_old_file_stays_whole() {
+    let (dir, backend) = thinned();
+    let other = tempfile::tempdir().unwrap();
+    fs::hard_link(dir.path().join(DATA_NAME), other.path().join(DATA_NAME)).unwrap();
+    run_until(&backend, Defragmented::Done);
+    assert_eq!(rows(&LmdbBackend::open(other.path(), options()).unwrap()), 1000);
+}
+
+#[test]
+fn a_damaged_row_is_still_damaged_afterwards() {
+    let (_dir, backend) = thinned();
+    let file = backend.file();
+    let bucket = file.generations[0][Bucket::Lease as usize];
+    file.write(|txn| bucket.put(txn, b"a", b"without its checksum")).unwrap();
+    drop(file);
+    run_until(&backend, Defragmented::Done);
+    assert!(backend.read().unwrap().get(Bucket::Lease, b"a").unwrap_err().is_damage());
+    assert_eq!(backend.take_damage().len(), 1);
+}
+
+#[test]
+fn a_swap_that_fails_leaves_the_store_in_use() {
+    let (dir, backend) = thinned();
+    backend.defragment(STEP).unwrap();
+    fs::remove_file(dir.path().join("data.mdb.tmp1")).unwrap();
+    let error = (0..100).find_map(|_| backend.defragment(STEP).err()).unwrap();
+    assert!(error.to_string().contains("rename"), "{error}");
+    backend.commit(&[put(Bucket::Key, b"new", b"row")]).unwrap();
+    assert!(!run_until(&backend, Defragmented::Done).contains(&Defragmented::Swapped));
+    assert!(run_until(&backend, Defragmented::Done).contains(&Defragmented::Swapped));
+    assert_eq!(rows(&backend), 1001);
+}
+
+#[test]
+fn the_copy_overtakes_commits_larger_than_its_steps() {
+    let (_dir, backend) = thinned();
+    let swapped = (5000..5100_u32).any(|n| {
+        backend.commit(&[put(Bucket::Key, &n.to_be_bytes(), &vec![1; 4 * STEP])]).unwrap();
+        backend.defragment(STEP).unwrap() == Defragmented::Swapped
+    });
+    assert!(swapped);
+}
+
+#[test]
+fn another_thread_reads_each_of_its_commits_across_swaps() {
+    let (_dir, backend) = thinned();
+    let ended = AtomicBool::new(false);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            let twin = MemBackend::new();
+            for n in (0_u32..).take_while(|_| !ended.load(Ordering::Relaxed)) {
+                let ops = [put(Bucket::Lease, &[n as u8 % 16], &n.to_be_bytes())];
+                let [found, expected] = [&backend as &dyn Backend, &twin].map(|store| {
+                    store.commit(&ops).unwrap();
+                    entries(&*store.read().unwrap(), Bucket::Lease, b"")
+                });
+                assert_eq!(found, expected);
+            }
+        });
+        let steps = std::iter::repeat_with(|| backend.defragment(8 * STEP));
+        let ends = steps.filter(|step| matches!(step, Ok(Defragmented::Done) | Err(_)));
+        let ends: Result<Vec<_>, _> = ends.take(10).collect();
+        ended.store(true, Ordering::Relaxed);
+        ends.unwrap();
+    });
+}
+
+#[derive(Clone, Debug)]
+enum Action {
+    Commit(Vec<Change>),
+    Replace(Vec<Change>),
+    Step(usize),
+    Abandon,
+    Crash,
+}
+
+/// Bucket, byte and length of the key, and byte and length of the value, if it is a put.
+type Change = (Bucket, (u8, usize), Option<(u8, usize)>);
+
+fn op(&(bucket, (byte, length), value): &Change) -> Op {
+    let key = vec![byte; length];
+    match value {
+        Some((byte, length)) => put(bucket, &key, &vec![byte; length]),
+        None => Op::Delete { bucket, key: key.into() },
+    }
+}
+
+fn action() -> impl Strategy<Value = Action> {
+    use proptest::{option::weighted, sample::select};
+    let changes = || {
+        // Short keys, the longest that LMDB takes, long ones; whole values, and some in pieces.
+        let key = (0..4_u8, select(&[8, 8, 511, 600][..]));
+        let value = (any::<u8>(), select(&[0, 100, 5000, 17_000, 30_000][..]));
+        vec((select(&[Bucket::Key, Bucket::AuthUsers][..]), key, weighted(0.7, value)), 0..8)
+    };
+    prop_oneof![
+        20 => changes().prop_map(Action::Commit),
+        1 => changes().prop_map(Action::Replace),
+        40 => (1..40_000_usize).prop_map(Action::Step),
+        1 => Just(Action::Abandon),
+        4 => Just(Action::Crash),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { max_shrink_iters: 50, ..ProptestConfig::with_cases(12) })]
+
+    #[test]
+    fn steps_between_any_changes_and_crashes_keep_the_content(actions in vec(action(), 120)) {
+        let dir = tempfile::tempdir().unwrap();
+        // So small that both maps have to grow.
+        let small = LmdbOptions { map_size: 1 << 16, ..options() };
+        let (backend, twin) = (LmdbBackend::open(dir.path(), small).unwrap(), MemBackend::new());
+        let both: [&dyn Backend; 2] = [&backend, &twin];
+        for action in actions {
+            match action {
+                Action::Commit(changes) => for store in both {
+                    store.commit(&changes.iter().map(op).collect::<Vec<_>>()).unwrap();
+                },
+                Action::Replace(changes) => for store in both {
+                    store.replace(&mut changes.iter().map(op).map(Ok)).unwrap();
+                },
+                Action::Step(bytes) => drop(backend.defragment(bytes).unwrap()),
+                Action::Abandon => backend.abandon_defragmentation(),
+                Action::Crash => {
+                    let left = tempfile::tempdir().unwrap();
+                    for name in names(dir.path()) {
+                        fs::copy(dir.path().join(&name), left.path().join(&name)).unwrap();
+                    }
+                    let again = LmdbBackend::open(left.path(), options()).unwrap();
+                    prop_assert!(is_same(&*again.read().unwrap(), &*twin.read().unwrap()));
+                    prop_assert_eq!(names(left.path()), ["LOCK", "data.mdb", "lock.mdb"]);
+                }
+            }
+            prop_assert!(is_same(&*backend.read().unwrap(), &*twin.read().unwrap()));
+        }
+    }
+}
