@@ -174,6 +174,12 @@ pub struct Config {
     pub downgrade_check_time: GoDuration,
     /// `--bootstrap-defrag-threshold-megabytes`.
     pub bootstrap_defrag_threshold_megabytes: u64,
+    /// `--auto-defrag-percent`; zero is off.
+    pub auto_defrag_percent: u64,
+    /// `--auto-defrag-delay`.
+    pub auto_defrag_delay: GoDuration,
+    /// `--disk-stall-timeout`; zero is off.
+    pub disk_stall_timeout: GoDuration,
     /// `--force-new-cluster`.
     pub force_new_cluster: bool,
     /// `--unsafe-no-fsync`.
@@ -363,6 +369,9 @@ impl Default for Config {
             watch_progress_notify_interval: GoDuration::ZERO,
             downgrade_check_time: GoDuration::from_secs(5),
             bootstrap_defrag_threshold_megabytes: 0,
+            auto_defrag_percent: 50,
+            auto_defrag_delay: GoDuration::from_secs(600),
+            disk_stall_timeout: GoDuration::ZERO,
             force_new_cluster: false,
             unsafe_no_fsync: false,
             discovery_fallback: "exit".into(),

@@ -37,6 +37,18 @@ pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), St
         let time = config.compact_hash_check_time;
         return Err(format!("--compact-hash-check-time must be >0 (set to {time})"));
     }
+    if config.auto_defrag_percent >= 100 {
+        let percent = config.auto_defrag_percent;
+        return Err(format!("--auto-defrag-percent must be below 100 (set to {percent})"));
+    }
+    for (name, time) in [
+        ("auto-defrag-delay", config.auto_defrag_delay),
+        ("disk-stall-timeout", config.disk_stall_timeout),
+    ] {
+        if time.nanos() < 0 {
+            return Err(format!("--{name} must not be negative (set to {time})"));
+        }
+    }
     if config.name == DEFAULT_NAME {
         let text = "it isn't recommended to use default name, please set a value for --name. \
                     Note that etcd might run into issue when multiple members have the same \

@@ -1,18 +1,28 @@
 //! Room in the store: whether a write fits, and how much of it a long view may keep. [`keeper`] does what
-//! follows from that.
+//! follows from that, [`defrag`] gives free pages back, and [`stalls`] watches for disks that hang.
 //!
 //! Bounds: the pages in use stay below the quota, and a view that keeps more than the quota of freed
 //! pages from being used again is given up. So the file stays below twice the quota. A store that a
 //! leader sends needs as much: it is there beside the old one until it takes its place.
 
+pub mod defrag;
 pub mod keeper;
+mod pulse;
+pub mod stalls;
+mod volume;
 
 use std::{
-    sync::atomic::{AtomicBool, Ordering},
+    path::Path,
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Instant,
 };
 
 use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+
+use crate::status::Failure;
+use pulse::Pulse;
+use volume::Volumes;
 
 /// What the next commit may need beside what waits for it: pages are written anew, and those before are
 /// free one commit later.
@@ -25,17 +35,59 @@ const DISK_SHORT_BYTES: u64 = 64 << 20;
 /// So little is nothing.
 const PINNED_BYTES_MIN: u64 = 8 << 20;
 
+/// A request for a defragmentation: the revision that was compacted to by then, and its answer.
+type Request = (i64, oneshot::Sender<Result<(), Failure>>);
+
 /// What is shared by those who look for room.
-#[derive(Default)]
 pub struct Room {
     /// One counts, the others take what it found.
     counting: tokio::sync::Mutex<()>,
     /// Whether a commit waits for room on the disk.
     disk_full: AtomicBool,
     warned: Mutex<Option<Instant>>,
+    volumes: Mutex<Volumes>,
+    /// Free bytes on the disk of the store, the reserve included.
+    store_free: AtomicU64,
+    /// Bytes by which puts may let the log grow.
+    log_room: AtomicU64,
+    log_pulse: Pulse,
+    store_pulse: Pulse,
+    requests: Mutex<Vec<Request>>,
+    requested: Notify,
 }
 
 impl Room {
+    /// The room of a member that has store and log in these folders.
+    pub(crate) fn new(store: &Path, log: &Path) -> Room {
+        Room {
+            counting: tokio::sync::Mutex::default(),
+            disk_full: AtomicBool::new(false),
+            warned: Mutex::default(),
+            volumes: Mutex::new(Volumes::new(store, log)),
+            store_free: AtomicU64::new(u64::MAX),
+            log_room: AtomicU64::new(u64::MAX),
+            log_pulse: Pulse::default(),
+            store_pulse: Pulse::default(),
+            requests: Mutex::default(),
+            requested: Notify::new(),
+        }
+    }
+
+    /// Bytes by which puts may let the log grow.
+    pub(crate) fn log_room(&self) -> u64 {
+        self.log_room.load(Ordering::Relaxed)
+    }
+
+    /// The writes to the log.
+    pub(crate) fn log_pulse(&self) -> &Pulse {
+        &self.log_pulse
+    }
+
+    /// The commits of the store.
+    pub(crate) fn store_pulse(&self) -> &Pulse {
+        &self.store_pulse
+    }
+
     fn is_disk_full(&self) -> bool {
         self.disk_full.load(Ordering::Relaxed)
     }
@@ -56,6 +108,8 @@ struct Space {
     in_use: u64,
     /// By which the file can grow.
     room: u64,
+    /// By which the log can.
+    log_room: u64,
     /// Changes that wait for the log, or for the next commit.
     waiting: u64,
 }
@@ -66,9 +120,13 @@ impl Space {
         if !self.quota.has_room(cost, self.in_use) {
             return Some(Short::Quota);
         }
-        let needed = self.in_use + cost + 2 * self.waiting + COMMIT_BYTES;
-        // Free pages of the file are as good as those of the disk.
-        (needed > self.allocated.saturating_add(self.room)).then_some(Short::Disk)
+        self.lacks_disk(cost).then_some(Short::Disk)
+    }
+
+    fn lacks_disk(&self, cost: u64) -> bool {
+        let needed = cost + 2 * self.waiting + COMMIT_BYTES;
+        // Free pages of the file are as good as those of the disk, but not for the log.
+        self.in_use + needed > self.allocated.saturating_add(self.room) || needed > self.log_room
     }
 
     /// Whether a view that keeps so much from being used again must go.
@@ -87,7 +145,14 @@ mod tests {
     fn space(quota: i64, [allocated, in_use, room, waiting]: [u64; 4]) -> Space {
         let [allocated, in_use, room, waiting] =
             [allocated, in_use, room, waiting].map(|size| size * MIB);
-        Space { quota: apply::Quota::new(quota), allocated, in_use, room, waiting }
+        Space {
+            quota: apply::Quota::new(quota),
+            allocated,
+            in_use,
+            room,
+            log_room: u64::MAX,
+            waiting,
+        }
     }
 
     #[test]
@@ -99,6 +164,8 @@ mod tests {
         // The file has free pages.
         assert_eq!(space(quota, [80, 50, 0, 0]).lacks(MIB), None);
         assert_eq!(space(quota, [80, 50, 0, 15]).lacks(MIB), Some(Short::Disk));
+        let log_is_full = Space { log_room: 8 * MIB, ..space(quota, [80, 50, 1000, 0]) };
+        assert_eq!(log_is_full.lacks(MIB), Some(Short::Disk));
         assert_eq!(space(-1, [80, 50, u64::MAX / MIB, 0]).lacks(u64::MAX / 2), None);
     }
 

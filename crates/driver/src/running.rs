@@ -1,8 +1,8 @@
 //! Starts the threads of a member, and ends them in order.
 
 use std::{
-    path::PathBuf,
-    sync::{Arc, OnceLock},
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock, mpsc},
     thread::JoinHandle,
     time::Duration,
 };
@@ -42,7 +42,7 @@ use crate::{
     progress::Progress,
     read_gate::ReadGate,
     request_id::RequestIds,
-    room::Room,
+    room::{Room, stalls},
     signals::Signals,
     threads::{
         NodeEvent, WatchCommand,
@@ -113,6 +113,14 @@ fn election_ticks(options: &Options) -> usize {
     usize::try_from(ticks).expect("the configuration bounds the election timeout")
 }
 
+/// A folder on the disk of the log.
+fn log_disk(options: &Options) -> &Path {
+    match options.config.wal_dir.as_str() {
+        "" => &options.snap_dir,
+        dir => Path::new(dir),
+    }
+}
+
 /// The threads of a member and the inboxes that end them.
 pub struct Threads {
     handle: Handle,
@@ -122,6 +130,9 @@ pub struct Threads {
     apply: JoinHandle<()>,
     store: JoinHandle<()>,
     watch: JoinHandle<()>,
+    disks: JoinHandle<()>,
+    /// Ends `disks` when it is dropped.
+    running: mpsc::Sender<()>,
 }
 
 impl Threads {
@@ -144,7 +155,11 @@ impl Threads {
         let (apply, applier) = loan(ApplyLoop { apply: Apply::new(machine, at, cuts), outlets });
         let node_loop = node_loop(options, (member, members), recovered, Hands { log, apply })?;
         let inbox = storage.clone();
+        let (running, ended) = mpsc::channel();
+        let stall_limit = options.config.disk_stall_timeout.to_std();
         let started = Threads {
+            running,
+            disks: spawn("disks", handle, move |handle| stalls::run(handle, stall_limit, &ended))?,
             storage,
             wal: spawn("wal", handle, |handle| wal_loop::run(handle, logger))?,
             apply: spawn("apply", handle, |handle| apply_loop::run(handle, applier))?,
@@ -173,6 +188,8 @@ impl Threads {
         self.watch.join().expect(joined);
         self.storage.push_always(StorageEvent::Stop);
         self.store.join().expect(joined);
+        drop(self.running);
+        self.disks.join().expect(joined);
         self.handle.waiters.forget();
     }
 }
@@ -216,7 +233,7 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
         compactions: CompactionGate::new(finished),
         damaged: damaged::Damaged::default(),
         progress: Progress::new(recovered.applied, term),
-        room: Room::default(),
+        room: Room::new(&options.snap_dir, log_disk(options)),
         shared,
         auth: auth::gate::Gate::new(&options.config)?,
         window: storage::Window::new(),

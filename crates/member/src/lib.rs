@@ -6,6 +6,7 @@
 
 pub mod apply;
 pub mod consensus;
+pub mod defrag;
 mod disk;
 pub mod history;
 pub mod log;
@@ -13,4 +14,5 @@ pub mod order;
 pub mod reads;
 pub mod renewals;
 pub mod snapshots;
+pub mod stall;
 pub mod store;

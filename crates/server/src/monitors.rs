@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use driver::{handle::Handle, leadership};
+use driver::{handle::Handle, leadership, room::defrag};
 
 use crate::{
     cluster_version::monitor,
@@ -23,6 +23,8 @@ pub(crate) struct MonitorSettings {
     pub(crate) corrupt_check: Duration,
     /// `--compact-hash-check-time`, with gate CompactHashCheck.
     pub(crate) compaction_check: Option<Duration>,
+    /// `--auto-defrag-percent` and the like.
+    pub(crate) defrag: defrag::Automatic,
     /// `--scrub-interval`; zero for never.
     pub(crate) scrub: Duration,
     /// `--auto-compaction-retention` and `--auto-compaction-mode`.
@@ -38,6 +40,7 @@ pub(crate) fn spawn(handle: &Handle, settings: &MonitorSettings, tasks: &mut Joi
     if !settings.scrub.is_zero() {
         tasks.spawn(damage::scrub(handle.clone(), settings.scrub));
     }
+    tasks.spawn(defrag::run(handle.clone(), settings.defrag));
     if !settings.downgrade_check.is_zero() {
         tasks.spawn(monitor::watch_downgrade(handle.clone(), settings.downgrade_check));
     }

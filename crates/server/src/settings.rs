@@ -114,6 +114,7 @@ fn monitor_settings(config: &Config) -> anyhow::Result<MonitorSettings> {
         version_check: Duration::from_secs(4),
         downgrade_check: config.downgrade_check_time.to_std(),
         corrupt_check: config.corrupt_check_time.to_std(),
+        defrag: driver::room::defrag::Automatic::new(config),
         scrub: config.scrub_interval.to_std(),
         compaction_check: compactions.then(|| config.compact_hash_check_time.to_std()),
         retention: config.auto_compaction_retention().map_err(anyhow::Error::msg)?,

@@ -145,7 +145,13 @@ pub async fn fill(
                     return Ok(());
                 }
                 let key = format!("fill/{number:08}").into();
-                kv.put(pb::PutRequest { key, value: value.clone(), ..Default::default() }).await?;
+                let request = pb::PutRequest { key, value: value.clone(), ..Default::default() };
+                while let Err(status) = kv.put(request.clone()).await {
+                    if status.message() != "etcdserver: too many requests" {
+                        return Err(status);
+                    }
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
             }
         });
     }

@@ -2,14 +2,19 @@
 //!
 //! Skipped, with the reason, where no file system can be mounted through FUSE.
 
-use std::{fs::File, io::Write, os::unix::fs::FileExt};
+use std::{fs::File, io::Write, os::unix::fs::FileExt, sync::RwLock};
 
 use anyhow::{Result, ensure};
+use api::etcdserverpb::DefragmentRequest;
 use cluster::{
     binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT},
+    connection::Connection,
     volatile::Volatile,
 };
+
+/// Keeps the test that locks a log apart from the others: a child that they start has its locks for a moment.
+static CHILDREN: RwLock<()> = RwLock::new(());
 
 fn is_skipped() -> bool {
     let why = Volatile::is_impossible();
@@ -21,6 +26,7 @@ fn is_skipped() -> bool {
 
 #[test]
 fn programs_see_what_they_wrote_until_the_power_fails() -> Result<()> {
+    let _shared = CHILDREN.read();
     if is_skipped() {
         return Ok(());
     }
@@ -57,6 +63,7 @@ fn programs_see_what_they_wrote_until_the_power_fails() -> Result<()> {
 
 #[test]
 fn acknowledged_writes_survive_power_losses_of_all_members() -> Result<()> {
+    let _shared = CHILDREN.read();
     if is_skipped() {
         return Ok(());
     }
@@ -94,6 +101,7 @@ fn acknowledged_writes_survive_power_losses_of_all_members() -> Result<()> {
 /// process finds of the log, and tells others, must be on the disk by then.
 #[test]
 fn what_a_failed_sync_left_in_the_page_cache_is_not_believed() -> Result<()> {
+    let _alone = CHILDREN.write();
     use api::{raftpb::Entry, walpb};
     use vfs::{Fs, os::OsFs};
     use wal::Wal;
@@ -130,4 +138,38 @@ fn what_a_failed_sync_left_in_the_page_cache_is_not_believed() -> Result<()> {
     }
     ensure!(found == 2, "the page cache shows what the disk does not have");
     Ok(())
+}
+
+#[test]
+fn acknowledged_writes_survive_power_losses_during_defragmentations() -> Result<()> {
+    let _shared = CHILDREN.read();
+    if is_skipped() {
+        return Ok(());
+    }
+    // The log is let go of soon, so that it cannot make up for a store that has lost something.
+    let options = Options::of(Binary::under_test()?, 1).volatile().flag("--snapshot-count=5");
+    Cluster::with(options, async |cluster| {
+        let value = "v".repeat(20_000);
+        let mut written = 0;
+        for round in 0..4 {
+            let connection = cluster.connection(0);
+            let mut maintenance = Connection::to(&cluster.server(0), READY_LIMIT)?.maintenance;
+            maintenance.defragment(DefragmentRequest {}).await?;
+            tokio::spawn(async move {
+                while maintenance.defragment(DefragmentRequest {}).await.is_ok() {}
+            });
+            for _ in 0..10 + 7 * round {
+                connection.put(&format!("k{written}"), &value).await?;
+                written += 1;
+            }
+            cluster.member(0).lose_power()?;
+            cluster.restart(0).await?;
+        }
+        let connection = cluster.connection(0);
+        for number in 0..written {
+            let found = connection.get(&format!("k{number}"), false).await?;
+            ensure!(found.as_ref() == Some(&value), "k{number} was acknowledged");
+        }
+        Ok(())
+    })
 }

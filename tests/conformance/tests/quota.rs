@@ -164,3 +164,75 @@ async fn a_snapshot_taken_too_slowly_is_given_up() -> Result<()> {
     while snapshot.message().await?.is_some() {}
     Ok(())
 }
+
+/// Starts a member, writes so many megabytes, and asks for the compaction of all but `kept`.
+async fn sparse(flags: &[&str], megabytes: u8, kept: u8) -> Result<Option<(Member, Client)>> {
+    if conformance::member::Binary::under_test()?.kind() == conformance::member::Kind::Etcd {
+        return Ok(None);
+    }
+    let member = Member::under_test(flags).await;
+    let mut client = member.client().await;
+    let mut revision = 0;
+    for number in 0..megabytes {
+        revision = client.put(format!("k{}", number % kept), vec![number; 1_000_000]).await?;
+    }
+    client.maintenance.hash(pb::HashRequest {}).await?;
+    assert!(file_bytes(&member) > u64::from(megabytes) * 1_000_000);
+    client.kv.compact(pb::CompactionRequest { revision, physical: false }).await?;
+    Ok(Some((member, client)))
+}
+
+const DEFRAGMENTED: &str = "finished defragmenting directory";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_defragmentation_waits_for_the_compaction_and_shrinks_the_file() -> Result<()> {
+    let slowly = ["--compaction-batch-limit=1", "--compaction-sleep-interval=300ms"];
+    let Some((mut member, mut client)) = sparse(&slowly, 12, 3).await? else { return Ok(()) };
+    client.maintenance.defragment(pb::DefragmentRequest {}).await?;
+    assert!(file_bytes(&member) < 4_000_000, "{}", file_bytes(&member));
+    assert_eq!(gauge(&member, "etcd_disk_defrag_inflight").await?, 0.0);
+    client.put("k", "afterwards").await?;
+    let keys = client.list("k").await?;
+    member.kill();
+    member.restart().await?;
+    assert!(keys.len() == 4 && member.client().await.list("k").await? == keys);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_defragmentation_that_a_snapshot_holds_up_answers_before_the_deadline() -> Result<()> {
+    let Some((member, mut client)) = sparse(&[], 16, 8).await? else { return Ok(()) };
+    let mut other = member.client().await;
+    let mut snapshot = other.maintenance.snapshot(pb::SnapshotRequest {}).await?.into_inner();
+    assert!(snapshot.message().await?.is_some());
+    let mut request = tonic::Request::new(pb::DefragmentRequest {});
+    request.set_timeout(std::time::Duration::from_secs(8));
+    client.maintenance.defragment(request).await?;
+    assert_eq!(gauge(&member, "etcd_disk_defrag_inflight").await?, 1.0);
+    while snapshot.message().await?.is_some() {}
+    member.log_with(DEFRAGMENTED).await;
+    assert!(file_bytes(&member) < 9_000_000, "{}", file_bytes(&member));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_stays_mostly_free_shrinks_by_itself() -> Result<()> {
+    let Some((member, _)) = sparse(&["--auto-defrag-delay=0s"], 70, 1).await? else {
+        return Ok(());
+    };
+    member.log_with(DEFRAGMENTED).await;
+    assert!(file_bytes(&member) < 2_000_000, "{}", file_bytes(&member));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_defragments_above_its_threshold() -> Result<()> {
+    let flags = ["--bootstrap-defrag-threshold-megabytes=3"];
+    let Some((mut member, _)) = sparse(&flags, 6, 1).await? else { return Ok(()) };
+    assert!(!member.log_with("finished scheduled compaction").await.contains(DEFRAGMENTED));
+    member.kill();
+    member.restart().await?;
+    member.log_with(DEFRAGMENTED).await;
+    assert!(file_bytes(&member) < 2_000_000, "{}", file_bytes(&member));
+    Ok(())
+}

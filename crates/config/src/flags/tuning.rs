@@ -26,8 +26,17 @@ pub(super) const FEATURES: &[Flag] = rows! { Group::Features;
     "An apply that takes longer is logged.";
     "bootstrap-defrag-threshold-megabytes",
     Kind::Uint("uint", |c| &mut c.bootstrap_defrag_threshold_megabytes),
-    Status::Harmless("the store reuses freed space by itself"),
+    Status::Built("in the background: the start does not wait"),
     "Defragment at start when that frees as many megabytes; 0 is off.";
+    "auto-defrag-percent", Kind::Uint("uint", |c| &mut c.auto_defrag_percent),
+    Status::Built("not a flag of etcd"),
+    "Defragment in the background when this share of the store's file stays free; 0 is off.";
+    "auto-defrag-delay", Kind::Duration(|c| &mut c.auto_defrag_delay),
+    Status::Built("not a flag of etcd"),
+    "Time for which that share must stay free.";
+    "disk-stall-timeout", Kind::Duration(|c| &mut c.disk_stall_timeout),
+    Status::Built("not a flag of etcd"),
+    "Exit when a write to the disk has not returned for this time; 0 waits for ever.";
     "downgrade-check-time", Kind::Duration(|c| &mut c.downgrade_check_time),
     Status::Built(""),
     "Time between two looks whether a downgrade is complete.";

@@ -159,6 +159,11 @@ series! {
             "Time of a defragmentation." ((0.1, 2.0, 13));
         defrag_blocking: histogram "etcd_disk_backend_defrag_blocking_duration_seconds"
             "Time for which a defragmentation kept others waiting." ((0.001, 2.0, 13));
+        defragmenting: gauge "etcd_disk_defrag_inflight" "1 during a defragmentation.";
+        free: gauges "oxetcd_disk_free_bytes"
+            "Free space on the disk of the log or the store, without the reserve." (&["of"]);
+        stalled: gauges "oxetcd_disk_stalled_seconds"
+            "Time for which a write to the log or the store has not returned." (&["of"]);
         readers: gauge "etcd_mvcc_db_open_read_transactions" "Open views of the store.";
         hash: histogram "etcd_mvcc_hash_duration_seconds" "Time to hash the whole store." (HASH);
         hash_rev: histogram "etcd_mvcc_hash_rev_duration_seconds"
@@ -229,8 +234,6 @@ series! {
             "A phase of bbolt's commits; this store has none." (DISK);
         spill: histogram "etcd_debugging_disk_backend_commit_spill_duration_seconds"
             "A phase of bbolt's commits; this store has none." (DISK);
-        defragmenting: gauge "etcd_disk_defrag_inflight"
-            "1 during a defragmentation, which here takes no time.";
         cache_hits: gauge "etcd_grpc_proxy_cache_hits_total" "Cache hits of the gRPC proxy.";
         cache_keys: gauge "etcd_grpc_proxy_cache_keys_total" "Keys in the cache of the gRPC proxy.";
         cache_misses: gauge "etcd_grpc_proxy_cache_misses_total" "Cache misses of the gRPC proxy.";

@@ -21,6 +21,10 @@ const PATIENCE: Duration = Duration::from_millis(500);
 const FULL_PAUSE: Duration = Duration::from_millis(100);
 /// Between two warnings of one.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
+/// What the log and `Status` say of it.
+const FULL: &str = "no space left on device, or no address space: writes are refused until there is some; \
+                    reads and deletes go on; make room on the disk, or delete keys, then run `etcdctl \
+                    compact` and `etcdctl defrag`";
 
 fn space(handle: &Handle) -> Space {
     let (allocated, in_use) = handle.progress.db_size();
@@ -29,6 +33,7 @@ fn space(handle: &Handle) -> Space {
         allocated,
         in_use,
         room: handle.progress.db_room(),
+        log_room: handle.room.log_room(),
         waiting: (handle.window.pending_bytes() + handle.progress.unsynced()) as u64,
     }
 }
@@ -85,7 +90,7 @@ pub(crate) fn while_full<T>(
     commit: impl Fn() -> Result<T, storage::Error>,
 ) -> Result<T, storage::Error> {
     loop {
-        let done = commit();
+        let done = handle.room.store_pulse.during(&commit);
         let is_full = matches!(done, Err(storage::Error::Full(_)));
         handle.room.disk_full.store(is_full, Ordering::Relaxed);
         let may_wait = !handle.progress.stopping()
@@ -99,14 +104,39 @@ pub(crate) fn while_full<T>(
     }
 }
 
+/// Measures the store and its disks.
+pub(crate) fn measure(handle: &Handle) -> Result<(), storage::Error> {
+    // Held throughout: an older measurement must not take the place of a newer one.
+    let mut volumes = handle.room.volumes.lock();
+    let (store, log) = volumes.look(handle.room.is_disk_full());
+    let size = handle.backend.size()?;
+    handle.progress.set_db_size(storage::Size { room: size.room.min(store.for_puts), ..size });
+    handle.room.store_free.store(store.in_all, Ordering::Relaxed);
+    handle.room.log_room.store(log.for_puts, Ordering::Relaxed);
+    for (of, free) in [("store", store), ("log", log)] {
+        let bytes = i64::try_from(free.for_puts).unwrap_or(i64::MAX);
+        handle.metrics.store.free.with_label_values(&[of]).set(bytes);
+    }
+    Ok(())
+}
+
+/// Describes a disk that is too full for a request of the largest size.
+pub fn trouble(handle: &Handle) -> Option<String> {
+    let is_short = space(handle).lacks_disk(handle.limits.request_bytes_max as u64);
+    (is_short || handle.room.is_disk_full()).then(|| FULL.to_owned())
+}
+
 fn warn(handle: &Handle) {
     let mut warned = handle.room.warned.lock();
     if warned.is_none_or(|last| last.elapsed() > WARNING_PAUSE) {
         *warned = Some(Instant::now());
+        let (allocated, in_use) = handle.progress.db_size();
         tracing::error!(
             "left-bytes" = handle.progress.db_room(),
-            "no space left on device, or no address space: writes are refused until there is some; \
-             reads and deletes go on"
+            "left-for-log-bytes" = handle.room.log_room(),
+            "current-db-size-bytes" = allocated,
+            "current-db-size-in-use-bytes" = in_use,
+            "{FULL}"
         );
     }
 }

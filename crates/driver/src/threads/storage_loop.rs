@@ -3,7 +3,7 @@
 
 use std::{
     sync::{Arc, mpsc},
-    time::{Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use api::ids::{LeaseId, RaftIndex, Term};
@@ -16,6 +16,11 @@ use crate::{
     fatal::fatal, handle::Handle, inbox::Inbox, metrics::Compactions,
     peers::receive::received_path, room,
 };
+
+/// Between two looks at the disks while nothing is committed: others fill them too.
+const IDLE_LOOK: Duration = Duration::from_secs(1);
+/// A commit that takes longer is worth a warning.
+const COMMIT_SLOW: Duration = Duration::from_secs(1);
 
 /// What can happen to the storage thread.
 pub(crate) enum StorageEvent {
@@ -38,13 +43,17 @@ pub(crate) enum StorageEvent {
     Stop,
 }
 
-/// Runs until [`StorageEvent::Stop`]. Sleeps without a deadline while there is nothing to do.
+/// Runs until [`StorageEvent::Stop`].
 pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
     let mut batch = Vec::new();
     let mut flush_at: Option<Instant> = None;
     let mut step_at = next_step(handle);
     loop {
-        inbox.drain(earliest(flush_at, step_at), &mut batch);
+        let look_at = Some(Instant::now() + IDLE_LOOK);
+        inbox.drain(earliest(look_at, earliest(flush_at, step_at)), &mut batch);
+        if is_due(look_at) {
+            refresh_size(handle);
+        }
         let mut flush_now = false;
         let mut stop = false;
         for event in batch.drain(..) {
@@ -137,10 +146,18 @@ fn count_step(compactions: &Compactions, began: Instant, removed: usize) {
 /// compactions).
 pub fn flush(handle: &Handle) {
     handle.progress.disarm_flush();
-    let began = Instant::now();
+    let (began, bytes) = (Instant::now(), handle.window.pending_bytes());
     match room::keeper::while_full(handle, || parts(handle).flush()) {
         Ok(None) => {}
         Ok(Some(flushed)) => {
+            if began.elapsed() > COMMIT_SLOW {
+                tracing::warn!(
+                    took = %config::GoDuration::from(began.elapsed()),
+                    "expected-duration" = %config::GoDuration::from(COMMIT_SLOW),
+                    bytes,
+                    "slow commit of the store"
+                );
+            }
             let took = began.elapsed().as_secs_f64();
             handle.metrics.backend_commit.observe(took);
             handle.metrics.store.write.observe(took);
@@ -167,6 +184,7 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     let bytes = std::fs::metadata(&path).map_or(0, |file| file.len());
     let mut spread = Spread::over(bytes);
     let imported = storage::image::import(&db).inspect(|op| {
+        handle.room.store_pulse().beat();
         spread.pass(handle.progress.stopping(), op.as_ref().map_or(0, Op::bytes));
     });
     let store = &handle.shared.store;
@@ -188,8 +206,7 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
 
 /// Reads the size of the store, for quota, status and metrics.
 pub(crate) fn refresh_size(handle: &Handle) {
-    match handle.backend.size() {
-        Ok(size) => handle.progress.set_db_size(size),
-        Err(error) => fatal("failed to read the size of the store", &error),
+    if let Err(error) = room::keeper::measure(handle) {
+        fatal("failed to read the size of the store", &error);
     }
 }

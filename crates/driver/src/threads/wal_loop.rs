@@ -21,6 +21,8 @@ pub(crate) type WalJob = LogJob<mpsc::Sender<()>>;
 const PREPARE_AFTER_BYTES: u64 = 24 << 20;
 /// Bytes a second at which that is done: the log would have to grow by 30 MB/s to overtake it.
 const PREPARE_RATE: f64 = (48 << 20) as f64;
+/// With less room than two segments none is prepared: it would take what the store needs sooner.
+const PREPARE_ROOM_BYTES: u64 = 128 << 20;
 /// A write and sync that takes longer is worth a warning.
 const SYNC_SLOW: Duration = Duration::from_secs(1);
 
@@ -85,7 +87,8 @@ impl Logger {
         log.hold_from(handle.progress.log_held_from());
         let syncs = log.stats().syncs;
         let began = Instant::now();
-        let done = log.step(jobs).unwrap_or_else(|failed| fatal(failed.what, &failed.error))?;
+        let done = handle.room.log_pulse().during(|| log.step(jobs));
+        let done = done.unwrap_or_else(|failed| fatal(failed.what, &failed.error))?;
         let elapsed = began.elapsed();
         let took = elapsed.as_secs_f64();
         match &done {
@@ -115,7 +118,9 @@ impl Logger {
             self.segments_cut = stats.segments_cut;
             self.segment_began_at = stats.bytes;
         }
-        if stats.bytes - self.segment_began_at > PREPARE_AFTER_BYTES {
+        if stats.bytes - self.segment_began_at > PREPARE_AFTER_BYTES
+            && handle.room.log_room() > PREPARE_ROOM_BYTES
+        {
             prepare_segment(&mut self.log, handle);
         }
     }

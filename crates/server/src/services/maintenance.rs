@@ -27,7 +27,7 @@ use driver::{auth::Caller, handle::Handle, room, status::Failure, threads::stora
 
 use crate::cluster_version::{self, downgrade};
 
-/// A transfer of leadership has no time limit but its client's.
+/// Transfers of leadership and defragmentations have no time limit but their client's.
 const UNTIL_THE_CLIENT_LEAVES: Duration = Duration::from_secs(u32::MAX as u64);
 
 type Snapshots = Pin<Box<dyn Stream<Item = Result<SnapshotResponse, Status>> + Send>>;
@@ -66,21 +66,21 @@ impl Maintenance for Services {
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusResponse>, Status> {
         self.0.require_user(&Caller::split(request).0).await?;
-        Ok(Response::new(status(&self.0)))
+        // A view of the store waits for a disk that hangs, which the thread of connections must not.
+        let handle = self.0.clone();
+        Ok(Response::new(blocking(move || Ok(status(&handle))).await?))
     }
 
-    /// Counts what has been given back, and answers: freed pages are used again as they are, there is
-    /// nothing worth a pause.
+    /// Answers when the space is given back, or after four fifths of the client's time: the copy is
+    /// slow on purpose, nobody waits for it, and a deadline that does for etcd must do here.
     async fn defragment(
         &self,
         request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
+        let deadline = front::grpc::deadline(&request.metadata().clone().into_headers());
         self.0.require_admin(&Caller::split(request).0).await?;
-        let began = Instant::now();
-        room::keeper::count(&self.0, || false).await;
-        tracing::info!("finished defragmenting: freed pages are reused without it");
-        self.0.metrics().store.defrag.observe(began.elapsed().as_secs_f64());
-        self.0.metrics().store.defrag_blocking.observe(0.0);
+        let patience = deadline.map_or(UNTIL_THE_CLIENT_LEAVES, |deadline| deadline / 5 * 4);
+        room::defrag::request(&self.0, patience).await?;
         Ok(Response::new(DefragmentResponse { header: Some(self.0.header(0)) }))
     }
 
@@ -176,8 +176,13 @@ fn status(handle: &Handle) -> StatusResponse {
         errors.push(Error::NoLeader.message().to_owned());
     }
     errors.extend(handle.shared().alarms.read().texts());
+    errors.extend(room::keeper::trouble(handle));
+    let hanging: Vec<String> = room::stalls::troubles(handle).collect();
+    let stored =
+        if hanging.is_empty() { cluster_version::storage::version(handle) } else { Ok(None) };
+    errors.extend(hanging);
     // The rest is what an operator of a damaged member needs to see.
-    let storage_version = cluster_version::storage::version(handle).unwrap_or_else(|failure| {
+    let storage_version = stored.unwrap_or_else(|failure| {
         errors.push(failure.message.into_owned());
         None
     });
