@@ -5,6 +5,7 @@ mod go;
 mod patroni;
 mod server;
 mod transcript;
+mod way_back;
 
 use std::path::Path;
 
@@ -53,6 +54,9 @@ pub(crate) fn run(parts: &[String]) -> Result<()> {
     }
     if wanted("rights") {
         compare_servers(&peers, &oxetcd, "rights", &["--calls", RIGHTS_CALLS])?;
+    }
+    if wanted("way-back") {
+        way_back::run(&peers.etcd_35.join("etcd"), &oxetcd)?;
     }
     // Not part of everything: it needs PostgreSQL.
     if parts.iter().any(|part| part == "patroni") {

@@ -6,7 +6,7 @@ pub(crate) const LAYERS: &[&[&str]] = &[
     &["api", "vfs", "bbolt", "checker", "gotext", "model", "mutants"],
     &["wal", "storage"],
     &["mvcc", "watch", "lease", "membership", "auth", "v2store"],
-    &["apply", "replica", "member", "backup"],
+    &["apply", "replica", "member", "backup", "export"],
     &[
         "bucket",
         "cli",

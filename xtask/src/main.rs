@@ -23,7 +23,7 @@ cargo xtask TASK
                     files and more
   codegen [--check] write (or check) crates/api/src/generated
   interop [PART..]  tests with a real etcd, the real etcdctl and other languages' clients; parts:
-                    clients, transcripts, ctl, ctl-v2, server-v2, differential,
+                    clients, transcripts, ctl, ctl-v2, server-v2, way-back, differential,
                     rights
   upgrade [COMMIT] [OPTION..]
                     build an earlier release and replace its members one by one by this one's, there

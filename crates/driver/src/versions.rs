@@ -9,6 +9,9 @@ use thiserror::Error;
 #[error("invalid downgrade target")]
 pub struct InvalidTarget;
 
+/// The oldest release that members of this one hand their data dirs to.
+pub const OLDEST_TARGET: Version = Version { major: 3, minor: 5, patch: 0 };
+
 /// This release.
 pub fn server() -> Version {
     Version::parse(version::SERVER).expect("the release names a version")
@@ -46,7 +49,9 @@ pub fn cluster_version(
             return Ok(None);
         }
         // A member may be of the target already: one of this release in a newer cluster is.
-        if Some(target) != below(current) || Some(target) < below(lowest) {
+        let is_own = lowest.minor_only() == server().minor_only();
+        let oldest = if is_own { Some(OLDEST_TARGET) } else { below(lowest) };
+        if Some(target) != below(current) || Some(target) < oldest {
             return Err(InvalidTarget);
         }
         return Ok(Some(target.minor_only()));
@@ -155,6 +160,7 @@ mod tests {
         };
         assert_eq!(decide("3.7.0", Some("3.7.1"), "3.6.0"), Ok(Some(v("3.6.0"))));
         assert_eq!(decide("3.6.0", Some("3.6.9"), "3.6.0"), Ok(None), "done");
+        assert_eq!(decide("3.6.0", Some("3.7.1"), "3.5.0"), Ok(Some(v("3.5.0"))));
         assert_eq!(decide("3.7.0", None, "3.6.0"), Ok(None));
         assert_eq!(decide("3.7.0", Some("3.7.1"), "3.5.0"), Err(InvalidTarget));
         assert_eq!(decide("3.7.0", Some("3.8.0"), "3.6.0"), Err(InvalidTarget));

@@ -9,3 +9,4 @@ mod proxy;
 mod sh;
 mod systemd;
 mod tls;
+mod way_back;

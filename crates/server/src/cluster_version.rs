@@ -3,8 +3,9 @@
 //!
 //! `driver::versions` is pure: what the versions of all members mean for the cluster. `monitor` asks the other
 //! members and proposes what was decided; `downgrade` answers the RPC; `storage` keeps the schema's
-//! version in the store.
+//! version in the store; `departure` leaves a data dir for the older release.
 
+pub(crate) mod departure;
 pub(crate) mod downgrade;
 pub(crate) mod monitor;
 pub(crate) mod storage;

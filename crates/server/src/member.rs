@@ -13,7 +13,9 @@ use driver::{
 };
 
 use crate::{
-    bootstrap, corruption, http,
+    bootstrap,
+    cluster_version::departure,
+    corruption, http,
     listen::{Bound, Listener},
     monitors, peer_listener, publish,
     settings::Settings,
@@ -99,6 +101,7 @@ impl Member {
             settings.name.clone(),
             settings.client_urls.clone(),
         ));
+        let lowered = handle.tasks().spawn(departure::follow(handle.clone()));
         tokio::select! {
             () = stop => handle.hand_over_leadership().await,
             () = handle.progress().wait_removed() => {
@@ -114,6 +117,7 @@ impl Member {
         handle.progress().set_peers_stopping();
         while peer_tasks.join_next().await.is_some() {}
         expiring.abort();
+        departure::export_if_due(&handle, settings, lowered.await.ok().flatten());
         handle.tracer().close().await;
     }
 }

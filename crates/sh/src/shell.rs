@@ -106,6 +106,11 @@ impl Shell {
     pub fn run(&mut self, line: &str) -> Result<(), Exit> {
         self.status = match self.text(line.as_bytes(), false) {
             Err(Stop::Exit(code)) => return Err(Exit(code)),
+            Err(stop @ Stop::Interrupted) => {
+                // Behind the ^C that the terminal shows.
+                eprintln!();
+                stop.code()
+            }
             ended => ended.unwrap_or_else(Stop::code),
         };
         Ok(())

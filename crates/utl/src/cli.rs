@@ -19,7 +19,7 @@ use crate::{
     bbolt_files, check, defrag, hashkv, migrate,
     open::Timeout,
     print::{Column, render},
-    rebuild, restore, snapshot,
+    rebuild, restore, snapshot, way_back,
 };
 
 pub(crate) type Command = ::cli::Command<Result<String, Ended>>;
@@ -79,6 +79,7 @@ static ROOT: Command = Command::parent(
         &CHECK,
         &COMPLETION,
         &DEFRAG,
+        &EXPORT,
         &HASHKV,
         &HELP,
         &MIGRATE,
@@ -159,6 +160,17 @@ static DEFRAG: Command =
         Kind::Text,
         "Required. Defragments a data directory not in use by etcd.",
     )]);
+
+/// Not a command of etcd.
+static EXPORT: Command = Command::new(
+    "export --data-dir {data dir}",
+    "Makes the data dir of a member that does not run one that etcd starts from",
+    |invocation| {
+        require(invocation, &["data-dir"])?;
+        Ok(way_back::run(&invocation.flags, timeout(invocation))?)
+    },
+)
+.flags(&[way_back::ALL_STOPPED, MEMBER_DIR, way_back::TARGET, WAL_DIR]);
 
 static HASHKV: Command =
     Command::new("hashkv <filename>", "Prints the KV history hash of a given file", |invocation| {

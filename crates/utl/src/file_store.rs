@@ -62,7 +62,12 @@ struct View<'a, S>(&'a FileStore<S>);
 impl<S: Source> ReadTx for View<'_, S> {
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error> {
         if bucket != Bucket::Meta {
-            return Err(Error::Engine("only the meta bucket is held in memory".into()));
+            let mut found = None;
+            self.scan(bucket, key, &mut |first, value| {
+                found = (first == key).then(|| value.to_vec().into());
+                ControlFlow::Break(())
+            })?;
+            return Ok(found);
         }
         Ok(self.0.meta.get(key).map(|value| Cow::Borrowed(&value[..])))
     }

@@ -23,6 +23,7 @@ mod progress;
 pub mod rebuild;
 pub mod restore;
 pub mod snapshot;
+mod way_back;
 
 use std::{ffi::OsString, process::ExitCode};
 

@@ -231,7 +231,7 @@ fn needed_by_log(data_dir: &Path) -> Result<Option<Version>, Failure> {
 }
 
 /// `3.6` of 3.6.0.
-fn short(version: Version) -> String {
+pub(crate) fn short(version: Version) -> String {
     format!("{}.{}", version.major, version.minor)
 }
 

@@ -14,6 +14,7 @@
 //! | [`measure`] | latencies of puts |
 //! | [`chaos`] | faults at random while the load runs |
 //! | [`upgrade`] | members of one release replaced by another's while the load runs |
+//! | [`way_back`] | from a real etcd to oxetcd and back |
 //! | [`backup`] | everything lost under load, and restored as it was at a second |
 //! | [`http`] | requests to what has no gRPC |
 //! | [`kept`] | data dirs that earlier releases left |
@@ -37,3 +38,4 @@ pub mod network;
 pub mod process;
 pub mod upgrade;
 pub mod volatile;
+pub mod way_back;

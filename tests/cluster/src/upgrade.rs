@@ -339,7 +339,7 @@ async fn join_empty(cluster: &mut Cluster, slot: usize) -> Result<()> {
 }
 
 /// Runs a command-line tool of a release on a file.
-fn tool(of: &Binary, arguments: &[&str], file: &Path) -> Result<()> {
+pub(crate) fn tool(of: &Binary, arguments: &[&str], file: &Path) -> Result<()> {
     // The name decides what the executable is; by its own it is what the first argument says.
     let output = Command::new(of.path()).arg0("oxetcd").args(arguments).arg(file).output()?;
     let told = String::from_utf8_lossy(&output.stderr);

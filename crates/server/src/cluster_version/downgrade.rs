@@ -96,7 +96,10 @@ fn judge(target: Version, current: Version, under_way: &Downgrade) -> Result<(),
     if Some(target) != decide::below(current) {
         return Err(Error::InvalidDowngradeTargetVersion);
     }
-    if under_way.enabled {
+    // Members of oxetcd go on from 3.6 to 3.5 without being replaced in between.
+    let goes_on = target == decide::OLDEST_TARGET
+        && Version::parse(&under_way.target_version) == Some(current);
+    if under_way.enabled && !goes_on {
         return Err(Error::DowngradeInProcess);
     }
     Ok(())
@@ -119,5 +122,8 @@ mod tests {
             assert_eq!(judge(v(target), current, &under_way), refused);
         }
         assert_eq!(judge(v("3.6.0"), current, &under_way), Err(Error::DowngradeInProcess));
+        assert_eq!(judge(v("3.5.0"), v("3.6.0"), &under_way), Ok(()));
+        let last = Downgrade { enabled: true, target_version: "3.5.0".into() };
+        assert_eq!(judge(v("3.4.0"), v("3.5.0"), &last), Err(Error::DowngradeInProcess));
     }
 }

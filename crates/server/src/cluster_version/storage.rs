@@ -2,7 +2,7 @@
 //! 3.6 on. Members of the cluster that read a snapshot of ours go by it.
 //!
 //! etcd refuses to lower it while its log holds what the older release cannot read. Ours can be
-//! lowered at once: no release of etcd opens our store, and the images made of it carry no log.
+//! lowered at once: an export has etcd begin behind those entries, and images carry no log.
 
 use membership::Version;
 use storage::{Op, schema::meta};
@@ -48,20 +48,16 @@ pub(crate) fn follow_cluster(handle: &Handle) -> Result<(), Failure> {
         storage_loop::flush(handle);
         tracing::info!("new-storage-version" = %target, "updated storage version");
     }
-    let membership = handle.shared().membership.read();
-    if membership.downgrade().enabled && version(handle)? == Some(target) {
-        let target_version = &membership.downgrade().target_version;
+    let downgrade = handle.shared().membership.read().downgrade().clone();
+    if downgrade.enabled && version(handle)? == Some(target) {
         tracing::info!(
-            "target-version" = %target_version,
+            "target-version" = %target,
             "server-version" = api::version::SERVER,
             "The server is ready to downgrade"
         );
-        tracing::warn!(
-            "target-version" = %target_version,
-            "no etcd opens this data dir; to go back, save a snapshot (etcdctl snapshot save), stop all \
-             members, restore it for each of them with the etcdutl of the older release (etcdutl \
-             snapshot restore), and start that release on the new data dirs"
-        );
+        if let Err(error) = export::check_v2_keys(&handle.shared().v2.read(), target) {
+            tracing::warn!(%error, "the data dir cannot be exported for that release as it is");
+        }
     }
     Ok(())
 }

@@ -1,0 +1,83 @@
+//! Writes etcd's database from a view of the store, with some records about the cluster changed.
+
+use std::{borrow::Cow, ops::ControlFlow, path::Path};
+
+use storage::{Backend, Bucket, Op, ReadTx, Visit, image::Image, mem::MemBackend};
+use vfs::{Fs, OpenMode};
+
+use crate::error::{Error, failed};
+
+/// The disk is told to begin after so many bytes, so that it works while the store is read.
+const WRITE_BACK_BYTES: u64 = 8 << 20;
+
+/// Writes and syncs the file; returns its size. The buckets of `changes` are held in memory.
+pub(crate) fn write(
+    fs: &dyn Fs,
+    path: &Path,
+    view: &dyn ReadTx,
+    changes: &[Op],
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<u64, Error> {
+    let mut buckets = Bucket::ALL.to_vec();
+    buckets.retain(|bucket| changes.iter().any(|op| op.bucket() == *bucket));
+    let mut rows = Vec::new();
+    for &bucket in &buckets {
+        view.scan(bucket, b"", &mut |key, value| {
+            rows.push(Op::Put { bucket, key: key.to_vec().into(), value: value.to_vec().into() });
+            ControlFlow::Continue(())
+        })?;
+    }
+    let copy = MemBackend::new();
+    copy.commit(&rows)?;
+    copy.commit(changes)?;
+    let changed = Changed { view, buckets, copy: copy.read()? };
+
+    let image = Image::plan(&changed)?;
+    let file = fs.open(path, OpenMode::Truncate).map_err(failed("open", path))?;
+    file.preallocate(image.bytes()).map_err(failed("make room for", path))?;
+    let (mut written, mut begun) = (0, 0);
+    image.write(&mut |chunk| {
+        file.write_at(&chunk, written)?;
+        written += chunk.len() as u64;
+        if written - begun >= WRITE_BACK_BYTES {
+            file.write_back(begun, written - begun);
+            begun = written;
+        }
+        progress(chunk.len() as u64, image.bytes());
+        Ok(())
+    })?;
+    file.sync_all().map_err(failed("sync", path))?;
+    Ok(written)
+}
+
+/// A view of which some buckets are read from a copy.
+struct Changed<'a> {
+    view: &'a dyn ReadTx,
+    buckets: Vec<Bucket>,
+    copy: Box<dyn ReadTx + 'a>,
+}
+
+impl Changed<'_> {
+    fn of(&self, bucket: Bucket) -> &dyn ReadTx {
+        if self.buckets.contains(&bucket) { &*self.copy } else { self.view }
+    }
+}
+
+impl ReadTx for Changed<'_> {
+    fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, storage::Error> {
+        self.of(bucket).get(bucket, key)
+    }
+
+    fn scan(
+        &self,
+        bucket: Bucket,
+        from: &[u8],
+        visit: &mut Visit<'_>,
+    ) -> Result<(), storage::Error> {
+        self.of(bucket).scan(bucket, from, visit)
+    }
+
+    fn forget(&self) {
+        self.view.forget();
+    }
+}

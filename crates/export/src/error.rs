@@ -1,0 +1,62 @@
+//! The reasons for which a data dir is not exported, each with the way on.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use membership::Version;
+
+const SETTLE: &str =
+    "start the member with oxetcd, stop it in order once it serves, and export again";
+
+/// A refused or failed export. oxetcd still starts from the data dir.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The target, or the cluster version, is none of the known releases.
+    #[error("version {}.{} cannot be exported: 3.5, 3.6 and 3.7 can", .0.major, .0.minor)]
+    UnknownRelease(Version),
+    /// Other members go by this cluster version, which is above the target.
+    #[error(
+        "the cluster is at version {}.{}, which an older etcd refuses: lower it first (etcdctl downgrade \
+         enable), or stop all members and export each with --all-stopped",
+        .0.major,
+        .0.minor
+    )]
+    ClusterIsNewer(Version),
+    /// The v2 store has this key, and the target has no v2 store.
+    #[error(
+        "the v2 store has data (such as {0:?}), which etcd 3.6 and later do not keep: delete it, or go \
+         back to 3.5"
+    )]
+    V2Keys(String),
+    /// The entry of this index is not applied yet, and is of a kind that the target must not get.
+    #[error("entry {0} of the log is {1}, which that release of etcd cannot apply here: {SETTLE}")]
+    Entry(u64, &'static str),
+    /// The store has applied nothing, or a snapshot of the leader is not in it yet.
+    #[error("the store, at entry {0}, lacks what the log begins with: {SETTLE}")]
+    StoreBehind(u64),
+    /// The log ends before the last entry of the store.
+    #[error("the store is at entry {0}, which the log lacks: see etcdutl check")]
+    LogBehind(u64),
+    /// The log cannot be read or written.
+    #[error("write-ahead log: {0}")]
+    Log(#[from] wal::Error),
+    /// The store cannot be read, or the database not written.
+    #[error(transparent)]
+    Store(#[from] storage::Error),
+    /// The members cannot be read.
+    #[error(transparent)]
+    Members(#[from] membership::LoadError),
+    /// The v2 store cannot be read.
+    #[error(transparent)]
+    V2(#[from] v2store::LoadError),
+    /// An action on a file failed.
+    #[error("{} {}: {}", .0, .1.display(), .2)]
+    File(&'static str, PathBuf, io::Error),
+}
+
+/// Names the action and the file of an error.
+pub(crate) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
+    move |error| Error::File(action, path.to_owned(), error)
+}

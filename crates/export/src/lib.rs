@@ -1,0 +1,136 @@
+//! Makes the data dir of a stopped member one that etcd starts from, in place (docs/way-back.md).
+//!
+//! The log is etcd's already and stays, so the member keeps its id, its vote and every entry that it has
+//! acknowledged. Each step is durable before the next:
+//!
+//! ```text
+//! 1  the store as etcd's database, under a temporary name
+//! 2  a `.snap` file, then its record in the log   etcd does not replay what is before it: entries that
+//!                                                 it may not know, such as a higher cluster version
+//! 3  the database renamed to `db`                 from here on etcd starts
+//! 4  the store renamed to `oxetcd.exported`       from here on oxetcd adopts `db` at its start
+//! ```
+//!
+//! **Architecture invariant:** the store is only read. After a crash at any point oxetcd starts with all
+//! its data, and the export can be repeated. Between 3 and 4 there are two databases; each is a prefix of
+//! the one log, and neither program starts from one that the log has left behind.
+
+mod database;
+mod error;
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use api::{
+    ids::{RaftIndex, Term},
+    raftpb::{Snapshot, SnapshotMetadata},
+    walpb,
+};
+use membership::Version;
+use storage::{
+    ReadTx,
+    engine::{DB_NAME, STORE_NAME},
+};
+use vfs::{Fs, OpenMode};
+use wal::Wal;
+
+use error::failed;
+use plan::Plan;
+
+pub use error::Error;
+pub use plan::{NEWEST, OLDEST, Target, check_v2_keys};
+
+/// The name of the store in `member/snap` once it is exported.
+pub const EXPORTED_NAME: &str = "oxetcd.exported";
+/// The names of unfinished files. A start of either program removes what begins with `tmp`.
+const UNFINISHED_DB: &str = "tmp-export-db";
+const UNFINISHED_SNAP: &str = "tmp-export-snap";
+
+/// The files of a member.
+pub struct Files {
+    fs: Arc<dyn Fs>,
+    snap_dir: PathBuf,
+    wal_dir: PathBuf,
+    wal_options: wal::Options,
+}
+
+impl Files {
+    /// Names `member/snap` of the data dir, and the folder of the log.
+    pub fn new(fs: Arc<dyn Fs>, snap_dir: PathBuf, wal_dir: PathBuf) -> Files {
+        let wal_options = wal::Options { zero_fill: false, ..wal::Options::default() };
+        Files { fs, snap_dir, wal_dir, wal_options }
+    }
+
+    /// Returns `member/snap`.
+    pub fn snap_dir(&self) -> &Path {
+        &self.snap_dir
+    }
+}
+
+/// The result of an export.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Exported {
+    /// The release that the data dir is for.
+    pub release: Version,
+    /// The last entry in the database.
+    pub index: RaftIndex,
+    /// The size of the database.
+    pub bytes: u64,
+}
+
+/// Exports a view of a store that nobody writes any more. `progress` is told the bytes of each piece of
+/// the database, and those of the whole.
+pub fn export(
+    files: &Files,
+    view: &dyn ReadTx,
+    target: Target,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<Exported, Error> {
+    let fs = &*files.fs;
+    let records = Wal::newest_snapshots(fs, &files.wal_dir)?;
+    let start = records.into_iter().max_by_key(|record| record.index).unwrap_or_default();
+    // The locks of the log keep both programs away until the end.
+    let options = files.wal_options.clone();
+    let (mut wal, log) = Wal::open(files.fs.clone(), &files.wal_dir, &start, options)?;
+    let plan = Plan::make(view, &start, &log, target)?;
+
+    let [store, aside, db] =
+        [STORE_NAME, EXPORTED_NAME, UNFINISHED_DB].map(|name| files.snap_dir.join(name));
+    let has_store = fs.exists(&store).map_err(failed("stat", &store))?;
+    if has_store {
+        fs.remove_dir_all(&aside).map_err(failed("remove", &aside))?;
+    }
+    let bytes = database::write(fs, &db, view, &plan.changes, progress).inspect_err(|_| {
+        // The first error is the one to tell; a full disk gets its room back.
+        let _ = fs.remove(&db);
+    })?;
+    write_snap(files, &plan.cut, plan.v2_store)?;
+    wal.save(Some(&plan.hard_state), &[])?;
+    wal.save_snapshot(&plan.cut)?;
+    rename(files, &db, DB_NAME)?;
+    if has_store {
+        rename(files, &store, EXPORTED_NAME)?;
+    }
+    Ok(Exported { release: plan.release, index: plan.applied, bytes })
+}
+
+/// Writes a `.snap` file. One of that name may be there and counted on: it is replaced in one step.
+fn write_snap(files: &Files, cut: &walpb::Snapshot, v2_store: String) -> Result<(), Error> {
+    let walpb::Snapshot { index, term, conf_state } = cut.clone();
+    let metadata = Some(SnapshotMetadata { conf_state, index, term });
+    let content = wal::snap::encode(&Snapshot { data: v2_store.into(), metadata });
+    let path = files.snap_dir.join(UNFINISHED_SNAP);
+    let file = files.fs.open(&path, OpenMode::Truncate).map_err(failed("open", &path))?;
+    file.write_at(&content, 0).and_then(|()| file.sync_all()).map_err(failed("write", &path))?;
+    rename(files, &path, &wal::snap::name(Term(term), RaftIndex(index)))
+}
+
+fn rename(files: &Files, from: &Path, name: &str) -> Result<(), Error> {
+    files.fs.rename(from, &files.snap_dir.join(name)).map_err(failed("rename", from))?;
+    files.fs.sync_dir(&files.snap_dir).map_err(failed("sync", &files.snap_dir))
+}

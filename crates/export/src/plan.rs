@@ -1,0 +1,186 @@
+//! Decides whether a release of etcd can go on from a store and its log, and what it has to be given.
+
+use api::{
+    etcdserverpb::InternalRaftRequest,
+    ids::{ClusterId, MemberId, RaftIndex, Term},
+    raftpb::{Entry, EntryType, HardState},
+    walpb,
+};
+use membership::{Downgrade, Membership, Version};
+use prost::Message;
+use storage::{Op, ReadTx, schema::meta};
+
+use crate::error::Error;
+
+/// The oldest release that is exported for: the last with v2 keys and without a storage version.
+pub const OLDEST: Version = Version { major: 3, minor: 5, patch: 0 };
+/// The newest release whose files are known.
+pub const NEWEST: Version = Version { major: 3, minor: 7, patch: 0 };
+
+/// The etcd that is to start from the data dir.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Target {
+    /// Its release; without one, that of the cluster version.
+    pub release: Option<Version>,
+    /// All members are stopped and are exported alike, so the cluster version may be lowered here.
+    pub all_stopped: bool,
+}
+
+/// Everything that an export writes beside the rows of the store.
+pub(crate) struct Plan {
+    pub(crate) release: Version,
+    pub(crate) applied: RaftIndex,
+    /// Records in which the database differs from the store.
+    pub(crate) changes: Vec<Op>,
+    /// The place from which etcd reads the log.
+    pub(crate) cut: walpb::Snapshot,
+    /// The content of the `.snap` file, from which 3.5 reads its members.
+    pub(crate) v2_store: String,
+    /// A state that makes the record of the cut count.
+    pub(crate) hard_state: HardState,
+}
+
+impl Plan {
+    /// Plans for a log that was read from `start` on.
+    pub(crate) fn make(
+        view: &dyn ReadTx,
+        start: &walpb::Snapshot,
+        log: &wal::Recovered,
+        target: Target,
+    ) -> Result<Plan, Error> {
+        let (applied, _) = meta::read_consistent(view)?.unwrap_or_default();
+        let mut members = Membership::load(view, ClusterId(log.metadata.cluster_id), usize::MAX)?;
+        if applied.0 < start.index || members.members().next().is_none() {
+            return Err(Error::StoreBehind(applied.0));
+        }
+        let split = log.entries.split_at_checked((applied.0 - start.index) as usize);
+        let (stored, waiting) = split.ok_or(Error::LogBehind(applied.0))?;
+
+        let cluster = members.cluster_version().map_or(OLDEST, Version::minor_only).max(OLDEST);
+        let release = target.release.unwrap_or(cluster);
+        for version in [release, cluster] {
+            if !(OLDEST..=NEWEST).contains(&version) {
+                return Err(Error::UnknownRelease(version));
+            }
+        }
+        let v2 = v2store::Store::load(view)?;
+        check_v2_keys(&v2, release)?;
+        let lowers = release < cluster;
+        waiting.iter().try_for_each(|entry| check_waiting(entry, release, lowers))?;
+
+        let mut changes = Vec::new();
+        if lowers {
+            if !target.all_stopped && !members.is_only(MemberId(log.metadata.node_id)) {
+                return Err(Error::ClusterIsNewer(cluster));
+            }
+            members.set_version(release, &mut changes);
+            members.set_downgrade(Downgrade::default(), &mut changes);
+        }
+        // A store that came from 3.4 lacks raft's configuration and the term.
+        members.store_all(&mut changes);
+        let end = |entries: &[Entry]| {
+            entries.last().map_or((start.index, start.term), |last| (last.index, last.term))
+        };
+        let (_, applied_term) = end(stored);
+        changes.extend(meta::put_consistent(applied, Term(applied_term)));
+        changes.push(match release.min(cluster) {
+            OLDEST => meta::delete_storage_version(),
+            version => meta::put_storage_version(&version.to_string()),
+        });
+
+        // etcd drops entries that a later leader has overwritten only if it reads a newer entry behind
+        // the cut. So one is left there where that does no harm.
+        let (index, term) = end(match stored {
+            [before @ .., last] if waiting.is_empty() && may_be_replayed(last, &v2) => before,
+            _ => stored,
+        });
+        Ok(Plan {
+            release,
+            applied,
+            changes,
+            cut: walpb::Snapshot { index, term, conf_state: Some(members.conf_state()) },
+            v2_store: v2.save(&members.to_v2_node()),
+            // An entry in the store was committed, even if that word of the log was lost.
+            hard_state: HardState {
+                commit: log.hard_state.commit.max(applied.0),
+                term: log.hard_state.term.max(applied_term),
+                vote: log.hard_state.vote,
+            },
+        })
+    }
+}
+
+/// Refuses keys, users and roles of the v2 API for a release without it.
+pub fn check_v2_keys(store: &v2store::Store, release: Version) -> Result<(), Error> {
+    match first_v2_key(store) {
+        Some(key) if release > OLDEST => Err(Error::V2Keys(key)),
+        _ => Ok(()),
+    }
+}
+
+/// Looks where etcd 3.6 does before it refuses to start.
+fn first_v2_key(store: &v2store::Store) -> Option<String> {
+    ["/1", "/2/users", "/2/roles"].into_iter().find_map(|folder| {
+        let listed = store.get(folder, false, 0).ok()?;
+        // Clients do not see the first part.
+        Some(listed.below.first()?.1.key["/1".len()..].to_owned())
+    })
+}
+
+/// The kinds of entries that releases differ about.
+enum Kind {
+    /// etcd passes over it if its database has it.
+    Plain,
+    Attributes,
+    Members,
+    ClusterVersion(Option<Version>),
+    Downgrade,
+    /// etcd's own test of downgrades, an entry that claims to be of this version.
+    Test(Option<Version>),
+    V2,
+}
+
+fn kind(entry: &Entry) -> Kind {
+    if entry.r#type != EntryType::EntryNormal as i32 {
+        return Kind::Members;
+    }
+    if entry.data.is_empty() {
+        return Kind::Plain;
+    }
+    use InternalRaftRequest as Request;
+    match Request::decode(entry.data.clone()) {
+        Err(_) | Ok(Request { header: None, .. }) => Kind::V2,
+        Ok(Request { cluster_version_set: Some(set), .. }) => {
+            Kind::ClusterVersion(Version::parse(&set.ver))
+        }
+        Ok(Request { downgrade_version_test: Some(test), .. }) => {
+            Kind::Test(Version::parse(&test.ver))
+        }
+        Ok(Request { downgrade_info_set: Some(_), .. }) => Kind::Downgrade,
+        Ok(Request { cluster_member_attr_set: Some(_), .. }) => Kind::Attributes,
+        Ok(_) => Kind::Plain,
+    }
+}
+
+/// Refuses an entry that etcd would have to apply, and cannot. `lowers`: the export lowers the cluster
+/// version, and has judged the cluster by the store for that.
+fn check_waiting(entry: &Entry, release: Version, lowers: bool) -> Result<(), Error> {
+    let what = match kind(entry) {
+        Kind::V2 if release > OLDEST => "a request of the v2 API",
+        Kind::ClusterVersion(version) if version > Some(release) => "a higher cluster version",
+        Kind::Test(version) if version > Some(release) || release == OLDEST => "of a newer release",
+        Kind::Members | Kind::Downgrade if lowers => "a change of the cluster",
+        _ => return Ok(()),
+    };
+    Err(Error::Entry(entry.index, what))
+}
+
+/// Tells whether an entry that the store has may be read once more.
+fn may_be_replayed(entry: &Entry, v2: &v2store::Store) -> bool {
+    match kind(entry) {
+        Kind::Plain => true,
+        // It would count twice in the index of the v2 store.
+        Kind::Attributes => first_v2_key(v2).is_none(),
+        _ => false,
+    }
+}

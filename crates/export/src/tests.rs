@@ -1,0 +1,173 @@
+//! Exports on a disk in memory, which fails and loses power.
+
+use api::{
+    etcdserverpb::InternalRaftRequest,
+    ids::{ClusterId, MemberId},
+    membershippb::ClusterVersionSetRequest,
+    raftpb::{ConfState, Entry, HardState},
+};
+use membership::{Member, Membership};
+use prost::Message;
+use storage::{Backend, mem::MemBackend, schema::meta};
+use vfs::{
+    fault::{Fault, FaultFs, Operation},
+    mem::MemFs,
+};
+
+use super::*;
+
+const APPLIED: u64 = 3;
+const TO_OLDEST: Target = Target { release: Some(OLDEST), all_stopped: false };
+
+/// A member of a cluster at 3.7 whose log has lost its last commit index.
+#[derive(Clone)]
+struct Stopped {
+    disk: MemFs,
+    store: Arc<MemBackend>,
+}
+
+fn files(fs: impl Fs + 'static) -> Files {
+    let wal_options = wal::Options { segment_bytes: 4096, ..wal::Options::default() };
+    Files { fs: Arc::new(fs), snap_dir: "/snap".into(), wal_dir: "/wal".into(), wal_options }
+}
+
+impl Stopped {
+    /// `waiting` is the data of entries behind those of the store.
+    fn new(members: u64, waiting: &[Vec<u8>]) -> Stopped {
+        let (disk, store) = (MemFs::new(), Arc::new(MemBackend::new()));
+        let Files { fs, snap_dir, wal_dir, wal_options } = files(disk.clone());
+        fs.create_dir_all(&snap_dir.join(STORE_NAME)).unwrap();
+        fs.sync_dir(&snap_dir).unwrap();
+        let metadata = walpb::Metadata { node_id: 1, cluster_id: 9 };
+        let mut log = Wal::create(fs, &wal_dir, &metadata, wal_options).unwrap();
+        let data = [&vec![Vec::new(); APPLIED as usize], waiting].concat();
+        for (index, data) in (1..).zip(data) {
+            let entry = Entry { term: 2, index, data: data.into(), ..Entry::default() };
+            log.save(Some(&HardState { term: 2, vote: 1, commit: 1 }), &[entry]).unwrap();
+        }
+        let members = (1..=members).map(|id| Member { id: MemberId(id), ..Member::default() });
+        let mut members = Membership::from_members(ClusterId(9), 1, members.collect::<Vec<_>>());
+        let mut ops = meta::put_consistent(RaftIndex(APPLIED), Term(2)).to_vec();
+        members.set_version(NEWEST, &mut ops);
+        members.store_all(&mut ops);
+        ops.push(meta::put_storage_version("3.7.0"));
+        store.commit(&ops).unwrap();
+        Stopped { disk, store }
+    }
+
+    fn export(&self, target: Target) -> Result<Exported, Error> {
+        self.export_on(self.disk.clone(), target)
+    }
+
+    fn export_on(&self, fs: impl Fs + 'static, target: Target) -> Result<Exported, Error> {
+        export(&files(fs), &*self.store.read().unwrap(), target, &mut |_, _| {})
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.disk.exists(&Path::new("/snap").join(name)).unwrap()
+    }
+
+    /// Reads the files as etcd 3.5 does; returns the indexes of the entries that it replays.
+    fn open_as_oldest(&self) -> Vec<u64> {
+        let Files { fs, snap_dir, wal_dir, .. } = files(self.disk.clone());
+        let (file, db) = (fs.read(&snap_dir.join(DB_NAME)).unwrap(), MemBackend::new());
+        storage::image::restore(&db, &bbolt::Db::open(&file[..]).unwrap()).unwrap();
+        let view = db.read().unwrap();
+        assert_eq!(meta::read_storage_version(&*view).unwrap(), None);
+        assert_eq!(meta::read_consistent(&*view).unwrap(), Some((RaftIndex(APPLIED), Term(2))));
+        let members = Membership::load(&*view, ClusterId(9), 1).unwrap();
+        assert_eq!(members.cluster_version(), Some(OLDEST));
+        let cut = Wal::valid_snapshots(&*fs, &wal_dir).unwrap().pop().unwrap();
+        let snap = wal::snap::newest(&*fs, &snap_dir, |_| true).unwrap();
+        assert_eq!(snap.metadata.unwrap().index, cut.index);
+        assert!(String::from_utf8_lossy(&snap.data).contains(&members.to_v2_node()));
+        let log = Wal::read_only(&*fs, &wal_dir, &cut).unwrap();
+        assert_eq!(log.hard_state, HardState { term: 2, vote: 1, commit: APPLIED });
+        log.entries.iter().map(|entry| entry.index).collect()
+    }
+}
+
+#[test]
+fn a_failure_and_a_power_loss_at_any_step_leave_the_store_or_a_whole_export() {
+    use Operation::{Open, Preallocate, Remove, Rename, Sync, SyncDir, Write};
+    for operation in [Open, Write, Preallocate, Sync, SyncDir, Rename, Remove] {
+        for nth in 1.. {
+            let member = Stopped::new(1, &[vec![], vec![]]);
+            let faulty = FaultFs::new(Arc::new(member.disk.clone()));
+            faulty.fail(operation, nth, Fault::ShortWrite(5));
+            let done = member.export_on(faulty.clone(), TO_OLDEST).is_ok();
+            for seed in 0..8 {
+                let after = Stopped { disk: member.disk.crash_clone(seed), ..member.clone() };
+                if after.has(DB_NAME) {
+                    after.open_as_oldest();
+                }
+                if !done && after.has(STORE_NAME) {
+                    after.export(TO_OLDEST).unwrap();
+                }
+                assert!(after.has(EXPORTED_NAME) && !after.has(STORE_NAME), "{operation:?} {nth}");
+                assert_eq!(after.open_as_oldest(), [4, 5]);
+            }
+            if !faulty.exhausted() {
+                assert!(done && nth > 1, "{operation:?}");
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn the_version_of_several_members_is_lowered_only_when_all_are_stopped() {
+    let member = Stopped::new(3, &[]);
+    assert!(matches!(member.export(TO_OLDEST), Err(Error::ClusterIsNewer(NEWEST))));
+    assert_eq!(member.disk.list(Path::new("/snap")).unwrap(), [STORE_NAME]);
+    member.export(Target { all_stopped: true, ..TO_OLDEST }).unwrap();
+    assert_eq!(member.open_as_oldest(), [APPLIED], "one entry stays behind the cut");
+    assert_eq!(Stopped::new(3, &[]).export(Target::default()).unwrap().release, NEWEST);
+}
+
+#[test]
+fn waiting_entries_are_refused_for_the_release_that_cannot_apply_them() {
+    let version = InternalRaftRequest {
+        header: Some(Default::default()),
+        cluster_version_set: Some(ClusterVersionSetRequest { ver: "3.7.0".into() }),
+        ..Default::default()
+    };
+    let v2 = b"\x08\x01\x12\x03PUT\x1a\x04/1/a".to_vec();
+    for (data, refusing, taking) in [
+        (version.encode_to_vec(), TO_OLDEST, Target::default()),
+        (v2, Target::default(), TO_OLDEST),
+    ] {
+        let member = Stopped::new(1, &[data]);
+        assert!(matches!(member.export(refusing), Err(Error::Entry(4, _))));
+        member.export(taking).unwrap();
+    }
+}
+
+#[test]
+fn keys_of_the_v2_api_go_to_3_5_alone() {
+    let member = Stopped::new(1, &[]);
+    let (mut v2, mut ops) = (v2store::Store::new(), Vec::new());
+    v2.set("/1/old", false, "kept", v2store::Ttl { expire: None, refresh: false, now: 0 }).unwrap();
+    v2.take_ops(&mut ops);
+    member.store.commit(&ops).unwrap();
+    assert!(matches!(member.export(Target::default()), Err(Error::V2Keys(key)) if key == "/old"));
+    member.export(TO_OLDEST).unwrap();
+    let snap = wal::snap::newest(&member.disk, Path::new("/snap"), |_| true).unwrap();
+    let kept = v2store::Store::recover(&snap.data).unwrap().get("/1/old", false, 0).unwrap();
+    assert_eq!(kept.node.value.as_deref(), Some("kept"));
+}
+
+#[test]
+fn a_log_that_is_in_use_or_does_not_meet_the_store_is_refused() {
+    let member = Stopped::new(1, &[]);
+    let Files { fs, wal_dir, wal_options, .. } = files(member.disk.clone());
+    let (mut log, _) = Wal::open(fs, &wal_dir, &Default::default(), wal_options).unwrap();
+    assert!(matches!(member.export(TO_OLDEST), Err(Error::Log(_))));
+    let conf_state = Some(ConfState::default());
+    log.save_snapshot(&walpb::Snapshot { index: 8, term: 2, conf_state }).unwrap();
+    log.save(Some(&HardState { term: 2, vote: 1, commit: 8 }), &[]).unwrap();
+    log.close().unwrap();
+    assert!(matches!(member.export(TO_OLDEST), Err(Error::StoreBehind(APPLIED))));
+    member.store.commit(&meta::put_consistent(RaftIndex(9), Term(2))).unwrap();
+    assert!(matches!(member.export(TO_OLDEST), Err(Error::LogBehind(9))));
+}

@@ -1,0 +1,32 @@
+//! Goes from a real etcd to oxetcd and back: `cargo run -p cluster --bin way_back`, or
+//! `cargo xtask interop way-back` for every release. With `--megabytes 2000` it times an export instead.
+
+use anyhow::Result;
+use clap::Parser;
+use cluster::{binary::Binary, way_back::Programs};
+
+/// Members of oxetcd become members of etcd, on their data dirs.
+#[derive(Parser)]
+struct Arguments {
+    /// The real etcd: `etcd` or a path.
+    #[arg(long, default_value = "etcd")]
+    etcd: String,
+    /// The executable under test: `oxetcd` or a path.
+    #[arg(long, default_value = "oxetcd")]
+    oxetcd: String,
+    /// Requests a second during the journey.
+    #[arg(long, default_value_t = 400)]
+    rate: u32,
+    /// Only time the export of one member with so many megabytes of values.
+    #[arg(long)]
+    megabytes: Option<u32>,
+}
+
+fn main() -> Result<()> {
+    let Arguments { etcd, oxetcd, rate, megabytes } = Arguments::parse();
+    let programs = Programs { etcd: Binary::named(&etcd)?, oxetcd: Binary::named(&oxetcd)? };
+    match megabytes {
+        Some(megabytes) => programs.all_at_once(1, megabytes),
+        None => programs.all_at_once(3, 1).and_then(|()| programs.journey(rate)),
+    }
+}

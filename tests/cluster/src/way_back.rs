@@ -1,0 +1,190 @@
+//! The ways from oxetcd back to a real etcd, as docs/way-back.md tells them to users.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+
+use crate::{
+    binary::Binary,
+    cluster::{Cluster, Options, READY_LIMIT, until},
+    http,
+    judgement::Evidence,
+    load::{self, Clock, Load},
+    measure,
+    upgrade::tool,
+};
+
+/// How long clients have the cluster to themselves after each step.
+const CALM: Duration = Duration::from_secs(1);
+/// A leader of etcd looks every 5 s whether it can end a downgrade.
+const DOWNGRADE_CHECK: Duration = Duration::from_secs(6);
+/// The size of the values that fill a store: that of a small Kubernetes object.
+const VALUE_BYTES: u32 = 4000;
+
+/// The two programs.
+#[derive(Clone, Debug)]
+pub struct Programs {
+    /// A real etcd.
+    pub etcd: Binary,
+    /// The executable under test.
+    pub oxetcd: Binary,
+}
+
+/// The way in which a member is taken from one program to the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Way {
+    Stopped,
+    StoppedAndExported,
+    KilledAndExported,
+}
+
+impl Programs {
+    /// Takes three members of etcd to oxetcd and back, one by one, under `rate` requests a second; judges
+    /// all that clients saw.
+    pub fn journey(&self, rate: u32) -> Result<()> {
+        let options = Options::of(self.etcd.clone(), 3).flag("--snapshot-count=500");
+        let evidence = Cluster::with(options, async |cluster| {
+            let plan = load::Plan { rate, kept_leases: 4, keep: 1000, ..load::Plan::default() };
+            let load = Load::start(cluster.servers(), plan, Clock::start());
+            load.write_large();
+            wait_version(cluster, self.etcd.release()).await?;
+            for slot in 0..3 {
+                self.replace(cluster, &load, slot, Way::Stopped, &self.oxetcd).await?;
+            }
+            wait_version(cluster, self.oxetcd.release()).await?;
+            let orderly = self.downgrade(cluster).await?;
+            self.replace(cluster, &load, 0, orderly, &self.etcd).await?;
+            until(async || cluster.move_leader(0).await, READY_LIMIT).await?;
+            tokio::time::sleep(DOWNGRADE_CHECK).await;
+            self.replace(cluster, &load, 1, Way::KilledAndExported, &self.etcd).await?;
+            until(async || cluster.move_leader(2).await, READY_LIMIT).await?;
+            self.replace(cluster, &load, 2, orderly, &self.etcd).await?;
+            // A second try on a data dir that has the remains of the first.
+            self.replace(cluster, &load, 0, Way::Stopped, &self.oxetcd).await?;
+            self.replace(cluster, &load, 0, Way::StoppedAndExported, &self.etcd).await?;
+            ensure!(load.lost_leases() == 0, "leases ended though a client kept them alive");
+            let evidence = Evidence::collect(cluster, load).await;
+            ensure_no_crash(cluster)?;
+            Ok(evidence)
+        })?;
+        let judgement = evidence.judge(None)?;
+        print!("{judgement}");
+        ensure!(judgement.is_ok(), "clients saw what must not be");
+        println!("journey with {}: PASSED, writes lost: 0", self.etcd.describe());
+        Ok(())
+    }
+
+    /// Fills a new cluster of oxetcd, stops it, times the export of each member, and has etcd go on.
+    pub fn all_at_once(&self, members: usize, megabytes: u32) -> Result<()> {
+        let quota = (u64::from(megabytes) * 4 + 1000) << 20;
+        let options = Options::of(self.oxetcd.clone(), members);
+        Cluster::with(options.flag(&format!("--quota-backend-bytes={quota}")), async |cluster| {
+            let count = megabytes * (1_000_000 / VALUE_BYTES);
+            measure::fill(cluster.connection(0), 64, count, VALUE_BYTES as usize).await?;
+            wait_version(cluster, self.oxetcd.release()).await?;
+            let before = cluster.wait_equal(READY_LIMIT).await?;
+            for slot in 0..members {
+                cluster.member(slot).terminate().await?;
+            }
+            let mut longest = Duration::ZERO;
+            for slot in 0..members {
+                let began = Instant::now();
+                self.export(cluster, slot, members > 1)?;
+                longest = longest.max(began.elapsed());
+                cluster.member(slot).install(&self.etcd);
+                cluster.member(slot).start()?;
+            }
+            cluster.wait_ready(READY_LIMIT).await?;
+            let after = cluster.wait_equal(READY_LIMIT).await?;
+            ensure!(before == after, "revision and hash: {before:?} before, {after:?} after");
+            cluster.connection(0).put("after", "the export").await?;
+            ensure_no_crash(cluster)?;
+            let file = cluster.connection(0).status().await?.db_size / 1_000_000;
+            println!(
+                "export of {members} x {megabytes} MB (database: {file} MB) for {}: PASSED, \
+                 {longest:.1?} a member, HashKV equal",
+                self.etcd.describe()
+            );
+            Ok(())
+        })
+    }
+
+    /// Lowers the cluster version to that of etcd; returns the way of a member that stops in order.
+    async fn downgrade(&self, cluster: &mut Cluster) -> Result<Way> {
+        let mut way = Way::StoppedAndExported;
+        for minor in (self.etcd.release().1..self.oxetcd.release().1).rev() {
+            let (url, target) = (cluster.member(0).client_url().to_owned(), format!("3.{minor}"));
+            tool(
+                &self.oxetcd,
+                &["ctl", "--endpoints", &url, "downgrade", "enable"],
+                target.as_ref(),
+            )?;
+            let ready = format!(r#"ready to downgrade","target-version":"{target}.0""#);
+            for slot in 0..3 {
+                let told = async || {
+                    ensure!(cluster.member(slot).log().contains(&ready), "{slot} is not ready");
+                    Ok(())
+                };
+                until(told, READY_LIMIT).await?;
+            }
+            println!("  downgrade enable {target}: all members are ready");
+            way = Way::Stopped;
+        }
+        Ok(way)
+    }
+
+    async fn replace(
+        &self,
+        cluster: &mut Cluster,
+        load: &Load,
+        slot: usize,
+        way: Way,
+        by: &Binary,
+    ) -> Result<()> {
+        let began = Instant::now();
+        match way {
+            Way::KilledAndExported => cluster.member(slot).kill(),
+            _ => cluster.member(slot).terminate().await?,
+        }
+        if way != Way::Stopped {
+            self.export(cluster, slot, false)?;
+        }
+        cluster.member(slot).install(by);
+        cluster.member(slot).start()?;
+        cluster.wait_member(slot, Instant::now() + READY_LIMIT).await?;
+        let away = began.elapsed();
+        tokio::time::sleep(CALM).await;
+        let revision = load.newest();
+        cluster.wait_equal_at(revision, READY_LIMIT).await?;
+        println!(
+            "  {slot}: {way:?}, {} serves after {away:.1?}; equal at {revision}",
+            by.describe()
+        );
+        ensure_no_crash(cluster)
+    }
+
+    fn export(&self, cluster: &mut Cluster, slot: usize, all_stopped: bool) -> Result<()> {
+        let target = format!("--target-version=3.{}", self.etcd.release().1);
+        let all_stopped = format!("--all-stopped={all_stopped}");
+        let words = ["utl", "export", &target, &all_stopped, "--data-dir"];
+        tool(&self.oxetcd, &words, &cluster.member(slot).data_dir())
+    }
+}
+
+fn ensure_no_crash(cluster: &mut Cluster) -> Result<()> {
+    let crashes = cluster.crashes();
+    ensure!(crashes.is_empty(), "{}", crashes.join("\n"));
+    Ok(())
+}
+
+/// Waits until every member has this cluster version.
+async fn wait_version(cluster: &Cluster, (major, minor): (u32, u32)) -> Result<()> {
+    let look = async || {
+        for server in cluster.servers() {
+            let told = http::ask(&server.address, "GET /version", &[], "").await?.body;
+            ensure!(told.contains(&format!(r#""etcdcluster":"{major}.{minor}.0""#)), "{told}");
+        }
+        Ok(())
+    };
+    until(look, READY_LIMIT).await
+}
