@@ -152,6 +152,8 @@ pub struct Config {
     pub corrupt_check_time: GoDuration,
     /// `--compact-hash-check-time`.
     pub compact_hash_check_time: GoDuration,
+    /// `--self-heal`.
+    pub self_heal: bool,
     /// `--scrub-interval`; zero is off.
     pub scrub_interval: GoDuration,
     /// `--backup-url`; empty for no backup.
@@ -358,6 +360,7 @@ impl Default for Config {
             tracing: TracingConfig::default(),
             corrupt_check_time: GoDuration::ZERO,
             compact_hash_check_time: GoDuration::from_secs(60),
+            self_heal: false,
             scrub_interval: GoDuration::from_secs(24 * 3600),
             backup_url: String::new(),
             backup_encryption_key: String::new(),

@@ -134,6 +134,12 @@ mutants! {
         "an identity that was found before a change of rights still counts";
     CompactedReadable = "compacted-readable", "ours", "mvcc::Store",
         "what was compacted is read as if it was whole";
+    RecoveryKeepsId = "recovery-keeps-id", "etcd, --force-new-cluster", "recovery::plan",
+        "a recovered cluster has the id of the one that lost its quorum";
+    RecoveryDropsTail = "recovery-drops-tail", "etcd, --force-new-cluster", "recovery::refound",
+        "a survivor drops the entries that it does not know to be committed";
+    HealingCostsQuorum = "healing-costs-quorum", "ours", "recovery::healing",
+        "a damaged member is removed while the others make no quorum";
     LogReleasedUnseen = "log-released-unseen", "ours", "backup::shipper",
         "the log is released once the bucket says that it has an object, not when it shows it";
     HistoryJoinedUnproven = "history-joined-unproven", "ours", "backup::shipper",

@@ -15,6 +15,7 @@ mod http;
 mod listen;
 mod member;
 mod members;
+mod mending;
 mod monitors;
 mod peer_http;
 mod peer_listener;

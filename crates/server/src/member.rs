@@ -17,7 +17,7 @@ use crate::{
     cluster_version::departure,
     corruption, http,
     listen::{Bound, Listener},
-    monitors, peer_listener, publish,
+    mending, monitors, peer_listener, publish,
     settings::Settings,
     starting, systemd,
 };
@@ -35,7 +35,8 @@ impl Member {
         let client = PeerClient::new(dial.clone(), tokio::runtime::Handle::current());
         let initialized = wal::Wal::exists(&*settings.fs, &settings.wal_dir);
         starting::announce(&settings.config, initialized.unwrap_or(false));
-        let parts = bootstrap::open(settings, &client).await.inspect_err(|error| {
+        let is_damaged = mending::prepare(settings, &client).await?;
+        let mut parts = bootstrap::open(settings, &client).await.inspect_err(|error| {
             tracing::error!(error = %format!("{error:#}"), "bootstrap failed");
         })?;
         tracing::info!(
@@ -45,8 +46,10 @@ impl Member {
             "applied-index" = parts.recovered.applied.0,
             "starting etcd server"
         );
+        mending::introduce(settings, &mut parts);
         let options = options(settings, dial);
         let handle = running::handle(&options, &parts, client)?;
+        handle.damaged().add(is_damaged.into());
         if parts.had_data && settings.initial_corrupt_check {
             corruption::check_initially(&handle).await?;
         }
@@ -77,6 +80,7 @@ impl Member {
                 acceptor,
                 handle.clone(),
                 settings.peer_stalled,
+                settings.config.self_heal,
             ));
         }
         // Those that stop may wait, too.
@@ -96,15 +100,16 @@ impl Member {
         tasks.spawn(auth::sweep(handle.clone()));
         tasks.spawn(systemd::run(handle.clone()));
         monitors::spawn(&handle, &settings.monitors, &mut tasks);
-        handle.tasks().spawn(publish::run(
-            handle.clone(),
-            settings.name.clone(),
-            settings.client_urls.clone(),
-        ));
+        let warden = mending::Warden::new(&handle, settings);
+        tasks.spawn(warden.clone().run());
+        let publish =
+            publish::run(handle.clone(), settings.name.clone(), settings.client_urls.clone());
+        handle.tasks().spawn(warden.clone().admit(publish));
         let lowered = handle.tasks().spawn(departure::follow(handle.clone()));
         tokio::select! {
             () = stop => handle.hand_over_leadership().await,
             () = handle.progress().wait_removed() => {
+                warden.removed();
                 let error = "the member has been permanently removed from the cluster";
                 tracing::warn!(error, "server error");
                 tracing::warn!("data-dir used by this member must be removed");

@@ -274,13 +274,13 @@ async fn downgrade_enabled(handle: &Handle) -> Response<Body> {
 }
 
 /// Why a body was not read.
-enum Unread {
+pub(crate) enum Unread {
     TooLarge,
     Broken,
 }
 
 /// Reads the body of a request, for as long as a member takes to send one.
-async fn read(request: Request<Incoming>) -> Result<Bytes, Unread> {
+pub(crate) async fn read(request: Request<Incoming>) -> Result<Bytes, Unread> {
     const PATIENCE: Duration = Duration::from_secs(10);
     let body = Limited::new(request.into_body(), REQUEST_MAX).collect();
     match tokio::time::timeout(PATIENCE, body).await {

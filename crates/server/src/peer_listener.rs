@@ -30,6 +30,7 @@ pub(crate) async fn serve(
     acceptor: Acceptor,
     handle: Handle,
     stalled: Duration,
+    heals: bool,
 ) {
     let mut connections = JoinSet::new();
     loop {
@@ -46,7 +47,13 @@ pub(crate) async fn serve(
                 continue;
             }
         };
-        connections.spawn(serve_connection(stream, acceptor.clone(), handle.clone(), stalled));
+        connections.spawn(serve_connection(
+            stream,
+            acceptor.clone(),
+            handle.clone(),
+            stalled,
+            heals,
+        ));
     }
     drop(listener);
     let drained = async { while connections.join_next().await.is_some() {} };
@@ -58,6 +65,7 @@ async fn serve_connection(
     acceptor: Acceptor,
     handle: Handle,
     stalled: Duration,
+    heals: bool,
 ) {
     let remote = stream.remote_address();
     let stream = match accept_within(ARRIVAL, &acceptor, stream).await {
@@ -68,7 +76,7 @@ async fn serve_connection(
     let stopping = handle.clone();
     let answer = |request| {
         let handle = handle.clone();
-        async move { route(&handle, request).await }
+        async move { route(&handle, heals, request).await }
     };
     let shutdown = async move { stopping.progress().wait_peers_stopping().await };
     if let Err(error) = transport::serve_connection(stream, stalled, answer, shutdown).await {
@@ -86,13 +94,13 @@ async fn accept_within(
 }
 
 /// Raft's routes are the transport's; all others are about the cluster.
-async fn route(handle: &Handle, request: Request<Incoming>) -> Response<Body> {
+async fn route(handle: &Handle, heals: bool, request: Request<Incoming>) -> Response<Body> {
     let Some(transport) = handle.network().transport() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "server stopped\n");
     };
     match transport.serve(request).await {
         Served::Answer(response) => response.map(boxed),
-        Served::NotMine(request) => crate::peer_http::route(handle, request).await.map(boxed),
+        Served::NotMine(request) => crate::mending::route(handle, heals, request).await.map(boxed),
     }
 }
 

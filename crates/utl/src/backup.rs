@@ -250,7 +250,7 @@ fn write_log(
     log.close().map_err(Failure::error)
 }
 
-fn random_id() -> Result<u64, Failure> {
+pub(crate) fn random_id() -> Result<u64, Failure> {
     let mut id = [0; 8];
     let filled = SystemRandom::new().fill(&mut id);
     filled.map_err(|_| Failure::error("the system has no random numbers"))?;

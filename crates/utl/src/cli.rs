@@ -2,6 +2,7 @@
 //!
 //! Commands, flags, exit codes and messages are those of etcdutl; names of commands may be shortened.
 
+mod repair;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +20,7 @@ use crate::{
     bbolt_files, check, defrag, hashkv, migrate,
     open::Timeout,
     print::{Column, render},
-    rebuild, restore, snapshot, way_back,
+    restore, snapshot, way_back,
 };
 
 pub(crate) type Command = ::cli::Command<Result<String, Ended>>;
@@ -83,7 +84,8 @@ static ROOT: Command = Command::parent(
         &HASHKV,
         &HELP,
         &MIGRATE,
-        &REBUILD,
+        &repair::REBUILD,
+        &repair::RECOVER,
         &FROM_BACKUP,
         &SNAPSHOT,
         &VERSION,
@@ -223,27 +225,6 @@ static MIGRATE: Command = Command::new(
 ]);
 
 /// Not a command of etcd.
-static REBUILD: Command = Command::new(
-    "rebuild --data-dir {data dir} --endpoints {peers}",
-    "Makes the damaged store of a member that does not run anew from a healthy peer",
-    rebuild,
-)
-.flags(&[
-    Flag::new("cacert", Kind::Text, "verify certificates of the peers using this CA bundle"),
-    Flag::new("cert", Kind::Text, "identify to the peers using this TLS certificate file"),
-    MEMBER_DIR,
-    Flag::new("endpoints", Kind::Text, "Required. Client endpoints of other members."),
-    Flag::new("key", Kind::Text, "identify to the peers using this TLS key file"),
-    Flag::new(
-        "replace",
-        Kind::Bool,
-        "Come back as a new member, for one whose log is damaged; with --user, of root",
-    ),
-    Flag::new("user", Kind::Text, "name:password of a user who may take snapshots"),
-    WAL_DIR,
-]);
-
-/// Not a command of etcd.
 static FROM_BACKUP: Command = Command::new(
     "restore --from {url} --data-dir {output dir} [options]",
     "Restores a member from a continuous backup, as it was at any time or revision",
@@ -371,23 +352,6 @@ fn from_backup(invocation: &Invocation) -> Result<String, Ended> {
         dry_run: flags.bool("dry-run"),
         member: new_member(invocation),
     })?)
-}
-
-fn rebuild(invocation: &Invocation) -> Result<String, Ended> {
-    require(invocation, &["data-dir", "endpoints"])?;
-    let flags = &invocation.flags;
-    let peers = rebuild::Peers {
-        endpoints: flags.text("endpoints").to_owned(),
-        ca: some_path(invocation, "cacert"),
-        key_pair: some_path(invocation, "cert").zip(some_path(invocation, "key")),
-        user: Some(flags.text("user").to_owned()).filter(|user| !user.is_empty()),
-    };
-    let data_dir = path_of(invocation, "data-dir");
-    let config = rebuild::Rebuild { data_dir, wal_dir: some_path(invocation, "wal-dir"), peers };
-    match flags.bool("replace") {
-        true => Ok(rebuild::replace(&config)?),
-        false => Ok(rebuild::rebuild(&config)?),
-    }
 }
 
 fn argument(word: &[u8]) -> String {

@@ -19,3 +19,8 @@ pub(crate) fn printed(error: io::Error) -> Failure {
 pub(crate) fn io(action: &str, path: &Path, error: &io::Error) -> Failure {
     Failure::error(gotext::error::file(action, path, error))
 }
+
+/// A failure with all of its causes.
+pub(crate) fn chain(error: anyhow::Error) -> Failure {
+    Failure::error(format!("{error:#}"))
+}

@@ -21,6 +21,7 @@ mod open;
 mod print;
 mod progress;
 pub mod rebuild;
+mod recover;
 pub mod restore;
 pub mod snapshot;
 mod way_back;

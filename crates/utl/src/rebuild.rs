@@ -75,6 +75,8 @@ pub struct Rebuild {
     pub wal_dir: Option<PathBuf>,
     /// The other members.
     pub peers: Peers,
+    /// The peer URLs of a member that was removed already; empty for those that its data dir knows.
+    pub peer_urls: Vec<String>,
 }
 
 /// The log of the member, open: so nobody else runs on it.
@@ -209,7 +211,9 @@ impl Image {
         };
         let members = Membership::load(&*view, cluster, 0).map_err(Failure::error)?;
         if members.member(member).is_none() {
-            let message = format!("member {member} is not part of the cluster any more");
+            let message = format!(
+                "member {member} is not part of the cluster any more: --replace adds it anew"
+            );
             return Err(Failure::error(message));
         }
         let v2 = match has_v2 {
@@ -230,17 +234,13 @@ impl Image {
     /// `.snap` file, record of the log, and the state that covers it.
     fn record(&self, wal: &mut Wal, snap_dir: &Path, state: &HardState) -> Result<(), Failure> {
         let (index, term, conf_state) = (self.index, self.term, Some(self.members.conf_state()));
-        let record = walpb::Snapshot { index, term, conf_state: conf_state.clone() };
         let metadata = Some(SnapshotMetadata { conf_state, index, term });
         let data = match &self.v2 {
             Some(v2) => v2.save(&self.members.to_v2_node()).into(),
             None => self.members.to_v2_store().into(),
         };
         let snapshot = Snapshot { data, metadata };
-        wal::snap::save(&OsFs, snap_dir, &snapshot).map_err(Failure::error)?;
-        wal.save_snapshot(&record).map_err(Failure::error)?;
-        wal.save(Some(state), &[]).map_err(Failure::error)?;
-        wal.sync().map_err(Failure::error)
+        recovery::refound::record(wal, &OsFs, snap_dir, &snapshot, state).map_err(Failure::error)
     }
 
     /// Gives the file the name by which a start finds it.

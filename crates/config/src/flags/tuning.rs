@@ -13,6 +13,9 @@ pub(super) const FEATURES: &[Flag] = rows! { Group::Features;
     "scrub-interval", Kind::Duration(|c| &mut c.scrub_interval),
     Status::Built("not a flag of etcd"),
     "Time between two walks over the store that compare every checksum; 0 is off.";
+    "self-heal", Kind::Bool(|c| &mut c.self_heal),
+    Status::Built("not a flag of etcd"),
+    "Have a member with a damaged store or log replace itself from its peers, under a new id.";
     "compaction-batch-limit", Kind::Int("int", |c| &mut c.compaction_batch_limit),
     Status::Built(""),
     "Most revisions that one step of a compaction removes; 0 means 1000.";

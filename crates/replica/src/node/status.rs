@@ -26,6 +26,8 @@ pub struct Status {
     pub transferee: Option<MemberId>,
     /// Where it is in its log.
     pub positions: Positions,
+    /// The term of its last entry.
+    pub last_term: Term,
     /// The first entry in memory.
     pub first: RaftIndex,
     /// Proposals that wait for a leader or the next ready.
@@ -72,6 +74,7 @@ impl Node {
             leader: MemberId(raft.leader_id),
             transferee: raft.lead_transferee.map(MemberId),
             positions: self.positions(),
+            last_term: Term(raft.raft_log.last_term()),
             first: RaftIndex(self.first_index()),
             waiting_proposals: self.proposals.len(),
         }

@@ -18,8 +18,14 @@ use client::{
     config::{Config, Credentials},
     endpoint::Endpoint,
 };
+use datadir::{DataDir, Roster};
+use recovery::standing::Peer;
 
-use crate::{console, exit::io, progress::Progress};
+use crate::{
+    console,
+    exit::{chain, io},
+    progress::Progress,
+};
 
 const PLACE: &str = "utl/rebuild/fetch.rs";
 /// How long a member may take to answer at all.
@@ -68,27 +74,35 @@ pub(super) fn fetch(peers: &Peers, own: (ClusterId, MemberId), path: &Path) -> R
     first(peers, own, async |client| download(&client, path).await)
 }
 
+/// The member that is replaced.
+pub(super) struct Leaving<'a> {
+    pub(super) dir: &'a DataDir,
+    pub(super) member: MemberId,
+    /// Its peer URLs, if the operator has named them.
+    pub(super) urls: &'a [String],
+    /// Whether the new member is a learner, whatever the old one was.
+    pub(super) as_learner: bool,
+}
+
 /// Makes a new member of an old one at the first peer that does, and writes its image to `path`;
 /// returns the new id.
 pub(super) fn exchange(
     peers: &Peers,
-    own: (ClusterId, MemberId),
+    cluster: ClusterId,
+    old: &Leaving,
     path: &Path,
 ) -> Result<MemberId, Failure> {
     let mut removed = false;
-    let outcome = first(peers, own, async |client| {
-        let member = readd(&client, own.1, &mut removed).await?;
+    let outcome = first(peers, (cluster, old.member), async |client| {
+        let member = readd(&client, old, &mut removed).await?;
         download(&client, path).await?;
         Ok(member)
     });
-    outcome.map_err(|failure| {
-        if !removed {
-            return failure;
-        }
-        let what = "the member was removed from the cluster, and this stopped before the end";
-        let advice = "add it (etcdctl member add) if it is not in the list of members, and start it \
-                      with an empty data dir and --initial-cluster-state=existing";
-        Failure::error(format!("{}; {what}: {advice}", failure.message))
+    let advice =
+        "the member was removed from the cluster: run this again, and it goes on from there";
+    outcome.map_err(|failure| match removed {
+        true => Failure::error(format!("{}; {advice}", failure.message)),
+        false => failure,
     })
 }
 
@@ -135,7 +149,10 @@ async fn connect(
     let header = status.map_err(failed)?.header.unwrap_or_default();
     if header.cluster_id != cluster.0 {
         let other = ClusterId(header.cluster_id);
-        return Err(Failure::error(format!("it belongs to cluster {other}, not to {cluster}")));
+        return Err(Failure::error(format!(
+            "it belongs to cluster {other}, not to {cluster}; after a recovery, run `etcdutl recover` on \
+             this data dir first, which finds that out"
+        )));
     }
     if header.member_id == member.0 {
         return Err(Failure::error("it is the member that is to be rebuilt"));
@@ -143,18 +160,44 @@ async fn connect(
     Ok(client)
 }
 
-/// Removes the member and adds one with its addresses; returns the id of that one.
-async fn readd(client: &Client, member: MemberId, removed: &mut bool) -> Result<MemberId, Failure> {
-    let client = || client.with_timeout(ANSWER_LIMIT);
+/// Removes the member and adds one with its addresses, as far as that is not done; returns the new id.
+async fn readd(
+    client: &Client,
+    old: &Leaving<'_>,
+    removed: &mut bool,
+) -> Result<MemberId, Failure> {
+    let (client, member) = (|| client.with_timeout(ANSWER_LIMIT), old.member);
     let list = client().member_list(MemberListRequest { linearizable: true }).await;
-    let members = list.map_err(failed)?.members;
-    let Some(old) = members.iter().find(|known| known.id == member.0) else {
-        return Err(Failure::error(format!("member {member} is not part of the cluster any more")));
-    };
-    let request = MemberRemoveRequest { id: old.id };
-    patiently(async || client().member_remove(request).await).await?;
-    *removed = true;
-    let request = MemberAddRequest { peer_urls: old.peer_urls.clone(), is_learner: old.is_learner };
+    let members = list.map_err(failed)?.members.into_iter();
+    let mut members: Vec<Peer> = members
+        .map(|m| Peer { id: m.id, name: m.name, urls: m.peer_urls, is_learner: m.is_learner })
+        .collect();
+    if let Some(at) = members.iter().position(|known| known.id == member.0) {
+        old.dir.write(&Roster(members.clone())).map_err(chain)?;
+        let request = MemberRemoveRequest { id: members.remove(at).id };
+        patiently(async || client().member_remove(request).await).await?;
+        *removed = true;
+    }
+    let was = old.dir.roster().into_iter().find(|known| known.id == member.0).unwrap_or_default();
+    let peer_urls = if old.urls.is_empty() { was.urls } else { old.urls.to_vec() };
+    if peer_urls.is_empty() {
+        let advice = "name its addresses with --peer-urls";
+        return Err(Failure::error(format!(
+            "member {member} is not part of the cluster any more: {advice}"
+        )));
+    }
+    if let Some(there) =
+        members.iter().find(|known| known.urls.iter().any(|url| peer_urls.contains(url)))
+    {
+        let id = MemberId(there.id);
+        return match there.name.is_empty() {
+            true => Ok(id),
+            false => {
+                Err(Failure::error(format!("member {id} has started in the place of {member}")))
+            }
+        };
+    }
+    let request = MemberAddRequest { peer_urls, is_learner: was.is_learner || old.as_learner };
     let added = patiently(async || client().member_add(request.clone()).await).await?;
     let added = added.member.unwrap_or_default();
     let fields =

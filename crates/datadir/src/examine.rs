@@ -1,0 +1,66 @@
+//! Reads the standing of a stopped member from its files.
+
+use std::{fs::File, path::Path, sync::Arc};
+
+use anyhow::{Context, Result};
+use recovery::standing::{Fault, Standing};
+use storage::{
+    engine::{self, DATA_NAME, DB_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
+    mem::MemBackend,
+};
+use vfs::os::OsFs;
+
+use crate::place::Held;
+
+impl Held {
+    /// Keeps a member from opening the store while the answer lives. Fails if one runs on it.
+    pub fn lock_store(&self) -> Result<Option<File>, storage::Error> {
+        let store = self.dir.store();
+        store.is_dir().then(|| engine::hold(&store)).transpose()
+    }
+
+    /// Reads the log and every page and row of the store. Returns `None` if a member runs on them.
+    pub fn examine(&self) -> Result<Option<Standing>> {
+        match self.lock_store() {
+            Err(storage::Error::Locked(_)) => return Ok(None),
+            lock => drop(lock?),
+        }
+        examine(&self.dir.wal, &self.dir.member().join("snap")).map(Some)
+    }
+}
+
+pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<Standing> {
+    let (mut standing, first) = Standing::of_log(&OsFs, wal)
+        .with_context(|| format!("{} is no log of a member", wal.display()))?;
+    let store = snap.join(STORE_NAME);
+    let is_log_sound = standing.fault.is_none();
+    if store.join(DATA_NAME).exists() {
+        read_store(&mut standing, &store, first)?;
+    } else if snap.join(DB_NAME).exists() {
+        standing.note(Fault::Unopened);
+    } else {
+        // A log that still has its first entry makes the store anew.
+        standing.read_store(Arc::new(MemBackend::new()), first)?;
+    }
+    let is_behind = standing.revision > 0 && standing.applied < first;
+    if is_log_sound && is_behind && snap.join(format!("{first:016x}.snap.db")).exists() {
+        standing.fault = Some(Fault::Unopened);
+    }
+    Ok(standing)
+}
+
+fn read_store(standing: &mut Standing, store: &Path, first: u64) -> Result<()> {
+    // The engine follows what stands on a damaged page, wherever that leads.
+    let (lock, mut page) = (engine::hold(store)?, None);
+    engine::check_pages(store, &mut |what| page = Some(what))?;
+    drop(lock);
+    if let Some(what) = page {
+        standing.note(Fault::Files(format!("its store is damaged: {what}")));
+        return Ok(());
+    }
+    match LmdbBackend::open(store, LmdbOptions::default()) {
+        Err(error) if error.is_damage() => standing.note(Fault::Files(error.to_string())),
+        backend => standing.read_store(Arc::new(backend?), first)?,
+    }
+    Ok(())
+}

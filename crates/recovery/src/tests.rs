@@ -1,0 +1,106 @@
+//! The rules on made-up clusters. The simulator runs them on real logs and stores.
+
+use api::ids::{ClusterId, MemberId};
+use membership::{Change, Member, Membership};
+
+use crate::{
+    healing::{self, Answer, Request, Step, View},
+    plan::{Refusal, Wishes, plan},
+    standing::{Fault, Peer, Position, Standing, State},
+};
+
+/// Members 1 to 5 vote, and 6 is a learner.
+fn peer(id: u64) -> Peer {
+    Peer { id, name: format!("m{id}"), urls: vec![format!("http://m{id}:1")], is_learner: id == 6 }
+}
+
+fn at(member: u64, term: u64, index: u64) -> Standing {
+    let (last, members) = (Some(Position { term, index }), (1..=6).map(peer).collect());
+    Standing { cluster: 9, member, last, commit: 5, members, ..Standing::default() }
+}
+
+#[test]
+fn the_later_term_wins_over_the_longer_log_and_a_learner_may_win() {
+    let made = plan(&[at(1, 2, 90), at(2, 3, 40), at(6, 3, 41)], Wishes::default(), 1).unwrap();
+    assert_eq!((made.order.survivor.id, made.ahead, made.unheard), (6, vec![], vec![3, 4, 5]));
+}
+
+#[test]
+fn damaged_and_removed_members_are_passed_over_and_their_entries_are_named_as_lost() {
+    let damaged = Standing { fault: Some(Fault::Alarm), ..at(1, 2, 90) };
+    let mut removed = Standing { removed: vec![2], ..at(2, 2, 80) };
+    removed.members.remove(1);
+    let found = [damaged, removed, at(3, 2, 70)];
+    let made = plan(&found, Wishes::default(), 1).unwrap();
+    assert_eq!((made.order.survivor.id, made.ahead), (3, vec![(1, 90), (2, 80)]));
+    let wishes = Wishes { from: Some(1), ..Wishes::default() };
+    assert_eq!(plan(&found, wishes, 1), Err(Refusal::Unfit(MemberId(1))));
+    assert_eq!(plan(&found[..2], Wishes::default(), 1), Err(Refusal::NoSurvivor));
+}
+
+#[test]
+fn a_quorum_of_data_dirs_needs_force_and_a_serving_cluster_is_never_recovered() {
+    let mut found: Vec<Standing> = (1..=6).map(|id| at(id, 2, 9)).collect();
+    let refusal = Refusal::QuorumFound { found: 3, voters: 5 };
+    assert_eq!(plan(&found[..3], Wishes::default(), 1), Err(refusal));
+    let force = Wishes { force: true, ..Wishes::default() };
+    let (one, other) = (plan(&found, force, 1).unwrap(), plan(&found, force, 2).unwrap());
+    assert!(one.loses_nothing());
+    assert_ne!(one.order.new_cluster, other.order.new_cluster);
+    found[3].state = State::Serving;
+    assert_eq!(plan(&found, force, 1), Err(Refusal::HasQuorum));
+}
+
+fn cluster(size: u64, learners_max: usize) -> Membership {
+    let members = (1..=size).map(|id| Member::from(&peer(id)));
+    Membership::from_members(ClusterId(9), learners_max, members)
+}
+
+/// Takes steps for `member`, with member 1 as the leader, until there is an answer.
+fn heal(members: &mut Membership, member: u64, sound: &[u64]) -> Answer {
+    let request = Request { cluster: 9, member, urls: peer(member).urls, dry_run: false };
+    loop {
+        let sound = sound.iter().map(|id| (MemberId(*id), 7)).collect();
+        match healing::next_step(&View { leader: MemberId(1), members, commit: 7, sound }, &request)
+        {
+            Step::Answer(answer) => return answer,
+            Step::Propose(change) => {
+                members.apply(&members.validate(&change).unwrap(), &mut vec![])
+            }
+        }
+    }
+}
+
+fn waits(answer: Answer, why: &str) -> bool {
+    matches!(answer, Answer::Wait(reason) if reason.contains(why))
+}
+
+#[test]
+fn two_damaged_members_heal_one_after_the_other() {
+    let mut members = cluster(5, 2);
+    let Answer::Join { heir, .. } = heal(&mut members, 5, &[1, 2, 3]) else { panic!("no heir") };
+    assert_eq!(members.member(MemberId(heir)).unwrap().peer_urls, peer(5).urls);
+    assert_eq!(healing::awaited_vote(&members, MemberId(heir)), Some(MemberId(5)));
+    assert!(waits(heal(&mut members, 4, &[1, 2, 3]), "member 5 heals first"));
+    assert_eq!(heal(&mut members, 5, &[1, 2, 3, heir]), Answer::Gone);
+    assert_eq!(members.voters().count(), 5);
+    assert!(matches!(heal(&mut members, 4, &[1, 2, 3]), Answer::Join { .. }));
+}
+
+#[test]
+fn a_member_stays_while_the_quorum_needs_it_or_its_heir_has_no_room() {
+    assert!(waits(heal(&mut cluster(2, 1), 2, &[1]), "no quorum"));
+    assert!(waits(heal(&mut cluster(3, 1), 3, &[1, 3]), "no quorum"));
+    assert!(waits(heal(&mut cluster(5, 1), 5, &[2, 3, 4]), "the leader"));
+    assert!(waits(heal(&mut cluster(6, 1), 5, &[1, 2, 3, 4]), "--max-learners"));
+}
+
+#[test]
+fn a_learner_stays_a_learner_and_a_removed_member_stays_removed() {
+    let mut members = cluster(6, 2);
+    let Answer::Join { heir, .. } = heal(&mut members, 6, &[1, 2, 3]) else { panic!("no heir") };
+    heal(&mut members, 6, &[1, 2, 3, heir]);
+    assert!(members.member(MemberId(heir)).unwrap().is_learner);
+    members.apply(&Change::Remove(MemberId(5)), &mut Vec::new());
+    assert_eq!(heal(&mut members, 5, &[1, 2, 3, 4]), Answer::Gone);
+}

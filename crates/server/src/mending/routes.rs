@@ -1,0 +1,134 @@
+//! The answers on the peer port: this member's standing, and a leader's steps of a healing.
+
+use api::{error::Error, ids::MemberId};
+use driver::{handle::Handle, status::Failure};
+use front::reply::{go_error, method_not_allowed, reply};
+use futures_util::future::join_all;
+use http::{Method, Response, StatusCode};
+use hyper::body::Incoming;
+use recovery::{
+    healing::{self, Answer, Request, Step, View},
+    standing::{self, Fault, Position, Standing, State},
+};
+use tokio::time::timeout;
+use tonic::body::Body;
+
+use super::ask::{self, HEAL_PATH, Reply};
+use crate::peer_http;
+
+/// Answers a request that is not one of raft's. `heals` is `--self-heal`.
+pub(crate) async fn route(
+    handle: &Handle,
+    heals: bool,
+    request: http::Request<Incoming>,
+) -> Response<Body> {
+    let answered = match (request.uri().path(), request.method()) {
+        (standing::PATH, &Method::GET) => {
+            tell(handle, request.uri().query() == Some(standing::QUORUM_QUERY)).await
+        }
+        (standing::PATH, _) => return method_not_allowed("GET"),
+        (HEAL_PATH, &Method::POST) if heals => heal(handle, request).await,
+        _ => return peer_http::route(handle, request).await,
+    };
+    answered.unwrap_or_else(|failure| go_error(StatusCode::SERVICE_UNAVAILABLE, &failure.message))
+}
+
+fn json(status: StatusCode, value: &impl serde::Serialize) -> Response<Body> {
+    reply(
+        status,
+        "application/json",
+        serde_json::to_vec(value).expect("numbers and texts are JSON"),
+    )
+}
+
+async fn tell(handle: &Handle, tries_quorum: bool) -> Result<Response<Body>, Failure> {
+    // An election that is under way has ended by then.
+    let patience = 3 * handle.limits().election_timeout;
+    let serves = tries_quorum && timeout(patience, handle.linearizable()).await == Ok(Ok(()));
+    let status = handle.inspect().await.ok_or(Error::Stopped)?.status;
+    let mut standing = Standing {
+        cluster: handle.cluster().0,
+        member: handle.member().0,
+        state: if serves { State::Serving } else { State::Running },
+        last: Some(Position { term: status.last_term.0, index: status.positions.last.0 }),
+        commit: status.positions.committed.0,
+        fault: handle.damaged().reason().map(Fault::Rows),
+        ..Standing::default()
+    };
+    standing.read_state(handle.shared(), status.positions.applied.0);
+    Ok(json(StatusCode::OK, &standing))
+}
+
+async fn heal(
+    handle: &Handle,
+    request: http::Request<Incoming>,
+) -> Result<Response<Body>, Failure> {
+    let body = peer_http::read(request).await.unwrap_or_default();
+    let Ok(request) = serde_json::from_slice::<Request>(&body) else {
+        return Ok(go_error(StatusCode::BAD_REQUEST, "error unmarshalling request"));
+    };
+    if let Err(why) = membership::urls::parse(request.urls.iter().map(String::as_str)) {
+        return Ok(go_error(StatusCode::BAD_REQUEST, &why));
+    }
+    if request.cluster != handle.cluster().0 {
+        return Ok(go_error(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch"));
+    }
+    match lead(handle, &request).await {
+        Ok(answer) => Ok(json(StatusCode::OK, &answer)),
+        // Any member can tell a removed one that there is no way back to its old id.
+        Err(_) if handle.shared().membership.read().is_removed(MemberId(request.member)) => {
+            Ok(json(StatusCode::ACCEPTED, &Answer::GoOn))
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Takes one step, as the leader.
+async fn lead(handle: &Handle, request: &Request) -> Result<Answer, Failure> {
+    if !handle.leads() {
+        return Err(Error::NotLeader.into());
+    }
+    let sound = sound_members(handle, request).await;
+    handle.linearizable().await?;
+    let seen = handle.inspect().await.filter(|seen| !seen.peers.is_empty());
+    let seen = seen.ok_or(Error::NotLeader)?;
+    let members = handle.shared().membership.read().clone();
+    let sound = seen.peers.iter().filter(|peer| sound.contains(&peer.id));
+    let sound = sound.map(|peer| (peer.id, peer.matched.0)).collect();
+    let commit = seen.status.positions.committed.0;
+    let view = View { leader: handle.member(), members: &members, commit, sound };
+    match healing::next_step(&view, request) {
+        Step::Answer(answer) => return Ok(answer),
+        Step::Propose(_) if request.dry_run => {}
+        Step::Propose(change) => {
+            tracing::info!(
+                "damaged-member-id" = %MemberId(request.member),
+                "changed-member-id" = %MemberId(change.node_id),
+                change = change.r#type().as_str_name(),
+                "healing a damaged member"
+            );
+            handle.propose_conf_change(change).await?;
+        }
+    }
+    Ok(Answer::GoOn)
+}
+
+/// Returns the members that are connected, have started, answer now and know of no damage.
+async fn sound_members(handle: &Handle, request: &Request) -> Vec<MemberId> {
+    let mut others: Vec<_> = handle.shared().membership.read().members().cloned().collect();
+    others.retain(|other| {
+        other.id.0 != request.member
+            && other.is_started()
+            && handle.active_since(other.id).is_some()
+    });
+    let asked: Vec<_> =
+        others.iter().map(|other| ask::standing(handle.peers(), &other.peer_urls)).collect();
+    let replies = join_all(asked).await;
+    let sound = others.iter().zip(replies).filter(|(other, reply)| match reply {
+        Reply::Told(standing) => standing.member == other.id.0 && standing.fault.is_none(),
+        Reply::Untold => true,
+        Reply::Silent => false,
+    });
+    let own = handle.damaged().reason().is_none().then(|| handle.member());
+    sound.map(|(other, _)| other.id).chain(own).collect()
+}

@@ -1,0 +1,142 @@
+//! The commands that repair a member or a cluster. None of them is a command of etcd.
+
+use std::path::Path;
+
+use cli::{
+    exit::Failure,
+    flag::{Flag, Kind},
+};
+use datadir::DataDir;
+use recovery::plan::Wishes;
+
+use super::{Command, Ended, Invocation, MEMBER_DIR, WAL_DIR, path_of, require, some_path};
+use crate::{exit::chain, rebuild, recover};
+
+const CACERT: Flag =
+    Flag::new("cacert", Kind::Text, "verify certificates of the peers using this CA bundle");
+const CERT: Flag =
+    Flag::new("cert", Kind::Text, "identify to the peers using this TLS certificate file");
+const KEY: Flag = Flag::new("key", Kind::Text, "identify to the peers using this TLS key file");
+
+pub(super) static RECOVER: Command = Command::new(
+    "recover --data-dir {data dir} [options]",
+    "Brings back a cluster that has lost its quorum, from the best member that is left",
+    recover,
+)
+.flags(&[
+    Flag::new(
+        "bump-revision",
+        Kind::Uint32,
+        "Raise the revision by so much, and compact all history",
+    ),
+    CACERT,
+    CERT,
+    Flag::new(
+        "data-dir",
+        Kind::Texts,
+        "The data directory of a member, running or stopped; may be repeated",
+    ),
+    Flag::new("dry-run", Kind::Bool, "Only show the members and the plan"),
+    Flag::new("force", Kind::Bool, "Go on although the members might still make a quorum"),
+    Flag::new("from", Kind::Text, "The name or id of the member to go on, instead of the best"),
+    Flag::new(
+        "insecure-skip-tls-verify",
+        Kind::Bool,
+        "Take any certificate of the peers, as --peer-auto-tls does",
+    ),
+    KEY,
+    Flag::new(
+        "peer-urls",
+        Kind::List,
+        "Peer URLs to ask beside those that the data directories know",
+    ),
+    Flag::new("wal-dir", Kind::Texts, "The WAL directory of each --data-dir, in their order"),
+    Flag::new("yes", Kind::Bool, "Do not ask"),
+]);
+
+fn recover(invocation: &Invocation) -> Result<String, Ended> {
+    let flags = &invocation.flags;
+    let peers = peer_urls(invocation)?;
+    if peers.is_empty() {
+        require(invocation, &["data-dir"])?;
+    }
+    let (roots, wals) = (flags.list("data-dir"), flags.list("wal-dir"));
+    if !wals.is_empty() && wals.len() != roots.len() {
+        return Err(Failure::bad_args("give one --wal-dir for each --data-dir, or none").into());
+    }
+    if !invocation.args.is_empty() {
+        return Err(Failure::bad_args("recover takes no arguments: repeat --data-dir").into());
+    }
+    let dir = |(at, root)| DataDir::new(Path::new(root), wals.get::<usize>(at).map(Path::new));
+    let bump_revision = u32::try_from(flags.uint("bump-revision")).map_err(Failure::bad_args)?;
+    let config = recover::Recover {
+        dirs: roots.iter().enumerate().map(dir).collect(),
+        peers,
+        tls: tls::ClientOptions {
+            trusted_ca_file: some_path(invocation, "cacert"),
+            key_pair: some_path(invocation, "cert").zip(some_path(invocation, "key")),
+            insecure_skip_verify: flags.bool("insecure-skip-tls-verify"),
+            ..tls::ClientOptions::default()
+        },
+        from: flags.text("from").to_owned(),
+        wishes: Wishes { from: None, force: flags.bool("force"), bump_revision },
+        dry_run: flags.bool("dry-run"),
+        yes: flags.bool("yes"),
+    };
+    Ok(recover::recover(&config).map_err(chain)?)
+}
+
+fn peer_urls(invocation: &Invocation) -> Result<Vec<String>, Failure> {
+    match invocation.flags.list("peer-urls") {
+        [] => Ok(Vec::new()),
+        urls => membership::urls::parse(urls.iter().map(String::as_str))
+            .map_err(|why| Failure::bad_args(format!("--peer-urls: {why}"))),
+    }
+}
+
+pub(super) static REBUILD: Command = Command::new(
+    "rebuild --data-dir {data dir} --endpoints {peers}",
+    "Makes the damaged store of a member that does not run anew from a healthy peer",
+    rebuild,
+)
+.flags(&[
+    CACERT,
+    CERT,
+    MEMBER_DIR,
+    Flag::new("endpoints", Kind::Text, "Required. Client endpoints of other members."),
+    KEY,
+    Flag::new(
+        "peer-urls",
+        Kind::List,
+        "With --replace: the peer URLs of a member that was removed already",
+    ),
+    Flag::new(
+        "replace",
+        Kind::Bool,
+        "Come back as a new member, for one whose log is damaged; with --user, of root",
+    ),
+    Flag::new("user", Kind::Text, "name:password of a user who may take snapshots"),
+    WAL_DIR,
+]);
+
+fn rebuild(invocation: &Invocation) -> Result<String, Ended> {
+    require(invocation, &["data-dir", "endpoints"])?;
+    let flags = &invocation.flags;
+    let peers = rebuild::Peers {
+        endpoints: flags.text("endpoints").to_owned(),
+        ca: some_path(invocation, "cacert"),
+        key_pair: some_path(invocation, "cert").zip(some_path(invocation, "key")),
+        user: Some(flags.text("user").to_owned()).filter(|user| !user.is_empty()),
+    };
+    let data_dir = path_of(invocation, "data-dir");
+    let config = rebuild::Rebuild {
+        data_dir,
+        wal_dir: some_path(invocation, "wal-dir"),
+        peers,
+        peer_urls: peer_urls(invocation)?,
+    };
+    match flags.bool("replace") {
+        true => Ok(rebuild::replace(&config)?),
+        false => Ok(rebuild::rebuild(&config)?),
+    }
+}
