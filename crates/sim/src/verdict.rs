@@ -2,6 +2,10 @@
 
 /// What a failure says, and the checker that says so; the first that fits counts.
 const CHECKERS: &[(&str, &str)] = &[
+    ("than the plan said", "recovery: nothing lost beyond the plan"),
+    ("two clusters accept", "recovery: one cluster for an id"),
+    ("a recovery failed", "recovery: the new cluster works"),
+    ("at the cost of the quorum", "healing: never at the cost of the quorum"),
     ("not linearizable", "linearizability: order in real time"),
     ("acknowledged change is lost", "no acknowledged write lost"),
     ("was applied twice", "linearizability: every change once"),

@@ -103,6 +103,12 @@ impl Disk {
         Disk { fs, store: store.after_crash(), received, replaced }
     }
 
+    /// Copies what a power loss would leave.
+    pub(super) fn fork(&self, seed: u64) -> Disk {
+        let (fs, store) = (self.fs.crash_clone(seed), self.store.after_crash());
+        Disk { fs, store, received: self.received.clone(), replaced: self.replaced }
+    }
+
     /// Turns one bit of the log's files over; false when there is none.
     pub(super) fn damage_log(&self, dir: &Path, seed: u64) -> bool {
         let mut rng = StdRng::seed_from_u64(seed);

@@ -177,6 +177,9 @@ impl World {
     /// Removes a member that will not come back, over and over until that is done. Another one is
     /// added as any other is.
     pub(super) fn replace(&mut self, member: u64) -> Result<(), String> {
+        if self.heal(member)? {
+            return Ok(());
+        }
         let ids: Vec<u64> = self.slots.keys().copied().collect();
         if ids.iter().any(|id| self.is_removed(*id, member)) {
             self.slot(member).gone = true;

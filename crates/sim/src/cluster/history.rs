@@ -165,6 +165,11 @@ impl History {
         kinds
     }
 
+    /// The committed log.
+    pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.log.iter().map(|committed| &committed.entry)
+    }
+
     /// How long the committed log is.
     pub(super) fn committed(&self) -> u64 {
         self.log.len() as u64

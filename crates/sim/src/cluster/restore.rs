@@ -204,7 +204,7 @@ impl Backup {
 }
 
 /// Whether a store has exactly the keys that the model has at a revision.
-fn same_keys(model: &Model, revision: i64, store: MemBackend) -> Result<(), String> {
+pub(super) fn same_keys(model: &Model, revision: i64, store: MemBackend) -> Result<(), String> {
     let config = apply::Config::new(api::ids::MemberId(0), CLUSTER);
     let opened = StateMachine::open(Arc::new(store), config);
     let (machine, _) = opened.map_err(|error| error.to_string())?;

@@ -38,6 +38,12 @@ fn backups_that_once_failed_are_whole() {
 }
 
 #[test]
+fn a_damaged_member_heals_and_a_lost_quorum_is_recovered() {
+    let faults = run(1104).unwrap_or_else(|what| panic!("{what}")).faults;
+    assert!(faults.contains_key("damaged members healed") && faults.contains_key("recoveries"));
+}
+
+#[test]
 fn the_same_seed_gives_the_same_run() {
     let (one, other) = (run(3).expect("runs clean"), run(3).expect("runs clean"));
     assert_eq!(one.digest, other.digest);
