@@ -16,6 +16,7 @@
 //! | [`upgrade`] | members of one release replaced by another's while the load runs |
 //! | [`way_back`] | from a real etcd to oxetcd and back |
 //! | [`backup`] | everything lost under load, and restored as it was at a second |
+//! | [`recovery`] | a quorum lost and brought back |
 //! | [`http`] | requests to what has no gRPC |
 //! | [`kept`] | data dirs that earlier releases left |
 //!
@@ -36,6 +37,7 @@ pub mod load;
 pub mod measure;
 pub mod network;
 pub mod process;
+pub mod recovery;
 pub mod upgrade;
 pub mod volatile;
 pub mod way_back;

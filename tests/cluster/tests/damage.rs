@@ -1,6 +1,9 @@
 //! A member whose store is damaged says so, answers nothing that is damaged, and comes back with one
 //! command. One whose log is damaged does not start, and comes back as a new member with one command.
 
+#[path = "damage/recovery.rs"]
+mod recovery;
+
 use std::{
     path::{Path, PathBuf},
     process::Command,
@@ -15,6 +18,8 @@ use cluster::{
 
 /// How long a member may take to find what it was not asked for.
 const FOUND_LIMIT: Duration = Duration::from_secs(30);
+/// These tests write less; the rest of a segment is zeros, and takes a debug build seconds to search.
+const WRITTEN_BYTES_MAX: usize = 4 << 20;
 
 /// Flips a bit in each copy of `value` in the store below `data_dir`.
 fn damage(data_dir: &Path, value: &str) -> Result<()> {
@@ -27,6 +32,7 @@ fn flip(path: &Path, value: &str) -> Result<()> {
     let wanted = value.as_bytes();
     let places: Vec<usize> = file
         .windows(wanted.len())
+        .take(WRITTEN_BYTES_MAX)
         .enumerate()
         .filter_map(|(at, bytes)| (bytes == wanted).then_some(at))
         .collect();

@@ -1,0 +1,219 @@
+//! `etcdutl recover`, `--self-heal`, and a replacement that was interrupted.
+
+use anyhow::{Context, Result, ensure};
+use cluster::{
+    binary::Binary,
+    cluster::{Cluster, Options, READY_LIMIT, until},
+    recovery::{drill, etcdutl},
+};
+
+use super::{damage, flip};
+
+const VALUE: &str = "<a value to be damaged>";
+const LOG: &str = "member/wal/0000000000000000-0000000000000000.wal";
+
+fn members(count: usize) -> Result<Options> {
+    Ok(Options::of(Binary::under_test()?, count).flag("--strict-reconfig-check=false"))
+}
+
+/// Checks how a command has ended, and that it has said all of this.
+fn expect((succeeded, said): (bool, String), success: bool, texts: &[&str]) -> Result<()> {
+    ensure!(
+        succeeded == success && texts.iter().all(|text| said.contains(text)),
+        "{texts:?}: {said}"
+    );
+    Ok(())
+}
+
+/// Puts a key, and waits until all running members have it.
+async fn spread(cluster: &mut Cluster, key: &str, value: &str) -> Result<()> {
+    let running = cluster.running();
+    let put = async || Ok(cluster.connection(running[0]).put(key, value).await.map(drop)?);
+    until(put, READY_LIMIT).await?;
+    for slot in running {
+        has(cluster, slot, key, value).await?;
+    }
+    Ok(())
+}
+
+async fn has(cluster: &Cluster, slot: usize, key: &str, value: &str) -> Result<()> {
+    let look = async || {
+        let read = cluster.connection(slot).get(key, true).await?;
+        ensure!(read.as_deref() == Some(value), "slot {slot} has {read:?} for {key}");
+        Ok(())
+    };
+    until(look, READY_LIMIT).await
+}
+
+async fn is_refused(cluster: &mut Cluster, slot: usize) -> Result<()> {
+    let code = cluster.member(slot).wait_end(READY_LIMIT).await?;
+    let said = cluster.member(slot).log_tail(5);
+    ensure!(code == Some(1) && said.contains("was recovered without it"), "{code:?}: {said}");
+    Ok(())
+}
+
+fn replace(cluster: &mut Cluster, slot: usize, peer: usize) -> Result<(bool, String)> {
+    let words = format!("rebuild --replace --endpoints={}", cluster.member(peer).client_url());
+    etcdutl(cluster, &words, &[slot], "")
+}
+
+#[test]
+fn a_running_survivor_of_three_is_recovered_and_the_old_members_are_refused() -> Result<()> {
+    Cluster::with(members(3)?, async |cluster| {
+        let (survivor, _) = drill(cluster, 1, false).await?;
+        ensure!(cluster.member(survivor).data_dir().join("member.before-recovery/wal").is_dir());
+        expect(etcdutl(cluster, "recover --yes", &[survivor], "")?, true, &["nothing to recover"])?;
+
+        // Together they would be a quorum. The mark holds when the survivor is away, too.
+        let old = [(survivor + 1) % 3, (survivor + 2) % 3];
+        old.iter().try_for_each(|slot| cluster.member(*slot).start())?;
+        for slot in old {
+            is_refused(cluster, slot).await?;
+        }
+        cluster.member(survivor).kill();
+        cluster.member(old[0]).start()?;
+        is_refused(cluster, old[0]).await?;
+        expect(etcdutl(cluster, "recover --yes", &old[..1], "")?, false, &["recovered already"])?;
+        cluster.restart(survivor).await?;
+
+        for slot in old {
+            expect(replace(cluster, slot, survivor)?, true, &["member promote"])?;
+            cluster.member(slot).start()?;
+            has(cluster, slot, "recovered", "yes").await?;
+            cluster.promote(slot, READY_LIMIT).await?;
+        }
+        spread(cluster, "whole", "again").await?;
+        cluster.wait_equal(READY_LIMIT).await.map(drop)
+    })
+}
+
+#[test]
+fn a_learner_goes_on_when_the_five_voters_are_gone_damaged_or_behind() -> Result<()> {
+    Cluster::with(members(5)?.spare(1), async |cluster| {
+        until(async || cluster.add(5, true).await, READY_LIMIT).await?;
+        cluster.member(5).start()?;
+        spread(cluster, "first", VALUE).await?;
+        cluster.member(0).terminate().await?;
+        spread(cluster, "second", "kept").await?;
+        cluster.member(5).terminate().await?;
+        spread(cluster, "third", "lost").await?;
+        cluster.member(1).terminate().await?;
+        (2..5).for_each(|slot| cluster.member(slot).kill());
+        damage(&cluster.member(1).data_dir(), VALUE)?;
+        expect(etcdutl(cluster, "recover --yes", &[2, 3, 4], "")?, false, &["which is a quorum"])?;
+        expect(
+            etcdutl(cluster, "recover --yes", &[1], "")?,
+            false,
+            &["no member with sound data"],
+        )?;
+
+        let plan =
+            ["Plan: m6-0", "m2-0: 1 stored rows are damaged", "Lost: what m2-0 has", "At risk"];
+        expect(etcdutl(cluster, "recover --dry-run --yes", &[0, 1, 5], "")?, true, &plan)?;
+        expect(etcdutl(cluster, "recover", &[0, 1, 5], "no\n")?, false, &["not confirmed"])?;
+        ensure!(!cluster.member(5).data_dir().join("member.before-recovery").exists());
+        let recover = "recover --bump-revision=1000";
+        expect(etcdutl(cluster, recover, &[0, 1, 5], "yes\n")?, true, &["Recovered: m6-0"])?;
+        expect(etcdutl(cluster, recover, &[0, 1, 5], "")?, true, &["nothing to recover"])?;
+
+        cluster.member(0).start()?;
+        is_refused(cluster, 0).await?;
+        cluster.restart(5).await?;
+        has(cluster, 5, "second", "kept").await?;
+        ensure!(cluster.connection(5).get("third", false).await?.is_none());
+        ensure!(cluster.connection(5).put("fourth", "new").await? > 1000);
+        Ok(())
+    })
+}
+
+#[test]
+fn of_two_running_survivors_of_five_with_tls_the_better_goes_on_and_the_other_ends() -> Result<()> {
+    Cluster::with(members(5)?.tls(), async |cluster| {
+        spread(cluster, "first", "1").await?;
+        cluster.member(0).terminate().await?;
+        spread(cluster, "second", "2").await?;
+        // Started anew, it does not lead, and cannot bring the other up to date.
+        cluster.member(1).terminate().await?;
+        (2..5).for_each(|slot| cluster.member(slot).kill());
+        cluster.member(1).start()?;
+
+        let pki = cluster.certificates().context("no certificates")?;
+        let (ca, pair) = (pki.ca("peer"), pki.pair("peer"));
+        let (ca, cert, key) = (ca.display(), pair.cert.display(), pair.key.display());
+        let recover = format!("recover --yes --cacert={ca} --cert={cert} --key={key}");
+        let blind =
+            async || expect(etcdutl(cluster, "recover --dry-run", &[0], "")?, true, &["https://"]);
+        until(blind, READY_LIMIT).await?;
+        expect(
+            etcdutl(cluster, "recover --yes", &[0], "")?,
+            false,
+            &["has not told its standing"],
+        )?;
+        expect(etcdutl(cluster, &recover, &[0], "")?, false, &["data dir of m2-0 was not given"])?;
+        cluster.member(0).start()?;
+        expect(etcdutl(cluster, &recover, &[1], "")?, true, &["It accepts writes"])?;
+        is_refused(cluster, 0).await?;
+        has(cluster, 1, "second", "2").await
+    })
+}
+
+/// Waits until three members vote and `old` is none of them.
+async fn is_healed(cluster: &mut Cluster, slot: usize, old: u64) -> Result<()> {
+    let look = async || {
+        let all = cluster.members().await?;
+        ensure!(all.len() == 3 && all.iter().all(|m| m.id != old && !m.is_learner), "{all:?}");
+        Ok(())
+    };
+    until(look, READY_LIMIT).await?;
+    ensure!(cluster.member(slot).data_dir().join("member.damaged/wal").is_dir());
+    has(cluster, slot, "key", VALUE).await
+}
+
+#[test]
+fn damaged_members_heal_but_not_while_the_quorum_needs_them() -> Result<()> {
+    let options = Options::of(Binary::under_test()?, 3).flag("--self-heal");
+    Cluster::with(options, async |cluster| {
+        spread(cluster, "key", VALUE).await?;
+        spread(cluster, "later", "1").await?;
+        let old = [cluster.id_of(0).await?, cluster.id_of(1).await?];
+        cluster.member(0).terminate().await?;
+        damage(&cluster.member(0).data_dir(), VALUE)?;
+        cluster.member(2).kill();
+        cluster.member(0).start()?;
+        let waits = async || {
+            ensure!(cluster.member(0).log().contains("which is no quorum"), "it does not wait");
+            Ok(())
+        };
+        until(waits, READY_LIMIT).await?;
+        spread(cluster, "later", "with the vote of the damaged member").await?;
+        cluster.member(2).start()?;
+        is_healed(cluster, 0, old[0]).await?;
+
+        cluster.member(1).terminate().await?;
+        flip(&cluster.member(1).data_dir().join(LOG), VALUE)?;
+        cluster.member(1).start()?;
+        is_healed(cluster, 1, old[1]).await?;
+        cluster.wait_equal(READY_LIMIT).await.map(drop)
+    })
+}
+
+#[test]
+fn a_replacement_goes_on_after_the_removal_and_after_the_addition() -> Result<()> {
+    Cluster::with(members(3)?, async |cluster| {
+        spread(cluster, "key", VALUE).await?;
+        for (slot, was_added) in [(1, false), (2, true)] {
+            let roster = cluster.member(slot).data_dir().join("member/oxetcd.members");
+            until(async || Ok(std::fs::metadata(&roster).map(drop)?), READY_LIMIT).await?;
+            cluster.member(slot).terminate().await?;
+            until(async || cluster.remove(slot).await, READY_LIMIT).await?;
+            if was_added {
+                cluster.add(slot, false).await?;
+            }
+            expect(replace(cluster, slot, 0)?, true, &["Start it."])?;
+            cluster.restart(slot).await?;
+            has(cluster, slot, "key", VALUE).await?;
+            ensure!(cluster.members().await?.len() == 3);
+        }
+        Ok(())
+    })
+}
