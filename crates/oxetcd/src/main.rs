@@ -8,6 +8,7 @@
 mod allocator;
 mod overview;
 mod pipe;
+mod resolver;
 
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
@@ -28,6 +29,7 @@ enum Role {
 }
 
 fn main() -> ExitCode {
+    resolver::keep_to_built_in();
     pipe::end_quietly_when_closed();
     let (role, args) = role(std::env::args_os().collect());
     match role {
