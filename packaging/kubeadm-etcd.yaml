@@ -13,7 +13,7 @@ metadata:
 spec:
   containers:
   - name: etcd
-    image: oxetcd:latest
+    image: localhost/oxetcd/etcd:3.7.1-0
     imagePullPolicy: IfNotPresent
     command:
     - etcd

@@ -1,9 +1,10 @@
-//! Project tasks: `cargo xtask ci | tidy | codegen | interop | upgrade | sim | mutants | bench | peers`.
+//! Project tasks: `cargo xtask ci | tidy | codegen | interop | upgrade | sim | mutants | bench | dist | peers`.
 
 mod bench;
 mod ci;
 mod circles;
 mod compat;
+mod dist;
 mod interop;
 mod layers;
 mod paths;
@@ -33,6 +34,13 @@ cargo xtask TASK
                     look for the first seed that catches each old sin; of all, write docs/mutants.md
   bench [OPTION..]  compare a release build with a real etcd 3.5 and write docs/performance.md from it;
                     options are those of `oxetcd bench compare`
+  dist [OPTION..]   the files of a release: images, archives, deb, rpm, chart, checksums; options:
+                    --arch amd64|arm64, --binary PATH, --out DIR, --repository HOST/PATH,
+                    --revision N, --trial (packaging/README.md)
+  image [OPTION..]  only the images; options are those of dist
+  dist-check [--from DIR | --binary PATH] [PART..]
+                    install and run these files, as root in namespaces; parts: reproducible, image,
+                    deb, rpm, chart, kubeadm, kubespray, bitnami
   peers             only fetch what interop needs, and print where it is";
 
 fn main() -> ExitCode {
@@ -48,6 +56,9 @@ fn main() -> ExitCode {
         "sim" => sim::run(&args[1..]),
         "mutants" => sim::mutants(&args[1..]),
         "bench" => bench::run(&args[1..]),
+        "dist" => dist::all(&args[1..]),
+        "image" => dist::images(&args[1..]),
+        "dist-check" => dist::check::run(&args[1..]),
         "peers" => peers::Peers::fetch().map(|peers| println!("{peers:#?}")),
         _ => {
             eprintln!("{USAGE}");

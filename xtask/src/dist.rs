@@ -1,0 +1,50 @@
+//! `image` and `dist`: the files of a release, made of one binary for each architecture.
+//!
+//! Each file is laid out in a folder and packed by the tool that owns its format (GNU tar, dpkg-deb,
+//! rpmbuild). Times, owners, modes and order are fixed, so the same binaries give the same bytes.
+
+mod binary;
+pub(crate) mod check;
+mod image;
+mod packages;
+mod release;
+mod tree;
+
+use std::{fmt::Write, fs, path::PathBuf};
+
+use anyhow::{Context, Result};
+
+use release::{Options, Release};
+
+/// Makes the images.
+pub(crate) fn images(args: &[String]) -> Result<()> {
+    let release = Release::new(Options::parse(args)?)?;
+    checksums(&release, image::archives(&release)?)
+}
+
+/// Makes every file of a release.
+pub(crate) fn all(args: &[String]) -> Result<()> {
+    let release = Release::new(Options::parse(args)?)?;
+    let mut files = image::archives(&release)?;
+    for binary in &release.binaries {
+        files.push(packages::archive(&release, binary)?);
+        files.push(packages::deb(&release, binary)?);
+        files.push(packages::rpm(&release, binary)?);
+    }
+    files.push(packages::chart(&release)?);
+    checksums(&release, files)
+}
+
+/// Writes `SHA256SUMS`, and prints it with the sizes.
+fn checksums(release: &Release, mut files: Vec<PathBuf>) -> Result<()> {
+    files.sort();
+    let mut sums = String::new();
+    for file in &files {
+        let name = file.strip_prefix(&release.out)?.display();
+        let line = format!("{}  {name}", tree::sha256(file)?);
+        println!("{:>10}  {line}", fs::metadata(file)?.len());
+        writeln!(sums, "{line}")?;
+    }
+    println!("{} files in {}", files.len(), release.out.display());
+    fs::write(release.out.join("SHA256SUMS"), sums).context("write SHA256SUMS")
+}

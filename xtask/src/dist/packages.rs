@@ -1,0 +1,98 @@
+//! The release archive, the packages for dpkg and rpm, and the packed Helm chart.
+
+use std::{fs, path::PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::{
+    binary::Binary,
+    release::{REPOSITORY, Release, VERSION},
+    tree::{PROGRAM, TEXT, Tree},
+};
+use crate::shell::{capture, command, root};
+
+/// Writes the archive, with the names that etcd's has.
+pub(super) fn archive(release: &Release, binary: &Binary) -> Result<PathBuf> {
+    let name = format!("etcd-v{}-linux-{}", release.etcd, binary.arch.name);
+    let tree = Tree::new(release)?;
+    // Scripts extract `etcdctl` alone, which tar cannot do with a link of either kind.
+    for tool in ["etcd", "etcdctl", "etcdutl"] {
+        tree.copy(&format!("{name}/{tool}"), PROGRAM, &binary.path)?;
+    }
+    for document in ["LICENSE", "README.md"] {
+        tree.copy(&format!("{name}/{document}"), TEXT, document)?;
+    }
+    let file = release.out.join(name + ".tar.gz");
+    tree.tar_gz(&file)?;
+    Ok(file)
+}
+
+/// Lays out the files that both packages install; `units` is the folder of systemd's units.
+fn installed<'r>(release: &'r Release, binary: &Binary, units: &str) -> Result<Tree<'r>> {
+    let tree = Tree::new(release)?;
+    tree.tools("usr/bin", &binary.path)?;
+    tree.copy(&format!("{units}/etcd.service"), TEXT, "packaging/host/etcd.service")?;
+    tree.copy("etc/default/etcd", TEXT, "packaging/host/etcd.default")?;
+    tree.copy("usr/share/doc/oxetcd/copyright", TEXT, "LICENSE")?;
+    tree.copy("usr/share/doc/oxetcd/README.md", TEXT, "packaging/README.md")?;
+    Ok(tree)
+}
+
+/// Writes the package for Debian and its kin.
+pub(super) fn deb(release: &Release, binary: &Binary) -> Result<PathBuf> {
+    let tree = installed(release, binary, "lib/systemd/system")?;
+    let control = include_str!("../../../packaging/deb/control")
+        .replace("@VERSION@", VERSION)
+        .replace("@ETCD@", release.etcd)
+        .replace("@ARCH@", binary.arch.name)
+        .replace("@KIB@", &fs::metadata(&binary.path)?.len().div_ceil(1024).to_string());
+    tree.write("DEBIAN/control", TEXT, control)?;
+    tree.write("DEBIAN/conffiles", TEXT, "/etc/default/etcd\n")?;
+    for script in ["preinst", "postinst", "prerm", "postrm"] {
+        tree.copy(&format!("DEBIAN/{script}"), PROGRAM, format!("packaging/deb/{script}"))?;
+    }
+    let file = release.out.join(format!("oxetcd_{VERSION}_{}.deb", binary.arch.name));
+    let mut build = command("dpkg-deb");
+    build.env("SOURCE_DATE_EPOCH", release.time.to_string());
+    build.args(["--root-owner-group", "-Zgzip", &format!("-z{}", release.compression())]);
+    capture(build.arg("--build").arg(tree.path()).arg(&file))?;
+    Ok(file)
+}
+
+/// Writes the package for Fedora and its kin.
+pub(super) fn rpm(release: &Release, binary: &Binary) -> Result<PathBuf> {
+    let tree = installed(release, binary, "usr/lib/systemd/system")?;
+    let scratch = Tree::new(release)?;
+    let name = format!("oxetcd-{VERSION}-1.{}.rpm", binary.arch.cpu);
+    let macros = [
+        format!("_topdir {}", scratch.path().display()),
+        format!("_dbpath {}/db", scratch.path().display()),
+        format!("_rpmdir {}", release.out.display()),
+        format!("_rpmfilename {name}"),
+        format!("_binary_payload w{}.gzdio", release.compression()),
+        format!("oxetcd_version {VERSION}"),
+        format!("etcd_version {}", release.etcd),
+    ];
+    let mut build = command("rpmbuild");
+    build.env("SOURCE_DATE_EPOCH", release.time.to_string()).env("OXETCD_FILES", tree.path());
+    build.args(macros.iter().flat_map(|definition| ["--define", definition]));
+    build.args(["-bb", "--target", &format!("{}-linux", binary.arch.cpu)]);
+    capture(build.arg("packaging/rpm/oxetcd.spec")).context("run rpmbuild, of the package rpm")?;
+    Ok(release.out.join(name))
+}
+
+/// Writes the chart, with the image of this release as its default.
+pub(super) fn chart(release: &Release) -> Result<PathBuf> {
+    let (tree, source) = (Tree::new(release)?, root().join("packaging/chart"));
+    let default = format!("{REPOSITORY}/etcd:{}-0", release.etcd);
+    for entry in fs::read_dir(&source)?.chain(fs::read_dir(source.join("templates"))?) {
+        let path = entry?.path();
+        if path.is_file() {
+            let text = fs::read_to_string(&path)?.replace(&default, &release.image);
+            tree.write(&format!("oxetcd/{}", path.strip_prefix(&source)?.display()), TEXT, text)?;
+        }
+    }
+    let file = release.out.join(format!("oxetcd-{VERSION}.tgz"));
+    tree.tar_gz(&file)?;
+    Ok(file)
+}
