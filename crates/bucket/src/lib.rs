@@ -24,7 +24,7 @@
 //! | `insecure-skip-verify` | all servers | `true`: any certificate will do |
 //! | `sse`, `kms-key` | `s3` | encryption by the provider: `AES256`, `aws:kms`, `aws:kms:dsse`; its key |
 //! | `timeout` | all | time for an operation without its bytes, such as `2m`; 30 s if left out. There is one second more for each 256 KiB |
-//! | `credentials` | all servers | `environment`, `file`, `web-identity`, `container`, `instance` or `anonymous`; found out if left out |
+//! | `credentials` | all servers | `environment`, `file`, `web-identity`, `container`, `instance` or `anonymous`; found out if left out, but for `instance` |
 //! | `credentials-file` | all servers | Amazon's shared file, a service account's key, or an account's key or signature |
 //! | `profile` | `s3` | the section of Amazon's file; else `AWS_PROFILE`, `default` |
 //! | `account` | `az` | the storage account; else `AZURE_STORAGE_ACCOUNT` |

@@ -12,8 +12,8 @@ pub struct Options {
 
 impl Options {
     /// For programs that operators run: the variables of this process count (`AWS_*`, `GOOGLE_*`,
-    /// `AZURE_*`, `HOME`), and if nothing else gives keys, the first operation asks the cloud's metadata
-    /// address for them.
+    /// `AZURE_*`, `HOME`, `HTTPS_PROXY`), and with `credentials=instance` in the URL the first operation
+    /// asks the cloud's metadata address for keys.
     pub fn of_process() -> Options {
         let variables = std::env::vars_os();
         let texts = variables.filter_map(|(name, value)| {

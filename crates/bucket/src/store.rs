@@ -49,8 +49,12 @@ pub(crate) fn open(place: &Place, options: &Options) -> Result<Store, Error> {
     Ok(Store { objects, root })
 }
 
-fn client(place: &Place, endpoint: &str) -> Result<Client, String> {
-    let trust = Trust { ca: place.ca.clone(), skip_verify: place.insecure_skip_verify };
+fn client(place: &Place, endpoint: &str, options: &Options) -> Result<Client, String> {
+    let trust = Trust {
+        ca: place.ca.clone(),
+        skip_verify: place.insecure_skip_verify,
+        options: options.clone(),
+    };
     Client::new(&trust, endpoint.starts_with("https:")).map_err(|error| error.to_string())
 }
 
@@ -91,7 +95,7 @@ fn amazon(place: &Place, options: &Options) -> Result<impl ObjectStore, String> 
         Some(_) => server,
         None => return Err("AWS_ENDPOINT_URL is http://HOST:PORT or https://HOST:PORT".to_owned()),
     };
-    let client = client(place, &endpoint)?;
+    let client = client(place, &endpoint, options)?;
     client.guard_completion();
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(&place.bucket)
@@ -125,7 +129,7 @@ fn amazon(place: &Place, options: &Options) -> Result<impl ObjectStore, String> 
 
 fn google(place: &Place, options: &Options) -> Result<impl ObjectStore, String> {
     let endpoint = place.endpoint.as_deref().unwrap_or("https://storage.googleapis.com");
-    let client = client(place, endpoint)?;
+    let client = client(place, endpoint, options)?;
     let mut builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(&place.bucket)
         .with_base_url(endpoint)
@@ -151,7 +155,7 @@ fn azure(place: &Place, options: &Options) -> Result<impl ObjectStore, String> {
         Some(endpoint) => endpoint.clone(),
         None => format!("https://{account}.blob.core.windows.net"),
     };
-    let client = client(place, &endpoint)?;
+    let client = client(place, &endpoint, options)?;
     let mut builder = MicrosoftAzureBuilder::new()
         .with_account(account)
         .with_container_name(&place.bucket)

@@ -136,6 +136,11 @@ impl Connector {
         self.inner.secure(scheme, name, socket.into()).await
     }
 
+    /// Begins TLS with `host` on a socket that leads there, such as a tunnel through a proxy.
+    pub async fn secure(&self, host: &str, socket: Socket) -> Result<Stream, Error> {
+        self.inner.secure(Scheme::Tls, host.trim_matches(['[', ']']), socket).await
+    }
+
     /// Connects to a unix socket. A server with TLS must have a certificate for `server_name` of the
     /// options, or else for `localhost`.
     pub async fn connect_unix(&self, scheme: Scheme, path: &Path) -> Result<Stream, Error> {

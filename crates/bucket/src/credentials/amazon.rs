@@ -85,14 +85,18 @@ impl AmazonKeys {
                 Ok(Fresh::of_file(keys))
             }
             Source::File(file) => self.read(file).await,
-            Source::WebIdentity(identity) => identity.exchange().await,
+            Source::WebIdentity(identity) => identity.exchange(&self.options).await,
             Source::Container { url, token, token_file } => {
                 let token = match token_file {
                     Some(file) => Some(for_header(&read_file(file)?, "the container's token")?),
                     None => token.clone(),
                 };
                 let headers = token.as_deref().map(|token| ("authorization", token));
-                let giver = if url.starts_with("https:") { Giver::far(url) } else { Giver::near() };
+                let giver = if url.starts_with("https:") {
+                    Giver::far(url, &self.options)
+                } else {
+                    Giver::near()
+                };
                 let giver = giver.map_err(|error| Failure::Keys(error.to_string()))?;
                 let answer = giver.ask(Method::GET, url, headers.as_slice()).await;
                 let failed = |failure| {
@@ -125,7 +129,7 @@ impl AmazonKeys {
             let session = value("role_session_name").unwrap_or("oxetcd").to_owned();
             let (role, url) = (role.to_owned(), self.service.clone());
             let identity = WebIdentity { token_file: PathBuf::from(token), role, session, url };
-            return identity.exchange().await;
+            return identity.exchange(&self.options).await;
         }
         let text = format!(
             "the profile {name} of {shown} has no aws_access_key_id and aws_secret_access_key; other \
@@ -169,7 +173,7 @@ fn source(place: &Place, options: &Options, service: &str) -> Result<Source, Str
         Some(Given::Container) => container.ok_or_else(|| {
             missing("the container, but AWS_CONTAINER_CREDENTIALS_FULL_URI is not set")
         }),
-        Some(Given::Instance) => instance(options)
+        Some(Given::Instance) => instance(place, options)
             .ok_or_else(|| missing("the machine's metadata, which may not be asked here")),
         Some(Given::Anonymous) => Err("anonymous requests need no keys".to_owned()),
         None if named => file.map(Source::File).ok_or_else(|| ADVICE.to_owned()),
@@ -177,8 +181,8 @@ fn source(place: &Place, options: &Options, service: &str) -> Result<Source, Str
         None => {
             let of_file = file.filter(|file| file.path.exists()).map(Source::File);
             let found = identity.map(Source::WebIdentity).or(of_file).or(container);
-            let found = found.or_else(|| instance(options));
-            found.ok_or_else(|| format!("no keys are given; {ADVICE}"))
+            let found = found.or_else(|| instance(place, options));
+            found.ok_or_else(|| format!("no keys are given; {ADVICE}; {}", super::OF_MACHINE))
         }
     }
 }
@@ -213,20 +217,20 @@ fn container(options: &Options) -> Option<Source> {
     Some(Source::Container { url, token, token_file })
 }
 
-/// The machine's metadata, if they may be asked: at the address that a variable gives, or, for programs
-/// that operators run, at the usual one.
-fn instance(options: &Options) -> Option<Source> {
+/// The machine's metadata, if they may be asked: at the address that a variable gives, or, if the URL
+/// says so, at the usual one.
+fn instance(place: &Place, options: &Options) -> Option<Source> {
     let disabled = options.variable("AWS_EC2_METADATA_DISABLED");
     if disabled.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
         return None;
     }
     let given = options.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
-    let url = given.or(options.asks_machine.then_some(METADATA))?;
+    let url = given.or(super::asks_metadata(place, options).then_some(METADATA))?;
     Some(Source::Instance { url: url.trim_end_matches('/').to_owned() })
 }
 
 impl WebIdentity {
-    async fn exchange(&self) -> Result<Fresh<AwsCredential>, Failure> {
+    async fn exchange(&self, options: &Options) -> Result<Fresh<AwsCredential>, Failure> {
         let token = for_header(&read_file(&self.token_file)?, "the token of the web identity")?;
         let WebIdentity { url, role, session, .. } = self;
         let escape = |text: &str| gotext::escape::escape(text, gotext::escape::Part::Query);
@@ -235,7 +239,7 @@ impl WebIdentity {
             "{url}/?Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn={role}\
              &RoleSessionName={session}&WebIdentityToken={token}"
         );
-        let giver = Giver::far(url).map_err(|error| Failure::Keys(error.to_string()))?;
+        let giver = Giver::far(url, options).map_err(|error| Failure::Keys(error.to_string()))?;
         let answer = giver.ask(Method::GET, &query, &[]).await;
         let failed = |failure| {
             let why = format!("{url} gives no keys for the web identity: {failure}");

@@ -66,17 +66,18 @@ impl AzureKeys {
             Some(Given::Environment) => variable,
             Some(Given::File) => file,
             Some(Given::WebIdentity) => directory(options, client)?,
-            Some(Given::Instance) => instance(options),
+            Some(Given::Instance) => instance(place, options),
             Some(Given::Container | Given::Anonymous) => {
                 let all = "environment, file, web-identity, instance or anonymous";
                 return Err(format!("credentials is {all} for az://"));
             }
             None => match file.or(variable) {
                 Some(source) => Some(source),
-                None => directory(options, client)?.or_else(|| instance(options)),
+                None => directory(options, client)?.or_else(|| instance(place, options)),
             },
         };
-        let source = source.ok_or_else(|| format!("no keys are given; {ADVICE}"))?;
+        let source =
+            source.ok_or_else(|| format!("no keys are given; {ADVICE}; {}", super::OF_MACHINE))?;
         Ok(AzureKeys { source, options: options.clone(), kept: Renewed::default() })
     }
 
@@ -161,9 +162,9 @@ fn directory(options: &Options, client: &Client) -> Result<Option<Source>, Strin
     Ok(Some(Source::Directory(store.credentials().clone())))
 }
 
-fn instance(options: &Options) -> Option<Source> {
+fn instance(place: &Place, options: &Options) -> Option<Source> {
     let given = options.variable("AZURE_POD_IDENTITY_AUTHORITY_HOST");
-    let url = given.or(options.asks_machine.then_some(METADATA))?;
+    let url = given.or(super::asks_metadata(place, options).then_some(METADATA))?;
     Some(Source::Instance { url: url.trim_end_matches('/').to_owned() })
 }
 

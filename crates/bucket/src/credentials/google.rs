@@ -51,14 +51,15 @@ impl GoogleKeys {
         let named =
             named.or_else(|| options.variable("GOOGLE_APPLICATION_CREDENTIALS").map(PathBuf::from));
         let source = match (place.credentials, named) {
-            (Some(Given::Instance), _) | (None, None) => instance(options),
+            (Some(Given::Instance), _) | (None, None) => instance(place, options),
             (Some(Given::File) | None, Some(file)) => Some(Source::File(file)),
             (Some(Given::File), None) => None,
             (Some(_), _) => {
                 return Err("credentials is file, instance or anonymous for gs://".to_owned());
             }
         };
-        let source = source.ok_or_else(|| format!("no keys are given; {ADVICE}"))?;
+        let source =
+            source.ok_or_else(|| format!("no keys are given; {ADVICE}; {}", super::OF_MACHINE))?;
         let (client, kept) = (client.clone(), Renewed::default());
         Ok(GoogleKeys { source, client, kept, signer: Mutex::default() })
     }
@@ -122,8 +123,9 @@ impl CredentialProvider for GoogleKeys {
     }
 }
 
-fn instance(options: &Options) -> Option<Source> {
+fn instance(place: &Place, options: &Options) -> Option<Source> {
     let given = options.variable("GCE_METADATA_HOST");
-    let host = given.or(options.asks_machine.then_some("metadata.google.internal"))?;
+    let host =
+        given.or(super::asks_metadata(place, options).then_some("metadata.google.internal"))?;
     Some(Source::Instance { url: format!("http://{host}") })
 }

@@ -1,8 +1,8 @@
 //! Keys for requests: found when a bucket is opened, fetched when the first request needs them, and
 //! renewed while the process runs.
 //!
-//! Opening never asks anybody. The cloud's metadata address is asked in one case only: nothing else
-//! gives keys, or the URL says so, **and** an operation runs.
+//! Opening never asks anybody. The cloud's metadata address is asked in one case only: the URL says
+//! `credentials=instance`, **and** an operation runs.
 
 mod amazon;
 mod azure;
@@ -18,7 +18,11 @@ use http_body_util::BodyExt as _;
 use serde_json::Value;
 use tokio::{sync::Mutex, time::Instant};
 
-use crate::requests::{Client, Failure, Trust};
+use crate::{
+    options::Options,
+    place::{Given, Place},
+    requests::{Client, Failure, Trust},
+};
 
 pub(crate) use amazon::AmazonKeys;
 pub(crate) use azure::AzureKeys;
@@ -36,6 +40,15 @@ const RENEW_BEFORE: Duration = Duration::from_secs(5 * 60);
 const PAUSE: Duration = Duration::from_secs(5);
 /// The longest answer or file with keys.
 const KEYS_MAX_BYTES: usize = 256 << 10;
+
+/// The advice for operators who give no keys because their machine has some.
+const OF_MACHINE: &str = "for the keys of a cloud's machine, set credentials=instance in the URL";
+
+/// Whether the cloud's usual metadata address may be asked. Never by default: outside of a cloud, anybody
+/// may have that address.
+fn asks_metadata(place: &Place, options: &Options) -> bool {
+    options.asks_machine && matches!(place.credentials, Some(Given::Instance))
+}
 
 /// Keys as they were fetched.
 struct Fresh<T> {
@@ -147,9 +160,10 @@ impl Giver {
     }
 
     /// For a service of the provider. The bucket's own authority is not that of this service.
-    fn far(url: &str) -> Result<Giver, tls::Error> {
+    fn far(url: &str, options: &Options) -> Result<Giver, tls::Error> {
         let encrypted = url.starts_with("https:");
-        Ok(Giver { client: Client::new(&Trust::default(), encrypted)?, limit: FETCH_LIMIT })
+        let trust = Trust { options: options.clone(), ..Trust::default() };
+        Ok(Giver { client: Client::new(&trust, encrypted)?, limit: FETCH_LIMIT })
     }
 
     async fn ask(

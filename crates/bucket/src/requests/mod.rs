@@ -7,6 +7,7 @@
 mod answer;
 mod failure;
 mod pool;
+mod proxy;
 
 use std::{
     fmt,
@@ -42,6 +43,8 @@ pub(crate) struct Trust {
     pub(crate) ca: Option<PathBuf>,
     /// Whether any certificate will do.
     pub(crate) skip_verify: bool,
+    /// The variables that may name a proxy.
+    pub(crate) options: crate::options::Options,
 }
 
 /// Sends requests; cheap to clone, and clones share their connections.
@@ -77,8 +80,10 @@ impl Client {
             true => tls::Connector::new(options)?,
             false => tls::Connector::plain(&options),
         };
+        let proxy = if encrypted { proxy::Proxy::of(&trust.options) } else { Ok(None) };
+        let pool = Pool::new(connector, proxy.map_err(tls::Error::Options)?);
         let guards_completion = AtomicBool::new(false);
-        Ok(Client { inner: Arc::new(Inner { pool: Pool::new(connector), guards_completion }) })
+        Ok(Client { inner: Arc::new(Inner { pool, guards_completion }) })
     }
 
     /// From now on, an upload in parts to S3 is completed on the condition that its name is free.

@@ -9,7 +9,7 @@ use object_store::client::HttpRequestBody;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::requests::Failure;
+use crate::requests::{Failure, proxy::Proxy};
 
 /// Connections that are kept at most.
 const IDLE_MAX: usize = 8;
@@ -52,6 +52,7 @@ struct Idle {
 /// Opens connections and keeps them.
 pub(super) struct Pool {
     connector: tls::Connector,
+    proxy: Option<Proxy>,
     idle: Arc<Mutex<Vec<Idle>>>,
 }
 
@@ -74,8 +75,8 @@ impl Busy {
 }
 
 impl Pool {
-    pub(super) fn new(connector: tls::Connector) -> Pool {
-        Pool { connector, idle: Arc::default() }
+    pub(super) fn new(connector: tls::Connector, proxy: Option<Proxy>) -> Pool {
+        Pool { connector, proxy, idle: Arc::default() }
     }
 
     /// Sends a request over a connection that is kept, or over a new one.
@@ -121,7 +122,13 @@ impl Pool {
 
     async fn open(&self, origin: &Origin) -> Result<Sender, Failure> {
         let Origin { scheme, host, port } = origin;
-        let stream = self.connector.connect(*scheme, host, *port).await;
+        let stream = match &self.proxy {
+            Some(proxy) if *scheme == tls::Scheme::Tls && proxy.serves(host, *port) => {
+                let tunnel = proxy.tunnel(&self.connector, host, *port).await;
+                self.connector.secure(host, tunnel.map_err(Failure::Unreached)?).await
+            }
+            _ => self.connector.connect(*scheme, host, *port).await,
+        };
         let stream = stream.map_err(|error| match error {
             tls::Error::Handshake(_) => Failure::Certificate(error.to_string()),
             error => Failure::Unreached(error.to_string()),
