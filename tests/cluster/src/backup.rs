@@ -2,9 +2,13 @@
 //! are deleted, and a new cluster is made as the old one was at a second in the middle. What clients were
 //! told decides what must be there.
 
+pub mod figures;
+pub mod moto;
+
 use std::{
     collections::BTreeMap,
     fmt,
+    path::Path,
     process::Command,
     sync::{
         Arc,
@@ -21,6 +25,7 @@ use crate::{
     cluster::{Cluster, READY_LIMIT, until},
     connection::{Connection, Server},
     http,
+    process::{Process, Program},
 };
 
 /// A client waits so long for an answer.
@@ -94,7 +99,7 @@ fn unix_ms() -> u64 {
 
 /// Runs a plan on a cluster whose members have `--backup-url`.
 pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
-    cluster.wait_leader(READY_LIMIT).await?;
+    until(async || is_shipped(cluster).await, READY_LIMIT).await.context("begin the backup")?;
     let lease = grant(cluster).await?;
     let stop = Arc::new(AtomicBool::new(false));
     let mut clients = JoinSet::new();
@@ -126,8 +131,9 @@ pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
     }
     let began = Instant::now();
     let mut said = String::new();
+    let at = gotext::moment::format(i64::try_from(moment_ms)? * 1_000_000);
     for &slot in &slots {
-        said = restore(cluster, slot, &plan.url, moment_ms)?;
+        said = restore(cluster, slot, &["--from", &plan.url, "--at", &at])?;
     }
     let restore = began.elapsed();
     for &slot in &slots {
@@ -136,9 +142,10 @@ pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
     cluster.wait_ready(READY_LIMIT).await?;
     let connection = cluster.connection(slots[0]);
     let mut summary = Summary { lag, restore, said, ..Summary::default() };
-    compare(&writes, &everything(&connection).await?, moment_ms, &mut summary);
+    let (keys, listed) = everything(&connection).await?;
+    compare(&writes, &keys, moment_ms, &mut summary);
     has_lease(&connection, lease).await?;
-    starts_anew(&connection, newest).await?;
+    starts_anew(&connection, newest, listed).await?;
     cluster.wait_equal(READY_LIMIT).await?;
     Ok(summary)
 }
@@ -185,16 +192,19 @@ async fn kill_leader(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_member(leader, Instant::now() + READY_LIMIT).await
 }
 
+/// Reads a series of the backup.
+async fn metric(server: &Server, name: &str) -> Result<i64> {
+    let metrics = http::ask(&server.address, "GET /metrics", &[], "").await?.body;
+    let name = format!("oxetcd_backup_{name} ");
+    Ok(metrics.lines().find_map(|line| line.strip_prefix(&name)).context(name)?.parse()?)
+}
+
 /// Whether the member that ships has nothing left.
 async fn is_shipped(cluster: &Cluster) -> Result<()> {
     for server in cluster.servers() {
-        let metrics = http::ask(&server.address, "GET /metrics", &[], "").await?.body;
-        let value = |name: &str| {
-            let line = metrics.lines().find_map(|line| line.strip_prefix(name));
-            line.and_then(|value| value.trim().parse::<u64>().ok())
-        };
-        if value("oxetcd_backup_is_shipping ") == Some(1) {
-            let left = value("oxetcd_backup_pending_entries ").context("a number of entries")?;
+        if metric(&server, "is_shipping").await? == 1 {
+            ensure!(metric(&server, "base_time_seconds").await? > 0, "there is no base");
+            let left = metric(&server, "pending_entries").await?;
             ensure!(left == 0, "{left} entries are not in the bucket");
             return Ok(());
         }
@@ -203,25 +213,32 @@ async fn is_shipped(cluster: &Cluster) -> Result<()> {
 }
 
 /// Makes the data dir of a member from the backup alone.
-fn restore(cluster: &mut Cluster, slot: usize, url: &str, moment_ms: u64) -> Result<String> {
+fn restore(cluster: &mut Cluster, slot: usize, what: &[&str]) -> Result<String> {
     let entries: Vec<String> =
         cluster.configured().iter().map(|&slot| cluster.member(slot).initial_entry()).collect();
     let member = cluster.member(slot);
-    let at = gotext::moment::format(i64::try_from(moment_ms)? * 1_000_000);
-    let output = Command::new(member.binary().path())
-        .args(["utl", "restore", "--from", url, "--at", &at])
-        .args(["--name", &member.name(), "--initial-advertise-peer-urls", member.peer_url()])
-        .args(["--initial-cluster", &entries.join(",")])
-        .arg("--data-dir")
-        .arg(member.data_dir())
-        .output()?;
+    output(
+        Command::new(member.binary().path())
+            .args(["utl", "restore"])
+            .args(what)
+            .args(["--name", &member.name(), "--initial-advertise-peer-urls", member.peer_url()])
+            .args(["--initial-cluster", &entries.join(",")])
+            .arg("--data-dir")
+            .arg(member.data_dir()),
+    )
+}
+
+/// Runs a program, and returns what it prints.
+fn output(command: &mut Command) -> Result<String> {
+    let output = command.output().with_context(|| format!("run {command:?}"))?;
     let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "etcdutl restore: {errors}");
+    ensure!(output.status.success(), "{command:?}: {errors}");
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// All keys that clients wrote, read in pages as Kubernetes does.
-async fn everything(connection: &Connection) -> Result<Vec<String>> {
+/// All keys that clients wrote, read in pages of one revision as Kubernetes does, and that revision.
+async fn everything(connection: &Connection) -> Result<(Vec<String>, i64)> {
+    let mut revision = 0;
     let mut keys: Vec<String> = Vec::new();
     let mut kv = connection.kv.clone();
     loop {
@@ -230,16 +247,20 @@ async fn everything(connection: &Connection) -> Result<Vec<String>> {
             key: from.into(),
             range_end: "k0".into(),
             limit: PAGE,
+            revision,
             ..Default::default()
         };
         let answer = kv.range(request).await?.into_inner();
+        if revision == 0 {
+            revision = answer.header.unwrap_or_default().revision;
+        }
         for kv in &answer.kvs {
             let kv = kv.decode().context("a whole pair")?;
             ensure!(kv.key == kv.value, "another value than was written");
             keys.push(String::from_utf8(kv.key.to_vec())?);
         }
         if !answer.more {
-            return Ok(keys);
+            return Ok((keys, revision));
         }
     }
 }
@@ -263,12 +284,49 @@ async fn has_lease(connection: &Connection, id: i64) -> Result<()> {
     Ok(())
 }
 
-/// A client that remembers a revision of before must learn that it is gone, and list anew.
-async fn starts_anew(connection: &Connection, remembered: i64) -> Result<()> {
+/// A client that remembers a revision of before must learn that it is gone. One that has listed anew sees
+/// what is written after its list.
+async fn starts_anew(connection: &Connection, remembered: i64, listed: i64) -> Result<()> {
+    let compacted = watch_after(connection, remembered).await?.compact_revision;
+    ensure!(compacted > remembered, "compacted {compacted}, remembered {remembered}");
+    let revision = connection.put("k/after", "k/after").await?;
+    ensure!(revision > compacted, "revision {revision} after {compacted}");
+    let seen = watch_after(connection, listed).await?;
+    ensure!(seen.events.len() == 1, "a watch after the list saw {seen:?}");
+    Ok(())
+}
+
+/// Has a real etcd take over: the tools in its folder save a member's snapshot and restore it, and it must
+/// then list the same keys. Returns their number.
+pub async fn hand_to_etcd(cluster: &mut Cluster, tools: &Path) -> Result<usize> {
+    let ours = everything(&cluster.connection(0)).await?;
+    let file = cluster.directory().join("snapshot.db");
+    let save = ["--endpoints", &cluster.server(0).address, "snapshot", "save"];
+    output(Command::new(tools.join("etcdctl")).args(save).arg(&file))?;
+    cluster.configured().into_iter().for_each(|slot| cluster.member(slot).kill());
+    let member = cluster.member(0);
+    std::fs::remove_dir_all(member.data_dir())?;
+    let mut etcdutl = Command::new(tools.join("etcdutl"));
+    etcdutl.args(["snapshot", "restore"]).arg(&file).arg("--data-dir").arg(member.data_dir());
+    output(&mut etcdutl)?;
+    let mut arguments = member.arguments()?;
+    arguments.retain(|flag| !flag.starts_with("--backup"));
+    let (path, log) = (tools.join("etcd"), member.log_path());
+    let _etcd = Process::start(Program { path, arguments, log, namespace: None })?;
+    let same = async || {
+        ensure!(everything(&cluster.connection(0)).await? == ours, "etcd lists other keys");
+        Ok(())
+    };
+    until(same, READY_LIMIT).await?;
+    Ok(ours.0.len())
+}
+
+/// The first news of a watch that begins after a revision.
+async fn watch_after(connection: &Connection, revision: i64) -> Result<pb::WatchResponse> {
     let create = pb::WatchCreateRequest {
         key: "k/".into(),
         range_end: "k0".into(),
-        start_revision: remembered + 1,
+        start_revision: revision + 1,
         ..Default::default()
     };
     let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
@@ -279,15 +337,11 @@ async fn starts_anew(connection: &Connection, remembered: i64) -> Result<()> {
     let mut answers = connection.watch.clone().watch(requests).await?.into_inner();
     let told = tokio::time::timeout(READY_LIMIT, async {
         while let Some(answer) = answers.message().await? {
-            if answer.compact_revision > 0 {
-                return Ok(answer.compact_revision);
+            if answer.compact_revision > 0 || !answer.events.is_empty() {
+                return Ok(answer);
             }
         }
         anyhow::bail!("the watch ended")
     });
-    let compacted = told.await.context("an old watcher was told nothing")??;
-    ensure!(compacted > remembered, "compacted {compacted}, remembered {remembered}");
-    let revision = connection.put("after", "").await?;
-    ensure!(revision > compacted, "revision {revision} after {compacted}");
-    Ok(())
+    told.await.context("a watcher was told nothing")?
 }

@@ -1,25 +1,52 @@
-//! Ships the backup of a cluster under load to a bucket, kills two leaders, deletes all data, and restores a
-//! second in the middle: `cargo run -p cluster --bin backup -- --url s3://bucket/prefix?endpoint=...`, with
-//! the bucket's keys in the environment.
-//!
-//! Ends with 1 when an acknowledged write is missing, or one from after that second is there.
+//! Tries and measures the continuous backup: `cargo run -p cluster --bin backup -- --help`. Ends with 1 when
+//! a goal is missed.
 
-use std::{process::ExitCode, time::Duration};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::Result;
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use cluster::{
-    backup::{self, Plan},
+    backup::{self, Plan, figures, moto},
     binary::Binary,
     cluster::{Cluster, Options},
 };
 
-/// A cluster is lost and comes back from its backup.
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+enum Trial {
+    /// Under load two leaders are killed, all data is deleted, and a second in the middle is restored.
+    Disaster,
+    /// The time from the answer of a put until it is in the bucket.
+    Lag,
+    /// The time and the reads of a restore.
+    Restore,
+    /// Puts a second, their p99 and memory beside a cluster without a backup.
+    Cost,
+}
+
+/// Tries and measures the continuous backup.
 #[derive(Parser)]
 struct Arguments {
-    /// Where the backup goes, as `--backup-url` has it.
+    /// What to do.
+    #[arg(default_value = "disaster")]
+    trial: Trial,
+    /// Where the backup goes, as `--backup-url` has it; a temporary folder if left out.
     #[arg(long)]
-    url: String,
+    url: Option<String>,
+    /// The path of `moto_server`, to be started as the bucket.
+    #[arg(long, conflicts_with = "url")]
+    moto: Option<PathBuf>,
+    /// The folder with a real etcd, etcdctl and etcdutl, which take over after the disaster.
+    #[arg(long)]
+    etcd: Option<PathBuf>,
+    /// Megabytes of values to restore.
+    #[arg(long, default_value_t = 2000)]
+    megabytes: usize,
+    /// Puts a second while the lag is measured.
+    #[arg(long, default_value_t = 2000)]
+    rate: u32,
+    /// Seconds of lag, or pairs of rounds of cost.
+    #[arg(long, default_value_t = 50)]
+    rounds: usize,
     /// What members run: `oxetcd` or a path.
     #[arg(long, default_value = "oxetcd")]
     binary: String,
@@ -35,14 +62,45 @@ struct Arguments {
 }
 
 fn main() -> Result<ExitCode> {
-    let Arguments { url, binary, members, clients, calm } = Arguments::parse();
-    let options = Options::of(Binary::named(&binary)?, members);
-    let options = options.flag(&format!("--backup-url={url}"));
-    let calm = Duration::from_secs(calm);
-    let plan = Plan { url, clients, pause: Duration::from_millis(1), calm };
-    let summary = Cluster::with(options, async move |cluster| backup::run(cluster, &plan).await)?;
-    println!("{summary}");
-    let is_ok = (summary.missing, summary.extra) == (0, 0);
+    let Arguments {
+        trial,
+        url,
+        moto,
+        etcd,
+        megabytes,
+        rate,
+        rounds,
+        binary,
+        members,
+        clients,
+        calm,
+    } = Arguments::parse();
+    let folder = tempfile::tempdir()?;
+    let (_moto, of_moto) = moto.map(|moto| moto::start(&moto, folder.path())).transpose()?.unzip();
+    let url = url.or(of_moto).unwrap_or(format!("file://{}", folder.path().display()));
+    let members = if trial == Trial::Restore { 1 } else { members };
+    let plain =
+        Options::of(Binary::named(&binary)?, members).flag("--quota-backend-bytes=8000000000");
+    let options = plain.clone().flag(&format!("--backup-url={url}"));
+    let is_ok = Cluster::with(options, async move |cluster| match trial {
+        Trial::Lag => figures::lag(cluster, rate, Duration::from_secs(rounds as u64)).await,
+        Trial::Restore => figures::restore(cluster, &url, megabytes).await,
+        Trial::Cost => figures::cost(cluster, plain, clients, rounds).await,
+        Trial::Disaster => {
+            let (pause, calm) = (Duration::from_millis(1), Duration::from_secs(calm));
+            let summary = backup::run(cluster, &Plan { url, clients, pause, calm }).await?;
+            println!(
+                "{summary}\nan old watch was told to list anew; a watch after a list in pages saw the next put"
+            );
+            if let Some(tools) = etcd {
+                let keys = backup::hand_to_etcd(cluster, &tools).await?;
+                println!(
+                    "etcd's own tools saved and restored a snapshot; etcd lists the same {keys} keys"
+                );
+            }
+            Ok(summary.before > 0 && (summary.missing, summary.extra) == (0, 0))
+        }
+    })?;
     println!("result: {}", if is_ok { "PASSED" } else { "FAILED" });
     Ok(if is_ok { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,0 +1,29 @@
+//! An S3 server on loopback: moto, from `pip install 'moto[s3]' flask flask-cors`.
+
+use std::{net::TcpListener, path::Path};
+
+use anyhow::{Result, ensure};
+
+use crate::{
+    cluster::{READY_LIMIT, until},
+    http,
+    process::{Process, Program},
+};
+
+/// Starts `moto_server` with its log and keys in a folder. Returns it, and the URL of a new bucket.
+pub fn start(program: &Path, folder: &Path) -> Result<(Process, String)> {
+    let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+    let arguments = vec![format!("--host={}", address.ip()), format!("--port={}", address.port())];
+    let (path, log) = (program.to_owned(), folder.join("moto.log"));
+    let process = Process::start(Program { path, arguments, log, namespace: None })?;
+    let make_bucket = async || {
+        let answer = http::ask(&address.to_string(), "PUT /backups", &[], "").await?;
+        ensure!(answer.status == 200, "moto makes no bucket: {}", answer.body);
+        Ok(())
+    };
+    tokio::runtime::Runtime::new()?.block_on(until(make_bucket, READY_LIMIT))?;
+    let keys = folder.join("keys");
+    std::fs::write(&keys, "[default]\naws_access_key_id = test\naws_secret_access_key = test\n")?;
+    let keys = keys.display();
+    Ok((process, format!("s3://backups/etcd?endpoint=http://{address}&credentials-file={keys}")))
+}
