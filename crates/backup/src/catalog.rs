@@ -1,10 +1,10 @@
 //! What a bucket has, as its listing says: histories with their bases and segments.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use api::ids::RaftIndex;
+use api::ids::{ClusterId, RaftIndex};
 
-use crate::names::{self, Base, History, Object};
+use crate::names::{self, Base, History, Object, Proof};
 
 /// Everything in a bucket that is part of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,6 +23,8 @@ pub struct Contents {
     pub fragments: BTreeMap<Base, u64>,
     /// Its segments by their first entry, with their bytes. They may overlap.
     pub segments: BTreeMap<names::Segment, u64>,
+    /// Its proofs, oldest first.
+    pub proofs: BTreeSet<Proof>,
 }
 
 impl Catalog {
@@ -36,6 +38,9 @@ impl Catalog {
             match object {
                 Object::Image(_, base) => {
                     contents.fragments.insert(base, bytes);
+                }
+                Object::Proof(_, proof) => {
+                    contents.proofs.insert(proof);
                 }
                 Object::Info(history, base) => infos.push((history, base)),
                 Object::Segment(_, segment) => {
@@ -51,6 +56,13 @@ impl Catalog {
             };
         }
         catalog
+    }
+
+    /// The newest proof of a cluster, or the newest of those that are restores.
+    pub fn proof(&self, cluster: ClusterId, only_restores: bool) -> Option<Proof> {
+        let ours = self.histories.iter().filter(|(history, _)| history.cluster == cluster);
+        let proofs = ours.flat_map(|(_, contents)| &contents.proofs);
+        proofs.filter(|proof| proof.is_restored || !only_restores).max().copied()
     }
 }
 

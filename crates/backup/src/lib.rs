@@ -7,6 +7,7 @@
 //!
 //! - [`names`]: what objects of a bucket are called, and what their names say.
 //! - [`segment`]: entries in a file, written and read.
+//! - [`pack`]: segments as they are stored, checked and merged without a key.
 //! - [`info`]: what is known of a base.
 //! - [`catalog`]: what a listing of a bucket says.
 //! - [`plan`]: from that and a moment or a revision to the objects that a restore needs.
@@ -25,6 +26,7 @@ pub mod catalog;
 pub mod info;
 pub mod merge;
 pub mod names;
+pub mod pack;
 pub mod plan;
 pub mod replay;
 pub mod retention;

@@ -3,6 +3,7 @@
 //! ```text
 //! v1/<history>/base/<index>-<term>-<revision>-<time>/db
 //! v1/<history>/base/<index>-<term>-<revision>-<time>/info.json
+//! v1/<history>/base/<index>-<term>-<revision>-<time>/{checked,restored}-<time>
 //! v1/<history>/log/<first>-<last>-<term>-<crc>-<revision>-<time>
 //! ```
 //!
@@ -57,6 +58,17 @@ pub struct Segment {
     pub time_ms: u64,
 }
 
+/// A note that a base and the segments after it were found whole. Its object is empty.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Proof {
+    /// When that began, in unix milliseconds.
+    pub time_ms: u64,
+    /// The base.
+    pub base: Base,
+    /// Whether a store was made of them. Without the secret key only their checksums can be compared.
+    pub is_restored: bool,
+}
+
 /// What an object is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Object {
@@ -66,6 +78,8 @@ pub enum Object {
     Info(History, Base),
     /// A segment.
     Segment(History, Segment),
+    /// A proof.
+    Proof(History, Proof),
 }
 
 impl Object {
@@ -81,6 +95,7 @@ impl Object {
         match (kind, file) {
             ("base", Some("db")) => Some(Object::Image(history, Base::parse(rest)?)),
             ("base", Some("info.json")) => Some(Object::Info(history, Base::parse(rest)?)),
+            ("base", Some(file)) => Some(Object::Proof(history, Proof::parse(rest, file)?)),
             ("log", None) => Some(Object::Segment(history, Segment::parse(rest)?)),
             _ => None,
         }
@@ -89,9 +104,10 @@ impl Object {
     /// The history that it belongs to.
     pub fn history(&self) -> History {
         match self {
-            Object::Image(history, _) | Object::Info(history, _) | Object::Segment(history, _) => {
-                *history
-            }
+            Object::Image(history, _)
+            | Object::Info(history, _)
+            | Object::Segment(history, _)
+            | Object::Proof(history, _) => *history,
         }
     }
 }
@@ -102,6 +118,10 @@ impl fmt::Display for Object {
             Object::Image(history, base) => write!(f, "{}base/{base}/db", history.prefix()),
             Object::Info(history, base) => write!(f, "{}base/{base}/info.json", history.prefix()),
             Object::Segment(history, segment) => write!(f, "{}{segment}", history.log_prefix()),
+            Object::Proof(history, Proof { time_ms, base, is_restored }) => {
+                let kind = if *is_restored { "restored" } else { "checked" };
+                write!(f, "{}base/{base}/{kind}-{time_ms:012x}", history.prefix())
+            }
         }
     }
 }
@@ -148,6 +168,15 @@ impl fmt::Display for Base {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Base { index, term, revision, time_ms } = self;
         write!(f, "{:016x}-{:016x}-{revision:016x}-{time_ms:012x}", index.0, term.0)
+    }
+}
+
+impl Proof {
+    fn parse(base: &str, file: &str) -> Option<Proof> {
+        let restored = file.strip_prefix("restored-");
+        let mut fields = Fields(restored.or(file.strip_prefix("checked-")));
+        let (time_ms, base) = (fields.next(12)?, Base::parse(base)?);
+        fields.end(Proof { time_ms, base, is_restored: restored.is_some() })
     }
 }
 

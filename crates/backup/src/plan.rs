@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use api::ids::RaftIndex;
+
 use crate::{
     catalog::{Catalog, Contents},
     names::{self, Base, History},
@@ -42,6 +44,11 @@ impl Plan {
     /// Bytes to fetch.
     pub fn bytes(&self) -> u64 {
         self.base_bytes + self.segments.iter().map(|(_, bytes)| bytes).sum::<u64>()
+    }
+
+    /// The last entry of what is fetched.
+    pub fn end(&self) -> RaftIndex {
+        self.segments.last().map_or(self.base.index, |(segment, _)| segment.last)
     }
 
     /// The newest moment that the names promise, in unix milliseconds.

@@ -255,8 +255,12 @@ impl Replay {
 
     /// The hash of the store as it is now, as `HashKV` has it.
     pub fn hash(&self) -> Result<HashKv, ReplayError> {
+        self.hash_at(0)
+    }
+
+    fn hash_at(&self, revision: i64) -> Result<HashKv, ReplayError> {
         let index = self.at.index;
-        self.shared.store.hash_kv(0).map_err(|error| match error {
+        self.shared.store.hash_kv(revision).map_err(|error| match error {
             mvcc::ReadError::Storage(error) => ReplayError::Storage(error),
             other => ReplayError::Entry { index, what: other.to_string() },
         })
@@ -308,13 +312,17 @@ impl Replay {
         Ok(())
     }
 
-    /// Compares a hash, if it is one of this very state. Members may have noted one of a compaction.
+    /// Compares a hash, unless a compaction has come since. It may be of an earlier revision: members go on
+    /// while they compute one.
     fn compare(&mut self, expected: HashKv) -> Result<(), ReplayError> {
         let index = self.at.index;
-        if expected.revision != self.progress.revision {
-            return Ok(());
-        }
-        let found = self.hash()?;
+        let kept =
+            self.shared.store.compact_revision().max(0).saturating_add(1)..self.progress.revision;
+        let found = match expected.revision {
+            revision if revision == self.progress.revision => self.hash()?,
+            revision if kept.contains(&revision) => self.hash_at(revision)?,
+            _ => return Ok(()),
+        };
         if found.compact_revision != expected.compact_revision {
             return Ok(());
         }

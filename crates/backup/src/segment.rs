@@ -101,7 +101,7 @@ pub enum Frame {
     Entry(Entry),
     /// A moment.
     Mark(Mark),
-    /// The hash that members had after the entry before it.
+    /// The hash that a member had at a revision which the entries before it have reached.
     Hash(HashKv),
 }
 

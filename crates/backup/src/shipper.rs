@@ -2,7 +2,7 @@
 //! thread of each member, the simulator runs many against a bucket that fails.
 //!
 //! ```text
-//! Log, Done, Hash, ...  -> Shipper::handle -> requests: read the log, list, get, put, delete, make a base
+//! Log, Done, Hash, ...  -> Shipper::handle -> requests: read the log, list, put, merge, delete, make a base
 //!                          Shipper::hold      what must stay in the log
 //!                          Shipper::status    what operators see
 //! ```
@@ -26,6 +26,7 @@ mod notes;
 mod settings;
 mod status;
 mod upkeep;
+mod verify;
 
 use std::collections::VecDeque;
 
@@ -37,6 +38,7 @@ use self::{
     line::{Line, Put, Stored},
     notes::Notes,
     upkeep::Upkeep,
+    verify::Verify,
 };
 pub use self::{
     event::{Answer, Event, LogState, Request, Work},
@@ -79,6 +81,9 @@ pub struct Shipper {
     /// A base that was just made may not be listed yet.
     base_at_ms: u64,
     upkeep: Upkeep,
+    verify: Verify,
+    /// The history that the own log was last seen to join.
+    joined: Option<names::History>,
     is_stopping: bool,
     list_pause: Pause,
     put_pause: Pause,
@@ -108,6 +113,8 @@ impl Shipper {
             wants_base: false,
             base_at_ms: 0,
             upkeep: Upkeep::default(),
+            verify: Verify::default(),
+            joined: None,
             is_stopping: false,
             list_pause: Pause::default(),
             put_pause: Pause::default(),
@@ -137,6 +144,7 @@ impl Shipper {
         if self.state.time_ms > 0 {
             self.list(now_ms, out);
             self.ship(now_ms, out);
+            self.next_errand(now_ms, out);
         }
     }
 
@@ -193,7 +201,8 @@ impl Shipper {
     /// Looks at the bucket, if it is time.
     fn list(&mut self, now_ms: u64, out: &mut Vec<Request>) {
         let is_due = self.list_at_ms <= now_ms && self.list_pause.is_over(now_ms);
-        let has_news = self.state.leads || self.state.committed > self.listed_at;
+        let has_news =
+            self.state.leads || self.state.committed > self.hold || self.audit_at_ms <= now_ms;
         if !is_due || !has_news || self.calls.any(|call| matches!(call, Call::List { .. })) {
             return;
         }
@@ -233,8 +242,11 @@ impl Shipper {
             }
             (Call::Put(segment), Answer::Done) => self.put_done(segment, now_ms),
             (Call::Base, Answer::Base(base)) => self.base_done(base, now_ms),
-            (Call::Upkeep(errand, join), answer) => {
-                self.upkeep_answered(errand, join, answer, now_ms, out);
+            (
+                Call::Upkeep(errand),
+                answer @ (Answer::Done | Answer::Damaged(..) | Answer::Deleted { .. }),
+            ) => {
+                self.errand_done(errand, answer, now_ms);
             }
             (call, answer) => {
                 let kind = std::mem::discriminant(&answer);
@@ -263,7 +275,7 @@ impl Shipper {
                 self.base_pause.failed(now_ms, pauses);
                 self.wants_base = true;
             }
-            Call::Upkeep(..) => self.upkeep.failed(now_ms, pauses),
+            Call::Upkeep(errand) => self.errand_failed(&errand, now_ms),
         }
     }
 }

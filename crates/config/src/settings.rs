@@ -166,6 +166,8 @@ pub struct Config {
     pub backup_keep: GoDuration,
     /// `--backup-keep-daily` in days.
     pub backup_keep_daily: u64,
+    /// `--backup-verify-interval`.
+    pub backup_verify_interval: GoDuration,
     /// `--compaction-batch-limit` as given.
     pub compaction_batch_limit: i64,
     /// `--compaction-sleep-interval` as given.
@@ -367,6 +369,7 @@ impl Default for Config {
             backup_log_limit: 4 << 30,
             backup_keep: GoDuration::from_secs(7 * 24 * 3600),
             backup_keep_daily: 30,
+            backup_verify_interval: GoDuration::from_secs(24 * 3600),
             compaction_batch_limit: 0,
             compaction_sleep_interval: GoDuration::ZERO,
             watch_progress_notify_interval: GoDuration::ZERO,

@@ -10,8 +10,10 @@
 //! bucket that does not answer costs room on the disk, up to a limit.
 
 mod base;
+mod hashes;
 mod log;
 mod objects;
+mod verify;
 pub mod view;
 mod watchman;
 
@@ -28,12 +30,13 @@ use ::backup::{
     shipper::{Answer, Doing, Event, Request, Settings, Shipper, Status, Work},
 };
 use anyhow::{Context, Result};
-use cores::priority;
 use parking_lot::Mutex;
 
 use self::{
+    hashes::Hashes,
     log::LogOnDisk,
     objects::Objects,
+    verify::Verifier,
     view::{Backup, Message},
     watchman::Watchman,
 };
@@ -55,6 +58,8 @@ pub struct Options {
     pub log_bytes_max: u64,
     /// What is kept (`--backup-keep`, `--backup-keep-daily`).
     pub keep: Keep,
+    /// How often the backup is proven (`--backup-verify-interval`); zero for never.
+    pub verify_every: Duration,
     /// Where the log is.
     pub wal_dir: PathBuf,
     /// `--max-learners`: a restore needs it.
@@ -65,11 +70,12 @@ pub struct Options {
 
 /// Starts the thread. Wrong settings are found here; whether the bucket answers, the thread finds out.
 pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
-    let objects = Objects::open(&options)?;
+    let objects = Objects::open(&options.url, options.key_file.as_deref())?;
     let place = objects.place();
     let settings = Settings {
         log_bytes_max: options.log_bytes_max,
         keep: options.keep,
+        verify_every_ms: options.verify_every.as_millis() as u64,
         ..Settings::default()
     };
     let (messages, inbox) = mpsc::channel();
@@ -82,6 +88,8 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
         status: status.clone(),
         watchman: Watchman::default(),
         about: about(handle, &options),
+        hashes: Hashes::new(options.verify_every),
+        verifier: Verifier::new(handle, options.url, options.key_file),
         handle: handle.clone(),
     };
     let thread = std::thread::Builder::new().name("backup".to_owned());
@@ -114,21 +122,25 @@ struct Shipping {
     status: Arc<Mutex<Status>>,
     watchman: Watchman,
     about: Info,
+    hashes: Hashes,
+    verifier: Verifier,
 }
 
 impl Shipping {
     fn run(&mut self, inbox: &mpsc::Receiver<Message>) {
-        // Those who serve clients come first.
-        priority::set_background();
+        objects::give_way();
         let mut end: Option<Instant> = None;
+        let mut tick = 0;
         loop {
             // On the tenths of a second of the wall clock: then a whole second has a mark of its own.
-            let pause = Duration::from_millis(TICK_MS - unix_ms() % TICK_MS);
-            let event = match inbox.recv_timeout(pause) {
-                Err(_) => Event::Log(self.log.state()),
-                Ok(Message::Done(number, answer)) => Event::Done { number, answer },
-                Ok(Message::MakeBase) => Event::MakeBase,
-                Ok(Message::Stop) => {
+            let now_ms = unix_ms();
+            let is_tick = std::mem::replace(&mut tick, now_ms / TICK_MS) != tick;
+            let pause = Duration::from_millis(TICK_MS - now_ms % TICK_MS);
+            let event = match (!is_tick).then(|| inbox.recv_timeout(pause)) {
+                None => Event::Log(self.log.state()),
+                Some(Err(_)) => continue,
+                Some(Ok(Message::Tell(event))) => event,
+                Some(Ok(Message::Stop)) => {
                     end = Some(Instant::now() + FAREWELL);
                     let state = self.log.state();
                     self.tell(Event::Log(state));
@@ -137,6 +149,12 @@ impl Shipping {
             };
             let status = self.tell(event);
             self.watchman.look(&status, Instant::now());
+            if status.doing == Doing::Shipping
+                && self.hashes.is_due(status.revision, Instant::now())
+            {
+                let handle = self.handle.clone();
+                self.aside(move || hashes::compute(&handle));
+            }
             let has_more = status.doing == Doing::Shipping && status.entries_behind > 0;
             if end.is_some_and(|end| !has_more || end <= Instant::now()) {
                 return;
@@ -172,36 +190,33 @@ impl Shipping {
     /// Has the bucket asked for something; the answer comes as a message.
     fn begin(&self, number: u64, deadline_ms: u64, work: Work) {
         let time = Duration::from_millis(deadline_ms.saturating_sub(self.handle.clock.now_ms()));
-        let (objects, messages) = (self.objects.clone(), self.messages.clone());
-        // Nobody waits for the answer of a request once the thread has ended.
-        let answer = move |answer| drop(messages.send(Message::Done(number, answer)));
-        match work {
-            Work::Base { history } => {
-                let (handle, about) = (self.handle.clone(), self.about.clone());
-                let end = Instant::now() + time;
-                let make =
-                    move || {
-                        let made = base::make(&handle, &objects, history, about, end);
-                        answer(made.map_or_else(
-                            |error| Answer::Failed(format!("{error:#}")),
-                            Answer::Base,
-                        ));
-                    };
-                let thread = std::thread::Builder::new().name("backup-base".to_owned());
-                if let Err(error) = thread.spawn(make) {
-                    let failed = Answer::Failed(format!("start a thread: {error}"));
-                    let _ended = self.messages.send(Message::Done(number, failed));
+        let (handle, about) = (self.handle.clone(), self.about.clone());
+        let (objects, verifier) =
+            (self.objects.until(Instant::now() + time), self.verifier.clone());
+        self.aside(move || {
+            let answer = match work {
+                Work::List { after } => objects.list(&after).map(Answer::Listing),
+                Work::Put { name, bytes } => objects.put(&name, bytes).map(|()| Answer::Done),
+                Work::Copy { history, chain, into } => objects.copy(history, &chain, into),
+                Work::Delete { names } => objects.delete(&names),
+                Work::Base { history } => {
+                    base::make(&handle, &objects, history, about).map(Answer::Base)
                 }
+                Work::Verify(plan) => verifier.run(&handle, &objects, &plan).map(|()| Answer::Done),
+                Work::Read { .. } => unreachable!("the thread of the backup reads the log itself"),
+            };
+            let answer = answer.unwrap_or_else(|error| Answer::Failed(format!("{error:#}")));
+            Some(Event::Done { number, answer })
+        });
+    }
+
+    /// Runs slow work on another thread, so that this one marks moments on time.
+    fn aside(&self, work: impl FnOnce() -> Option<Event> + Send + 'static) {
+        let messages = self.messages.clone();
+        self.objects.threads.spawn_blocking(move || {
+            if let Some(event) = work() {
+                let _ended = messages.send(Message::Tell(event));
             }
-            mut work => {
-                if let Work::Put { bytes, .. } = &mut work {
-                    *bytes = objects.seal(bytes);
-                }
-                self.handle.tasks.spawn(async move {
-                    let done = tokio::time::timeout(time, objects.run(work)).await;
-                    answer(done.unwrap_or_else(|_| Answer::Failed("no answer in time".to_owned())));
-                });
-            }
-        }
+        });
     }
 }

@@ -128,6 +128,7 @@ fn backup(config: &Config, wal_dir: &Path) -> Option<driver::backup::Options> {
         url: config.backup_url.clone(),
         key_file: (!key_file.is_empty()).then(|| key_file.into()),
         log_bytes_max: config.backup_log_limit,
+        verify_every: config.backup_verify_interval.to_std(),
         keep: Keep {
             moments_ms: config.backup_keep.to_std().as_millis() as u64,
             days: config.backup_keep_daily,

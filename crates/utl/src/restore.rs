@@ -1,32 +1,33 @@
 //! `etcdutl restore`: a data dir from a continuous backup, as the cluster was at a moment or a revision.
 //!
 //! ```text
-//! DIR.restoring/db       the image of the base
-//! DIR.restoring/store    the same as a store; the entries after it are applied to it
-//! DIR.restoring/snapshot the image of the result, as `snapshot save` would write it
-//! DIR                    made of that by `snapshot restore`
+//! DIR/.restoring/db       the image of the base
+//! DIR/.restoring/store    the same as a store; the entries after it are applied to it
+//! DIR/.restoring/snapshot the image of the result
+//! DIR/member              made of that by `snapshot restore`
 //! ```
 //!
-//! The folder beside the data dir goes in the end, also after a failure.
+//! The work is done within the data dir, which may be the only volume that can be written. Its folder goes in
+//! the end, also after a failure.
 
 mod choice;
 mod fetch;
+mod route;
 mod state;
 mod target;
 
 use std::{
     fs::{self, File},
     io::{BufWriter, Write},
+    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
 use backup::{
     catalog::Catalog,
-    info::Info,
     plan::{Moment, Plan, Target},
 };
 use cli::exit::Failure;
-use ring::digest::{Context, SHA256};
 use storage::{Backend, image::Image};
 
 pub use self::{
@@ -66,31 +67,41 @@ pub fn restore(config: &FromBackup) -> Result<String, Failure> {
     let fetch = Fetch::open(&config.url, config.key_file.as_deref())?;
     let catalog = fetch.catalog()?;
     let plan = plan(&fetch, &catalog, config.target, config.history.as_deref())?;
-    let info = fetch.info(&plan)?;
     let revision = continue_at(&catalog);
-    let about = describe(&plan, &info);
+    let about = describe(&fetch, &plan);
     if config.dry_run {
         return Ok(about);
     }
     console::info(PLACE, "restoring a backup", &[("what", about.replace('\n', "; ").into())]);
     let folder = Folder::make(&config.member.data_dir)?;
-    let state = {
-        let state = State::restore(&fetch, &plan, &info, &folder.0)?;
-        write_image(&*state.backend, &folder.0.join("snapshot"))?;
-        state.progress
-    };
+    let restored = State::restore(&fetch, &plan, &folder.path)?;
+    let state = restored.progress;
+    if let Target::Revision(wanted) = config.target
+        && !state.is_reached
+    {
+        let last = state.revision;
+        return Err(Failure::error(format!(
+            "the backup has no revision {wanted}: it ends at revision {last}"
+        )));
+    }
+    let notes: String =
+        restored.damage.iter().map(|what| format!("passed over: {what}\n")).collect();
+    let v2 = write_image(&*restored.backend, &folder.path.join("snapshot"))?;
+    drop(restored);
+    let store = folder.path.join(state::STORE);
+    fs::remove_dir_all(&store).map_err(|error| io("remove", &store, &error))?;
     let member = snapshot::Restore {
-        snapshot: folder.0.join("snapshot"),
-        skip_hash_check: false,
+        snapshot: folder.path.join("snapshot"),
+        skip_hash_check: true,
         bump_revision: u64::try_from(revision - state.revision).unwrap_or(0),
         mark_compacted: true,
-        // Members that were made from different states must never meet: they get other identities.
-        token: format!("{}/{}/{}", config.member.token, plan.history, state.index),
+        // Members that differ in state or in revision must never meet: they get other identities.
+        token: format!("{}/{}/{}/{revision}", config.member.token, plan.history, state.index),
         ..config.member.clone()
     };
-    snapshot::restore(&member)?;
+    snapshot::restore_with_v2(&member, Some(&v2))?;
     Ok(format!(
-        "{about}restored revision {} of {}, {} entries after the base; hashes compared: {}\n\
+        "{about}{notes}restored revision {} of {}, {} entries after the base; hashes compared: {}\n\
          revisions continue after {revision}\n",
         state.revision,
         Moment(state.time_ms),
@@ -106,10 +117,10 @@ fn continue_at(catalog: &Catalog) -> i64 {
         let bases = of.bases.keys().map(|base| base.revision);
         bases.chain(of.segments.keys().map(|segment| segment.revision))
     });
-    (revisions.max().unwrap_or(0) / REVISION_STEP + 2) * REVISION_STEP
+    (revisions.max().unwrap_or(0) / REVISION_STEP + 2).saturating_mul(REVISION_STEP)
 }
 
-fn describe(plan: &Plan, info: &Info) -> String {
+fn describe(fetch: &Fetch, plan: &Plan) -> String {
     let what = match plan.target {
         Target::Latest => "the newest state".to_owned(),
         Target::Time(ms) => format!("the state of {}", Moment(ms)),
@@ -123,12 +134,14 @@ fn describe(plan: &Plan, info: &Info) -> String {
             Moment(plan.end_ms())
         ),
     };
-    let names: Vec<&str> = info.members.iter().map(|member| member.name.as_str()).collect();
+    // A damaged base is for the restore to deal with.
+    let members = fetch.info(plan).map(|info| info.members).unwrap_or_default();
+    let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
     format!(
         "{what}{nearest}\n\
          cluster {}, members {}, history {}\n\
          base of {}, revision {}; {} segments after it; {} to fetch\n",
-        info.cluster_id,
+        plan.history.cluster,
         names.join(", "),
         plan.history,
         Moment(plan.base.time_ms),
@@ -138,41 +151,42 @@ fn describe(plan: &Plan, info: &Info) -> String {
     )
 }
 
-/// A folder beside the data dir, which goes with this.
-struct Folder(PathBuf);
+/// A folder within the data dir, which goes with this.
+struct Folder {
+    path: PathBuf,
+    /// The data dir, if it was made for this.
+    made: Option<PathBuf>,
+}
 
 impl Folder {
     fn make(data_dir: &Path) -> Result<Folder, Failure> {
-        let mut name = data_dir.as_os_str().to_owned();
-        name.push(".restoring");
-        let path = PathBuf::from(name);
+        let path = data_dir.join(snapshot::SCRATCH);
+        let made = (!data_dir.exists()).then(|| data_dir.to_owned());
         // What an interrupted restore has left.
         if path.exists() {
             fs::remove_dir_all(&path).map_err(|error| io("remove", &path, &error))?;
         }
-        fs::create_dir_all(&path).map_err(|error| io("mkdir", &path, &error))?;
-        Ok(Folder(path))
+        // Values are secrets, and lie there without their envelope.
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&path);
+        created.map_err(|error| io("mkdir", &path, &error))?;
+        Ok(Folder { path, made })
     }
 }
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        let _left = fs::remove_dir_all(&self.0);
+        let _left = fs::remove_dir_all(&self.path);
+        let _has_a_member = self.made.as_ref().map(fs::remove_dir);
     }
 }
 
-/// Writes a store as `snapshot save` does.
-fn write_image(backend: &dyn Backend, path: &Path) -> Result<(), Failure> {
+/// Writes a store as etcd's database, and returns the keys of the v2 API, which that has no place for.
+fn write_image(backend: &dyn Backend, path: &Path) -> Result<v2store::Store, Failure> {
     let view = backend.read().map_err(Failure::error)?;
     let image = Image::plan(&*view).map_err(Failure::error)?;
     let file = File::create_new(path).map_err(|error| io("create", path, &error))?;
     let mut file = BufWriter::new(file);
-    let mut sum = Context::new(&SHA256);
-    let written = image.write(&mut |chunk| {
-        sum.update(&chunk);
-        file.write_all(&chunk)
-    });
-    written.map_err(Failure::error)?;
-    let ended = file.write_all(sum.finish().as_ref()).and_then(|()| file.flush());
-    ended.map_err(|error| io("write", path, &error))
+    image.write(&mut |chunk| file.write_all(&chunk)).map_err(Failure::error)?;
+    file.flush().map_err(|error| io("write", path, &error))?;
+    v2store::Store::load(&*view).map_err(Failure::error)
 }

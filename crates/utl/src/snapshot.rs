@@ -8,4 +8,5 @@ mod status;
 mod tests;
 
 pub use restore::{Restore, check, restore};
+pub(crate) use restore::{SCRATCH, restore_with_v2};
 pub use status::{Status, status};

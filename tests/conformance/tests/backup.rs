@@ -1,13 +1,18 @@
 //! What operators type about the continuous backup: `etcdctl backup`, against a member that ships into a
 //! folder.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use anyhow::{Context, Result, ensure};
 use client::{client::Client, config::Config, endpoint::Endpoint};
 use conformance::{
     member::Member,
-    tool::{etcdctl, printed},
+    tool::{etcdctl, oxetcd, printed},
 };
 use serde_json::Value;
 use tempfile::TempDir;
@@ -19,15 +24,19 @@ const PATIENCE: Duration = Duration::from_secs(60);
 struct Shipped {
     member: Member,
     url: String,
-    _bucket: TempDir,
+    bucket: TempDir,
 }
 
 impl Shipped {
     async fn start() -> Result<Shipped> {
+        Shipped::with(&[]).await
+    }
+
+    async fn with(flags: &[&str]) -> Result<Shipped> {
         let bucket = tempfile::tempdir()?;
         let url = format!("file://{}", bucket.path().display());
-        let member = Member::under_test(&[&format!("--backup-url={url}")]).await;
-        let shipped = Shipped { member, url, _bucket: bucket };
+        let member = Member::under_test(&[flags, &[&format!("--backup-url={url}")]].concat()).await;
+        let shipped = Shipped { member, url, bucket };
         // Before the first base nothing can be restored.
         let deadline = tokio::time::Instant::now() + PATIENCE;
         while shipped.json(&["backup", "status"])?[0]["doing"] != "shipping" {
@@ -57,6 +66,41 @@ impl Shipped {
     fn json(&self, words: &[&str]) -> Result<Value> {
         let text = self.run(&[words, &["-w", "json"]].concat())?;
         serde_json::from_str(&text).with_context(|| format!("{words:?}: {text}"))
+    }
+
+    /// Writes until the status is as wanted, and returns it.
+    async fn write_until(&self, is_wanted: impl Fn(&Value) -> bool) -> Result<Value> {
+        let deadline = tokio::time::Instant::now() + PATIENCE * 2;
+        loop {
+            self.shipped().await?;
+            let status = self.json(&["backup", "status"])?[0].take();
+            if is_wanted(&status) {
+                return Ok(status);
+            }
+            ensure!(tokio::time::Instant::now() < deadline, "{status}");
+        }
+    }
+
+    /// The newest entry of a folder of the history: `base` or `log`.
+    fn newest(&self, kind: &str) -> Result<PathBuf> {
+        let last = |folder: PathBuf| {
+            let paths = fs::read_dir(folder)?.flatten().map(|entry| entry.path());
+            // Files that are being written have this sign.
+            paths.filter(|path| !path.to_string_lossy().contains('#')).max().context("an object")
+        };
+        last(last(self.bucket.path().join("v1"))?.join(kind))
+    }
+
+    /// What `etcdutl restore` prints.
+    fn restore(&self, data_dir: &Path, words: &[&str]) -> Result<String> {
+        let mut command = Command::new(oxetcd()?);
+        command.args(["utl", "restore", "--from", &self.url, "--data-dir"]).arg(data_dir);
+        Ok(printed(&command.args(words).output()?))
+    }
+
+    async fn http(&self, line: &str) -> Result<String> {
+        let url = self.member.client_url();
+        Ok(cluster::http::ask(url.trim_start_matches("http://"), line, &[], "").await?.body)
     }
 
     /// Waits until everything is in the bucket that was acknowledged by now; when that was.
@@ -207,5 +251,83 @@ async fn with_authentication_on_root_alone_is_told() -> Result<()> {
         ensure!(text.contains("user name is empty") && text.ends_with("exit 1\n"), "{text}");
         shipped.run(&["--user", "root:secret", "backup", command])?;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_member_proves_its_backup_by_a_restore() -> Result<()> {
+    let shipped = Shipped::with(&["--backup-verify-interval=1s"]).await?;
+    let status = shipped
+        .write_until(|status| {
+            status["restored"].is_string() && status["segments"].as_u64() > Some(5)
+        })
+        .await?;
+    assert_eq!(status["failures"], 0, "{status}");
+    let listed = shipped.from(&["backup", "ls"])?;
+    ensure!(listed.contains("proven by a restore at 2"), "{listed}");
+    ensure!(shipped.http("GET /metrics").await?.contains("\noxetcd_backup_restored_age_seconds "));
+    let verified = shipped.json(&["backup", "verify", "--from", &shipped.url])?;
+    ensure!(verified["hashes"].as_u64() > Some(1), "the base alone was compared: {verified}");
+    // Damage is found by the next proof, and a new base makes up for it.
+    fs::write(shipped.newest("base")?.join("db"), "")?;
+    let status = shipped.write_until(|status| status["bases"] == 2).await?;
+    ensure!(status["error"].to_string().contains("it is empty"), "{status}");
+    shipped.from(&["backup", "verify"])?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_member_with_a_public_key_merges_and_checks() -> Result<()> {
+    let secret =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/bucket/src/envelope/testdata/key.txt");
+    let (text, public) = (fs::read_to_string(secret)?, tempfile::NamedTempFile::new()?);
+    fs::write(
+        &public,
+        text.split_whitespace().find(|word| word.starts_with("age1")).context("a key")?,
+    )?;
+    let key = format!("--backup-encryption-key={}", public.path().display());
+    let shipped = Shipped::with(&[&key, "--backup-verify-interval=1s"]).await?;
+    let status = shipped
+        .write_until(|status| status["deleted"] != 0 && status["checked"].is_string())
+        .await?;
+    ensure!(status["failures"] == 0 && status["restored"].is_null(), "{status}");
+    // The holder of the secret key restores, and the member learns of it at its next listing.
+    shipped.from(&["backup", "verify", "--encryption-key", secret])?;
+    shipped.run(&["backup", "now"])?;
+    shipped.write_until(|status| status["restored"].is_string()).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_restore_passes_a_broken_base_and_brings_v2_keys_back() -> Result<()> {
+    let mut shipped = Shipped::with(&["--enable-v2"]).await?;
+    shipped.http("PUT /v2/keys/old?value=kept").await?;
+    shipped.run(&["backup", "now"])?;
+    shipped.http("PUT /v2/keys/new?value=replayed").await?;
+    shipped.run(&["backup", "now"])?;
+    shipped.shipped().await?;
+    shipped.member.kill();
+    // With a slash at its end, as a shell completes it.
+    let data_dir = shipped.member.data_dir().join("");
+    fs::remove_dir_all(&data_dir)?;
+    let said = shipped.restore(&data_dir, &["--revision", "9999"])?;
+    ensure!(said.contains("has no revision 9999") && !data_dir.exists(), "{said}");
+
+    fs::write(shipped.newest("base")?.join("db"), "")?;
+    // A merge of all segments that has come out empty.
+    let last = shipped.newest("log")?;
+    let name = last.file_name().context("a name")?.to_string_lossy();
+    fs::write(last.with_file_name(format!("{:016x}{}", 1, &name[16..])), "")?;
+    let said = shipped.restore(&data_dir, &[])?;
+    ensure!(said.matches("passed over: ").count() == 2 && !said.contains("exit "), "{said}");
+    assert_eq!(fs::read_dir(&data_dir)?.count(), 1);
+
+    fs::write(shipped.newest("log")?, "")?;
+    let said = shipped.any(&["backup", "verify", "--from", &shipped.url])?;
+    ensure!(said.contains("it is cut off; the last state before it is --revision "), "{said}");
+
+    shipped.member.restart().await?;
+    let keys = shipped.http("GET /v2/keys").await?;
+    ensure!(keys.contains("\"kept\"") && keys.contains("\"replayed\""), "{keys}");
     Ok(())
 }

@@ -60,6 +60,15 @@ pub struct BackupStatusResponse {
     /// Why the last request of the bucket failed. Stays after a success.
     #[prost(string, tag = "22")]
     pub last_error: ::prost::alloc::string::String,
+    /// When a restore last proved the backup, in unix milliseconds; 0 if none has.
+    #[prost(uint64, tag = "23")]
+    pub restored_ms: u64,
+    /// When all that a restore needs was last read and found whole, with or without a restore.
+    #[prost(uint64, tag = "24")]
+    pub checked_ms: u64,
+    /// Why this member's last proof failed; empty once there is a newer one.
+    #[prost(string, tag = "25")]
+    pub verify_error: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `BackupStatusResponse`.
 pub mod backup_status_response {

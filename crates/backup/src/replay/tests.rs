@@ -183,8 +183,10 @@ fn hashes_on_the_way_are_compared() {
         restored(&original, 0, Target::Latest, &[segment]).map(|(_, progress)| progress.hashes)
     };
     assert_eq!(with(noted).unwrap(), 1);
+    assert_eq!(with(original.machine.shared().store.hash_kv(3).unwrap()).unwrap(), 1);
+    assert!(with(HashKv { revision: 3, ..noted }).is_err());
     // Of another state: it says nothing about this one.
-    assert_eq!(with(HashKv { revision: 3, ..noted }).unwrap(), 0);
+    assert_eq!(with(HashKv { revision: 99, ..noted }).unwrap(), 0);
     assert_eq!(with(HashKv { compact_revision: 3, ..noted }).unwrap(), 0);
     let error = with(HashKv { hash: 5, ..noted }).unwrap_err();
     assert!(error.to_string().contains("and members had 00000005 at revision 11"), "{error}");

@@ -1,5 +1,7 @@
 //! Writes a segment.
 
+use std::ops::Range;
+
 use api::{
     ids::{ClusterId, RaftIndex},
     raftpb::Entry,
@@ -10,12 +12,16 @@ use prost::Message;
 
 use super::{CRC_BYTES, HEADER_BYTES, Joint, MAGIC, Mark, VERSION, kind, without_secrets};
 
+/// What a frame adds to the data of an entry at most.
+const ENTRY_EXTRA_BYTES: usize = 36;
+
 /// A segment that is being written, in memory.
 #[derive(Debug)]
 pub struct Writer {
-    cluster: ClusterId,
     bytes: Vec<u8>,
+    /// The last entry. Its checksum is computed on demand, from `last_data`.
     last: Joint,
+    last_data: Range<usize>,
     entries: u64,
     /// The time of the last mark; 0 before the first.
     time_ms: u64,
@@ -34,7 +40,12 @@ impl Writer {
         bytes.extend_from_slice(&before.crc.unwrap_or_default().to_le_bytes());
         bytes.extend_from_slice(&[0; 4]);
         debug_assert_eq!(bytes.len(), HEADER_BYTES);
-        Writer { cluster, bytes, last: before, entries: 0, time_ms: 0 }
+        Writer { bytes, last: before, last_data: 0..0, entries: 0, time_ms: 0 }
+    }
+
+    /// Makes room for entries, so that nothing is moved while they are added.
+    pub fn reserve(&mut self, entries: &[Entry]) {
+        self.bytes.reserve(entries.iter().map(|entry| entry.data.len() + ENTRY_EXTRA_BYTES).sum());
     }
 
     /// Adds the next entry, without its secrets.
@@ -46,14 +57,15 @@ impl Writer {
         assert!(index == last.index.next(), "segment: entry {index} does not follow {last}");
         assert!(entry.term >= last.term.0, "segment: entry {index} is of a term before {last}");
         let data = without_secrets(&entry.data);
-        let crc = Some(crc32c::crc32c(&data));
-        self.last = Joint { index, term: api::ids::Term(entry.term), crc };
+        self.last = Joint { index, term: api::ids::Term(entry.term), crc: None };
         self.entries += 1;
         let entry = Entry { data, ..*entry };
         let bytes = u32::try_from(entry.encoded_len()).expect("segment: entries are below 4 GiB");
         self.bytes.push(kind::ENTRY);
         self.bytes.extend_from_slice(&bytes.to_le_bytes());
         entry.encode(&mut self.bytes).expect("a vector has room");
+        // The data is the last field.
+        self.last_data = self.bytes.len() - entry.data.len()..self.bytes.len();
     }
 
     /// Marks a moment. Time never goes back: one that is before the last mark becomes that.
@@ -74,14 +86,10 @@ impl Writer {
         self.frame(kind::HASH, &content);
     }
 
-    /// The cluster.
-    pub fn cluster(&self) -> ClusterId {
-        self.cluster
-    }
-
     /// The last entry; before the first that which the segment begins after.
     pub fn last(&self) -> Joint {
-        self.last
+        let crc = (self.entries > 0).then(|| crc32c::crc32c(&self.bytes[self.last_data.clone()]));
+        Joint { crc: crc.or(self.last.crc), ..self.last }
     }
 
     /// Entries so far.

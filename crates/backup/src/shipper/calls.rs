@@ -2,11 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{Request, Work, upkeep::Errand};
-use crate::{
-    merge::Join,
-    names::{History, Segment},
-};
+use super::event::{Request, Work};
+use crate::names::{History, Segment};
 
 /// What a request is for.
 #[derive(Debug)]
@@ -24,7 +21,26 @@ pub(super) enum Call {
     /// A base.
     Base,
     /// Something for [`super::upkeep`].
-    Upkeep(Errand, Option<Box<Join>>),
+    Upkeep(Errand),
+}
+
+/// What a request of the upkeep is for.
+#[derive(Debug)]
+pub(super) enum Errand {
+    /// The segments of these names become one.
+    Merge(Vec<String>),
+    /// A segment is read back; if it is whole, those of these names go.
+    Check(Vec<String>),
+    /// The backup is proven.
+    Verify,
+    /// So many objects are deleted.
+    Delete(usize),
+}
+
+impl Errand {
+    pub(super) fn is_delete(&self) -> bool {
+        matches!(self, Errand::Delete(_))
+    }
 }
 
 /// What is under way.

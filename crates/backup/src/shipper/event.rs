@@ -7,7 +7,11 @@ use api::{
 use bytes::Bytes;
 use mvcc::HashKv;
 
-use crate::names::{Base, History};
+use crate::{
+    names::{Base, History, Segment},
+    pack::PackError,
+    plan::Plan,
+};
 
 /// What a shipper is told.
 #[derive(Clone, Debug)]
@@ -22,7 +26,7 @@ pub enum Event {
         /// What became of it.
         answer: Answer,
     },
-    /// The store had this hash when exactly the entries up to `index` were applied. Now and then: each
+    /// The store had this hash at a revision that the entries up to `index` reach. Now and then: each
     /// costs a look at the whole store, here and in a restore.
     Hash {
         /// The last entry.
@@ -94,12 +98,18 @@ pub enum Work {
         /// The name; empty for all.
         after: String,
     },
-    /// Fetch an object: [`Answer::Object`].
-    Get {
-        /// Its name.
-        name: String,
+    /// Read stored segments and check them ([`crate::pack::merge`]): [`Answer::Done`] or [`Answer::Damaged`].
+    Copy {
+        /// Their history.
+        history: History,
+        /// The segments, in order.
+        chain: Vec<Segment>,
+        /// The name to store them under, as one; `None` stores nothing.
+        into: Option<Segment>,
     },
-    /// Store an object, over one of the same name if there is one: [`Answer::Done`].
+    /// Prove that the newest state can be restored, and store a [`crate::names::Proof`]: [`Answer::Done`].
+    Verify(Box<Plan>),
+    /// Seal and store an object ([`crate::pack::stored`]), unless there is one of the name: [`Answer::Done`].
     Put {
         /// Its name.
         name: String,
@@ -129,8 +139,8 @@ pub enum Answer {
     Gone,
     /// Names and sizes, in any order.
     Listing(Vec<(String, u64)>),
-    /// The content of an object.
-    Object(Bytes),
+    /// This segment is not what was stored, and a sentence that says so.
+    Damaged(Segment, String),
     /// The bucket says that it has the object.
     Done,
     /// So many objects are still there because the bucket refuses to delete them: they are locked.
@@ -143,4 +153,13 @@ pub enum Answer {
     Base(Base),
     /// It failed, for this reason.
     Failed(String),
+}
+
+impl From<PackError> for Answer {
+    fn from(error: PackError) -> Answer {
+        match error {
+            PackError::Damaged(segment, _) => Answer::Damaged(segment, error.to_string()),
+            PackError::Io(error) => Answer::Failed(error.to_string()),
+        }
+    }
 }

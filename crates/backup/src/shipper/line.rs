@@ -80,6 +80,7 @@ impl Shipper {
             catalog.histories.append(&mut older);
         }
         self.catalog = catalog;
+        self.note_proofs();
         self.listed_at = self.state.committed;
         let pause = if self.state.leads { self.settings.list_ms } else { self.settings.follow_ms };
         self.list_at_ms = now_ms + pause;
@@ -90,7 +91,7 @@ impl Shipper {
             (newest, Some(line)) if newest.is_none_or(|newest| newest <= line.history) => {
                 let line = line.clone();
                 if is_whole {
-                    self.retain(now_ms, out);
+                    self.retain();
                 }
                 self.look_after(line, began_ms, now_ms, out);
             }
@@ -122,7 +123,14 @@ impl Shipper {
         let deadline_ms = now_ms + self.settings.request_ms;
         if let (Some(history), Some(end)) = (newest, end) {
             self.status.history = newest;
+            let base = contents.and_then(|contents| contents.bases.keys().next_back());
+            self.status.base_time_ms = base.map_or(0, |base| base.time_ms);
             if end.last <= state.readable {
+                // Finding an entry takes a walk through a file of the log. A follower writes nothing, and
+                // takes the word of its leader for a history that it has compared before.
+                if !state.leads && self.joined == newest && end.term == state.term {
+                    return self.hold_from(&end);
+                }
                 let work = Work::Read { from: end.last, to: end.last, bytes_max: 1 };
                 return self.calls.ask(Call::Prove { history, end }, work, deadline_ms, out);
             }
@@ -168,15 +176,21 @@ impl Shipper {
     ) {
         let expected = joint_of(&end);
         if Joint::of(entry).fits(&expected) || is_on(Mutant::HistoryJoinedUnproven) {
-            self.hold = end.last;
-            self.notes.forget_before(end.last);
-            (self.status.time_ms, self.status.revision) = (end.time_ms, end.revision);
+            self.joined = Some(history);
+            self.hold_from(&end);
             if self.state.leads {
                 self.write(history, expected, (end.time_ms, end.revision));
             }
         } else if self.state.leads {
             self.begin(Some(history), now_ms, out);
         }
+    }
+
+    /// Lets go of what the bucket has, up to the end of a segment.
+    fn hold_from(&mut self, end: &names::Segment) {
+        self.hold = end.last;
+        self.notes.forget_before(end.last);
+        (self.status.time_ms, self.status.revision) = (end.time_ms, end.revision);
     }
 
     /// Writes a history from now on, after the entry `start`.
@@ -240,6 +254,7 @@ impl Shipper {
         }
         let last = RaftIndex(last.index);
         let mut writer = Writer::new(self.cluster, line.next);
+        writer.reserve(entries);
         let mut marks = self.notes.marks(line.next.index, last).peekable();
         let mut at = line.next.index;
         let mut entries = entries.iter();
@@ -249,15 +264,15 @@ impl Shipper {
                 let time_ms = mark.time_ms.max(line.time_ms);
                 writer.mark(crate::segment::Mark { time_ms, ..mark });
             }
-            for (_, hash) in self.hashes.iter().filter(|(index, _)| *index == at) {
+            while let Some((_, hash)) = self.hashes.front().filter(|(index, _)| *index <= at) {
                 writer.hash(*hash);
+                self.hashes.pop_front();
             }
             let Some(entry) = entries.next() else { break };
             writer.entry(entry);
             at = RaftIndex(entry.index);
         }
         drop(marks);
-        self.hashes.retain(|(index, _)| *index > last);
         line.next = writer.last();
         line.time_ms = line.time_ms.max(writer.time_ms());
         line.revision = line.revision.max(self.notes.revision_at(last).unwrap_or(0));
@@ -348,12 +363,13 @@ impl Shipper {
             self.notes.forget_before(seen.index);
         }
         self.status.base_time_ms = newest.map_or(0, |(base, _)| base.time_ms);
-        let grown = chain.iter().map(|(_, bytes)| bytes).sum();
+        let after_base = chain.iter().filter(|(segment, _)| base_index < segment.first);
+        let grown = after_base.map(|(_, bytes)| bytes).sum();
         // Only a history that others can join to is worth a base.
         if !ends.is_empty() {
             self.make_base(&line, newest, grown, now_ms, out);
         }
-        self.tidy(&line, &chain, now_ms, out);
+        self.tidy(line.history, now_ms);
     }
 
     /// Makes a base if there is none, or the last one is old or far behind.

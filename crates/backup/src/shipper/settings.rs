@@ -23,7 +23,7 @@ pub struct Settings {
     /// A request for the bucket is given up after so long: a PUT of a segment over a slow line ends, and a
     /// connection that hangs does not hold up the backup for long.
     pub request_ms: u64,
-    /// So is one for a base: 100 GB at 250 Mbit/s.
+    /// So is one for a base or a proof: 100 GB at 250 Mbit/s.
     pub base_ms: u64,
     /// The pause after a failure, and the longest one; it doubles with each failure.
     pub pause_ms: (u64, u64),
@@ -35,6 +35,11 @@ pub struct Settings {
     /// The log on the disk may grow to this while the bucket does not take it (`--backup-log-limit`).
     /// Beyond it the log is let go, and a new history begins later.
     pub log_bytes_max: u64,
+    /// The backup is proven so often (`--backup-verify-interval`); 0 for never.
+    pub verify_every_ms: u64,
+    /// A history is first proven at this age, and a proof that failed is first tried again after it: late
+    /// enough to have segments, soon enough for the operator who has just set it up.
+    pub verify_first_ms: u64,
     /// How segments are merged.
     pub merge: crate::merge::Policy,
     /// What is kept.
@@ -57,6 +62,8 @@ impl Default for Settings {
             base_every_ms: 24 * 3_600_000,
             base_after_bytes: 256 << 20,
             log_bytes_max: 4 << 30,
+            verify_every_ms: 24 * 3_600_000,
+            verify_first_ms: 600_000,
             merge: crate::merge::Policy::default(),
             keep: crate::retention::Keep::default(),
         }

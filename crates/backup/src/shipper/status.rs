@@ -23,6 +23,12 @@ pub struct Status {
     pub behind_ms: u64,
     /// When the newest base was made, in unix milliseconds; 0 if there is none.
     pub base_time_ms: u64,
+    /// When a restore last proved the backup, by anybody, in unix milliseconds; 0 if none has.
+    pub restored_ms: u64,
+    /// When all that a restore needs was last read and found whole, with or without a restore.
+    pub checked_ms: u64,
+    /// Why this member's last proof failed; empty once there is a newer one.
+    pub verify_error: String,
     /// Segments that were stored.
     pub segments: u64,
     /// Their bytes, without the envelope.

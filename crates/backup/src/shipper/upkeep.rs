@@ -5,279 +5,199 @@
 //! segment. The second finds, in a later listing, a segment that covers others, fetches it to see that it is
 //! whole, and then deletes what it covers. So whoever leads next goes on with what was left.
 
-use std::collections::BTreeSet;
+use std::{
+    cmp::Reverse,
+    collections::{BTreeSet, VecDeque},
+};
 
+use api::ids::RaftIndex;
 use mutants::{Mutant, is_on};
 
 use super::{
     Answer, Request, Shipper, Work,
-    calls::{Call, Pause},
-    line::Line,
+    calls::{Call, Errand, Pause},
 };
 use crate::{
-    merge::{self, Join},
+    catalog::Contents,
+    merge,
     names::{History, Object, Segment},
-    retention, segment,
+    retention,
 };
 
 /// Objects that one request deletes: what S3 allows.
 const DELETE_MAX: usize = 1000;
+/// The slowest line that a merge is waited for on, in bytes a millisecond.
+const SLOWEST_BYTES_PER_MS: u64 = 1000;
 
-/// What is being done, and when more may be.
+/// What is to be done, and when it may be.
 #[derive(Debug, Default)]
 pub(super) struct Upkeep {
-    is_busy: bool,
+    /// Errands that have not begun, each with the milliseconds that it may take.
+    waiting: VecDeque<(Errand, Work, u64)>,
     pause: Pause,
     /// Objects that are locked are not tried again before this.
     locked_until_ms: u64,
-    /// Segments that are larger than their stored size says: they are not merged.
-    large: BTreeSet<Segment>,
     /// Segments that cannot be read: they cover nothing.
     damaged: BTreeSet<Segment>,
 }
 
-/// One step of an errand.
-#[derive(Debug)]
-pub(super) enum Errand {
-    /// A part is fetched; those to come stand in order.
-    Part { history: History, part: Segment, rest: Vec<Segment> },
-    /// A joined segment is being stored.
-    Joined { history: History, parts: Vec<Segment> },
-    /// A segment that covers others is fetched, to see that it is whole.
-    Verify { history: History, whole: Segment, covered: Vec<Segment> },
-    /// Objects are being deleted.
-    Delete { count: u64, rest: Vec<String> },
-}
-
-impl Upkeep {
-    pub(super) fn failed(&mut self, now_ms: u64, pauses: (u64, u64)) {
-        self.is_busy = false;
-        self.pause.failed(now_ms, pauses);
-    }
-}
-
 impl Shipper {
-    /// Finds something to do. `chain` leads from the newest base to the end.
-    pub(super) fn tidy(
-        &mut self,
-        line: &Line,
-        chain: &[(Segment, u64)],
-        now_ms: u64,
-        out: &mut Vec<Request>,
-    ) {
-        if self.upkeep.is_busy || !self.upkeep.pause.is_over(now_ms) || self.is_stopping {
+    /// Finds out what a listing leaves to do, unless the errands of an earlier one are not done.
+    pub(super) fn tidy(&mut self, history: History, now_ms: u64) {
+        let waits = self.upkeep.waiting.iter().any(|(errand, ..)| !errand.is_delete());
+        if waits || self.calls.any(|call| matches!(call, Call::Upkeep(_))) {
             return;
         }
-        let history = line.history;
-        if self.upkeep.locked_until_ms <= now_ms
-            && let Some((whole, covered)) = self.covering(history)
-        {
-            let name = Object::Segment(history, whole).to_string();
-            let errand = Errand::Verify { history, whole, covered };
-            return self.errand(errand, None, Work::Get { name }, now_ms, out);
-        }
-        let seen = chain.iter().take_while(|(segment, _)| segment.last <= self.hold);
-        let Upkeep { large, damaged, .. } = &self.upkeep;
-        let size = |(segment, bytes): &(Segment, u64)| match large.contains(segment)
-            || damaged.contains(segment)
-        {
-            true => (*segment, self.settings.merge.full_bytes.max(*bytes)),
-            false => (*segment, *bytes),
+        let Some(mut contents) = self.catalog.histories.get(&history).cloned() else { return };
+        contents.segments.retain(|segment, _| !self.upkeep.damaged.contains(segment));
+        let copy = |errand, chain: Vec<Segment>, into| {
+            let bytes: u64 = chain.iter().map(|segment| contents.segments[segment]).sum();
+            let time_ms = self.settings.request_ms + bytes / SLOWEST_BYTES_PER_MS;
+            (errand, Work::Copy { history, chain, into }, time_ms)
         };
-        let seen: Vec<_> = seen.map(size).collect();
-        if let Some(run) = merge::choose(&seen, &self.settings.merge) {
-            let mut rest: Vec<Segment> = seen[run].iter().map(|(segment, _)| *segment).collect();
-            let part = rest.remove(0);
-            self.fetch(history, part, rest, None, now_ms, out);
-        }
-    }
-
-    /// The first segment that covers others. Of two with the same entries one covers the other.
-    fn covering(&self, history: History) -> Option<(Segment, Vec<Segment>)> {
-        let segments = &self.catalog.histories.get(&history)?.segments;
-        let covers = |whole: &Segment, part: &Segment| {
-            whole.covers(part) && (!part.covers(whole) || part < whole)
-        };
-        // They are in the order of their first entry: what covers one is among those before it, or has the
-        // same first entry.
-        let mut widest: Option<Segment> = None;
-        let mut found: Option<(Segment, Vec<Segment>)> = None;
-        let is_whole = |segment: &&Segment| !self.upkeep.damaged.contains(segment);
-        let mut sorted: Vec<Segment> = segments.keys().filter(is_whole).copied().collect();
-        sorted.sort_by_key(|segment| (segment.first, std::cmp::Reverse((segment.last, *segment))));
-        for segment in sorted {
-            match (&widest, &mut found) {
-                (Some(whole), None) if covers(whole, &segment) => {
-                    found = Some((*whole, vec![segment]))
-                }
-                (_, Some((whole, covered))) if covers(whole, &segment) => covered.push(segment),
-                (_, Some(_)) => break,
-                _ if widest.is_none_or(|whole| whole.last < segment.last) => widest = Some(segment),
-                _ => {}
+        let mut errands = Vec::new();
+        for chain in merges(&contents, self.hold, &self.settings.merge) {
+            let into = merge::name(&chain).filter(|name| !self.upkeep.damaged.contains(name));
+            if into.is_some() {
+                errands.push(copy(Errand::Merge(names_of(history, &chain)), chain, into));
             }
         }
-        found
-    }
-
-    fn errand(
-        &mut self,
-        errand: Errand,
-        join: Option<Box<Join>>,
-        work: Work,
-        now_ms: u64,
-        out: &mut Vec<Request>,
-    ) {
-        self.upkeep.is_busy = true;
-        let deadline_ms = now_ms + self.settings.request_ms;
-        self.calls.ask(Call::Upkeep(errand, join), work, deadline_ms, out);
-    }
-
-    fn fetch(
-        &mut self,
-        history: History,
-        part: Segment,
-        rest: Vec<Segment>,
-        join: Option<Box<Join>>,
-        now_ms: u64,
-        out: &mut Vec<Request>,
-    ) {
-        let name = Object::Segment(history, part).to_string();
-        let errand = Errand::Part { history, part, rest };
-        self.errand(errand, join, Work::Get { name }, now_ms, out);
-    }
-
-    fn delete(&mut self, mut names: Vec<String>, now_ms: u64, out: &mut Vec<Request>) {
-        let rest = names.split_off(names.len().min(DELETE_MAX));
-        if names.is_empty() {
-            self.upkeep.is_busy = false;
-            return;
+        if self.upkeep.locked_until_ms <= now_ms {
+            for (whole, covered) in covering(&contents) {
+                errands.push(copy(Errand::Check(names_of(history, &covered)), vec![whole], None));
+            }
         }
-        let errand = Errand::Delete { count: names.len() as u64, rest };
-        self.errand(errand, None, Work::Delete { names }, now_ms, out);
+        // First: its plan names segments that the others delete.
+        if let Some(plan) =
+            self.verify.due(&self.catalog, history, &self.settings, (self.state.time_ms, now_ms))
+        {
+            let work = Work::Verify(Box::new(plan));
+            self.upkeep.waiting.push_back((Errand::Verify, work, self.settings.base_ms));
+        }
+        self.upkeep.waiting.extend(errands);
+    }
+
+    /// Begins the next errand, if none is under way.
+    pub(super) fn next_errand(&mut self, now_ms: u64, out: &mut Vec<Request>) {
+        if !self.is_stopping
+            && self.upkeep.pause.is_over(now_ms)
+            && !self.calls.any(|call| matches!(call, Call::Upkeep(_)))
+            && let Some((errand, work, time_ms)) = self.upkeep.waiting.pop_front()
+        {
+            self.calls.ask(Call::Upkeep(errand), work, now_ms + time_ms, out);
+        }
+    }
+
+    /// Has objects deleted, before all other errands.
+    fn delete(&mut self, names: &[String]) {
+        for names in names.chunks(DELETE_MAX).rev() {
+            let (errand, work) =
+                (Errand::Delete(names.len()), Work::Delete { names: names.to_vec() });
+            self.upkeep.waiting.push_front((errand, work, self.settings.request_ms));
+        }
     }
 
     /// Deletes what is too old.
-    pub(super) fn retain(&mut self, now_ms: u64, out: &mut Vec<Request>) {
-        if self.upkeep.is_busy || self.is_stopping {
-            // The next audit does it.
-            return;
-        }
+    pub(super) fn retain(&mut self) {
         let (time_ms, keep) = (self.state.time_ms, &self.settings.keep);
         let expired = retention::expired(&self.catalog, self.cluster, time_ms, keep);
-        self.delete(expired.iter().map(Object::to_string).collect(), now_ms, out);
+        self.delete(&expired.iter().map(Object::to_string).collect::<Vec<_>>());
     }
 
-    /// Reads an object. What is damaged there cannot be had back: a new base makes up for it.
-    fn read(&mut self, name: Segment, bytes: bytes::Bytes) -> Result<segment::Segment, String> {
-        read_as(name, bytes).inspect_err(|_| {
-            self.upkeep.damaged.insert(name);
-            self.wants_base = true;
-        })
+    /// Takes the times of proofs from a listing.
+    pub(super) fn note_proofs(&mut self) {
+        let newest = |only_restores| self.catalog.proof(self.cluster, only_restores);
+        let [checked_ms, restored_ms] =
+            [false, true].map(|kind| newest(kind).map_or(0, |proof| proof.time_ms));
+        if checked_ms > self.status.checked_ms {
+            self.status.verify_error.clear();
+        }
+        (self.status.checked_ms, self.status.restored_ms) = (checked_ms, restored_ms);
     }
 
-    pub(super) fn upkeep_answered(
-        &mut self,
-        errand: Errand,
-        join: Option<Box<Join>>,
-        answer: Answer,
-        now_ms: u64,
-        out: &mut Vec<Request>,
-    ) {
-        self.upkeep.is_busy = false;
-        let done = match (errand, answer) {
-            (Errand::Part { history, part, rest }, Answer::Object(bytes)) => {
-                self.part_fetched(history, part, rest, join, bytes, now_ms, out)
-            }
-            (Errand::Joined { history, parts }, Answer::Done) => {
+    pub(super) fn errand_done(&mut self, errand: Errand, answer: Answer, now_ms: u64) {
+        self.upkeep.pause.over();
+        match (errand, answer) {
+            (_, Answer::Damaged(segment, why)) => self.damaged(segment, why, now_ms),
+            (Errand::Merge(parts), _) => {
                 self.status.merged += parts.len() as u64;
                 if is_on(Mutant::PartsDeletedUnverified) {
-                    self.delete(names_of(history, &parts), now_ms, out);
+                    self.delete(&parts);
                 }
-                Ok(())
             }
-            (Errand::Verify { history, whole, covered }, Answer::Object(bytes)) => self
-                .read(whole, bytes)
-                .map(|_| self.delete(names_of(history, &covered), now_ms, out)),
-            (Errand::Delete { count, rest }, Answer::Deleted { refused }) => {
-                self.status.deleted += count.saturating_sub(refused as u64);
+            (Errand::Check(covered), _) => self.delete(&covered),
+            (Errand::Verify, _) => {
+                self.verify.done(&self.settings, now_ms);
+                self.list_at_ms = now_ms;
+            }
+            (Errand::Delete(count), answer) => {
+                let refused = if let Answer::Deleted { refused } = answer { refused } else { 0 };
+                self.status.deleted += count.saturating_sub(refused) as u64;
                 self.status.refused += refused as u64;
                 if refused > 0 {
                     self.upkeep.locked_until_ms = now_ms + self.settings.audit_ms;
                 }
-                self.delete(rest, now_ms, out);
-                Ok(())
-            }
-            (errand, _) => Err(format!("an answer of the wrong kind to {errand:?}")),
-        };
-        match done {
-            Ok(()) => self.upkeep.pause.over(),
-            Err(error) => {
-                self.status.failures += 1;
-                self.status.last_error = error;
-                self.upkeep.failed(now_ms, self.settings.pause_ms);
             }
         }
     }
 
-    #[expect(
-        clippy::too_many_arguments,
-        reason = "an errand, its answer and the place for requests"
-    )]
-    fn part_fetched(
-        &mut self,
-        history: History,
-        part: Segment,
-        mut rest: Vec<Segment>,
-        join: Option<Box<Join>>,
-        bytes: bytes::Bytes,
-        now_ms: u64,
-        out: &mut Vec<Request>,
-    ) -> Result<(), String> {
-        let segment = self.read(part, bytes)?;
-        let plain_max = self.settings.merge.plain_bytes;
-        let join = match join {
-            None => Box::new(Join::new(part, &segment)),
-            Some(mut join) => {
-                join.add(part, &segment).map_err(|error| error.to_string())?;
-                join
-            }
-        };
-        if rest.is_empty() || join.bytes() >= plain_max {
-            let (parts, is_large) = (join.parts(), join.bytes() >= plain_max);
-            let (name, bytes) = join.finish();
-            if is_large {
-                self.upkeep.large.insert(name);
-            }
-            if parts < 2 {
-                return Ok(());
-            }
-            let covered = |segment: &Segment| name.covers(segment) && *segment != name;
-            let contents = self.catalog.histories.get(&history);
-            let parts = contents.map_or_else(Vec::new, |contents| {
-                contents.segments.keys().copied().filter(covered).collect()
-            });
-            let name = Object::Segment(history, name).to_string();
-            let errand = Errand::Joined { history, parts };
-            self.errand(errand, None, Work::Put { name, bytes }, now_ms, out);
-        } else {
-            let next = rest.remove(0);
-            self.fetch(history, next, rest, Some(join), now_ms, out);
+    /// Gives up what the last listing led to: the next one finds what is left.
+    pub(super) fn errand_failed(&mut self, errand: &Errand, now_ms: u64) {
+        self.upkeep.waiting.retain(|(waiting, ..)| waiting.is_delete() && !errand.is_delete());
+        self.upkeep.pause.failed(now_ms, self.settings.pause_ms);
+        if matches!(errand, Errand::Verify) {
+            self.verify.failed(&self.settings, now_ms);
+            self.status.verify_error = self.status.last_error.clone();
+            // A new base needs nothing of what is there.
+            (self.wants_base, self.list_at_ms) = (true, now_ms);
         }
-        Ok(())
     }
+
+    /// Makes up for a damaged segment by a new base, unless there is one behind it.
+    fn damaged(&mut self, segment: Segment, why: String, now_ms: u64) {
+        if !self.upkeep.damaged.insert(segment) {
+            return;
+        }
+        self.status.failures += 1;
+        self.status.lost += 1;
+        self.status.last_error = why;
+        let contents = self.status.history.and_then(|history| self.catalog.histories.get(&history));
+        let base = contents.and_then(|contents| contents.bases.keys().next_back());
+        self.wants_base |= base.is_none_or(|base| base.index < segment.last);
+        self.list_at_ms = now_ms;
+    }
+}
+
+/// Chooses neighbours to merge, up to the entry `end`: for each base among those that lead to the next.
+fn merges(contents: &Contents, mut end: RaftIndex, policy: &merge::Policy) -> Vec<Vec<Segment>> {
+    let mut merges = Vec::new();
+    for base in contents.bases.keys().rev() {
+        let (mut chain, _) = contents.chain(base.index, |_| false);
+        // One that leads across a base stays: merged on and on, it would keep old entries from expiring.
+        chain.retain(|(segment, _)| base.index < segment.first && segment.last <= end);
+        if let Some(run) = merge::choose(&chain, policy) {
+            merges.push(chain[run].iter().map(|(segment, _)| *segment).collect());
+        }
+        end = end.min(base.index);
+    }
+    merges
+}
+
+/// Finds the segments that cover others. Of two with the same entries, one covers the other.
+fn covering(contents: &Contents) -> Vec<(Segment, Vec<Segment>)> {
+    let mut sorted: Vec<Segment> = contents.segments.keys().copied().collect();
+    sorted.sort_by_key(|segment| (segment.first, Reverse((segment.last, *segment))));
+    let mut found: Vec<(Segment, Vec<Segment>)> = Vec::new();
+    for segment in sorted {
+        match found.last_mut() {
+            Some((whole, covered)) if whole.covers(&segment) => covered.push(segment),
+            _ => found.push((segment, Vec::new())),
+        }
+    }
+    found.retain(|(_, covered)| !covered.is_empty());
+    found
 }
 
 fn names_of(history: History, segments: &[Segment]) -> Vec<String> {
     segments.iter().map(|segment| Object::Segment(history, *segment).to_string()).collect()
-}
-
-/// Reads a segment, and looks whether it is what its name says.
-fn read_as(name: Segment, bytes: bytes::Bytes) -> Result<segment::Segment, String> {
-    let wrong = |what: String| format!("segment {name}: {what}");
-    let segment = segment::Segment::read(bytes).map_err(|error| wrong(error.to_string()))?;
-    let (first, last) = (segment.first(), segment.last());
-    if (first, last.index, last.crc) != (name.first, name.last, Some(name.crc)) {
-        return Err(wrong(format!("it has the entries {first} to {last}")));
-    }
-    Ok(segment)
 }

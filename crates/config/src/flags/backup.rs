@@ -17,4 +17,7 @@ pub(super) const BACKUP: &[Flag] = rows! { Group::Backup;
     "backup-keep-daily", Kind::Uint("uint", |c| &mut c.backup_keep_daily),
     Status::Built("not a flag of etcd"),
     "Days for which one state a day can be restored.";
+    "backup-verify-interval", Kind::Duration(|c| &mut c.backup_verify_interval),
+    Status::Built("not a flag of etcd"),
+    "Time between two restores into nowhere that prove the backup; 0 for none.";
 };

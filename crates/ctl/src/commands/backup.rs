@@ -24,7 +24,7 @@ pub(crate) static COMMAND: Command = Command::parent(
                 "Shows how the backup of each member is. One member ships, the others follow it. In the \
                  simple\nformat a line has: endpoint, what the member does, revision and time that can be \
                  restored,\nhow long the oldest write that is missing has been waiting, time of the newest \
-                 base, failures\nsince the last success, the last of them.",
+                 base, time\nof the last restore that proved the backup, failures since the last success, the last of them.",
             )
             .persistent(CLUSTER),
         &Command::new("now", "Has the leader make a new base, and waits for it", members::now)
@@ -38,7 +38,7 @@ pub(crate) static COMMAND: Command = Command::parent(
         .long(
             "Restores the newest state into a temporary folder (below $TMPDIR) and compares its hashes \
              with those\nof the members. Says how long that took, and how old the newest moment is that \
-             can be restored.",
+             can be restored.\nLeaves a note in the bucket, which members show as their last proven restore.",
         )
         .flags(&[FROM, KEY_FILE, HISTORY]),
         &get_back::COMMAND,

@@ -1,9 +1,6 @@
 //! Makes a base: the image of the store at one entry, on its way into the bucket while it is read.
 
-use std::{
-    io::{self, Write},
-    time::Instant,
-};
+use std::io::{self, Write};
 
 use ::backup::{
     info::{self, Info},
@@ -11,10 +8,9 @@ use ::backup::{
 };
 use anyhow::{Context, Result, bail, ensure};
 use bucket::{
-    Blocking, Put,
+    Put,
     envelope::{LEVEL, Sealer},
 };
-use cores::priority;
 use mvcc::HashKv;
 use ring::digest::{self, SHA256};
 use storage::{ReadTx, image::Image, schema};
@@ -30,21 +26,18 @@ use crate::{
 /// How often a view is taken anew because a compaction came between it and its hash.
 const ATTEMPTS: usize = 5;
 
-/// Makes a base of a history, until `end`. It counts once its [`Info`] is there, which comes last.
+/// Makes a base of a history. It counts once its [`Info`] is there, which is written when the image has been
+/// read back.
 pub(super) fn make(
     handle: &Handle,
     objects: &Objects,
     history: History,
     about: Info,
-    end: Instant,
 ) -> Result<Base> {
-    // The thread is for this alone.
-    priority::set_background();
     let (view, base, hash) = view(handle)?;
     let image = Image::plan_with_v2(&*view)?;
-    let name = Object::Image(history, base).to_string();
-    let _runtime = handle.tasks.enter();
-    let writer = Blocking::new(handle.tasks.block_on(objects.bucket.write(&name)));
+    let name = Object::Image(history, base);
+    let writer = objects.write(name);
     let mut sealer = Sealer::new(&objects.keys, LEVEL, Hashed::new(writer))?;
     let mut sum = digest::Context::new(&SHA256);
     let mut spread = Spread::over(image.bytes());
@@ -55,7 +48,7 @@ pub(super) fn make(
                 "it kept too much freed space of the store from being used again",
             ));
         }
-        if end <= Instant::now() || handle.progress.stopping() {
+        if objects.is_late() || handle.progress.stopping() {
             return Err(io::ErrorKind::TimedOut.into());
         }
         sum.update(&chunk);
@@ -65,7 +58,7 @@ pub(super) fn make(
     // As `snapshot save` ends its files.
     sealer.write_all(sum.finish().as_ref())?;
     let Hashed { target, sum, bytes } = sealer.finish()?;
-    let written = handle.tasks.block_on(target.into_inner().finish())?;
+    let written = objects.wait(target.into_inner().finish())?;
     ensure!(written == Put::Created, "another base has the name {name}");
 
     let members = handle.shared.membership.read().members().map(member).collect();
@@ -81,8 +74,9 @@ pub(super) fn make(
         members,
         ..about
     };
+    read_back(objects, name, &info)?;
     let name = Object::Info(history, base).to_string();
-    let written = handle.tasks.block_on(objects.bucket.put(&name, info.write().into()))?;
+    let written = objects.wait(objects.bucket.put(&name, info.write().into()))?;
     ensure!(written == Put::Created, "another object has the name {name}");
     tracing::info!(
         index = base.index.0,
@@ -91,6 +85,15 @@ pub(super) fn make(
         "made a base of the backup"
     );
     Ok(base)
+}
+
+/// Reads an image as it is stored, and compares it with what was written. That takes no key.
+pub(super) fn read_back(objects: &Objects, image: Object, info: &Info) -> Result<()> {
+    let mut read = Hashed::new(io::sink());
+    io::copy(&mut objects.read(image)?, &mut read)?;
+    let sum = gotext::hex::encode(read.sum.finish().as_ref());
+    ensure!(sum == info.sha256, "{image}: it is not what was stored there");
+    Ok(())
 }
 
 /// A view of the store with everything that is applied, where it ends, and its hash.

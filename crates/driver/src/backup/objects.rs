@@ -1,85 +1,140 @@
 //! The bucket as the shipper uses it: everything in it is compressed, and encrypted if there is a key.
+//!
+//! Requests run on threads of their own, which give way to those that serve clients: signing, TLS and
+//! compression are most of what a backup costs.
+
+use std::{
+    io::{self, Write},
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use ::backup::{
-    names,
-    shipper::{Answer, Work},
+    names::{self, History, Object, Segment},
+    pack,
+    shipper::Answer,
 };
-use anyhow::Result;
+use anyhow::{Context, Result};
 use bucket::{
-    Bucket,
+    Blocking, Bucket, Reader,
     envelope::{self, Keys},
 };
 use bytes::Bytes;
+use cores::priority;
+use parking_lot::Mutex;
+use tokio::runtime::{self, Runtime};
 
-use super::Options;
+/// A thread without work stays so long: longer than between two merges.
+const IDLE_FOR: Duration = Duration::from_secs(600);
 
-/// Bytes that a segment may have. The shipper makes smaller ones; what is larger is not ours.
-const SEGMENT_BYTES_MAX: u64 = 512 << 20;
-
-/// A bucket and the keys for it; cheap to clone.
+/// A bucket and the keys for it; cheap to clone. Its methods wait, on one of `threads`.
 #[derive(Clone)]
 pub(super) struct Objects {
     pub(super) bucket: Bucket,
     pub(super) keys: Keys,
+    pub(super) threads: runtime::Handle,
+    /// When the work at hand is given up.
+    end: Instant,
+}
+
+/// Has this thread give way to those that serve clients, and keep a processor from them for moments only.
+pub(super) fn give_way() {
+    priority::set_background();
+    priority::set_short_slice();
+}
+
+/// Starts the threads, once. They last as long as the process: a member that stops waits for no request.
+fn threads() -> io::Result<runtime::Handle> {
+    static RUNTIME: Mutex<Option<Runtime>> = Mutex::new(None);
+    let mut runtime = RUNTIME.lock();
+    if let Some(runtime) = &*runtime {
+        return Ok(runtime.handle().clone());
+    }
+    let mut builder = runtime::Builder::new_multi_thread();
+    builder.worker_threads(1).thread_name("backup-io").thread_keep_alive(IDLE_FOR);
+    Ok(runtime.insert(builder.on_thread_start(give_way).enable_all().build()?).handle().clone())
 }
 
 impl Objects {
-    pub(super) fn open(options: &Options) -> Result<Objects> {
-        let bucket = Bucket::open(&options.url, &bucket::Options::of_process())?;
-        let keys = options.key_file.as_deref().map(Keys::read).transpose()?.unwrap_or_default();
-        Ok(Objects { bucket, keys })
+    pub(super) fn open(url: &str, key_file: Option<&Path>) -> Result<Objects> {
+        let bucket = Bucket::open(url, &bucket::Options::of_process())?;
+        let keys = key_file.map(Keys::read).transpose()?.unwrap_or_default();
+        let threads = threads().context("start a thread")?;
+        Ok(Objects { bucket, keys, threads, end: Instant::now() })
     }
 
     pub(super) fn place(&self) -> String {
         self.bucket.to_string()
     }
 
-    /// The content of an object as it is stored.
-    pub(super) fn seal(&self, bytes: &Bytes) -> Bytes {
-        envelope::seal(&self.keys, bytes).into()
+    /// The same for work that is given up at `end`.
+    pub(super) fn until(&self, end: Instant) -> Objects {
+        Objects { end, ..self.clone() }
     }
 
-    /// Does what the shipper asks for, but for reading the log and making a base. What is to be stored is
-    /// sealed.
-    pub(super) async fn run(&self, work: Work) -> Answer {
-        let answer = match work {
-            Work::List { after } => self.list(&after).await.map(Answer::Listing),
-            Work::Get { name } => self.get(&name).await.map(Answer::Object),
-            // An object that is there already has the same entries: its name says so.
-            Work::Put { name, bytes } => {
-                self.bucket.put(&name, bytes).await.map(|_| Answer::Done).map_err(Into::into)
-            }
-            Work::Delete { names } => {
-                let deleted = self.bucket.delete(&names).await;
-                deleted
-                    .map(|deleted| Answer::Deleted { refused: deleted.locked.len() })
-                    .map_err(Into::into)
-            }
-            Work::Read { .. } | Work::Base { .. } => {
-                unreachable!("the thread of the backup does this itself")
-            }
-        };
-        answer.unwrap_or_else(|error| Answer::Failed(format!("{error:#}")))
+    /// Whether the work at hand is given up.
+    pub(super) fn is_late(&self) -> bool {
+        self.end <= Instant::now()
     }
 
-    /// All names after one, which is the beginning of those of a history, or nothing. Older histories cost
-    /// nothing.
-    async fn list(&self, after: &str) -> Result<Vec<(String, u64)>> {
+    /// Waits for an operation of the bucket.
+    pub(super) fn wait<T>(
+        &self,
+        operation: impl Future<Output = Result<T, bucket::Error>>,
+    ) -> Result<T> {
+        let done = self.threads.block_on(tokio::time::timeout_at(self.end.into(), operation));
+        Ok(done.ok().context("no answer in time")??)
+    }
+
+    pub(super) fn read(&self, object: Object) -> Result<Blocking<Reader>> {
+        self.wait(self.bucket.read(&object.to_string())).map(Blocking::new)
+    }
+
+    pub(super) fn write(&self, object: Object) -> Blocking<bucket::Writer> {
+        Blocking::new(self.threads.block_on(self.bucket.write(&object.to_string())))
+    }
+
+    /// Seals and stores a segment. One that is there already has the same entries: its name says so.
+    pub(super) fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        let stored = pack::stored(name, envelope::seal(&self.keys, bytes).into());
+        self.wait(self.bucket.put(name, stored)).map(drop)
+    }
+
+    /// Checks segments, and stores them as one if there is a name for that.
+    pub(super) fn copy(
+        &self,
+        history: History,
+        chain: &[Segment],
+        into: Option<Segment>,
+    ) -> Result<Answer> {
+        let mut writer = into.map(|into| self.write(Object::Segment(history, into)));
+        let mut nowhere = io::sink();
+        let target = writer.as_mut().map_or(&mut nowhere as &mut dyn Write, |writer| writer);
+        let open = |segment| self.read(Object::Segment(history, segment)).map_err(io::Error::other);
+        if let Err(error) = pack::merge(chain, open, target) {
+            return Ok(error.into());
+        }
+        if let Some(writer) = writer {
+            self.wait(writer.into_inner().finish())?;
+        }
+        Ok(Answer::Done)
+    }
+
+    pub(super) fn delete(&self, names: &[String]) -> Result<Answer> {
+        Ok(Answer::Deleted { refused: self.wait(self.bucket.delete(names))?.locked.len() })
+    }
+
+    /// Lists all names after one, which is the beginning of those of a history, or nothing. Older histories
+    /// cost nothing.
+    pub(super) fn list(&self, after: &str) -> Result<Vec<(String, u64)>> {
         let mut listing = Vec::new();
-        for history in self.bucket.folders(names::ROOT).await? {
+        for history in self.wait(self.bucket.folders(names::ROOT))? {
             let prefix = format!("{}{history}/", names::ROOT);
             if *prefix >= *after {
-                let objects = self.bucket.list(&prefix).await?;
+                let objects = self.wait(self.bucket.list(&prefix))?;
                 listing.extend(objects.into_iter().map(|object| (object.name, object.bytes)));
             }
         }
         Ok(listing)
-    }
-
-    async fn get(&self, name: &str) -> Result<Bytes> {
-        let sealed = self.bucket.get(name).await?;
-        let keys = self.keys.clone();
-        let opened = cores::blocking(move || envelope::open(&keys, sealed, SEGMENT_BYTES_MAX));
-        Ok(opened.await??.into())
     }
 }

@@ -5,7 +5,7 @@ use std::{
     thread::JoinHandle,
 };
 
-use ::backup::shipper::{Answer, Status};
+use ::backup::shipper::{Event, Status};
 use parking_lot::Mutex;
 
 /// The backup of a running member.
@@ -18,10 +18,8 @@ pub struct Backup {
 
 /// What others tell the thread.
 pub(super) enum Message {
-    /// The request of this number was answered.
-    Done(u64, Answer),
-    /// Somebody wants a base now.
-    MakeBase,
+    /// Something for the shipper.
+    Tell(Event),
     /// The member stops.
     Stop,
 }
@@ -49,7 +47,7 @@ impl Backup {
     /// Has a new base made, if this member leads.
     pub fn make_base(&self) {
         // A member that stops makes none.
-        let _stopping = self.messages.send(Message::MakeBase);
+        let _stopping = self.messages.send(Message::Tell(Event::MakeBase));
     }
 
     /// Ships what is left, but not for long, and ends the thread.

@@ -12,6 +12,9 @@ pub(crate) struct Backup {
     entries: IntGauge,
     time: IntGauge,
     base_time: IntGauge,
+    restored: IntGauge,
+    checked: IntGauge,
+    verify_failed: IntGauge,
     ships: IntGauge,
     segments: IntCounter,
     bytes: IntCounter,
@@ -48,6 +51,21 @@ impl Backup {
                 "oxetcd_backup_base_time_seconds",
                 "When the newest base was made, as unix time; 0 if there is none.",
             ),
+            restored: gauge(
+                r,
+                "oxetcd_backup_restored_age_seconds",
+                "How long ago a restore proved the backup; the age of its history if none has.",
+            ),
+            checked: gauge(
+                r,
+                "oxetcd_backup_checked_age_seconds",
+                "The same for a proof of any kind: a restore, or checksums.",
+            ),
+            verify_failed: gauge(
+                r,
+                "oxetcd_backup_verify_failed",
+                "1 where this member's last proof failed, until there is a newer one.",
+            ),
             ships: gauge(r, "oxetcd_backup_is_shipping", "1 where this member writes the backup."),
             segments: counter(r, "oxetcd_backup_segments_total", "Segments that were stored."),
             bytes: counter(
@@ -77,6 +95,12 @@ impl Backup {
         self.entries.set(i64::try_from(status.entries_behind).unwrap_or(i64::MAX));
         self.time.set(seconds(status.time_ms));
         self.base_time.set(seconds(status.base_time_ms));
+        let now_ms = crate::clock::unix_ms();
+        let begun_ms = status.history.map_or(now_ms, |history| history.start_ms);
+        let age = |ms| seconds(now_ms.saturating_sub(if ms == 0 { begun_ms } else { ms }));
+        self.restored.set(age(status.restored_ms));
+        self.checked.set(age(status.checked_ms));
+        self.verify_failed.set(i64::from(!status.verify_error.is_empty()));
         self.ships.set(i64::from(matches!(status.doing, Doing::Shipping | Doing::Beginning)));
         let counters = [
             (&self.segments, status.segments),

@@ -85,5 +85,8 @@ fn status(place: &str, status: shipper::Status) -> BackupStatusResponse {
         failures: status.failures,
         failures_in_a_row: status.failures_in_a_row,
         last_error: status.last_error,
+        restored_ms: status.restored_ms,
+        checked_ms: status.checked_ms,
+        verify_error: status.verify_error,
     }
 }

@@ -80,8 +80,8 @@ impl Backup {
             merge: ::backup::merge::Policy {
                 count: rng.random_range(1..8),
                 full_bytes: [3_000, 1 << 20][rng.random_range(0..2)],
-                plain_bytes: [3_000, 1 << 20][rng.random_range(0..2)],
             },
+            verify_every_ms: [0, 7_000][rng.random_range(0..2)],
             keep: ::backup::retention::Keep {
                 moments_ms: [10_000, 3_600_000][rng.random_range(0..2)],
                 days: 1,
@@ -128,7 +128,8 @@ fn former_life(bucket: &mut Bucket, rng: &mut StdRng) {
         revision: 1,
         time_ms: 0,
     };
-    bucket.put(Object::Segment(history, segment).to_string(), writer.finish());
+    let name = Object::Segment(history, segment).to_string();
+    bucket.put(name.clone(), ::backup::pack::stored(&name, writer.finish()));
 }
 
 impl World {
@@ -161,7 +162,9 @@ impl World {
             && self.backup.as_mut().is_some_and(|backup| backup.rng.random_bool(0.02))
             && let Ok(hash) = live.shared().store.hash_kv(0)
         {
-            self.tell_shipper(member, Told::Hash { index: state.applied, hash })?;
+            // A member goes on while it computes one.
+            let index = RaftIndex(state.applied.0 + u64::from(hash.hash % 8));
+            self.tell_shipper(member, Told::Hash { index, hash })?;
         }
         self.tell_shipper(member, Told::Log(state))
     }

@@ -1,9 +1,13 @@
 //! A bucket that fails: it is slow, hangs, says "done" without having kept anything, loses objects, refuses to
 //! delete, and shows new objects late.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, io};
 
-use backup::shipper::{Answer, Work};
+use backup::{
+    names::{self, History, Proof, Segment},
+    pack::{self, PackError},
+    shipper::{Answer, Work},
+};
 use bytes::Bytes;
 use rand::{Rng, rngs::StdRng};
 
@@ -93,6 +97,16 @@ impl Bucket {
         Some(name)
     }
 
+    /// The segments of a chain as one.
+    fn merged(&self, history: History, chain: &[Segment]) -> Result<Bytes, PackError> {
+        let open = |segment| {
+            let found = self.get(&names::Object::Segment(history, segment).to_string());
+            found.map(io::Cursor::new).ok_or(io::ErrorKind::NotFound.into())
+        };
+        let mut merged = Vec::new();
+        pack::merge(chain, open, &mut merged).map(|()| merged.into())
+    }
+
     /// Carries out a request; `None` is no answer.
     pub(super) fn answer(
         &mut self,
@@ -109,6 +123,17 @@ impl Bucket {
         if (fails || hangs) && rng.random_bool(0.5) {
             return fails.then(failed);
         }
+        let mut store = |bucket: &mut Bucket, name: String, bytes: Bytes| {
+            let late = Troubles::strike(rng, troubles.late, faulty);
+            let late_us = if late { rng.random_range(0..LATE_US) } else { 0 };
+            if !Troubles::strike(rng, troubles.lies, faulty) {
+                // One that is there stays listed.
+                let before = bucket.objects.get(&name).map(|object| object.listed_us);
+                let listed_us = before.unwrap_or(u64::MAX).min(now_us + late_us);
+                bucket.objects.insert(name, Object { bytes, listed_us });
+            }
+            Answer::Done
+        };
         let answer = match work {
             Work::List { after } => {
                 let listed = |(_, object): &(&String, &Object)| object.listed_us <= now_us;
@@ -116,21 +141,23 @@ impl Bucket {
                 let found = found.map(|(name, object)| (name.clone(), object.bytes.len() as u64));
                 Answer::Listing(found.collect())
             }
-            Work::Get { name } => match self.get(&name) {
-                Some(bytes) => Answer::Object(bytes),
-                None => Answer::Failed("there is no such object".to_owned()),
-            },
-            Work::Put { name, bytes } => {
-                let late = Troubles::strike(rng, troubles.late, faulty);
-                let late_us = if late { rng.random_range(0..LATE_US) } else { 0 };
-                if !Troubles::strike(rng, troubles.lies, faulty) {
-                    // One that is there stays listed.
-                    let before = self.objects.get(&name).map(|object| object.listed_us);
-                    let listed_us = before.unwrap_or(u64::MAX).min(now_us + late_us);
-                    self.objects.insert(name, Object { bytes, listed_us });
+            Work::Copy { history, chain, into } => match (self.merged(history, &chain), into) {
+                (Err(error), _) => error.into(),
+                (Ok(_), None) => Answer::Done,
+                (Ok(bytes), Some(into)) => {
+                    store(self, names::Object::Segment(history, into).to_string(), bytes)
                 }
-                Answer::Done
+            },
+            Work::Verify(plan) => {
+                let chain: Vec<_> = plan.segments.iter().map(|(segment, _)| *segment).collect();
+                let proof = Proof { time_ms: plan.end_ms(), base: plan.base, is_restored: false };
+                let name = names::Object::Proof(plan.history, proof).to_string();
+                match self.merged(plan.history, &chain) {
+                    Ok(_) => store(self, name, Bytes::new()),
+                    Err(error) => Answer::Failed(error.to_string()),
+                }
             }
+            Work::Put { name, bytes } => store(self, name.clone(), pack::stored(&name, bytes)),
             Work::Delete { names } => {
                 let mut refused = 0;
                 for name in names {

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use ::backup::{
     catalog::Catalog,
     names::Object,
+    pack::Parts,
     plan::{Plan, PlanError, Target},
     replay::{self, Progress, Replay, Rules},
     segment::Segment,
@@ -139,7 +140,7 @@ impl Backup {
     /// The last entry that a restore has.
     fn end(&self) -> Option<RaftIndex> {
         let plan = self.catalog().plan(Target::Latest, None).ok().filter(|plan| plan.is_reached)?;
-        Some(plan.segments.last().map_or(plan.base.index, |(segment, _)| segment.last))
+        Some(plan.end())
     }
 
     /// As `restore`; `None` where the bucket may have a gap, or nothing any more.
@@ -195,8 +196,12 @@ impl Backup {
             .map_err(|error| error.to_string())?;
         for (segment, _) in &plan.segments {
             let bytes = object(Object::Segment(plan.history, *segment))?;
-            let segment = Segment::read(bytes).map_err(|error| error.to_string())?;
-            replay.apply(&segment, &mut |_| {}).map_err(|error| error.to_string())?;
+            let mut parts = Parts::new(*segment, &bytes[..]);
+            while let Some(part) = parts.read().map_err(|error| error.to_string())? {
+                let segment = Segment::read(Bytes::copy_from_slice(part))
+                    .map_err(|error| error.to_string())?;
+                replay.apply(&segment, &mut |_| {}).map_err(|error| error.to_string())?;
+            }
         }
         let progress = replay.finish().map_err(|error| error.to_string())?;
         Ok((progress, backend))

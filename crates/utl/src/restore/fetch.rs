@@ -1,36 +1,69 @@
-//! Objects of a backup on their way here: several at a time, each checked.
+//! Objects of a backup on their way here: read as they come, each checked.
 
 use std::{
     fs::File,
     io::{self, Read, Write},
     path::Path,
+    sync::mpsc,
 };
 
 use backup::{
     catalog::Catalog,
     info::Info,
-    names::{self, Object},
+    names::{self, History, Object, Proof},
+    pack::{PART_BYTES_MAX, PackError, Parts},
     plan::Plan,
+    segment::Segment,
 };
 use bucket::{
-    Blocking, Bucket, Options,
+    Blocking, Bucket, Kind, Options,
     envelope::{self, Keys, Opener},
 };
 use bytes::Bytes;
 use cli::exit::Failure;
-use futures_util::{StreamExt as _, stream};
 use ring::digest::{Context, SHA256};
-use tokio::{runtime::Runtime, sync::mpsc};
+use tokio::runtime::Runtime;
 
 use crate::{exit, progress::Progress};
 
-/// Segments that are fetched at the same time. They are applied one after another.
-const AT_ONCE: usize = 4;
-/// Bytes that a segment may have; a member makes much smaller ones.
-const SEGMENT_BYTES_MAX: u64 = 512 << 20;
+/// Parts of segments that are fetched and opened ahead of the one that is applied.
+const AHEAD: usize = 8;
 /// Bytes that an image may have: what a store can have.
 const IMAGE_BYTES_MAX: u64 = 1 << 42;
 const BUFFER_BYTES: usize = 1 << 20;
+
+/// Why an object is of no use.
+pub(super) enum Fault {
+    /// It is not there any more, as after a merge. Others may have its entries.
+    Gone(String),
+    /// It is not what was stored. Others may have its entries, too.
+    Damaged(String),
+    /// No other object would help.
+    Fatal(Failure),
+}
+
+impl Fault {
+    fn of_bucket(object: Object, error: &bucket::Error) -> Fault {
+        match error.kind() {
+            Kind::NotFound => Fault::Gone(error.to_string()),
+            Kind::Damaged => Fault::Damaged(format!("{object}: {error}")),
+            _ => Fault::Fatal(Failure::error(error)),
+        }
+    }
+
+    fn of_read(object: Object, error: io::Error) -> Fault {
+        match error.downcast() {
+            Ok(error) => Fault::of_bucket(object, &error),
+            Err(error) => Fault::Fatal(Failure::error(format!("{object}: {error}"))),
+        }
+    }
+}
+
+impl From<Failure> for Fault {
+    fn from(failure: Failure) -> Fault {
+        Fault::Fatal(failure)
+    }
+}
 
 /// A bucket, and the keys for what is in it.
 pub struct Fetch {
@@ -61,30 +94,44 @@ impl Fetch {
         Ok(Catalog::read(listing.into_iter().map(|object| (object.name, object.bytes))))
     }
 
-    /// What is known of the base.
-    pub fn info(&self, plan: &Plan) -> Result<Info, Failure> {
-        let name = Object::Info(plan.history, plan.base).to_string();
-        let info = self.runtime.block_on(self.bucket.get(&name)).map_err(Failure::error)?;
-        Info::read(&info).map_err(Failure::error)
+    /// Leaves a note in the bucket that a restore by this plan, begun at a time, has succeeded.
+    pub fn note_proof(&self, plan: &Plan, time_ms: u64) -> Result<(), Failure> {
+        let proof = Proof { time_ms, base: plan.base, is_restored: true };
+        let name = Object::Proof(plan.history, proof).to_string();
+        self.runtime
+            .block_on(self.bucket.put(&name, Bytes::new()))
+            .map(drop)
+            .map_err(Failure::error)
     }
 
-    /// Writes the image of the base to a new file.
-    pub(super) fn image(&self, plan: &Plan, info: &Info, path: &Path) -> Result<(), Failure> {
-        let name = Object::Image(plan.history, plan.base).to_string();
+    /// What is known of the base.
+    pub(super) fn info(&self, plan: &Plan) -> Result<Info, Fault> {
+        let name = Object::Info(plan.history, plan.base);
+        let info = self.runtime.block_on(self.bucket.get(&name.to_string()));
+        let info = info.map_err(|error| Fault::of_bucket(name, &error))?;
+        Info::read(&info).map_err(|error| Fault::Damaged(format!("{name}: {error}")))
+    }
+
+    fn read(&self, name: Object) -> Result<bucket::Reader, Fault> {
+        let reader = self.runtime.block_on(self.bucket.read(&name.to_string()));
+        reader.map_err(|error| Fault::of_bucket(name, &error))
+    }
+
+    /// Writes the image of the base to a file, and returns what is known of it.
+    pub(super) fn image(&self, plan: &Plan, path: &Path) -> Result<Info, Fault> {
+        let info = self.info(plan)?;
+        let name = Object::Image(plan.history, plan.base);
         let _inside = self.runtime.enter();
-        let reader = self.runtime.block_on(self.bucket.read(&name)).map_err(Failure::error)?;
+        let reader = self.read(name)?;
         let progress = Progress::new("fetching the base", reader.bytes());
         let mut source =
             Summed { source: Blocking::new(reader), sum: Context::new(&SHA256), progress };
-        let mut opener =
-            Opener::new(&self.keys, &mut source, IMAGE_BYTES_MAX).map_err(Failure::error)?;
-        let mut file = File::create_new(path).map_err(|error| exit::io("create", path, &error))?;
+        let mut opener = Opener::new(&self.keys, &mut source, IMAGE_BYTES_MAX)
+            .map_err(|error| Fault::of_bucket(name, &error))?;
+        let mut file = File::create(path).map_err(|error| exit::io("create", path, &error))?;
         let mut buffer = vec![0; BUFFER_BYTES];
         loop {
-            let read = opener.read(&mut buffer).map_err(|error| match error.downcast() {
-                Ok::<bucket::Error, _>(error) => Failure::error(format!("{name}: {error}")),
-                Err(error) => Failure::error(format!("{name}: {error}")),
-            })?;
+            let read = opener.read(&mut buffer).map_err(|error| Fault::of_read(name, error))?;
             if read == 0 {
                 break;
             }
@@ -94,40 +141,51 @@ impl Fetch {
         drop(opener);
         let sum = gotext::hex::encode(source.sum.finish().as_ref());
         match sum == info.sha256 {
-            true => Ok(()),
-            false => Err(Failure::error(format!("{name}: it is not what was stored there"))),
+            true => Ok(info),
+            false => Err(Fault::Damaged(format!("{name}: it is not what was stored there"))),
         }
     }
 
-    /// The segments in their order, each with its name.
-    pub(super) fn segments(
+    /// Gives the parts of a stored segment to `take`, in order, while it asks for more.
+    pub(super) fn segment(
         &self,
-        plan: &Plan,
-    ) -> impl Iterator<Item = Result<(String, Bytes), Failure>> + use<> {
-        let names: Vec<String> = plan
-            .segments
-            .iter()
-            .map(|(segment, _)| Object::Segment(plan.history, *segment).to_string())
-            .collect();
-        let (bucket, keys) = (self.bucket.clone(), self.keys.clone());
-        let (sender, mut receiver) = mpsc::channel(1);
-        self.runtime.spawn(async move {
-            let fetch = |name: String| {
-                let (bucket, keys) = (bucket.clone(), keys.clone());
-                async move {
-                    let sealed = bucket.get(&name).await?;
-                    let opened = envelope::open(&keys, sealed, SEGMENT_BYTES_MAX)?;
-                    Ok::<_, bucket::Error>((name, Bytes::from(opened)))
+        history: History,
+        name: names::Segment,
+        mut take: impl FnMut(&Segment) -> Result<bool, Failure>,
+    ) -> Result<(), Fault> {
+        let object = Object::Segment(history, name);
+        let _inside = self.runtime.enter();
+        let mut parts = Parts::new(name, Blocking::new(self.read(object)?));
+        std::thread::scope(|scope| {
+            let (sender, opened) = mpsc::sync_channel(AHEAD);
+            scope.spawn(move || {
+                while let Some(part) = self.part(object, &mut parts).transpose() {
+                    let is_fault = part.is_err();
+                    if sender.send(part).is_err() || is_fault {
+                        return;
+                    }
                 }
-            };
-            let mut fetched = stream::iter(names).map(fetch).buffered(AT_ONCE);
-            while let Some(segment) = fetched.next().await {
-                if sender.send(segment.map_err(Failure::error)).await.is_err() {
-                    return;
+            });
+            for part in opened {
+                if !take(&part?)? {
+                    break;
                 }
             }
-        });
-        std::iter::from_fn(move || receiver.blocking_recv())
+            Ok(())
+        })
+    }
+
+    fn part(&self, object: Object, parts: &mut Parts<impl Read>) -> Result<Option<Segment>, Fault> {
+        let sealed = match parts.read() {
+            Ok(Some(sealed)) => sealed,
+            Ok(None) => return Ok(None),
+            Err(PackError::Io(error)) => return Err(Fault::of_read(object, error)),
+            Err(damaged) => return Err(Fault::Damaged(damaged.to_string())),
+        };
+        let opened = envelope::open(&self.keys, sealed, PART_BYTES_MAX);
+        let segment =
+            Segment::read(opened.map_err(|error| Fault::of_bucket(object, &error))?.into());
+        segment.map(Some).map_err(|error| Fault::Damaged(format!("{object}: {error}")))
     }
 }
 

@@ -1,13 +1,11 @@
 //! The store of a backup as it was, in a folder: the image of a base, and the entries after it.
 
-use std::{fs, path::Path, sync::Arc};
+use std::{fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
 
 use api::{etcdserverpb::RangeRequest, kv::KeyValue};
 use backup::{
-    info::Info,
     plan::Plan,
     replay::{self, Replay},
-    segment::Segment,
 };
 use cli::exit::Failure;
 use mvcc::{RangeQuery, Store};
@@ -17,13 +15,18 @@ use storage::{
 };
 use tempfile::TempDir;
 
-use super::Fetch;
-use crate::{exit::io, progress::Progress, snapshot};
+use super::{fetch::Fetch, route::Route};
+use crate::{exit::io, snapshot};
+
+/// The name of the store in the folder of a restore.
+pub(super) const STORE: &str = "store";
 
 /// A store as it was.
 pub struct State {
     /// What it ended with.
     pub progress: replay::Progress,
+    /// Damaged objects that others have stood in for.
+    pub damage: Vec<String>,
     pub(super) backend: Arc<dyn Backend>,
     /// Where it is, if it goes with this. Behind the backend, which has to be closed first.
     _folder: Option<TempDir>,
@@ -32,26 +35,25 @@ pub struct State {
 impl State {
     /// Makes the wanted state in a folder of its own below that of the system for temporary files, which
     /// goes with the state.
-    pub fn temporary(fetch: &Fetch, plan: &Plan, info: &Info) -> Result<State, Failure> {
-        let folder = tempfile::Builder::new().prefix("backup-").tempdir();
+    pub fn temporary(fetch: &Fetch, plan: &Plan) -> Result<State, Failure> {
+        let private = fs::Permissions::from_mode(0o700);
+        let folder = tempfile::Builder::new().prefix("backup-").permissions(private).tempdir();
         let folder = folder.map_err(|error| io("mkdir", &std::env::temp_dir(), &error))?;
-        let state = State::restore(fetch, plan, info, folder.path())?;
+        let state = State::restore(fetch, plan, folder.path())?;
         Ok(State { _folder: Some(folder), ..state })
     }
 
     /// Makes the wanted state in `folder`. Fails if a hash differs from what members had.
-    pub(super) fn restore(
-        fetch: &Fetch,
-        plan: &Plan,
-        info: &Info,
-        folder: &Path,
-    ) -> Result<State, Failure> {
-        let (db, store) = (folder.join("db"), folder.join("store"));
-        fetch.image(plan, info, &db)?;
+    pub(super) fn restore(fetch: &Fetch, plan: &Plan, folder: &Path) -> Result<State, Failure> {
+        let (db, store) = (folder.join("db"), folder.join(STORE));
+        let mut route = Route::new(fetch, plan);
+        let info = route.image(&db)?;
+        let plan = &route.plan;
         fs::create_dir(&store).map_err(|error| io("mkdir", &store, &error))?;
         let backend = LmdbBackend::open(&store, LmdbOptions::default());
         let backend: Arc<dyn Backend> = Arc::new(backend.map_err(Failure::error)?);
-        let image = bbolt::Db::open(snapshot::verified(&db, false)?).map_err(Failure::error)?;
+        // Its hash was compared as it came.
+        let image = bbolt::Db::open(snapshot::verified(&db, true)?).map_err(Failure::error)?;
         replay::fill(&*backend, &image).map_err(Failure::error)?;
         drop(image);
         fs::remove_file(&db).map_err(|error| io("remove", &db, &error))?;
@@ -65,18 +67,9 @@ impl State {
             let message = format!("the base has hash {found:08x}, not {expected:08x}");
             return Err(Failure::error(message));
         }
-        let mut progress = Progress::new("applying", plan.segments.len() as u64);
-        for bytes in fetch.segments(plan) {
-            let (name, bytes) = bytes?;
-            let damaged =
-                |error: &dyn std::fmt::Display| Failure::error(format!("{name}: {error}"));
-            let segment = Segment::read(bytes).map_err(|error| damaged(&error))?;
-            replay.apply(&segment, &mut |_| {}).map_err(|error| damaged(&error))?;
-            progress.add(1);
-        }
-        drop(progress);
+        route.apply(&mut replay)?;
         let progress = replay.finish().map_err(Failure::error)?;
-        Ok(State { progress, backend, _folder: None })
+        Ok(State { progress, damage: route.damage, backend, _folder: None })
     }
 
     /// The keys as they were, for reading.

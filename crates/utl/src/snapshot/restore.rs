@@ -52,6 +52,8 @@ use crate::{
 const PLACE: &str = "snapshot/restore.rs";
 /// The term of the first entries of a cluster.
 const TERM: u64 = 1;
+/// The folder within a data dir where a restore from a continuous backup works.
+pub(crate) const SCRATCH: &str = ".restoring";
 
 /// What to restore, and as which member of which cluster.
 #[derive(Clone, Debug, Default)]
@@ -89,6 +91,14 @@ pub fn check(config: &Restore) -> Result<(), Failure> {
 
 /// Makes the data dir.
 pub fn restore(config: &Restore) -> Result<(), Failure> {
+    restore_with_v2(config, None)
+}
+
+/// Makes the data dir, with keys of the v2 API if there are any: a snapshot file has none.
+pub(crate) fn restore_with_v2(
+    config: &Restore,
+    v2: Option<&v2store::Store>,
+) -> Result<(), Failure> {
     if (config.bump_revision > 0) != config.mark_compacted {
         let message = "--mark-compacted required if --revision-bump > 0";
         return Err(Failure::bad_args(message));
@@ -100,7 +110,7 @@ pub fn restore(config: &Restore) -> Result<(), Failure> {
     let db = Db::open(file).map_err(Failure::error)?;
     let copy = plan(config, &cluster, &db)?;
 
-    let made = make(config, &cluster, &places, &copy);
+    let made = make(config, &cluster, &places, &copy, v2);
     if made.is_err() {
         places.remove();
     }
@@ -123,7 +133,9 @@ fn cluster(config: &Restore) -> Result<Membership, Failure> {
 /// What is in a folder already. A new file system has `lost+found`, which does not count.
 fn first_of(entries: fs::ReadDir) -> Option<String> {
     let mut names = entries.flatten().map(|entry| entry.file_name());
-    names.find(|name| name != "lost+found").map(|name| name.to_string_lossy().into_owned())
+    names
+        .find(|name| name != "lost+found" && name != SCRATCH)
+        .map(|name| name.to_string_lossy().into_owned())
 }
 
 /// Where things go.
@@ -282,6 +294,7 @@ fn make<S: Source>(
     cluster: &Membership,
     places: &Places,
     copy: &Copy<'_, S>,
+    v2: Option<&v2store::Store>,
 ) -> Result<(), Failure> {
     make_dir(&places.snap_dir)?;
     copy.write(&places.snap_dir.join("db"))?;
@@ -295,7 +308,7 @@ fn make<S: Source>(
         ];
         console::info(PLACE, "added member", &fields);
     }
-    write_log(config, cluster, places)?;
+    write_log(config, cluster, places, v2)?;
     // Every name on the way, from the inside out.
     let member_dir = places.data_dir.join("member");
     let parent = places.data_dir.parent().unwrap_or(Path::new(""));
@@ -310,7 +323,12 @@ fn make_dir(dir: &Path) -> Result<(), Failure> {
     made.map_err(|error| io("mkdir", dir, &error))
 }
 
-fn write_log(config: &Restore, cluster: &Membership, places: &Places) -> Result<(), Failure> {
+fn write_log(
+    config: &Restore,
+    cluster: &Membership,
+    places: &Places,
+    v2: Option<&v2store::Store>,
+) -> Result<(), Failure> {
     let own = cluster.member_by_name(&config.name);
     let own = own.expect("the initial cluster was checked to have this member");
     let metadata = walpb::Metadata { node_id: own.id.0, cluster_id: cluster.cluster_id().0 };
@@ -330,7 +348,10 @@ fn write_log(config: &Restore, cluster: &Membership, places: &Places) -> Result<
         Wal::create(Arc::new(OsFs), &places.wal_dir, &metadata, options).map_err(Failure::error)?;
     log.save(Some(&hard_state), &entries).map_err(Failure::error)?;
     let snapshot = Snapshot {
-        data: cluster.to_v2_store().into(),
+        data: v2.map_or_else(
+            || cluster.to_v2_store().into(),
+            |v2| v2.save(&cluster.to_v2_node()).into(),
+        ),
         metadata: Some(SnapshotMetadata {
             conf_state: conf_state.clone(),
             index: commit,

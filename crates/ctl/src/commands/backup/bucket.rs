@@ -61,6 +61,7 @@ fn record(span: &Span) -> Record {
             ("bases", Value::Number(span.bases.len() as u64)),
             ("segments", Value::Number(span.segments)),
             ("size", Value::Bytes(span.bytes)),
+            ("restored", Value::Moment(span.restored_ms)),
             ("history", Value::Text(span.history.to_string())),
         ],
         details: vec![
@@ -76,10 +77,14 @@ fn told(span: &Span) -> String {
         0 => String::new(),
         ms => format!("  nothing for {}\n", duration::format(Duration::from_millis(ms))),
     };
+    let proof = match span.restored_ms {
+        0 => String::new(),
+        ms => format!("  proven by a restore at {}\n", Moment(ms)),
+    };
     let plural = |count: u64| if count == 1 { "" } else { "s" };
     let bases = span.bases.len() as u64;
     format!(
-        "{gap}{} to {}, revisions {} to {}\n  {bases} base{}, {} segment{}, {}; history {}\n",
+        "{gap}{} to {}, revisions {} to {}\n  {bases} base{}, {} segment{}, {}; history {}\n{proof}",
         Moment(span.first.time_ms),
         Moment(span.end_ms),
         span.first.revision,
@@ -97,10 +102,10 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let flags = &session.flags;
     let fetch = open(flags, Some(flags.text("encryption-key")))?;
-    let began = Instant::now();
+    let (began, began_ms) = (Instant::now(), restore::now_ms());
     let plan = restore::plan(&fetch, &fetch.catalog()?, Target::Latest, history(flags))?;
-    let info = fetch.info(&plan)?;
-    let state = State::temporary(&fetch, &plan, &info)?.progress;
+    let restored = State::temporary(&fetch, &plan)?;
+    let state = restored.progress;
     let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let age_ms = restore::now_ms().saturating_sub(state.time_ms);
     // That of the base is one of them.
@@ -134,10 +139,17 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
         time(took_ms),
     );
     Records::One(&record, &text).print(session.format)?;
-    match plan.is_reached {
-        true => Ok(()),
-        false => Err(Failure::error(
+    if !plan.is_reached {
+        return Err(Failure::error(
             "entries are missing after that: what is newer in the bucket cannot be restored",
-        )),
+        ));
     }
+    if let Some(damage) = restored.damage.first() {
+        return Err(Failure::error(format!("other objects had to stand in: {damage}")));
+    }
+    // Keys that may only read are enough to verify.
+    if let Err(failure) = fetch.note_proof(&plan, began_ms) {
+        eprintln!("Warning: members will not learn of this proof: {failure}");
+    }
+    Ok(())
 }

@@ -119,7 +119,7 @@ fn state(session: &Session, target: Target) -> Result<State, Failure> {
     let flags = &session.flags;
     let fetch = bucket::open(flags, Some(flags.text("encryption-key")))?;
     let plan = restore::plan(&fetch, &fetch.catalog()?, target, bucket::history(flags))?;
-    State::temporary(&fetch, &plan, &fetch.info(&plan)?)
+    State::temporary(&fetch, &plan)
 }
 
 /// Refuses a state that is only near the wanted one. Where nothing has been written since, the backup has

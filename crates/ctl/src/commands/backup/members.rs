@@ -57,7 +57,8 @@ fn record(endpoint: &str, status: &BackupStatusResponse) -> Record {
     let number = |number: u64| Value::Number(number);
     let text = |text: &str| Value::Text(text.to_owned());
     // An error that is over is for those who look closer.
-    let error = if status.failures_in_a_row > 0 { &status.last_error[..] } else { "" };
+    let error =
+        if status.failures_in_a_row > 0 { &status.last_error } else { &status.verify_error };
     Record {
         columns: vec![
             ("endpoint", text(endpoint)),
@@ -66,6 +67,7 @@ fn record(endpoint: &str, status: &BackupStatusResponse) -> Record {
             ("time", Value::Moment(status.time_ms)),
             ("behind_ms", Value::Took(status.behind_ms)),
             ("base", Value::Moment(status.base_time_ms)),
+            ("restored", Value::Moment(status.restored_ms)),
             ("failures_in_a_row", number(status.failures_in_a_row)),
             ("error", text(error)),
         ],
@@ -86,6 +88,8 @@ fn record(endpoint: &str, status: &BackupStatusResponse) -> Record {
             ("lost", number(status.lost)),
             ("histories", number(status.histories)),
             ("failures", number(status.failures)),
+            ("checked", Value::Moment(status.checked_ms)),
+            ("verify_error", text(&status.verify_error)),
             ("last_error", text(&status.last_error)),
         ],
     }

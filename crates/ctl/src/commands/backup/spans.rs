@@ -21,6 +21,8 @@ pub(super) struct Span {
     pub(super) end: RaftIndex,
     /// Its bases, oldest first, with the bytes of their images.
     pub(super) bases: Vec<(Base, u64)>,
+    /// When a restore from one of them last proved it, in unix milliseconds; 0 if none has.
+    pub(super) restored_ms: u64,
     /// How many segments there are.
     pub(super) segments: u64,
     /// Bytes of bases and segments.
@@ -34,9 +36,13 @@ pub(super) fn spans(catalog: &Catalog) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     for (history, contents) in &catalog.histories {
         for (base, bytes) in &contents.bases {
+            let proof =
+                contents.proofs.iter().rfind(|proof| proof.is_restored && proof.base == *base);
+            let restored_ms = proof.map_or(0, |proof| proof.time_ms);
             let last = spans.last_mut().filter(|span| span.history == *history);
             if let Some(span) = last.filter(|span| base.index <= span.end) {
                 span.bases.push((*base, *bytes));
+                span.restored_ms = span.restored_ms.max(restored_ms);
                 span.bytes += bytes;
                 continue;
             }
@@ -55,6 +61,7 @@ pub(super) fn spans(catalog: &Catalog) -> Vec<Span> {
                 bases: vec![(*base, *bytes)],
                 segments: sizes.len() as u64,
                 bytes: sizes.iter().sum::<u64>() + bytes,
+                restored_ms,
                 gap_ms: 0,
             });
         }

@@ -1,0 +1,309 @@
+//! Entries reach the bucket, whatever happens to it and to the leader.
+
+use super::*;
+
+#[test]
+fn what_is_committed_is_in_the_bucket_within_a_second() {
+    let merge = Policy { count: 100, ..Policy::default() };
+    let mut bench = Bench::new(Settings { merge, ..Settings::default() });
+    bench.commit(3);
+    bench.run(100);
+    assert_eq!(bench.end(), (3, 1100));
+    for _ in 0..20 {
+        bench.commit(1);
+        bench.run(600);
+        assert_eq!(bench.end(), (bench.log.len() as u64, 1100));
+        let status = bench.shipper.status();
+        assert_eq!(
+            (status.doing, status.entries_behind, status.behind_ms),
+            (Doing::Shipping, 0, 0)
+        );
+    }
+    // Nothing new costs nothing but listings.
+    bench.asked.clear();
+    bench.run(20_000);
+    assert_eq!(bench.asked, "ll");
+}
+
+#[test]
+fn moments_are_marked() {
+    let mut bench = Bench::new(Settings::default());
+    bench.commit(1);
+    bench.run(1000);
+    bench.commit(5);
+    bench.run(60_000);
+    bench.commit(1);
+    bench.run(2000);
+    bench.commit(1);
+    bench.run(2000);
+    let catalog = bench.catalog();
+    // Within the minute in which nothing happened the answer is the state before it.
+    let plan = catalog.plan(Target::Time(CLOCK_MS + 30_000), None).unwrap();
+    let segment = bench.segments(&plan).pop().unwrap();
+    let mut at = segment.before().index.0;
+    for frame in segment.frames() {
+        match frame {
+            crate::segment::Frame::Entry(entry) => at = entry.index,
+            crate::segment::Frame::Mark(mark) if mark.time_ms >= CLOCK_MS + 30_000 => {
+                assert!(mark.exact);
+                return assert_eq!(at, 6);
+            }
+            _ => {}
+        }
+    }
+    panic!("there is a mark after the moment");
+}
+
+#[test]
+fn the_log_is_held_until_a_listing_shows_its_entries() {
+    let mut bench = Bench::new(quick());
+    assert_eq!(bench.shipper.hold(), Some(RaftIndex(0)));
+    bench.commit(5);
+    bench.run(1500);
+    // The bucket says that it has the next ones, and has not.
+    bench.lies = |work| matches!(work, Work::Put { .. });
+    bench.commit(5);
+    bench.run(2500);
+    assert_eq!(bench.shipper.status().index, RaftIndex(10));
+    assert_eq!((bench.shipper.hold(), bench.end().0), (Some(RaftIndex(5)), 5));
+    bench.lies = |_| false;
+    bench.run(6000);
+    assert_eq!((bench.shipper.hold(), bench.end().0), (Some(RaftIndex(10)), 10));
+    assert_eq!(bench.shipper.status().lost, 1);
+}
+
+#[test]
+fn who_leads_next_goes_on() {
+    let mut old = Bench::new(quick());
+    old.commit(5);
+    old.run(1000);
+    old.commit(5);
+    old.run(1000);
+    old.commit(5);
+    let mut new = old.another(quick());
+    new.commit(1);
+    new.run(2000);
+    assert_eq!(new.end(), (16, 1100));
+    assert_eq!(new.shipper.status().histories, 0);
+
+    // One whose log is of another life of the cluster does not, and neither does one whose log begins
+    // later.
+    let mut restored = Bench::new(quick());
+    restored.bucket = new.bucket.clone();
+    restored.commit(12);
+    restored.log.iter_mut().for_each(|entry| entry.data = "other".into());
+    restored.run(5000);
+    assert_eq!(restored.end(), (12, 1100 + 1));
+    let mut late = new.another(quick());
+    late.commit(20);
+    late.first = 20;
+    late.run(5000);
+    assert_eq!(late.end().0, 36);
+    assert_eq!(late.shipper.status().histories, 1);
+}
+
+#[test]
+fn a_follower_looks_on_and_holds_its_log() {
+    let mut leader = Bench::new(quick());
+    leader.commit(5);
+    leader.run(1000);
+    leader.commit(5);
+    leader.run(1000);
+    let mut follower = leader.another(quick());
+    follower.leads = false;
+    assert_eq!(follower.shipper.hold(), Some(RaftIndex(0)));
+    follower.run(3000);
+    assert_eq!(follower.shipper.hold(), Some(RaftIndex(10)));
+    assert_eq!(follower.shipper.status().doing, Doing::Following);
+    assert_eq!(follower.asked, "lr");
+    // It becomes the leader.
+    (follower.leads, follower.term) = (true, 4);
+    follower.commit(1);
+    follower.run(1000);
+    assert_eq!(follower.end(), (11, 1100));
+}
+
+#[test]
+fn a_bucket_that_fails_is_asked_less_and_less() {
+    let mut bench = Bench::new(Settings::default());
+    bench.commit(5);
+    bench.run(1000);
+    bench.refuses = |_| true;
+    bench.commit(5);
+    bench.asked.clear();
+    bench.run(300_000);
+    assert!(bench.asked.len() < 60, "{}", bench.asked);
+    let status = bench.shipper.status();
+    assert_eq!(status.last_error, "not today");
+    assert_eq!((status.entries_behind, status.behind_ms / 1000), (5, 299));
+    bench.refuses = |_| false;
+    bench.run(31_000);
+    assert_eq!((bench.end().0, bench.shipper.status().failures_in_a_row), (10, 0));
+}
+
+#[test]
+fn small_segments_are_merged() {
+    let merge = Policy { count: 4, ..Policy::default() };
+    let mut bench = Bench::new(Settings { merge, ..quick() });
+    bench.commit(1);
+    for _ in 0..100 {
+        bench.commit(2);
+        bench.run(600);
+    }
+    bench.run(5000);
+    let segments =
+        |bench: &Bench| bench.catalog().histories.values().next().unwrap().segments.len();
+    assert!(segments(&bench) <= 5, "{:?}", bench.catalog());
+    assert_eq!(bench.end().0, 201);
+    assert_eq!(bench.shipper.status().failures, 0);
+    // A bucket with object lock deletes nothing, and that is no failure.
+    bench.lies = |work| matches!(work, Work::Delete { .. });
+    for _ in 0..20 {
+        bench.commit(2);
+        bench.run(600);
+    }
+    let status = bench.shipper.status();
+    assert!(status.refused > 0 && status.failures == 0 && segments(&bench) > 5, "{status:?}");
+    assert_eq!(bench.end().0, 241);
+}
+
+#[test]
+fn entries_that_are_gone_begin_a_new_history() {
+    let mut bench = Bench::new(quick());
+    bench.commit(5);
+    bench.run(1000);
+    bench.refuses = |work| matches!(work, Work::Put { .. });
+    bench.commit(50);
+    bench.run(1000);
+    let mut state = bench.state();
+    state.log_bytes = u64::MAX;
+    bench.tell(Event::Log(state));
+    assert_eq!(bench.shipper.hold(), None);
+    assert_eq!(bench.shipper.status().doing, Doing::Overflowing);
+    bench.first = 40;
+    bench.refuses = |_| false;
+    bench.commit(5);
+    bench.run(5000);
+    assert_eq!(bench.end().0, 60);
+}
+
+#[test]
+fn late_answers_do_not_count() {
+    let settings = Settings { request_ms: 2000, ..quick() };
+    let mut shipper = Shipper::new(settings, CLUSTER);
+    let bench = Bench::new(quick());
+    let mut requests = Vec::new();
+    let state = LogState { leads: true, ..bench.state() };
+    shipper.handle(Event::Log(state), 1000, &mut requests);
+    let [request] = &requests[..] else { panic!("{requests:?}") };
+    assert_eq!((request.deadline_ms, &request.work), (3000, &Work::List { after: String::new() }));
+    let number = request.number;
+    shipper.handle(Event::Log(state), 3000, &mut Vec::new());
+    assert_eq!(shipper.status().last_error, "no answer in time");
+    let mut none = Vec::new();
+    let answer = Answer::Listing(Vec::new());
+    shipper.handle(Event::Done { number, answer }, 3100, &mut none);
+    assert!(none.is_empty(), "{none:?}");
+}
+
+#[test]
+fn who_stops_ships_the_rest_at_once() {
+    let mut bench = Bench::new(Settings::default());
+    bench.commit(5);
+    bench.run(2000);
+    bench.commit(1);
+    bench.run(600);
+    bench.commit(1);
+    let state = bench.state();
+    bench.tell(Event::Stop);
+    bench.tell(Event::Log(state));
+    assert_eq!((bench.end().0, bench.shipper.status().entries_behind), (7, 0));
+}
+
+#[test]
+fn a_base_is_made_on_demand_and_when_the_log_has_grown() {
+    let settings = Settings { base_after_bytes: 10_000, base_every_ms: 600_000, ..quick() };
+    let mut bench = Bench::new(settings);
+    bench.commit(1);
+    bench.run(2000);
+    bench.tell(Event::MakeBase);
+    bench.run(1000);
+    assert_eq!(bench.shipper.status().bases, 2);
+    for _ in 0..10 {
+        bench.commit(20);
+        bench.run(2000);
+    }
+    assert_eq!(bench.shipper.status().bases, 4);
+    bench.run(600_000);
+    assert_eq!(bench.shipper.status().bases, 5);
+}
+
+#[test]
+fn behind_a_gap_that_was_filled_nothing_is_written_again() {
+    // Three entries a segment: 6 to 11 are two, which the bucket does not keep.
+    let mut bench = Bench::new(Settings { segment_bytes: 300, ..quick() });
+    bench.commit(5);
+    bench.run(3000);
+    bench.lies = |work| matches!(work, Work::Put { .. });
+    bench.commit(6);
+    bench.run(600);
+    bench.lies = |_| false;
+    bench.commit(60);
+    bench.run(300);
+    // The gap is filled, and then nothing more can be read for some time.
+    bench.refuses = |work| matches!(work, Work::Read { from, .. } if from.0 == 12);
+    bench.run(8000);
+    assert_eq!((bench.end().0, bench.shipper.hold()), (71, Some(RaftIndex(71))));
+    // The log lets go of all that it may.
+    bench.first = 71;
+    bench.refuses = |_| false;
+    bench.commit(1);
+    bench.run(60_000);
+    let status = bench.shipper.status();
+    assert_eq!((bench.end().0, status.histories, status.entries_behind), (72, 1, 0));
+    assert!(!status.last_error.contains("does not have"), "{status:?}");
+}
+
+#[test]
+fn after_an_hour_without_a_bucket_the_chain_is_whole() {
+    let mut bench = Bench::new(Settings { segment_bytes: 10_000, ..Settings::default() });
+    bench.commit(5);
+    bench.run(20_000);
+    bench.refuses = |work| !matches!(work, Work::Read { .. });
+    let gone_ms = CLOCK_MS + bench.now_ms;
+    for _ in 0..3600 {
+        bench.commit(1);
+        bench.run(1000);
+        // The log lets go of all that it may.
+        bench.first = bench.shipper.hold().unwrap().0;
+    }
+    let status = bench.shipper.status();
+    assert_eq!((bench.first, status.entries_behind, status.behind_ms / 1000), (5, 3600, 3599));
+    assert!(bench.shipper.puts.len() <= 2, "segments wait in the log, not in memory");
+    bench.refuses = |_| false;
+    bench.run(60_000);
+    let status = bench.shipper.status();
+    assert_eq!((bench.end(), status.bases, status.behind_ms), ((3605, 1100), 1, 0));
+    // A second in the middle of that hour has its mark.
+    let wanted_ms = gone_ms + 1_800_000;
+    let plan = bench.catalog().plan(Target::Time(wanted_ms), None).unwrap();
+    let frames = bench.segments(&plan).into_iter().flat_map(|segment| segment.frames());
+    let before =
+        frames.take_while(|frame| !matches!(frame, Frame::Mark(mark) if mark.time_ms >= wanted_ms));
+    assert_eq!(before.filter(|frame| matches!(frame, Frame::Entry(_))).count(), 1800);
+}
+
+#[test]
+fn a_follower_of_a_quiet_cluster_sees_the_last_write_arrive() {
+    let mut leader = Bench::new(quick());
+    leader.commit(5);
+    leader.run(1000);
+    leader.commit(1);
+    let mut follower = Bench { leads: false, term: leader.term, ..leader.another(quick()) };
+    follower.run(500);
+    assert_eq!(follower.shipper.status().entries_behind, 1);
+    leader.run(1000);
+    follower.bucket = leader.bucket;
+    follower.run(90_000);
+    assert_eq!((follower.shipper.status().behind_ms, &follower.asked[..]), (0, "lrl"));
+}
