@@ -1,7 +1,8 @@
 //! Damaged members that heal: each asks whichever member leads for the next step, while the faults go on.
 
 use ::recovery::healing::{self, Answer, Request, Step, View};
-use api::{ids::MemberId, raftpb::ConfChangeType};
+use api::ids::MemberId;
+use rand::Rng;
 use replica::Input;
 
 use super::{
@@ -11,6 +12,8 @@ use super::{
 
 /// The pause between two requests.
 const ASK_US: u64 = 400_000;
+/// The chance that a voter crashes just before one. A healing is short: other faults seldom meet it.
+const CRASH_CHANCE: f64 = 0.15;
 
 impl World {
     /// Takes the next step for a damaged member. Returns false where an operator has to remove it: in the
@@ -20,11 +23,17 @@ impl World {
         if self.swarm.duration_ms.is_multiple_of(3) {
             return Ok(false);
         }
+        let voters = self.voters();
+        if self.faulty && !voters.is_empty() && self.rng.random_bool(CRASH_CHANCE) {
+            self.count("crashes during a healing");
+            let victim = voters[self.rng.random_range(0..voters.len())];
+            self.crash(victim, false)?;
+        }
         match self.ask_leader(member) {
             Some((leader, Step::Propose(mut change), voters)) => {
                 let runs = |id: &&u64| self.slots.get(id).is_some_and(|slot| slot.live.is_some());
                 let is_quorum = voters.iter().filter(runs).count() > voters.len() / 2;
-                if change.r#type() == ConfChangeType::ConfChangeRemoveNode && !is_quorum {
+                if voters.contains(&member) && !is_quorum {
                     return Err(format!(
                         "member {member} heals at the cost of the quorum of {voters:?}"
                     ));
