@@ -23,6 +23,14 @@ prints 'Snapshot saved' exec_in etcdctl snapshot save /tmp/a.db
 prints '"totalKey":' exec_in etcdutl snapshot status /tmp/a.db -w json
 prints '^hello$' exec_in /bin/sh -c 'ETCDCTL_API=3 etcdctl endpoint health && etcdctl get greeting'
 
+say "on a terminal sh lists the keys, as under kubectl exec -it"
+run exec_in etcdctl put /registry/pods/a one
+{
+  echo 'ls /registry'
+  eventually grep -q pods terminal.log
+  echo exit
+} | on 0 timeout $PATIENCE_SECONDS script -qefc "${inside[*]} sh" terminal.log >/dev/null
+
 if ! ldd bin/etcd 2>/dev/null | grep '=>' >/dev/null; then
   say "a static binary ignores the modules that the host names for look-ups"
   echo 'hosts: myhostname' >root/etc/nsswitch.conf

@@ -51,7 +51,7 @@ diff <(flags node0/etc/kubernetes/manifests/etcd.yaml) <(flags "$SOURCE/packagin
 
 say "the lines of tutorials: kubectl exec etcd-node0 -- ..."
 prints '^/registry/pods/default/a$' exec_in 0 sh -c "ETCDCTL_API=3 etcdctl $tls get / --prefix --keys-only"
-prints '\| +node0 \|' exec_in 0 sh -c "ETCDCTL_API=3 ETCDCTL_CACERT=$pki/ca.crt ETCDCTL_CERT=$pki/server.crt \
+prints 'started .* node0 ' exec_in 0 sh -c "ETCDCTL_API=3 ETCDCTL_CACERT=$pki/ca.crt ETCDCTL_CERT=$pki/server.crt \
 ETCDCTL_KEY=$pki/server.key etcdctl --endpoints=https://127.0.0.1:2379 member list -w table"
 prints 'TOTAL KEYS' exec_in 0 sh -c "etcdctl $tls snapshot save /tmp/a.db && etcdutl snapshot status /tmp/a.db -w table"
 
