@@ -14,6 +14,7 @@ use crate::{
     chain::Roots,
     crl::RevocationList,
     error::{Error, Rejected},
+    expiry::{self, Clients, Expiry},
     handshakes::{Handshakes, PATIENCE},
     identity::{PeerIdentity, VerifiedCertificate},
     notes::{CertificateNames, Notes, OneCertificate, noting},
@@ -86,6 +87,7 @@ pub struct Acceptor {
 
 struct Tls {
     config: Reloading<Files>,
+    clients: Clients,
     handshakes: Arc<Handshakes>,
     handshake_timeout: Duration,
     check_remote_address: bool,
@@ -104,6 +106,7 @@ impl Acceptor {
         let check_remote_address = options.check_remote_address;
         let tls = Tls {
             config: Reloading::new(Files::open(options)?, interval),
+            clients: Clients::default(),
             handshakes: Arc::new(Handshakes::new(handshakes_max, PATIENCE)),
             handshake_timeout,
             check_remote_address,
@@ -124,6 +127,12 @@ impl Acceptor {
     /// Whether connections without TLS are accepted.
     pub fn is_plain(&self) -> bool {
         self.plain
+    }
+
+    /// Lists the certificates that the next connection would meet, and those that clients use.
+    pub async fn expiries(&self) -> Vec<Expiry> {
+        let Some(tls) = &self.tls else { return Vec::new() };
+        [tls.config.current().await.expiries.clone(), tls.clients.expiries()].concat()
     }
 
     /// Makes a connection of a socket: waits for its first byte where that matters, and for the
@@ -197,7 +206,7 @@ impl Tls {
             }
         };
         let identity = identify(&stream, config.verifies_clients);
-        let identity = identity.map_err(|error| (error.into(), None))?;
+        let mut identity = identity.map_err(|error| (error.into(), None))?;
         if self.check_remote_address
             && let Err(error) = remote::check(&identity).await
         {
@@ -207,6 +216,7 @@ impl Tls {
             });
             return Err((Rejected { error, server_name: notes.server_name, names }, None));
         }
+        identity.certificate = identity.certificate.map(|shown| self.clients.note(shown));
         Ok((Stream::Accepted(Box::new(stream)), identity))
     }
 }
@@ -251,6 +261,7 @@ struct Files {
 struct Made {
     config: Arc<ServerConfig>,
     verifies_clients: bool,
+    expiries: Vec<Expiry>,
 }
 
 impl Files {
@@ -292,7 +303,8 @@ impl Source for Files {
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         }
-        Made { config: Arc::new(config), verifies_clients: self.roots.is_some() }
+        let expiries = expiry::of_parts(Some(&self.key_pair), self.roots.as_ref());
+        Made { config: Arc::new(config), verifies_clients: self.roots.is_some(), expiries }
     }
 
     fn refresh(&mut self) -> bool {

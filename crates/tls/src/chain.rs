@@ -86,6 +86,11 @@ impl Roots {
         self.anchors.is_empty()
     }
 
+    /// Their certificates.
+    pub(crate) fn certificates(&self) -> &[CertificateDer<'static>] {
+        &self.certificates
+    }
+
     /// Their names, for a client that has several certificates to choose from.
     pub(crate) fn subjects(&self) -> &[DistinguishedName] {
         &self.subjects

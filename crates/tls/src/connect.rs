@@ -23,6 +23,7 @@ use tokio_rustls::TlsConnector;
 use crate::{
     chain::Roots,
     error::{Error, io_text},
+    expiry::{self, Expiry},
     lookup::look_up,
     notes::noting,
     parts,
@@ -127,6 +128,12 @@ impl Connector {
         Connector { inner: Arc::new(inner) }
     }
 
+    /// Lists the certificates that the next connection would be opened with.
+    pub async fn expiries(&self) -> Vec<Expiry> {
+        let Some(config) = &self.inner.config else { return Vec::new() };
+        config.current().await.expiries.clone()
+    }
+
     /// Connects to `host`, a name or an address (in brackets or not), at `port`: tries each of its
     /// addresses, IPv4 first. An empty host is this machine, `localhost` in a certificate.
     pub async fn connect(&self, scheme: Scheme, host: &str, port: u16) -> Result<Stream, Error> {
@@ -211,7 +218,7 @@ impl Inner {
         let name = ServerName::try_from(name.to_owned())
             .map_err(|_| Error::Options(format!("tls: {name:?} is no name of a server")))?;
         let shake_hands = async {
-            let config = config.current().await;
+            let config = config.current().await.config.clone();
             let connecting = TlsConnector::from(config).connect(name, socket);
             let (connected, mut notes) = noting(connecting).await;
             connected.map_err(|error| Error::of_handshake(error, &mut notes))
@@ -230,6 +237,12 @@ struct Files {
     roots: Option<Part<Roots>>,
 }
 
+/// A configuration made of them.
+struct Made {
+    config: Arc<ClientConfig>,
+    expiries: Vec<Expiry>,
+}
+
 impl Files {
     fn open(options: ClientOptions) -> Result<Files, Error> {
         let key_pair = options.key_pair.as_ref().map(|(cert, key)| parts::key_pair(cert, key));
@@ -242,9 +255,9 @@ impl Files {
 }
 
 impl Source for Files {
-    type Made = ClientConfig;
+    type Made = Made;
 
-    fn make(&self) -> ClientConfig {
+    fn make(&self) -> Made {
         let policy = &self.options.policy;
         let verifier: Arc<dyn ServerCertVerifier> = Arc::new(match &self.roots {
             None => OfServers::Unverified,
@@ -270,7 +283,8 @@ impl Source for Files {
             self.options.protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
         // A resumed session would not show the server's certificate again.
         config.resumption = Resumption::disabled();
-        config
+        let expiries = expiry::of_parts(self.key_pair.as_ref(), self.roots.as_ref());
+        Made { config: Arc::new(config), expiries }
     }
 
     fn refresh(&mut self) -> bool {

@@ -30,6 +30,9 @@ pub struct VerifiedCertificate {
     pub ip_addresses: Vec<IpAddr>,
     /// Its serial number, without leading zeros.
     pub serial: Vec<u8>,
+    /// Its beginning and its end, in unix seconds.
+    pub(crate) not_before: i64,
+    pub(crate) not_after: i64,
 }
 
 impl PeerIdentity {
@@ -47,6 +50,8 @@ impl VerifiedCertificate {
         Ok(VerifiedCertificate {
             common_name: certificate.common_name()?,
             serial: certificate.serial.to_vec(),
+            not_before: certificate.not_before,
+            not_after: certificate.not_after,
             dns_names: certificate.dns_names,
             ip_addresses: certificate.ip_addresses,
         })

@@ -17,6 +17,7 @@ mod crl;
 pub mod der;
 mod ecdsa;
 mod error;
+pub mod expiry;
 mod handshakes;
 mod host_name;
 mod identity;

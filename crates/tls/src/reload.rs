@@ -57,6 +57,11 @@ impl<T> Part<T> {
         self.value.clone()
     }
 
+    /// The first of its files.
+    pub(crate) fn path(&self) -> Option<&PathBuf> {
+        self.paths.first()
+    }
+
     fn shown(&self) -> String {
         let paths: Vec<_> = self.paths.iter().map(|path| path.to_string_lossy()).collect();
         paths.join(", ")

@@ -1,5 +1,5 @@
 //! Certificates made at start (`--auto-tls`, `--peer-auto-tls`): self-signed, kept in a folder and
-//! used again at the next start.
+//! used again at the next start, until their end is near.
 //!
 //! As in etcd, but for the key: P-256 instead of P-521. A pair that an etcd left is used as it is.
 
@@ -15,8 +15,12 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, SerialNumber,
 };
+use rustls::pki_types::{CertificateDer, UnixTime, pem::PemObject as _};
 
-use crate::error::Error;
+use crate::{
+    error::Error,
+    expiry::{Expiry, Kind, Urgency},
+};
 
 /// The files of a pair.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,8 +31,8 @@ pub struct Files {
     pub key: PathBuf,
 }
 
-/// The pair in `folder`, made for these hosts (names or addresses) if it is not there, and valid
-/// for so many years of 365 days.
+/// The pair in `folder`, made for these hosts (names or addresses) if it is not there or ends soon,
+/// and valid for so many years of 365 days.
 pub fn open(folder: &Path, hosts: &[String], years: u64) -> Result<Files, Error> {
     if years == 0 {
         let text = "selfSignedCertValidity is invalid,it should be greater than 0";
@@ -42,15 +46,52 @@ pub fn open(folder: &Path, hosts: &[String], years: u64) -> Result<Files, Error>
         .map_err(|error| failed(folder, &error))?;
     let folder = std::path::absolute(folder).map_err(|error| failed(folder, &error))?;
     let files = Files { cert: folder.join("cert.pem"), key: folder.join("key.pem") };
-    if files.cert.exists() && files.key.exists() {
-        return Ok(files);
+    if !(files.cert.exists() && files.key.exists()) {
+        files.replace(hosts, years)?;
+    } else if files.ends_soon() {
+        files.renew(hosts, years);
     }
-    let (cert, key) = make(hosts, years).map_err(|error| Error::File(error.to_string()))?;
-    write(&files.cert, cert.as_bytes(), 0o666).map_err(|error| failed(&files.cert, &error))?;
-    tracing::info!(path = %files.cert.display(), "created cert file");
-    write(&files.key, key.as_bytes(), 0o600).map_err(|error| failed(&files.key, &error))?;
-    tracing::info!(path = %files.key.display(), "created key file");
     Ok(files)
+}
+
+impl Files {
+    /// Puts a new pair in the place of this one. Logs a failure, and returns whether it succeeded.
+    pub fn renew(&self, hosts: &[String], years: u64) -> bool {
+        let (replaced, path) = (self.replace(hosts, years), self.cert.display());
+        match &replaced {
+            Ok(()) => tracing::info!(%path, "renewed the self-signed certificate"),
+            Err(error) => {
+                tracing::warn!(%path, %error, "failed to renew the self-signed certificate")
+            }
+        }
+        replaced.is_ok()
+    }
+
+    fn ends_soon(&self) -> bool {
+        let now = UnixTime::now().as_secs().cast_signed();
+        let der = CertificateDer::from_pem_file(&self.cert).ok();
+        let expiry = der.and_then(|der| Expiry::read(Kind::Own, &self.cert, &der));
+        expiry.is_some_and(|expiry| expiry.urgency(now) != Urgency::Fine)
+    }
+
+    /// Writes both files beside their places, then moves them there, the certificate last: after a
+    /// crash in between it is still missing or ends soon, and the next start makes both anew.
+    fn replace(&self, hosts: &[String], years: u64) -> Result<(), Error> {
+        let (cert, key) = make(hosts, years).map_err(|error| Error::File(error.to_string()))?;
+        let both = [(&self.key, key, 0o600), (&self.cert, cert, 0o666)];
+        for (path, pem, mode) in &both {
+            let new = path.with_extension("new");
+            write(&new, pem.as_bytes(), *mode).map_err(|error| Error::reading(&new, &error))?;
+        }
+        for (path, ..) in both {
+            std::fs::rename(path.with_extension("new"), path)
+                .and_then(|()| std::fs::File::open(path.with_file_name("."))?.sync_all())
+                .map_err(|error| Error::reading(path, &error))?;
+        }
+        tracing::info!(path = %self.cert.display(), "created cert file");
+        tracing::info!(path = %self.key.display(), "created key file");
+        Ok(())
+    }
 }
 
 fn make(hosts: &[String], years: u64) -> Result<(String, String), rcgen::Error> {
