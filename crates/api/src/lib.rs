@@ -44,7 +44,7 @@ package!(
     /// Events; key-values are [`kv::RawKeyValue`] and [`kv::KeyValue`].
     mvccpb, "mvccpb.rs");
 package!(
-    /// What members of oxetcd offer beyond etcd's API: the state of their backup.
+    /// What members of oxetcd offer beyond etcd's API: their backup, their state, the autopilot.
     oxetcdpb, "oxetcdpb.rs");
 package!(
     /// Raft entries, states and messages of etcd (not raft-rs's).

@@ -260,6 +260,9 @@ impl StateMachine {
             lease::revoke(shared, revoke, traces)
         } else if let Some(checkpoint) = &request.lease_checkpoint {
             lease::checkpoint(shared, checkpoint, self.config.store_checkpoints, traces)
+        } else if let Some(set) = request.set_autopilot.take() {
+            shared.membership.write().set_autopilot(set, &mut traces.ops);
+            Ok(Response::Empty)
         } else if let Some(alarm) = &request.alarm {
             alarm::alarm(shared, alarm, traces)
         } else if let Some(answer) = auth::auth(shared, &request, at, traces) {

@@ -43,3 +43,4 @@ pub use settings::{
 pub use systemd::{notify_supervisor, watchdog_limit};
 pub use url::Url;
 pub use urls::{UrlList, UrlsMap, parse_urls};
+pub use validate::check_autopilot_time;

@@ -112,6 +112,14 @@ pub struct Config {
     pub auto_compaction_retention: String,
     /// `--max-learners`.
     pub max_learners: i64,
+    /// `--autopilot`.
+    pub autopilot: bool,
+    /// `--autopilot-dead-after`.
+    pub autopilot_dead_after: GoDuration,
+    /// `--autopilot-start-within`.
+    pub autopilot_start_within: GoDuration,
+    /// `--autopilot-permanent-learners`.
+    pub autopilot_permanent_learners: Vec<String>,
     /// TLS of the client listeners.
     pub client_tls: TlsConfig,
     /// TLS between members.
@@ -342,6 +350,10 @@ impl Default for Config {
             auto_compaction_mode: "periodic".into(),
             auto_compaction_retention: "0".into(),
             max_learners: 1,
+            autopilot: false,
+            autopilot_dead_after: GoDuration::from_secs(5 * 60),
+            autopilot_start_within: GoDuration::from_secs(10 * 60),
+            autopilot_permanent_learners: Vec::new(),
             client_tls: TlsConfig::default(),
             peer_tls: TlsConfig::default(),
             self_signed_cert_validity: 1,

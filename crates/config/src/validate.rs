@@ -1,6 +1,7 @@
 //! The checks of a whole configuration, in etcd's order and with etcd's texts.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use gotext::duration::GoDuration;
 use gotext::quote::{quote, quote_list};
@@ -16,12 +17,16 @@ pub(crate) const ADVERTISE_MISSING: &str =
 
 const ELECTION_MS_MAX: u64 = 50_000;
 const SAMPLING_PER: i64 = 1_000_000;
+/// The autopilot waits at least this long for a member: an election and a restart take seconds.
+const AUTOPILOT_TIME_MIN: Duration = Duration::from_secs(5);
 
 /// Checks everything but the log's settings, which come first: [`check_log`].
 pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String> {
     check_urls(config, notices)?;
     check_cluster(config)?;
     check_times(config)?;
+    check_autopilot_time("--autopilot-dead-after", config.autopilot_dead_after.to_std())?;
+    check_autopilot_time("--autopilot-start-within", config.autopilot_start_within.to_std())?;
     if config.advertise_client_urls.is_empty() {
         return Err(ADVERTISE_MISSING.to_string());
     }
@@ -56,6 +61,15 @@ pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), St
         notices.push(Notice::new(Severity::Warn, text).text("name", DEFAULT_NAME));
     }
     check_tls_versions(config)
+}
+
+/// Refuses a time that is too short for the autopilot to give up a member after it.
+pub fn check_autopilot_time(name: &str, time: Duration) -> Result<(), String> {
+    if time < AUTOPILOT_TIME_MIN {
+        let (least, time) = (GoDuration::from(AUTOPILOT_TIME_MIN), GoDuration::from(time));
+        return Err(format!("{name} must be at least {least} (set to {time})"));
+    }
+    Ok(())
 }
 
 /// What is wrong with the log's settings.

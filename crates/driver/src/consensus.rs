@@ -41,10 +41,26 @@ impl Handle {
             // Otherwise the others would miss their leader for an election timeout.
             self.hand_over_leadership().await;
         }
+        self.change_members(change.id, NodeEvent::ProposeConfChange { change }).await
+    }
+
+    /// Makes a change that this leader decided on when its status was `seen`. Fails with "too many
+    /// requests" if the term or the members have changed since, or are changing.
+    pub async fn change_as_leader(
+        &self,
+        mut change: ConfChange,
+        seen: &replica::Status,
+    ) -> Result<Vec<Member>, Failure> {
+        change.id = self.ids.next();
+        let (term, members_at) = (seen.term, seen.members_at);
+        self.change_members(change.id, NodeEvent::ChangeAsLeader { change, term, members_at }).await
+    }
+
+    async fn change_members(&self, id: u64, event: NodeEvent) -> Result<Vec<Member>, Failure> {
         let began_ms = self.clock.now_ms();
         let had_leader = self.progress.leader() != MemberId(0);
-        let mut wait = self.wait_for(change.id);
-        self.node.push_always(NodeEvent::ProposeConfChange { change });
+        let mut wait = self.wait_for(id);
+        self.node.push_always(event);
         match wait.result().await {
             Ended::Answered(Ok(Response::Members(members))) => Ok(members),
             Ended::Answered(Ok(other)) => {

@@ -62,6 +62,7 @@ pub struct Inner {
     pub(crate) watch: Arc<Inbox<WatchCommand>>,
     pub(crate) compactions: CompactionGate,
     pub(crate) damaged: crate::damaged::Damaged,
+    pub(crate) oversight: crate::oversight::Oversight,
     pub(crate) progress: Progress,
     pub(crate) room: Room,
     pub(crate) shared: Shared,
@@ -167,6 +168,11 @@ impl Handle {
     /// Damaged rows that were found.
     pub fn damaged(&self) -> &crate::damaged::Damaged {
         &self.damaged
+    }
+
+    /// Findings about members, disk and certificates.
+    pub fn oversight(&self) -> &crate::oversight::Oversight {
+        &self.oversight
     }
 
     /// Counts of the v2 API.

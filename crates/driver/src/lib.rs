@@ -19,6 +19,7 @@ pub mod leases;
 pub mod limits;
 pub mod lists;
 pub mod metrics;
+pub mod oversight;
 pub mod peer_client;
 pub mod peers;
 pub mod progress;

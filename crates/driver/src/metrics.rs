@@ -7,6 +7,7 @@ pub mod exposition;
 mod gauges;
 mod grpc;
 mod network;
+mod oversight;
 mod process;
 pub mod request_name;
 pub mod series;
@@ -69,6 +70,8 @@ pub struct Metrics {
     pub watch_events: IntCounter,
     promotions: IntCounter,
     promotions_failed: IntCounterVec,
+    /// Steps of the autopilot.
+    pub autopilot: series::Autopilot,
     /// Calls of gRPC.
     pub grpc: GrpcMetrics,
     pub(crate) leases: Leases,
@@ -269,6 +272,7 @@ impl Metrics {
                 "Learners promoted by this leader.",
             ),
             promotions_failed: failed_promotions(&r),
+            autopilot: series::Autopilot::new(&r),
             gauges: Gauges::new(&r),
             registry: r,
         }
@@ -280,6 +284,11 @@ impl Metrics {
             None => self.promotions.inc(),
             Some(reason) => self.promotions_failed.with_label_values(&[reason]).inc(),
         }
+    }
+
+    /// Returns how many syncs of the log there were, and how many seconds they took in all.
+    pub fn log_syncs(&self) -> (u64, f64) {
+        (self.wal_fsync.get_sample_count(), self.wal_fsync.get_sample_sum())
     }
 
     /// Counts one applied entry.

@@ -170,7 +170,7 @@ impl Progress {
     }
 
     /// By how many bytes the store's file can still grow.
-    pub(crate) fn db_room(&self) -> u64 {
+    pub fn db_room(&self) -> u64 {
         self.db_room.load(Ordering::Acquire)
     }
 

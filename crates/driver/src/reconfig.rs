@@ -63,6 +63,15 @@ pub fn may_add(membership: &Membership, new: &Member, links: &Links) -> Result<(
     Ok(())
 }
 
+/// Whether a learner may be added for the autopilot, which needs one most while a voter is dead. The
+/// quorum of today is enough: a learner does not change it.
+pub fn may_add_successor(membership: &Membership, links: &Links) -> Result<(), Error> {
+    match links.healthy(membership) >= quorum(membership.voters().count()) {
+        true => Ok(()),
+        false => Err(Error::UnhealthyCluster),
+    }
+}
+
 /// Whether a member may be removed.
 pub fn may_remove(membership: &Membership, id: MemberId, links: &Links) -> Result<(), Error> {
     if membership.member(id).is_some_and(|member| member.is_learner) {

@@ -231,6 +231,7 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
         node: Arc::new(Inbox::new(options.limits.node_inbox_max)),
         watch: Arc::new(Inbox::new(usize::MAX)),
         compactions: CompactionGate::new(finished),
+        oversight: crate::oversight::Oversight::new(&options.config),
         damaged: damaged::Damaged::default(),
         progress: Progress::new(recovered.applied, term),
         room: Room::new(&options.snap_dir, log_disk(options)),

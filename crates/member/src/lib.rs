@@ -5,11 +5,13 @@
 //! and says what it has done; its caller hands that to the other parts.
 
 pub mod apply;
+pub mod autopilot;
 pub mod consensus;
 pub mod defrag;
 mod disk;
 pub mod history;
 pub mod log;
+pub mod lookout;
 pub mod order;
 pub mod reads;
 pub mod renewals;

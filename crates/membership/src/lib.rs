@@ -9,6 +9,7 @@
 //! - No peer URL belongs to two members.
 //! - What is in memory is what the backend holds once all ops so far are committed.
 
+mod autopilot;
 mod change;
 mod id;
 mod initial;

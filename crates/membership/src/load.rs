@@ -45,6 +45,10 @@ impl Membership {
             let downgrade = json::downgrade_from_json(&json);
             loaded.downgrade = downgrade.map_err(|error| corrupt("downgrade record", &error))?;
         }
+        if let Some(encoded) = schema::cluster::read_autopilot(tx)? {
+            let settings = prost::Message::decode(encoded);
+            loaded.autopilot = settings.map_err(|error| corrupt("autopilot record", &error))?;
+        }
         Ok(loaded)
     }
 }

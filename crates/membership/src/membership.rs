@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
     ids::{ClusterId, MemberId},
+    oxetcdpb::AutopilotSettings,
     raftpb::ConfState,
 };
 use storage::{Op, schema};
@@ -39,6 +40,7 @@ pub struct Membership {
     pub(crate) removed: BTreeSet<MemberId>,
     pub(crate) version: Option<Version>,
     pub(crate) downgrade: Downgrade,
+    pub(crate) autopilot: AutopilotSettings,
 }
 
 impl Membership {

@@ -140,6 +140,10 @@ mutants! {
         "a survivor drops the entries that it does not know to be committed";
     HealingCostsQuorum = "healing-costs-quorum", "ours", "recovery::healing",
         "a damaged member is removed while the others make no quorum";
+    PromotedUnready = "promoted-unready", "ours", "member::autopilot",
+        "a learner becomes a voter whether it has caught up or not";
+    ReplacedInRestart = "replaced-in-restart", "ours", "member::autopilot",
+        "a voter that is silent for a moment is replaced as a dead one";
     LogReleasedUnseen = "log-released-unseen", "ours", "backup::shipper",
         "the log is released once the bucket says that it has an object, not when it shows it";
     HistoryJoinedUnproven = "history-joined-unproven", "ours", "backup::shipper",

@@ -37,6 +37,16 @@ pub enum Input {
         /// The change.
         change: ConfChange,
     },
+    /// A change of members that this leader has decided on. It neither waits nor is forwarded: it is
+    /// [dropped](crate::Output::Dropped) in another term, after another change, and during one.
+    ChangeAsLeader {
+        /// The change; its id is the ticket.
+        change: ConfChange,
+        /// The term in which it was decided.
+        term: Term,
+        /// `members_at` of the status on which it was decided.
+        members_at: RaftIndex,
+    },
     /// A linearizable read wants an index. Lost when there is no leader: the caller asks again
     /// with a new id.
     ReadIndex {

@@ -5,16 +5,16 @@
 //! all that has become due. A driver that handles many inputs before it polls gets one batch.
 
 mod guard;
+mod leading;
 mod ready;
 mod status;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use api::{
     ids::{MemberId, RaftIndex, Term},
     raftpb,
 };
-use bytes::Bytes;
 use mutants::{Mutant, is_on};
 
 pub use status::{PeerProgress, ReplicationState, Status};
@@ -63,6 +63,8 @@ pub struct Node {
     turn: usize,
     /// The commit index, and for how many ticks it has not moved while there was something to commit.
     stuck: (u64, usize),
+    /// Heartbeats that each member has answered.
+    heartbeats: BTreeMap<u64, u64>,
     /// What was last reported.
     reported: (Term, MemberId, Role),
 }
@@ -107,6 +109,7 @@ impl Node {
             waiting: 0,
             turn: 0,
             stuck: (0, 0),
+            heartbeats: BTreeMap::new(),
             reported: Default::default(),
             config,
             raw,
@@ -130,7 +133,10 @@ impl Node {
                 self.propose(ticket, convert::proposal(data), false, now_ms, out);
             }
             Input::ProposeAsLeader { ticket, data, term } => {
-                self.propose_as_leader(ticket, data, term, out);
+                self.propose_as_leader(ticket, convert::proposal(data), term, out);
+            }
+            Input::ChangeAsLeader { change, term, members_at } => {
+                self.change_as_leader(&change, term, members_at, out);
             }
             Input::ProposeConfChange { ticket, change } => {
                 let entry = convert::conf_change_proposal(&change);
@@ -202,18 +208,6 @@ impl Node {
             return;
         }
         self.proposals.push(entry, conf_change, now_ms);
-    }
-
-    /// Proposes at once or not at all: a proposal that waits could end up with another leader.
-    fn propose_as_leader(&mut self, ticket: u64, data: Bytes, term: Term, out: &mut Vec<Output>) {
-        let raft = &self.raw.raft;
-        let leads = raft.state == StateRole::Leader && raft.term == term.0;
-        if !leads || !self.can_propose() {
-            out.push(Output::Dropped { ticket });
-            return;
-        }
-        self.step_proposal(vec![convert::proposal(data)]);
-        self.fill_pipelines();
     }
 
     /// Whether raft would take a proposal now, to append it or to forward it to the leader.
@@ -296,6 +290,7 @@ impl Node {
         if message.msg_type == MessageType::MsgReadIndex {
             return self.read(message);
         }
+        self.count_heartbeat(&message);
         if !self.admit(&mut message) {
             return;
         }

@@ -5,7 +5,9 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
+mod autopilot;
 mod bootstrap;
+mod certificates;
 mod cluster_version;
 mod compactor;
 mod config_warnings;
@@ -23,6 +25,7 @@ mod publish;
 mod services;
 mod settings;
 mod starting;
+mod sync_times;
 mod systemd;
 mod tls_setup;
 

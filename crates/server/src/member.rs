@@ -99,7 +99,7 @@ impl Member {
         tasks.spawn(driver::v2::sync(handle.clone()));
         tasks.spawn(auth::sweep(handle.clone()));
         tasks.spawn(systemd::run(handle.clone()));
-        monitors::spawn(&handle, &settings.monitors, &mut tasks);
+        monitors::spawn(&handle, &settings.monitors, &settings.security, &mut tasks);
         let warden = mending::Warden::new(&handle, settings);
         tasks.spawn(warden.clone().run());
         let publish =

@@ -7,6 +7,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use ::member::autopilot::Step;
 use api::{
     error::Error,
     ids::MemberId,
@@ -39,7 +40,12 @@ pub(crate) fn new_member(peer_urls: &[String], is_learner: bool) -> Result<Membe
 /// Adds a member; returns all of them.
 pub(crate) async fn add(handle: &Handle, new: &Member) -> Result<Vec<Member>, Failure> {
     if handle.limits().strict_reconfig {
-        judge(handle, "add", new.id, |members, links| reconfig::may_add(members, new, links))?;
+        judge(handle, "add", new.id, |members, links| {
+            match new.is_learner && handle.oversight().policy(members).enabled {
+                true => reconfig::may_add_successor(members, links),
+                false => reconfig::may_add(members, new, links),
+            }
+        })?;
     }
     let kind = match new.is_learner {
         true => ConfChangeType::ConfChangeAddLearnerNode,
@@ -96,9 +102,7 @@ async fn promote_here(handle: &Handle, id: MemberId) -> Result<Vec<Member>, Fail
     if handle.limits().strict_reconfig {
         judge(handle, "promote", id, |members, _| reconfig::may_promote(members))?;
     }
-    let context = membership::change_context(&Member { id, ..Member::default() }, true);
-    let kind = ConfChangeType::ConfChangeAddNode;
-    handle.propose_conf_change(change(kind, id, context)).await
+    handle.propose_conf_change(Step::Promote(id).change()).await
 }
 
 async fn promote_at_leader(

@@ -7,9 +7,11 @@ use tokio::task::JoinSet;
 use driver::{handle::Handle, leadership, room::defrag};
 
 use crate::{
+    autopilot, certificates,
     cluster_version::monitor,
     compactor::{self, Compactor},
-    corruption, damage,
+    corruption, damage, sync_times,
+    tls_setup::Security,
 };
 
 /// How often, and whether, each loop looks.
@@ -31,8 +33,24 @@ pub(crate) struct MonitorSettings {
     pub(crate) retention: config::Retention,
 }
 
+/// Ends a loop when the member stops.
+async fn until_stop(handle: Handle, endless: impl Future<Output = ()>) {
+    tokio::select! {
+        () = endless => {}
+        () = handle.progress().wait_stopping() => {}
+    }
+}
+
 /// Starts them.
-pub(crate) fn spawn(handle: &Handle, settings: &MonitorSettings, tasks: &mut JoinSet<()>) {
+pub(crate) fn spawn(
+    handle: &Handle,
+    settings: &MonitorSettings,
+    security: &Security,
+    tasks: &mut JoinSet<()>,
+) {
+    tasks.spawn(until_stop(handle.clone(), autopilot::run(handle.clone())));
+    tasks.spawn(until_stop(handle.clone(), certificates::watch(handle.clone(), security.clone())));
+    tasks.spawn(until_stop(handle.clone(), sync_times::watch(handle.clone())));
     tasks.spawn(monitor::watch_cluster(handle.clone(), settings.version_check));
     tasks.spawn(monitor::watch_storage(handle.clone(), settings.version_check));
     tasks.spawn(leadership::watch_streams(handle.clone()));

@@ -16,15 +16,26 @@ use config::{Config, TlsConfig, Url, log::strings};
 use gotext::quote::quote_list;
 use tls::{
     Acceptor, Allowed, CertificateNames, ClientOptions, Connector, Policy, Rejected, ServerOptions,
+    expiry::{Expiry, Kind},
     self_signed,
 };
 
 /// The certificates of one member's listeners and connections.
+#[derive(Clone)]
 pub(crate) struct Security {
     client: Option<Acceptor>,
     metrics: Option<Acceptor>,
     peer: Option<Acceptor>,
     connector: Connector,
+    self_signed: Vec<SelfSigned>,
+}
+
+/// A pair that the member has made, and what it takes to make it again.
+#[derive(Clone)]
+struct SelfSigned {
+    files: self_signed::Files,
+    hosts: Vec<String>,
+    years: u64,
 }
 
 impl Security {
@@ -53,7 +64,33 @@ impl Security {
             metrics: client.acceptor(&metrics_urls, &policy, checks)?,
             peer: peer_acceptor?,
             connector: peer.connector(config, policy)?,
+            self_signed: peer.self_signed.into_iter().chain(client.self_signed).collect(),
         })
+    }
+
+    /// Lists the certificates in use; of several with one kind, file and name, the first to end.
+    pub(crate) async fn expiries(&self) -> Vec<Expiry> {
+        let mut all = Vec::new();
+        if let Some(peer) = &self.peer {
+            all.extend(self.connector.expiries().await);
+            all.extend(peer.expiries().await);
+            // Other members tell of their own.
+            all.retain(|expiry| expiry.kind != Kind::Client);
+        }
+        for acceptor in self.client.iter().chain(&self.metrics) {
+            all.extend(acceptor.expiries().await);
+        }
+        all.sort();
+        all.dedup_by_key(|expiry| (expiry.kind, expiry.file.clone(), expiry.common_name.clone()));
+        all
+    }
+
+    /// Returns the work of renewing the certificate in `file`, if the member has made it. The work
+    /// blocks, and says whether it succeeded.
+    pub(crate) fn renewal(&self, file: &str) -> Option<impl FnOnce() -> bool + use<>> {
+        let made =
+            self.self_signed.iter().find(|made| made.files.cert.as_os_str() == file)?.clone();
+        Some(move || made.files.renew(&made.hosts, made.years))
     }
 
     /// What accepts connections on a client URL.
@@ -139,21 +176,21 @@ pub(crate) fn log_refusal(side: &str, remote: Option<SocketAddr>, rejected: &Rej
 struct Side {
     tls: TlsConfig,
     is_peer: bool,
-    /// Whether the certificate was made at start; nobody can verify it.
-    self_signed: bool,
+    /// The pair, if it was made at start; nobody can verify it.
+    self_signed: Option<SelfSigned>,
 }
 
 impl Side {
     fn peer(config: &Config) -> Result<Side> {
         let hosts = config.listen_peer_urls.iter().map(own_host).collect();
-        let side = Side { tls: config.peer_tls.clone(), is_peer: true, self_signed: false };
+        let side = Side { tls: config.peer_tls.clone(), is_peer: true, self_signed: None };
         side.with_made(config, "peer", hosts)
     }
 
     fn client(config: &Config) -> Result<Side> {
         let urls = config.listen_client_urls.iter().chain(config.listen_client_http_urls.iter());
         let hosts = urls.map(own_host).collect();
-        let side = Side { tls: config.client_tls.clone(), is_peer: false, self_signed: false };
+        let side = Side { tls: config.client_tls.clone(), is_peer: false, self_signed: None };
         side.with_made(config, "client", hosts)
     }
 
@@ -173,8 +210,8 @@ impl Side {
         let folder = PathBuf::from(&config.data_dir).join("fixtures").join(name);
         let files = self_signed::open(&folder, &hosts, config.self_signed_cert_validity)
             .with_context(|| format!("failed to get {name} self-signed certs"))?;
-        let text = |path: PathBuf| path.to_string_lossy().into_owned();
-        let (cert, key) = (text(files.cert), text(files.key));
+        let text = |path: &PathBuf| path.to_string_lossy().into_owned();
+        let (cert, key) = (text(&files.cert), text(&files.key));
         let tls = TlsConfig {
             cert_file: cert.clone(),
             key_file: key.clone(),
@@ -182,7 +219,8 @@ impl Side {
             client_key_file: key,
             ..TlsConfig::default()
         };
-        Ok(Side { tls, self_signed: true, ..self })
+        let made = SelfSigned { files, hosts, years: config.self_signed_cert_validity };
+        Ok(Side { tls, self_signed: Some(made), ..self })
     }
 
     /// Whether there is no certificate at all.
@@ -287,7 +325,7 @@ impl Side {
         let t = &self.tls;
         let mut options = ClientOptions {
             trusted_ca_file: path(&t.trusted_ca_file),
-            insecure_skip_verify: self.self_signed,
+            insecure_skip_verify: self.self_signed.is_some(),
             // As etcd's: a second, and as long as an election takes.
             dial_timeout: Duration::from_millis(1_000 + config.election_timeout_ms),
             local_address: local_address(config),

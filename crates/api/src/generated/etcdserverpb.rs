@@ -2071,6 +2071,9 @@ pub struct InternalRaftRequest {
     >,
     #[prost(message, optional, tag = "9900")]
     pub downgrade_version_test: ::core::option::Option<DowngradeVersionTestRequest>,
+    /// Not a field of etcd, which passes it over. It comes beside an `alarm` that only lists.
+    #[prost(message, optional, tag = "20300")]
+    pub set_autopilot: ::core::option::Option<super::oxetcdpb::SetAutopilotRequest>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EmptyResponse {}

@@ -138,6 +138,254 @@ pub struct MakeBaseResponse {
     #[prost(uint64, tag = "2")]
     pub asked_ms: u64,
 }
+/// Settings of the autopilot. A field that is left out keeps its value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AutopilotSettings {
+    #[prost(bool, optional, tag = "1")]
+    pub enabled: ::core::option::Option<bool>,
+    /// A voter that is silent for this long may be replaced.
+    #[prost(uint64, optional, tag = "2")]
+    pub dead_after_ms: ::core::option::Option<u64>,
+    /// A member that was added and is silent for this long, without ever having started, is removed.
+    #[prost(uint64, optional, tag = "3")]
+    pub start_within_ms: ::core::option::Option<u64>,
+    /// Names of learners that are never promoted, separated by commas.
+    #[prost(string, optional, tag = "4")]
+    pub permanent_learners: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetAutopilotRequest {
+    /// Forgets first what was set before, so that the flags of the leader count again.
+    #[prost(bool, tag = "1")]
+    pub reset: bool,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<AutopilotSettings>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetAutopilotResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
+    /// The settings in force at the member that answers.
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<AutopilotSettings>,
+}
+/// A member as the leader sees it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Replication {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(enumeration = "replication::State", tag = "2")]
+    pub state: i32,
+    /// The last entry that is known to be on its disk.
+    #[prost(uint64, tag = "3")]
+    pub match_index: u64,
+    /// Committed entries that it lacks, and for how long it has lacked the oldest.
+    #[prost(uint64, tag = "4")]
+    pub entries_behind: u64,
+    #[prost(uint64, tag = "5")]
+    pub behind_ms: u64,
+    /// Time since its last answer, at most since this leader was elected.
+    #[prost(uint64, tag = "6")]
+    pub silent_ms: u64,
+    /// Why a learner is not ready to become a voter. Empty if it is, and for voters.
+    #[prost(string, tag = "7")]
+    pub obstacle: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `Replication`.
+pub mod replication {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// It answers, and has what was committed a moment ago.
+        InSync = 0,
+        Leader = 1,
+        /// It answers, and lacks older entries.
+        Behind = 2,
+        /// It is being sent the whole store.
+        Snapshot = 3,
+        /// It does not answer.
+        Silent = 4,
+        /// It was added, and has not published its name.
+        Unstarted = 5,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::InSync => "IN_SYNC",
+                Self::Leader => "LEADER",
+                Self::Behind => "BEHIND",
+                Self::Snapshot => "SNAPSHOT",
+                Self::Silent => "SILENT",
+                Self::Unstarted => "UNSTARTED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "IN_SYNC" => Some(Self::InSync),
+                "LEADER" => Some(Self::Leader),
+                "BEHIND" => Some(Self::Behind),
+                "SNAPSHOT" => Some(Self::Snapshot),
+                "SILENT" => Some(Self::Silent),
+                "UNSTARTED" => Some(Self::Unstarted),
+                _ => None,
+            }
+        }
+    }
+}
+/// A certificate in use.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Certificate {
+    #[prost(enumeration = "certificate::Kind", tag = "1")]
+    pub kind: i32,
+    /// Empty for those of clients.
+    #[prost(string, tag = "2")]
+    pub file: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub common_name: ::prost::alloc::string::String,
+    /// Its end, in unix seconds.
+    #[prost(int64, tag = "4")]
+    pub not_after: i64,
+    #[prost(int64, tag = "5")]
+    pub days_left: i64,
+    #[prost(enumeration = "certificate::Urgency", tag = "6")]
+    pub urgency: i32,
+}
+/// Nested message and enum types in `Certificate`.
+pub mod certificate {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        /// The member shows it.
+        Own = 0,
+        /// The member trusts it.
+        Authority = 1,
+        /// A client has shown it.
+        Client = 2,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Own => "OWN",
+                Self::Authority => "AUTHORITY",
+                Self::Client => "CLIENT",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "OWN" => Some(Self::Own),
+                "AUTHORITY" => Some(Self::Authority),
+                "CLIENT" => Some(Self::Client),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Urgency {
+        Fine = 0,
+        Soon = 1,
+        Urgent = 2,
+        Expired = 3,
+    }
+    impl Urgency {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Fine => "FINE",
+                Self::Soon => "SOON",
+                Self::Urgent => "URGENT",
+                Self::Expired => "EXPIRED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "FINE" => Some(Self::Fine),
+                "SOON" => Some(Self::Soon),
+                "URGENT" => Some(Self::Urgent),
+                "EXPIRED" => Some(Self::Expired),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InspectRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct InspectResponse {
+    #[prost(message, optional, tag = "1")]
+    pub status: ::core::option::Option<super::etcdserverpb::StatusResponse>,
+    /// The members as this one knows them.
+    #[prost(message, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<super::etcdserverpb::Member>,
+    /// Empty unless this member leads.
+    #[prost(message, repeated, tag = "3")]
+    pub replication: ::prost::alloc::vec::Vec<Replication>,
+    /// The settings in force at this member.
+    #[prost(message, optional, tag = "4")]
+    pub autopilot: ::core::option::Option<AutopilotSettings>,
+    /// Only administrators are told.
+    #[prost(message, repeated, tag = "5")]
+    pub certificates: ::prost::alloc::vec::Vec<Certificate>,
+    /// Damage that was found in the store; empty without any.
+    #[prost(string, tag = "6")]
+    pub damage: ::prost::alloc::string::String,
+    /// Bytes that are free on the disk of the store.
+    #[prost(uint64, optional, tag = "7")]
+    pub room_bytes: ::core::option::Option<u64>,
+    /// Mean time of the syncs of the log in the last minute; 0 if there were too few.
+    #[prost(uint64, tag = "8")]
+    pub sync_ms: u64,
+    /// The member's clock.
+    #[prost(uint64, tag = "9")]
+    pub unix_ms: u64,
+    /// Requests to the bucket of the backup that failed since the last success.
+    #[prost(uint64, tag = "10")]
+    pub backup_failures: u64,
+}
 /// Calls of `oxetcdpb.Backup`.
 #[cfg(feature = "client")]
 pub mod backup_client {
@@ -193,6 +441,69 @@ pub mod backup_server {
                         service,
                         |service, request| async move {
                             service.make_base(request).await
+                        },
+                    )
+                }
+                _ => call.unimplemented(),
+            }
+        }
+    }
+}
+/// Calls of `oxetcdpb.Operations`.
+#[cfg(feature = "client")]
+pub mod operations_client {
+    use crate::stubs::client::*;
+    #[derive(Clone, Copy, Debug)]
+    pub struct OperationsCalls;
+    pub type OperationsClient<T> = Client<T, OperationsCalls>;
+    impl<T: Transport> OperationsClient<T> {
+        pub async fn inspect(
+            &mut self,
+            request: impl IntoRequest<super::InspectRequest>,
+        ) -> Answer<super::InspectResponse> {
+            self.unary("/oxetcdpb.Operations/Inspect", request).await
+        }
+        pub async fn set_autopilot(
+            &mut self,
+            request: impl IntoRequest<super::SetAutopilotRequest>,
+        ) -> Answer<super::SetAutopilotResponse> {
+            self.unary("/oxetcdpb.Operations/SetAutopilot", request).await
+        }
+    }
+}
+/// Methods of `oxetcdpb.Operations`.
+#[cfg(feature = "server")]
+pub mod operations_server {
+    use crate::stubs::server::*;
+    #[async_trait]
+    pub trait Operations: Send + Sync + 'static {
+        async fn inspect(
+            &self,
+            request: Request<super::InspectRequest>,
+        ) -> Answer<super::InspectResponse>;
+        async fn set_autopilot(
+            &self,
+            request: Request<super::SetAutopilotRequest>,
+        ) -> Answer<super::SetAutopilotResponse>;
+    }
+    #[derive(Clone, Copy, Debug)]
+    pub struct OperationsMethods;
+    pub type OperationsServer<T> = Server<T, OperationsMethods>;
+    impl<T: Operations> Methods<T> for OperationsMethods {
+        const SERVICE: &'static str = "oxetcdpb.Operations";
+        fn answer<B: Incoming>(service: Arc<T>, call: Call<B>) -> Answering {
+            match call.path() {
+                "/oxetcdpb.Operations/Inspect" => {
+                    call.unary(
+                        service,
+                        |service, request| async move { service.inspect(request).await },
+                    )
+                }
+                "/oxetcdpb.Operations/SetAutopilot" => {
+                    call.unary(
+                        service,
+                        |service, request| async move {
+                            service.set_autopilot(request).await
                         },
                     )
                 }

@@ -33,6 +33,17 @@ pub(super) const CLUSTERING: &[Flag] = rows! { Group::Clustering;
     "What --auto-compaction-retention counts: periodic (time) or revision.";
     "max-learners", Kind::Int("int", |c| &mut c.max_learners), Status::Built(""),
     "Most learners in the membership.";
+    "autopilot", Kind::Bool(|c| &mut c.autopilot), Status::Built("not a flag of etcd"),
+    "As leader, promote learners, replace dead members and remove those that never started.";
+    "autopilot-dead-after", Kind::Duration(|c| &mut c.autopilot_dead_after),
+    Status::Built("not a flag of etcd"),
+    "Silence after which the autopilot gives a voter's place to a learner that is ready.";
+    "autopilot-start-within", Kind::Duration(|c| &mut c.autopilot_start_within),
+    Status::Built("not a flag of etcd"),
+    "Time after which the autopilot removes a member that was added and never started.";
+    "autopilot-permanent-learners", Kind::Words(|c| &mut c.autopilot_permanent_learners),
+    Status::Built("not a flag of etcd"),
+    "Names of learners that the autopilot never promotes.";
     "v2-deprecation",
     Kind::Choices(
         |c| &mut c.v2_deprecation,

@@ -3,7 +3,7 @@
 use api::ids::MemberId;
 use prometheus::{Encoder, TextEncoder};
 
-use super::{Metrics, named, network, process};
+use super::{Metrics, named, network, oversight, process};
 use crate::handle::Handle;
 
 /// The text exposition of every series of a member.
@@ -17,7 +17,9 @@ pub fn text(handle: &Handle) -> Vec<u8> {
         metrics.v2.refresh(handle.shared.v2.read().counts());
     }
     let mut text = Vec::new();
-    TextEncoder::new().encode(&metrics.registry.gather(), &mut text).expect("a vector grows");
+    let mut families = metrics.registry.gather();
+    families.extend(oversight::gather(&handle.oversight, &handle.shared.membership.read()));
+    TextEncoder::new().encode(&families, &mut text).expect("a vector grows");
     text.extend_from_slice(of_network(handle).as_bytes());
     text.extend_from_slice(process::text(&handle.tasks).as_bytes());
     metrics.scrapes.with_label_values(&["200"]).inc();

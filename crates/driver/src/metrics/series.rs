@@ -105,6 +105,14 @@ series! {
 }
 
 series! {
+    /// The autopilot.
+    Autopilot {
+        changes: counters "oxetcd_autopilot_changes_total" "Changes of members that this leader made by itself."
+            (&["action"]);
+    }
+}
+
+series! {
     /// Compactions of the store.
     Compactions {
         keys: counter "etcd_debugging_mvcc_db_compaction_keys_total" "Revisions removed.";

@@ -130,6 +130,7 @@ fn progress(id: u64, matched: u64) -> PeerProgress {
         next: RaftIndex(matched + 1),
         state: ReplicationState::Replicate,
         recent_active: true,
+        heartbeats: 0,
     }
 }
 

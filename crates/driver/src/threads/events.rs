@@ -33,6 +33,15 @@ pub(crate) enum NodeEvent {
         /// The change.
         change: raftpb::ConfChange,
     },
+    /// A change of members that this leader has decided on; see [`replica::Input::ChangeAsLeader`].
+    ChangeAsLeader {
+        /// The change; its id is the ticket.
+        change: raftpb::ConfChange,
+        /// The term in which it was decided.
+        term: Term,
+        /// `members_at` of the status on which it was decided.
+        members_at: RaftIndex,
+    },
     /// Leadership is to go to this voter.
     TransferLeader {
         /// The new leader.

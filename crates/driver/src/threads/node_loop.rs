@@ -134,6 +134,9 @@ impl NodeLoop {
             NodeEvent::ProposeConfChange { change } => {
                 Input::ProposeConfChange { ticket: change.id, change }
             }
+            NodeEvent::ChangeAsLeader { change, term, members_at } => {
+                Input::ChangeAsLeader { change, term, members_at }
+            }
             NodeEvent::TransferLeader { target } => Input::TransferLeader(target),
             NodeEvent::Inspect(sender) => {
                 let node = self.consensus.node();

@@ -4,7 +4,7 @@ use api::ids::{MemberId, RaftIndex, Term};
 
 use super::Node;
 use crate::{
-    convert::{self, ProgressState},
+    convert::{self, Message, MessageType, ProgressState},
     output::Role,
     progress::Positions,
 };
@@ -30,6 +30,8 @@ pub struct Status {
     pub last_term: Term,
     /// The first entry in memory.
     pub first: RaftIndex,
+    /// Its members stand for every change up to this entry; it moves with each change.
+    pub members_at: RaftIndex,
     /// Proposals that wait for a leader or the next ready.
     pub waiting_proposals: usize,
 }
@@ -60,9 +62,20 @@ pub struct PeerProgress {
     pub state: ReplicationState,
     /// Whether it was heard of in this election timeout.
     pub recent_active: bool,
+    /// Heartbeats that it has answered since this process started.
+    pub heartbeats: u64,
 }
 
 impl Node {
+    /// Counts the message if it is a member's answer to a heartbeat.
+    pub(super) fn count_heartbeat(&mut self, message: &Message) {
+        if message.msg_type == MessageType::MsgHeartbeatResponse
+            && self.raw.raft.prs().get(message.from).is_some()
+        {
+            *self.heartbeats.entry(message.from).or_default() += 1;
+        }
+    }
+
     /// This member at the moment.
     pub fn status(&self) -> Status {
         let raft = &self.raw.raft;
@@ -76,6 +89,7 @@ impl Node {
             positions: self.positions(),
             last_term: Term(raft.raft_log.last_term()),
             first: RaftIndex(self.first_index()),
+            members_at: RaftIndex(self.conf_index),
             waiting_proposals: self.proposals.len(),
         }
     }
@@ -98,6 +112,7 @@ impl Node {
                 ProgressState::Snapshot => ReplicationState::Snapshot,
             },
             recent_active: progress.recent_active,
+            heartbeats: self.heartbeats.get(id).copied().unwrap_or(0),
         });
         let mut peers: Vec<_> = progress.collect();
         peers.sort_unstable_by_key(|peer| peer.id);

@@ -46,6 +46,30 @@ fn a_learner_is_added_promoted_and_removed() {
 }
 
 #[test]
+fn a_leaders_own_change_is_dropped_once_its_grounds_have_changed() {
+    let removal = |node_id, seen: crate::Status| {
+        let r#type = ConfChangeType::ConfChangeRemoveNode as i32;
+        let change = ConfChange { r#type, node_id, ..ConfChange::default() };
+        Input::ChangeAsLeader { change, term: seen.term, members_at: seen.members_at }
+    };
+    let mut network = Network::led(&[1, 2, 3, 4, 5], 1);
+    let leader = network.leader().expect("elected");
+    let others: Vec<u64> = (1..=5).filter(|id| *id != leader).collect();
+    let seen = network.members[&leader].node.status();
+    network.act(others[2], removal(others[1], seen));
+    let term = api::ids::Term(seen.term.0 - 1);
+    network.act(leader, removal(others[1], crate::Status { term, ..seen }));
+    network.member(leader).handle(removal(others[0], seen));
+    // Once while that is under way, and once after it.
+    for _ in 0..2 {
+        network.act(leader, removal(others[1], seen));
+        network.ticks(3);
+    }
+    let left: Vec<u64> = (1..=5).filter(|id| *id != others[0]).collect();
+    assert_eq!(conf_state(&network, leader).0, left);
+}
+
+#[test]
 fn a_learner_never_campaigns() {
     let mut network = Network::led(&[1], 2);
     network.join(2);

@@ -14,7 +14,7 @@ use api::{
     },
     health::health_server::HealthServer,
     ids::MemberId,
-    oxetcdpb::backup_server::BackupServer,
+    oxetcdpb::{backup_server::BackupServer, operations_server::OperationsServer},
     v3electionpb::election_server::ElectionServer,
     v3lockpb::lock_server::LockServer,
 };
@@ -42,12 +42,15 @@ const STREAMS: &[&str] = &[
     "/v3electionpb.Election/Observe",
     "/grpc.health.v1.Health/Watch",
 ];
+/// The one method that is served before the member has joined a quorum: it tells why it has not.
+pub(super) const INSPECT: &str = "/oxetcdpb.Operations/Inspect";
 /// The methods that a learner serves; of ranges only serializable ones, which `kv` sees to.
 const OF_LEARNERS: &[&str] = &[
     "/etcdserverpb.Maintenance/Status",
     "/etcdserverpb.Maintenance/Snapshot",
     "/etcdserverpb.KV/Range",
     "/oxetcdpb.Backup/Status",
+    INSPECT,
 ];
 
 /// What a service is doing.
@@ -66,6 +69,7 @@ pub(crate) struct Grpc {
     election: ElectionServer<Services>,
     health: HealthServer<Health>,
     backup: BackupServer<Services>,
+    operations: OperationsServer<Services>,
     pub(super) services: Services,
     receive_max: usize,
     pub(super) handle: Handle,
@@ -98,6 +102,7 @@ impl Grpc {
             election: server!(ElectionServer, services.clone(), limit),
             health: server!(HealthServer, Health(handle.clone()), limit),
             backup: server!(BackupServer, services.clone(), limit),
+            operations: server!(OperationsServer, services.clone(), limit),
             services,
             receive_max: limit,
             handle: handle.clone(),
@@ -202,6 +207,7 @@ impl Grpc {
             "v3lockpb.Lock" => self.lock.clone().call(request).await,
             "v3electionpb.Election" => self.election.clone().call(request).await,
             "oxetcdpb.Backup" => self.backup.clone().call(request).await,
+            "oxetcdpb.Operations" => self.operations.clone().call(request).await,
             "grpc.health.v1.Health" => self.health.clone().call(request).await,
             _ => Ok(unknown_service(path)),
         };

@@ -9,7 +9,13 @@ use front::{
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header, request::Parts};
 use tonic::body::Body;
 
-use super::{access::Access, clean, debug, gateway::Gateway, grpc::Grpc, plain, unary, v2};
+use super::{
+    access::Access,
+    clean, debug,
+    gateway::Gateway,
+    grpc::{Grpc, INSPECT},
+    plain, unary, v2,
+};
 use driver::{handle::Handle, slow::Ends};
 
 use crate::listen::Surface;
@@ -84,7 +90,10 @@ impl Application for Router {
     type Method = unary::Method;
 
     async fn route(&self, request: Request<Incoming>) -> Response<Body> {
-        if self.surface != Surface::Metrics && !self.handle.progress().is_ready() {
+        if self.surface != Surface::Metrics
+            && !self.handle.progress().is_ready()
+            && request.uri().path() != INSPECT
+        {
             tokio::select! {
                 () = self.handle.progress().wait_ready() => {}
                 () = self.handle.progress().wait_stopping() => {}

@@ -168,7 +168,7 @@ async fn blocking<T: Send + 'static>(
     cores::blocking(work).await.unwrap_or_else(|_| Err(Error::Stopped.into()))
 }
 
-fn status(handle: &Handle) -> StatusResponse {
+pub(super) fn status(handle: &Handle) -> StatusResponse {
     let (_, in_use) = handle.progress().db_size();
     let leader = handle.progress().leader();
     let mut errors = Vec::new();

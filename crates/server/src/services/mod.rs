@@ -9,6 +9,7 @@ mod kv;
 mod lease;
 mod lock;
 mod maintenance;
+mod operations;
 mod range_stream;
 mod session;
 mod snapshot;

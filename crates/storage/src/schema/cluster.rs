@@ -1,4 +1,4 @@
-//! Bucket `cluster`: the cluster's version, and the downgrade under way.
+//! Bucket `cluster`: the cluster's version, the downgrade under way, and settings of the autopilot.
 
 use bytes::Bytes;
 
@@ -7,6 +7,7 @@ use crate::{Bucket, Error, Op, ReadTx, to_bytes};
 
 const VERSION: &str = "clusterVersion";
 const DOWNGRADE: &str = "downgrade";
+const AUTOPILOT: &str = "oxetcdAutopilot";
 
 /// Records the cluster version, such as `3.7.0`.
 pub fn put_version(version: &str) -> Op {
@@ -26,4 +27,17 @@ pub fn put_downgrade(json: Bytes) -> Op {
 /// The downgrade, as JSON.
 pub fn read_downgrade(tx: &dyn ReadTx) -> Result<Option<Bytes>, Error> {
     Ok(tx.get(Bucket::Cluster, DOWNGRADE.as_bytes())?.map(to_bytes))
+}
+
+/// Records the settings of the autopilot. Without any there is no row, as in a store of etcd.
+pub fn set_autopilot(encoded: Bytes) -> Op {
+    match encoded.is_empty() {
+        true => Op::Delete { bucket: Bucket::Cluster, key: AUTOPILOT.into() },
+        false => put(Bucket::Cluster, AUTOPILOT, encoded),
+    }
+}
+
+/// The settings of the autopilot, as they were recorded.
+pub fn read_autopilot(tx: &dyn ReadTx) -> Result<Option<Bytes>, Error> {
+    Ok(tx.get(Bucket::Cluster, AUTOPILOT.as_bytes())?.map(to_bytes))
 }

@@ -1,0 +1,28 @@
+//! Settings of the autopilot that an operator has made at run time. They are replicated and stored,
+//! and go before the flags of whichever member leads.
+
+use api::oxetcdpb::{AutopilotSettings, SetAutopilotRequest};
+use prost::Message;
+use storage::{Op, schema};
+
+use crate::Membership;
+
+impl Membership {
+    /// Returns the settings that were made at run time.
+    pub fn autopilot(&self) -> &AutopilotSettings {
+        &self.autopilot
+    }
+
+    /// Changes the settings that the request names.
+    pub fn set_autopilot(&mut self, request: SetAutopilotRequest, ops: &mut Vec<Op>) {
+        let old = if request.reset { AutopilotSettings::default() } else { self.autopilot.clone() };
+        let new = request.settings.unwrap_or_default();
+        self.autopilot = AutopilotSettings {
+            enabled: new.enabled.or(old.enabled),
+            dead_after_ms: new.dead_after_ms.or(old.dead_after_ms),
+            start_within_ms: new.start_within_ms.or(old.start_within_ms),
+            permanent_learners: new.permanent_learners.or(old.permanent_learners),
+        };
+        ops.push(schema::cluster::set_autopilot(self.autopilot.encode_to_vec().into()));
+    }
+}

@@ -1,0 +1,74 @@
+//! Operations: everything that `etcdctl doctor` asks of a member, and the settings of the autopilot. Not
+//! a service of etcd.
+
+use std::time::Duration;
+
+use api::{
+    etcdserverpb::{AlarmRequest, InternalRaftRequest},
+    oxetcdpb::{
+        InspectRequest, InspectResponse, SetAutopilotRequest, SetAutopilotResponse,
+        operations_server::Operations,
+    },
+};
+use driver::{auth::Caller, clock::unix_ms};
+use tonic::{Request, Response, Status};
+
+use super::{Services, maintenance};
+
+#[tonic::async_trait]
+impl Operations for Services {
+    async fn inspect(
+        &self,
+        request: Request<InspectRequest>,
+    ) -> Result<Response<InspectResponse>, Status> {
+        let (handle, caller) = (&self.0, Caller::split(request).0);
+        handle.require_user(&caller).await?;
+        let is_admin = handle.require_admin(&caller).await.is_ok();
+        let (status, findings) = (maintenance::status(handle), handle.oversight().findings());
+        let members = handle.shared().membership.read().clone();
+        Ok(Response::new(InspectResponse {
+            status: Some(status),
+            members: members.members().map(membership::Member::to_proto).collect(),
+            replication: if handle.leads() { findings.replication } else { Vec::new() },
+            autopilot: Some(handle.oversight().policy(&members).to_proto()),
+            certificates: if is_admin { findings.certificates } else { Vec::new() },
+            damage: handle.damaged().reason().unwrap_or_default(),
+            room_bytes: Some(handle.progress().db_room()),
+            sync_ms: findings.sync_ms,
+            unix_ms: unix_ms(),
+            backup_failures: handle.backup().map_or(0, |backup| backup.status().failures_in_a_row),
+        }))
+    }
+
+    async fn set_autopilot(
+        &self,
+        request: Request<SetAutopilotRequest>,
+    ) -> Result<Response<SetAutopilotResponse>, Status> {
+        let (caller, request) = Caller::split(request);
+        self.0.require_admin(&caller).await?;
+        let set = request.settings.clone().unwrap_or_default();
+        for (name, ms) in [("dead-after", set.dead_after_ms), ("start-within", set.start_within_ms)]
+        {
+            let checked =
+                ms.map(|ms| config::check_autopilot_time(name, Duration::from_millis(ms)));
+            checked
+                .transpose()
+                .map_err(|why| Status::invalid_argument(format!("oxetcd: {why}")))?;
+        }
+        // Members of etcd end at an entry without a request that they know. They take this one for
+        // a listing of alarms, which changes nothing.
+        let (alarm, set_autopilot) = (Some(AlarmRequest::default()), Some(request));
+        let request = InternalRaftRequest { alarm, set_autopilot, ..Default::default() };
+        self.0.propose_as(&caller, request).await?;
+        let policy = self.0.oversight().policy(&self.0.shared().membership.read());
+        tracing::info!(
+            enabled = policy.enabled,
+            "dead-after-ms" = policy.dead_after_ms,
+            "start-within-ms" = policy.start_within_ms,
+            "permanent-learners" = policy.permanent_learners,
+            "changed the settings of the autopilot"
+        );
+        let (header, settings) = (Some(self.0.header(0)), Some(policy.to_proto()));
+        Ok(Response::new(SetAutopilotResponse { header, settings }))
+    }
+}
