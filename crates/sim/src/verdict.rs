@@ -25,6 +25,7 @@ const CHECKERS: &[(&str, &str)] = &[
     ("differs from others", "equal hashes at equal index"),
     ("is never even with its log", "equal hashes at equal index"),
     ("members differ", "equal hashes at equal index"),
+    ("the autopilot of", "autopilot: only the ready are promoted, only the dead removed"),
     ("watcher", "watch: ordered, unique, atomic, complete"),
     ("progress", "watch: bookmarks"),
     ("compacted at", "watch: resumption after a compaction"),

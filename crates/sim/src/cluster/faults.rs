@@ -51,6 +51,7 @@ impl World {
         }
         let victim = running[self.rng.random_range(0..running.len())];
         match kind {
+            FaultKind::Damage | FaultKind::Membership if self.waits_for_autopilot() => {}
             FaultKind::Crash => {
                 self.count("losses of power and killed processes");
                 let mid_write = self.rng.random();
@@ -170,7 +171,7 @@ impl World {
     }
 
     /// Whether a member is damaged and still one.
-    fn is_replacing(&self) -> bool {
+    pub(super) fn is_replacing(&self) -> bool {
         self.slots.values().any(|slot| slot.damaged && !slot.gone)
     }
 

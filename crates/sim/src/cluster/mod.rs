@@ -5,6 +5,7 @@
 //! cluster must make progress again (liveness), all members must reach the same state, and
 //! everything that clients were told must agree with the committed log.
 
+mod autopilot;
 mod backup;
 mod boot;
 mod bucket;
@@ -20,6 +21,7 @@ mod lockers;
 mod member;
 mod network;
 mod older;
+mod pilots;
 mod reads;
 mod recovery;
 mod restore;
@@ -63,6 +65,7 @@ pub fn run(seed: u64) -> Result<Report, String> {
     let told = |what: String| format!("seed {seed}: {what}\n{swarm:?}");
     let mut world = World::new(rng, swarm.clone());
     world.backup = Backup::draw(seed);
+    world.draw_autopilot(seed);
     world.work().map_err(told)?;
     world.try_recoveries(seed).map_err(told)?;
     world.recover().map_err(told)?;
@@ -101,6 +104,7 @@ impl World {
             hashes: BTreeMap::new(),
             next_member: swarm.members + 1,
             faulty: true,
+            pilots: None,
             quiet: false,
             backup: None,
             report: Report::default(),
@@ -238,6 +242,7 @@ impl World {
         let committed = self.history.committed();
         let members = self.members();
         !members.is_empty()
+            && self.autopilot_is_done()
             && members.iter().all(|id| {
                 let live = self.slots.get(id).and_then(|slot| slot.live.as_ref());
                 live.is_some_and(|live| live.applied().0 == committed)

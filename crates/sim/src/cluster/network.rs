@@ -51,6 +51,9 @@ impl World {
             return Ok(());
         }
         self.report.messages += 1;
+        if let Some(pilots) = &mut self.pilots {
+            pilots.delivered(&letter.message, self.now_us);
+        }
         self.mix(from << 32 | to);
         let now_ms = self.clock(to);
         self.attempt(to, |live| live.receive(letter, now_ms))

@@ -88,6 +88,7 @@ impl World {
             }
             Event::Replace { member } => self.replace(member)?,
             Event::Client(client) => self.client_acts(client)?,
+            Event::Look => self.look()?,
             Event::GiveUp { client, operation } => self.client_gives_up(client, operation),
             Event::Fault(kind) => self.fault(kind)?,
             Event::Heal => self.cut.clear(),

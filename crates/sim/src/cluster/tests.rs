@@ -44,6 +44,15 @@ fn a_damaged_member_heals_and_a_lost_quorum_is_recovered() {
 }
 
 #[test]
+fn the_autopilot_promotes_replaces_and_clears() {
+    let reports = [4, 12, 20].map(|seed| run(seed).unwrap_or_else(|what| panic!("{what}")));
+    for step in ["promotions", "removals of dead voters", "removals of unstarted members"] {
+        let step = format!("autopilot: {step} proposed");
+        assert!(reports.iter().any(|report| report.faults.contains_key(&*step)), "no {step}");
+    }
+}
+
+#[test]
 fn the_same_seed_gives_the_same_run() {
     let (one, other) = (run(3).expect("runs clean"), run(3).expect("runs clean"));
     assert_eq!(one.digest, other.digest);

@@ -17,6 +17,7 @@ use super::{
     gate::Gate,
     history::{History, Who},
     member::{Identity, Letter, Live},
+    pilots::Pilots,
     swarm::{FaultKind, Swarm},
     watcher::Watcher,
 };
@@ -60,6 +61,7 @@ pub(super) enum Event {
     Start { member: u64 },
     SnapshotStatus { from: u64, to: u64, delivered: bool },
     Client(usize),
+    Look,
     GiveUp { client: usize, operation: usize },
     Again { member: u64, operation: usize, request: Box<InternalRaftRequest>, who: Who },
     Reads { member: u64, life: u64 },
@@ -129,6 +131,7 @@ pub(crate) struct World {
     /// Members that were ever part of the cluster; new ones get new ids.
     pub(super) next_member: u64,
     pub(super) faulty: bool,
+    pub(super) pilots: Option<Pilots>,
     /// Clients ask for nothing more.
     pub(super) quiet: bool,
     pub(super) backup: Option<Backup>,

@@ -1,0 +1,133 @@
+//! The autopilot in one seed of eight: every leader runs `member::autopilot` under the seed's faults.
+//!
+//! The operator of these seeds adds learners, some of which never start, and loses machines for good.
+//! It removes none of those: the run ends well only if the autopilot does. Each step is also judged
+//! against what the world knows and the leader does not.
+
+use api::raftpb::{ConfChange, ConfChangeType};
+use member::{
+    autopilot::{Autopilot, Policy, Step},
+    lookout::{LOOK_MS, Lookout},
+};
+use membership::Member;
+use rand::Rng;
+use replica::Input;
+
+use super::{
+    pilots::{PATIENCE_MS, Pilots},
+    world::{Event, World, member_of},
+};
+
+/// One seed of so many has it.
+const SEEDS: u64 = 8;
+/// The election timeout of simulated members.
+const ELECTION_MS: u64 = 1_000;
+/// Time between two acts of the operator.
+const OPERATOR_US: u64 = 2_000_000;
+
+impl World {
+    /// Turns the autopilot on if the seed is one of its.
+    pub(super) fn draw_autopilot(&mut self, seed: u64) {
+        if seed % SEEDS == 4 {
+            self.pilots = Some(Pilots::default());
+            self.after(0, Event::Look);
+        }
+    }
+
+    /// Lets everybody who leads take a look, and the operator act.
+    pub(super) fn look(&mut self) -> Result<(), String> {
+        self.after(LOOK_MS * 1000, Event::Look);
+        for member in self.slots.keys().copied().collect::<Vec<_>>() {
+            self.steer(member)?;
+        }
+        let now_us = self.now_us;
+        let Some(pilots) = self.pilots.as_mut().filter(|it| it.operator_us <= now_us) else {
+            return Ok(());
+        };
+        pilots.operator_us = now_us + OPERATOR_US;
+        self.operate()
+    }
+
+    fn steer(&mut self, member: u64) -> Result<(), String> {
+        let (now_ms, slot) = (self.clock(member), &self.slots[&member]);
+        let live =
+            slot.live.as_ref().filter(|it| it.leads() && slot.paused_until_us <= self.now_us);
+        let (Some(live), Some(pilots)) = (live, &mut self.pilots) else { return Ok(()) };
+        let new = || (Lookout::new(ELECTION_MS), Autopilot::default());
+        let (lookout, pilot) = pilots.leaders.entry((member, slot.life)).or_insert_with(new);
+        let (status, peers) = (live.consensus.node().status(), live.consensus.node().peers());
+        let view = lookout.look(&status, &peers, &live.shared().membership.read(), now_ms);
+        let policy = Policy {
+            enabled: true,
+            dead_after_ms: PATIENCE_MS,
+            start_within_ms: PATIENCE_MS,
+            permanent_learners: String::new(),
+        };
+        let step = pilot.step(&view, &policy);
+        let learners: Vec<u64> = peers.iter().filter(|it| it.learner).map(|it| it.id.0).collect();
+        for learner in &learners {
+            pilots.joined_at.entry(*learner).or_insert(status.positions.committed.0);
+        }
+        let Some(step) = step else { return Ok(()) };
+        pilots.judge(step, member, &learners, self.now_us)?;
+        // Damage that nobody has found yet is a second loss, which two voters would not survive.
+        if self.is_replacing() && matches!(step, Step::RemoveDead(_)) {
+            return Ok(());
+        }
+        self.count(match step {
+            Step::Promote(_) => "autopilot: promotions proposed",
+            Step::RemoveDead(_) => "autopilot: removals of dead voters proposed",
+            Step::RemoveUnstarted(_) => "autopilot: removals of unstarted members proposed",
+        });
+        self.members_changed_us = self.now_us;
+        let change = ConfChange { id: self.id(), ..step.change() };
+        let (term, members_at) = (status.term, status.members_at);
+        self.feed(member, Input::ChangeAsLeader { change, term, members_at })
+    }
+
+    /// Loses a machine while nothing else has happened to the members, or adds a learner.
+    fn operate(&mut self) -> Result<(), String> {
+        let Some(leader) = self.leader().filter(|_| !self.is_replacing()) else { return Ok(()) };
+        let voters = self.voters();
+        let untouched = self.members_changed_us == 0 && voters.len() >= 3;
+        // Damage and changes by hand wait for a replacement: seeds that have them get fewer losses.
+        let crowded = self.swarm.damage_ms.or(self.swarm.membership_ms).is_some();
+        let chance = if crowded { 0.05 } else { 0.3 };
+        if self.faulty && untouched && self.rng.random_bool(chance) {
+            self.count("autopilot: machines lost for good");
+            self.members_changed_us = self.now_us;
+            let victim = voters[self.rng.random_range(0..voters.len())];
+            self.stop_removed(victim);
+            return Ok(());
+        }
+        let lost = voters.iter().any(|id| self.slots[id].gone);
+        let grows = self.faulty && voters.len() < 5 && self.rng.random_bool(0.3);
+        if self.members().len() > voters.len() || !(lost || grows) {
+            return Ok(());
+        }
+        let id = self.next_member;
+        self.next_member += 1;
+        self.members_changed_us = self.now_us;
+        self.add_slot(id, Vec::new());
+        let mut new = member_of(id, true);
+        if self.faulty && self.rng.random_bool(0.25) {
+            self.stop_removed(id);
+            new = Member { name: String::new(), client_urls: Vec::new(), ..new };
+        }
+        let r#type = ConfChangeType::ConfChangeAddLearnerNode as i32;
+        let context = membership::change_context(&new, false).into();
+        let change = ConfChange { id: self.id(), r#type, node_id: id, context };
+        self.feed(leader, Input::ProposeConfChange { ticket: change.id, change })
+    }
+
+    /// Says whether a member that will never run may still be one: nobody else changes members then.
+    pub(super) fn waits_for_autopilot(&self) -> bool {
+        let lingers = |id: &u64| self.leader().is_none_or(|leader| !self.is_removed(leader, *id));
+        self.pilots.is_some() && self.slots.iter().any(|(id, slot)| slot.gone && lingers(id))
+    }
+
+    /// Says whether the autopilot, if there is one, has promoted every learner.
+    pub(super) fn autopilot_is_done(&self) -> bool {
+        self.pilots.is_none() || self.members() == self.voters()
+    }
+}
