@@ -57,6 +57,11 @@ impl Error {
         matches!(self, Error::Status { message, .. } if message == error.message())
     }
 
+    /// Whether the server does not have the method.
+    pub fn is_unimplemented(&self) -> bool {
+        self.code() == Code::Unimplemented
+    }
+
     /// The error of the table that this is, if any.
     pub fn etcd(&self) -> Option<api::error::Error> {
         api::error::Error::ALL.iter().copied().find(|error| self.is(*error))

@@ -3,7 +3,10 @@
 
 use api::{
     etcdserverpb::*,
-    oxetcdpb::{BackupStatusRequest, BackupStatusResponse, MakeBaseRequest, MakeBaseResponse},
+    oxetcdpb::{
+        BackupStatusRequest, BackupStatusResponse, InspectRequest, InspectResponse,
+        MakeBaseRequest, MakeBaseResponse, SetAutopilotRequest, SetAutopilotResponse,
+    },
 };
 
 use crate::{client::Client, error::Error, retry::Policy};
@@ -108,6 +111,19 @@ calls! {
 
 /// Calls that members of oxetcd have and those of etcd have not.
 impl Client {
+    /// The state of the member that answers, and its view of the others.
+    pub async fn inspect(&self) -> Result<InspectResponse, Error> {
+        self.unary("/oxetcdpb.Operations/Inspect", Policy::Repeatable, InspectRequest {}).await
+    }
+
+    /// Changes settings of the autopilot.
+    pub async fn set_autopilot(
+        &self,
+        request: SetAutopilotRequest,
+    ) -> Result<SetAutopilotResponse, Error> {
+        self.unary("/oxetcdpb.Operations/SetAutopilot", Policy::Repeatable, request).await
+    }
+
     /// How the continuous backup of the member that answers is.
     pub async fn backup_status(
         &self,

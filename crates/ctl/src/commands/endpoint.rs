@@ -11,7 +11,7 @@ use cli::{
 use client::{client::Client, kv};
 use gotext::duration::GoDuration;
 
-use super::alarm;
+use super::{alarm, replication};
 use crate::{
     global,
     printer::{Answer, Hash, Health, Status},
@@ -29,7 +29,7 @@ pub(crate) static COMMAND: Command = Command::parent(
            storage\nversion, db size, in use, percentage not in use, quota, is leader, is learner, \
            raft term,\nraft index, raft applied index, errors, downgrade target version, downgrade \
            enabled.",
-        ),
+        ).flags(&[replication::FLAG]),
         &Command::new("hashkv", "Shows a hash over the keys of members", hash_kv)
             .persistent(&[Flag::new("rev", Kind::Int, "last revision to hash (0: all)")]),
     ],
@@ -128,7 +128,10 @@ fn status(invocation: &Invocation) -> Outcome {
             }
         }
     }
-    session.print(&Answer::EndpointStatus(&list))?;
+    match session.flags.bool("replication") {
+        true => replication::of_endpoints(&session, &list)?,
+        false => session.print(&Answer::EndpointStatus(&list))?,
+    }
     if failed { Err(Failure::silent(Code::Error as u8)) } else { Ok(()) }
 }
 

@@ -15,7 +15,7 @@ use gotext::quote::quote;
 use super::{
     arguments::{self, only},
     get::{CONSISTENCY, serializable},
-    peer_urls,
+    peer_urls, replication,
 };
 use crate::{
     printer::Answer,
@@ -27,7 +27,7 @@ pub(crate) static COMMAND: Command = Command::parent("member <subcommand>", "Man
         Flag::new("peer-urls", Kind::Text, "peer URLs of the member, separated by commas"),
         Flag::new("learner", Kind::Bool, "add a member that does not vote yet"),
     ]), &Command::new("remove <memberID>", "Removes a member", remove), &Command::new("update <memberID> [options]", "Changes the peer URLs of a member", update).flags(&[Flag::new("peer-urls", Kind::Text, "new peer URLs, separated by commas")]), &Command::new("list", "Lists the members", list).long("Lists the members. In the simple format a line has: ID, status, name, peer addresses, \
-           client\naddresses, is learner.").flags(&[CONSISTENCY]), &Command::new("promote <memberID>", "Makes a learner a voting member", promote)]).long("Manages the members of the cluster").group(Group::Maintenance);
+           client\naddresses, is learner.").flags(&[CONSISTENCY, replication::FLAG]), &Command::new("promote <memberID>", "Makes a learner a voting member", promote)]).long("Manages the members of the cluster").group(Group::Maintenance);
 
 fn add(invocation: &Invocation) -> Outcome {
     let name = match &invocation.args[..] {
@@ -91,6 +91,9 @@ fn update(invocation: &Invocation) -> Outcome {
 fn list(invocation: &Invocation) -> Outcome {
     let linearizable = !serializable(&invocation.flags)?;
     let session = Session::open(invocation)?;
+    if session.flags.bool("replication") {
+        return replication::of_members(&session);
+    }
     let request = MemberListRequest { linearizable };
     let answer = session.run(session.timed_client()?.member_list(request))?;
     session.print(&Answer::MemberList(&answer))

@@ -3,12 +3,14 @@
 pub(crate) mod alarm;
 mod arguments;
 pub(crate) mod auth;
+pub(crate) mod autopilot;
 pub(crate) mod backup;
 pub(crate) mod check;
 pub(crate) mod compaction;
 pub(crate) mod completion;
 pub(crate) mod defrag;
 pub(crate) mod del;
+pub(crate) mod doctor;
 pub(crate) mod downgrade;
 pub(crate) mod elect;
 pub(crate) mod endpoint;
@@ -23,6 +25,7 @@ pub(crate) mod move_leader;
 pub(crate) mod options;
 mod peer_urls;
 pub(crate) mod put;
+mod replication;
 pub(crate) mod role;
 pub(crate) mod snapshot;
 pub(crate) mod txn;
@@ -75,6 +78,8 @@ pub(crate) static ROOT: Command = Command {
         &runs(explore::DIFF),
         &runs(explore::SHELL),
         &backup::COMMAND,
+        &doctor::COMMAND,
+        &autopilot::COMMAND,
     ],
     ..Command::BASE
 };

@@ -1,0 +1,225 @@
+//! Findings about single members: their part in the cluster, their disks, their certificates.
+
+use api::{
+    error::Error as Etcd,
+    etcdserverpb::Member,
+    oxetcdpb::{
+        AutopilotSettings, Certificate,
+        certificate::{Kind, Urgency},
+        replication::State,
+    },
+};
+use gotext::{quote::quote, size::bytes};
+
+use super::{
+    finding::{
+        Finding,
+        Level::{Critical, Note, Warning},
+        seconds,
+    },
+    visits::{Visit, Visits, cause},
+};
+
+/// A store this full is worth a warning: there is still time to compact.
+const QUOTA_PERCENT: i64 = 80;
+/// Less room than this is full: the next segment of the log needs as much.
+const ROOM_FULL_BYTES: u64 = 64_000_000;
+/// Less than this is low: the log keeps five segments and prepares another.
+const ROOM_LOW_BYTES: u64 = 6 * ROOM_FULL_BYTES;
+/// Syncs that take this long on average, a whole default heartbeat, are those of a slow disk.
+const SYNC_SLOW_MS: u64 = 100;
+/// A backup fails after this many requests in a row; single ones fail at every bucket.
+const BACKUP_FAILURES: u64 = 3;
+
+/// Returns the findings about all members.
+pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
+    let mut all = Vec::new();
+    let mut clients = Vec::new();
+    for member in visits.members() {
+        let name = visits.name(member.id);
+        // Without a quorum, the finding about that names the members that are missing.
+        let mut found: Vec<_> =
+            part(visits, member).filter(|_| visits.serves()).into_iter().collect();
+        if let Some(visit) = visits.of(member.id) {
+            let checks = [damage, room, quota, syncs, backup];
+            found.extend(checks.iter().filter_map(|check| check(visit, &name)));
+            for one in &visit.told.certificates {
+                if !clients.contains(&one) {
+                    found.extend(certificate(one, &visit.told.certificates, &name));
+                    clients.extend((one.kind() == Kind::Client).then_some(one));
+                }
+            }
+        }
+        all.extend(found.into_iter().map(|finding| finding.about(member.id)));
+    }
+    all
+}
+
+/// Returns the leader's settings of the autopilot, if that is on.
+fn autopilot(visits: &Visits) -> Option<&AutopilotSettings> {
+    visits.leader()?.told.autopilot.as_ref().filter(|settings| settings.enabled())
+}
+
+/// Judges whether a member takes its part in a cluster that serves.
+fn part(visits: &Visits, member: &Member) -> Option<Finding> {
+    let (id, name, peers) = (member.id, visits.name(member.id), member.peer_urls.join(", "));
+    let seen = visits.replication(id);
+    let failure = visits.failed.iter().find(|(url, _)| member.client_urls.contains(url));
+    let why = failure.map_or("its client URL leads elsewhere".to_owned(), |it| cause(&it.1));
+    // A learner takes no logins, and says so.
+    let answers = visits.of(id).is_some()
+        || failure.is_some_and(|(_, error)| error.is(Etcd::NotSupportedForLearner));
+    let (code, problem, remedy) = match (seen.map(|seen| seen.state()), seen) {
+        (Some(State::Behind | State::Snapshot), Some(seen)) => {
+            let (entries, time) = (seen.entries_behind, seconds(seen.behind_ms));
+            let remedy = match seen.state() {
+                State::Snapshot => "wait: the leader is sending it the store",
+                _ => {
+                    "check its disk and network unless `etcdctl member list --replication` shows it gaining"
+                }
+            };
+            ("behind", format!("{name} is {entries} entries and {time} behind"), remedy.to_owned())
+        }
+        _ if member.name.is_empty() => {
+            let removal = match autopilot(visits) {
+                Some(on) => {
+                    format!("the autopilot removes it after {}", seconds(on.start_within_ms()))
+                }
+                None => format!("run `etcdctl member remove {id:x}`"),
+            };
+            let problem = format!("member {name} was added at {peers} and has never started");
+            (
+                "unstarted",
+                problem,
+                format!("start it with --initial-cluster-state=existing, or {removal}"),
+            )
+        }
+        (Some(State::Silent), Some(seen)) if answers => {
+            let time = seconds(seen.silent_ms);
+            let problem = format!("{name} runs but has not answered the leader for {time}");
+            (
+                "cut-off",
+                problem,
+                format!("check the network to {peers}, its peer certificates and its disk"),
+            )
+        }
+        (Some(State::Silent) | None, _) if !answers => return Some(down(visits, member, &why)),
+        _ if !answers => {
+            let problem = format!("{name} answers the leader but not this client ({why})");
+            let remedy = "check its --advertise-client-urls, its certificate and the firewall";
+            ("client-url", problem, remedy.to_owned())
+        }
+        _ if member.is_learner => return learner(visits, member),
+        _ if visits.of(id).is_some_and(|visit| !visit.serves) => {
+            let problem = format!("{name} runs but serves no linearizable read");
+            ("not-serving", problem, format!("check its log, its disk and the network to {peers}"))
+        }
+        _ => return None,
+    };
+    Some(Warning.of(code, problem, &remedy))
+}
+
+fn down(visits: &Visits, member: &Member, why: &str) -> Finding {
+    let (id, name) = (member.id, visits.name(member.id));
+    let removal = format!("start it, or run `etcdctl member remove {id:x}` and add a new member");
+    if member.is_learner {
+        return Warning.of("down", format!("learner {name} is down ({why})"), &removal);
+    }
+    let counts = |voter: &&Member| match visits.replication(voter.id) {
+        Some(seen) => !matches!(seen.state(), State::Silent | State::Unstarted),
+        None => visits.of(voter.id).is_some(),
+    };
+    let margin = match visits.voters().filter(counts).count().checked_sub(visits.quorum()) {
+        // The cluster serves all the same.
+        None => "or cannot be reached from here".to_owned(),
+        Some(0) => "and one more failure loses the quorum".to_owned(),
+        Some(spare) => format!("and {spare} more may fail"),
+    };
+    let remedy = autopilot(visits).map_or(removal, |on| {
+        let time = seconds(on.dead_after_ms());
+        format!("start it, or add a learner, which the autopilot puts in its place after {time}")
+    });
+    Warning.of("down", format!("{name} is down ({why}) {margin}"), &remedy)
+}
+
+fn learner(visits: &Visits, member: &Member) -> Option<Finding> {
+    let (id, name) = (member.id, visits.name(member.id));
+    let obstacle = &visits.replication(id)?.obstacle;
+    if !obstacle.is_empty() {
+        let problem = format!("learner {name} is not promoted because {obstacle}");
+        return Some(Note.of("learner-waits", problem, "it keeps a copy without a vote"));
+    }
+    let remedy = format!("run `etcdctl member promote {id:x}` if it is to vote");
+    Some(Note.of("learner-ready", format!("learner {name} has caught up"), &remedy))
+}
+
+fn damage(visit: &Visit, name: &str) -> Option<Finding> {
+    let damage = Some(&visit.told.damage).filter(|damage| !damage.is_empty())?;
+    let remedy =
+        "stop it and run `etcdutl rebuild` on its data dir, or restore a backup if it is alone";
+    Some(Critical.of("damaged", format!("{name} has found that {damage}"), remedy))
+}
+
+fn room(visit: &Visit, name: &str) -> Option<Finding> {
+    let (level, code) = match visit.told.room_bytes? {
+        ..ROOM_FULL_BYTES => (Critical, "disk-full"),
+        ROOM_FULL_BYTES..ROOM_LOW_BYTES => (Warning, "disk-low"),
+        _ => return None,
+    };
+    let problem = format!("the disk of {name} has {} left", bytes(visit.told.room_bytes?));
+    Some(level.of(code, problem, "free or enlarge it, or compact and run `etcdctl defrag`"))
+}
+
+fn quota(visit: &Visit, name: &str) -> Option<Finding> {
+    let status = &visit.status;
+    // oxetcd counts the pages in use against the quota, etcd its whole file.
+    let size = if visit.told.room_bytes.is_some() { status.db_size_in_use } else { status.db_size };
+    let percent = size.saturating_mul(100).checked_div(status.db_size_quota.max(0))?;
+    let quota = bytes(status.db_size_quota.unsigned_abs());
+    let problem = format!("the store of {name} fills {percent}% of its quota of {quota}");
+    let remedy = "compact its history, delete keys (`etcdctl du` shows the largest), or raise \
+                  --quota-backend-bytes";
+    (percent >= QUOTA_PERCENT).then(|| Warning.of("quota-near", problem, remedy))
+}
+
+fn syncs(visit: &Visit, name: &str) -> Option<Finding> {
+    let ms = Some(visit.told.sync_ms).filter(|ms| *ms >= SYNC_SLOW_MS)?;
+    let problem =
+        format!("the disk of {name} took {ms}ms on average for a sync in the last minute");
+    Some(Warning.of(
+        "disk-slow",
+        problem,
+        "take other load off it, or move the log to a faster one",
+    ))
+}
+
+fn backup(visit: &Visit, name: &str) -> Option<Finding> {
+    let failures = Some(visit.told.backup_failures).filter(|count| *count >= BACKUP_FAILURES)?;
+    let problem = format!("the backup of {name} has failed {failures} times in a row");
+    Some(Warning.of("backup-fails", problem, "`etcdctl backup status --cluster` shows the error"))
+}
+
+fn certificate(one: &Certificate, all: &[Certificate], name: &str) -> Option<Finding> {
+    let (end, days) = (gotext::time::rfc3339(one.not_after, None)?, one.days_left);
+    let when = match one.urgency() {
+        Urgency::Fine => return None,
+        Urgency::Expired => format!("expired at {end}"),
+        _ => format!("expires at {end} ({days} days left)"),
+    };
+    let (file, subject) = (&one.file, quote(&one.common_name));
+    let replace = "replace the file, which is read again without a restart";
+    let (what, remedy, is_vital) = match one.kind() {
+        Kind::Own => (format!("certificate {file} of {name}"), replace, true),
+        Kind::Authority => {
+            // Beside a later one in its file it may be the leftover of a change of authorities.
+            let later =
+                |other: &Certificate| other.file == *file && other.not_after > one.not_after;
+            (format!("authority {subject} in {file} of {name}"), replace, !all.iter().any(later))
+        }
+        Kind::Client => {
+            (format!("the certificate of client {subject}"), "give it a new one", false)
+        }
+    };
+    let level = if is_vital && one.urgency() >= Urgency::Urgent { Critical } else { Warning };
+    Some(level.of("certificate", format!("{what} {when}"), remedy))
+}

@@ -1,0 +1,92 @@
+//! Certificates near their end are told in metrics, log and doctor; those of `--auto-tls` are renewed.
+
+use std::{
+    fs,
+    time::{Duration, SystemTime},
+};
+
+use anyhow::{Result, ensure};
+use cluster::{
+    certificates::Pair,
+    cluster::{Cluster, READY_LIMIT, until},
+};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+
+use crate::{Ctl, logged, measured, options};
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Describes a certificate that is a year old, and has so many days and a half left.
+fn ending(name: &str, days: u32) -> Result<CertificateParams> {
+    let mut params = CertificateParams::new(["127.0.0.1".to_owned()])?;
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.not_before = (SystemTime::now() - 365 * DAY).into();
+    params.not_after = (SystemTime::now() + days * DAY + DAY / 2).into();
+    Ok(params)
+}
+
+fn authority(days: u32) -> Result<CertifiedIssuer<'static, KeyPair>> {
+    let mut params = ending("authority", days)?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    Ok(CertifiedIssuer::self_signed(params, KeyPair::generate()?)?)
+}
+
+fn issue(by: &CertifiedIssuer<'_, KeyPair>, pair: &Pair, name: &str, days: u32) -> Result<()> {
+    let key = KeyPair::generate()?;
+    fs::write(&pair.key, key.serialize_pem())?;
+    Ok(fs::write(&pair.cert, ending(name, days)?.signed_by(&key, by)?.pem())?)
+}
+
+#[test]
+fn near_ends_are_told_until_the_file_is_replaced() -> Result<()> {
+    Cluster::with(options(1)?.spare(1).tls(), async |cluster| {
+        let all = cluster.certificates().expect("the cluster has TLS").clone();
+        let (ctl, issuer, metrics) =
+            (Ctl::at(cluster, 0)?, authority(25)?, cluster.server(1).address);
+        cluster.member(0).terminate().await?;
+        fs::write(all.ca("client"), issuer.pem())?;
+        issue(&issuer, &all.pair("server"), "server", 3)?;
+        issue(&issuer, &all.pair("user"), "user", 12)?;
+        cluster.member(0).once = vec![format!("--listen-metrics-urls=http://{metrics}")];
+        cluster.member(0).start()?;
+        ctl.says("doctor", 20, &["server.crt", "(3 days left)", "(25 days left)"]).await?;
+        logged(cluster, &["expires within 7 days", "server.crt"]).await?;
+        logged(cluster, &["expires within 30 days", "client-ca.crt"]).await?;
+        issue(&issuer, &all.pair("server"), "server", 90)?;
+        let days = ["\"own\"} 90\n", "\"authority\"} 25\n", "\"client\"} 12\n", "peer.crt"];
+        measured(&[metrics], &days).await?;
+        ctl.says("doctor", 10, &["client \"user\"", "(12 days left)"]).await?;
+        ensure!(
+            cluster.member(0).log().matches("\"kind\":\"authority\"").count() == 1,
+            "warned twice"
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn auto_tls_renews_its_certificate_at_the_start_and_while_it_serves() -> Result<()> {
+    Cluster::with(options(1)?.flag("--auto-tls"), async |cluster| {
+        let url = format!("https://{}", cluster.server(0).address);
+        let member = cluster.member(0);
+        let folder = member.data_dir().join("fixtures/client");
+        let pair = Pair { cert: folder.join("cert.pem"), key: folder.join("key.pem") };
+        // The tool trusts nothing but the certificate that is in the file at the time.
+        let flags = vec![format!("--endpoints={url}"), format!("--cacert={}", pair.cert.display())];
+        let ctl = Ctl(member.binary().clone(), flags);
+        member.terminate().await?;
+        issue(&authority(90)?, &pair, "old", 20)?;
+        // A crash in the middle of a renewal has left the new key beside the old certificate.
+        fs::write(&pair.key, KeyPair::generate()?.serialize_pem())?;
+        member.once = vec![format!("--listen-client-urls={url}")];
+        member.start()?;
+        ctl.says("doctor", 0, &["healthy"]).await?;
+        issue(&authority(90)?, &pair, "old", 20)?;
+        let renewed_again = async || {
+            ensure!(member.log().matches("renewed the self-signed certificate").count() == 2);
+            Ok(())
+        };
+        until(renewed_again, READY_LIMIT).await?;
+        ctl.says("doctor", 0, &["healthy"]).await
+    })
+}

@@ -1,0 +1,82 @@
+//! The autopilot, the doctor and the ends of certificates, as an operator meets them: through etcdctl,
+//! metrics and logs. With `--nocapture` the tests print their transcripts.
+
+mod autopilot;
+mod certificates;
+mod doctor;
+
+use anyhow::{Result, ensure};
+use cluster::{
+    binary::Binary,
+    cluster::{Cluster, Options, READY_LIMIT, until},
+};
+
+/// Members that do not sync: the doctor would find the disk of a busy machine slow.
+fn options(members: usize) -> Result<Options> {
+    Ok(Options::of(Binary::under_test()?, members).flag("--unsafe-no-fsync"))
+}
+
+/// etcdctl with the flags that lead to one member.
+struct Ctl(Binary, Vec<String>);
+
+impl Ctl {
+    fn at(cluster: &mut Cluster, slot: usize) -> Result<Ctl> {
+        let mut flags = vec![format!("--endpoints={}", cluster.member(slot).client_url())];
+        if let Some(all) = cluster.certificates() {
+            let user = all.pair("user");
+            let files = [("cacert", all.ca("client")), ("cert", user.cert), ("key", user.key)];
+            flags.extend(files.map(|(flag, file)| format!("--{flag}={}", file.display())));
+        }
+        Ok(Ctl(Binary::under_test()?, flags))
+    }
+
+    /// Runs a command until it ends with `code` and has said all of `texts`.
+    async fn says(&self, line: &str, code: i32, texts: &[&str]) -> Result<()> {
+        // Only the doctor waits for members that are down.
+        let timeout = if line.starts_with("doctor") { "1s" } else { "30s" };
+        let attempt = async || {
+            let mut command = tokio::process::Command::new(self.0.path());
+            command.args(["ctl", "--command-timeout", timeout]).args(&self.1).args(line.split(' '));
+            let output = command.kill_on_drop(true).output().await?;
+            let said = String::from_utf8([output.stdout, output.stderr].concat())?;
+            let transcript = format!("$ etcdctl {line}\n{said}[{}]", output.status);
+            let fits =
+                output.status.code() == Some(code) && texts.iter().all(|it| said.contains(it));
+            ensure!(fits, "expected {code} and {texts:?}:\n{transcript}");
+            println!("{transcript}");
+            Ok(())
+        };
+        until(attempt, READY_LIMIT).await
+    }
+}
+
+/// Waits until the log of some member has a line with all of `texts`.
+async fn logged(cluster: &mut Cluster, texts: &[&str]) -> Result<()> {
+    let look = async || {
+        let logs: String =
+            cluster.configured().iter().map(|it| cluster.member(*it).log()).collect();
+        let found = logs.lines().any(|line| texts.iter().all(|text| line.contains(text)));
+        ensure!(found, "no line with {texts:?}");
+        Ok(())
+    };
+    until(look, READY_LIMIT).await
+}
+
+/// Waits until the metrics at one of `addresses` have all of `texts`.
+async fn measured(addresses: &[String], texts: &[&str]) -> Result<()> {
+    let look = async || {
+        let mut pages = String::new();
+        for address in addresses {
+            pages += &cluster::http::ask(address, "GET /metrics", &[], "").await?.body;
+        }
+        let ours: Vec<_> = pages.lines().filter(|line| line.starts_with("oxetcd_")).collect();
+        ensure!(texts.iter().all(|text| pages.contains(text)), "no {texts:?} in {ours:#?}");
+        Ok(())
+    };
+    until(look, READY_LIMIT).await
+}
+
+/// Adds a learner, once the cluster allows it, and does not start it.
+async fn add_learner(cluster: &mut Cluster, slot: usize) -> Result<()> {
+    until(async || cluster.add(slot, true).await, READY_LIMIT).await
+}
