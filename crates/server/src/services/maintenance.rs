@@ -162,7 +162,7 @@ impl Maintenance for Services {
 }
 
 /// Runs `work` where blocking is allowed.
-async fn blocking<T: Send + 'static>(
+pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
     cores::blocking(work).await.unwrap_or_else(|_| Err(Error::Stopped.into()))

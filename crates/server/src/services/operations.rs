@@ -24,7 +24,9 @@ impl Operations for Services {
         let (handle, caller) = (&self.0, Caller::split(request).0);
         handle.require_user(&caller).await?;
         let is_admin = handle.require_admin(&caller).await.is_ok();
-        let (status, findings) = (maintenance::status(handle), handle.oversight().findings());
+        let reader = handle.clone();
+        let status = maintenance::blocking(move || Ok(maintenance::status(&reader))).await?;
+        let findings = handle.oversight().findings();
         let members = handle.shared().membership.read().clone();
         Ok(Response::new(InspectResponse {
             status: Some(status),

@@ -9,7 +9,7 @@ use member::{
     autopilot::{Autopilot, Policy, Step},
     lookout::{LOOK_MS, Lookout},
 };
-use membership::Member;
+use membership::{Member, Membership};
 use rand::Rng;
 use replica::Input;
 
@@ -56,7 +56,16 @@ impl World {
         let new = || (Lookout::new(ELECTION_MS), Autopilot::default());
         let (lookout, pilot) = pilots.leaders.entry((member, slot.life)).or_insert_with(new);
         let (status, peers) = (live.consensus.node().status(), live.consensus.node().peers());
-        let view = lookout.look(&status, &peers, &live.shared().membership.read(), now_ms);
+        // Simulated members publish no names: each has one from its first start.
+        let published = |it: &Member| match self.slots.get(&it.id.0) {
+            Some(slot) if slot.life > 0 => member_of(it.id.0, it.is_learner),
+            _ => Member { name: String::new(), ..it.clone() },
+        };
+        let known = live.hands.rest.shared.membership.read();
+        let members =
+            Membership::from_members(known.cluster_id(), 1, known.members().map(published));
+        drop(known);
+        let view = lookout.look(&status, &peers, &members, now_ms);
         let policy = Policy {
             enabled: true,
             dead_after_ms: PATIENCE_MS,
@@ -70,8 +79,9 @@ impl World {
         }
         let Some(step) = step else { return Ok(()) };
         pilots.judge(step, member, &learners, self.now_us)?;
-        // Damage that nobody has found yet is a second loss, which two voters would not survive.
-        if self.is_replacing() && matches!(step, Step::RemoveDead(_)) {
+        // Damage at another member is a second loss, which two voters would not survive.
+        if self.is_replacing() && matches!(step, Step::RemoveDead(id) if !self.slots[&id.0].damaged)
+        {
             return Ok(());
         }
         self.count(match step {
@@ -109,13 +119,11 @@ impl World {
         self.next_member += 1;
         self.members_changed_us = self.now_us;
         self.add_slot(id, Vec::new());
-        let mut new = member_of(id, true);
         if self.faulty && self.rng.random_bool(0.25) {
             self.stop_removed(id);
-            new = Member { name: String::new(), client_urls: Vec::new(), ..new };
         }
         let r#type = ConfChangeType::ConfChangeAddLearnerNode as i32;
-        let context = membership::change_context(&new, false).into();
+        let context = membership::change_context(&member_of(id, true), false).into();
         let change = ConfChange { id: self.id(), r#type, node_id: id, context };
         self.feed(leader, Input::ProposeConfChange { ticket: change.id, change })
     }

@@ -22,10 +22,8 @@ use super::{
 
 /// A store this full is worth a warning: there is still time to compact.
 const QUOTA_PERCENT: i64 = 80;
-/// Less room than this is full: the next segment of the log needs as much.
-const ROOM_FULL_BYTES: u64 = 64_000_000;
-/// Less than this is low: the log keeps five segments and prepares another.
-const ROOM_LOW_BYTES: u64 = 6 * ROOM_FULL_BYTES;
+/// Less room than this is low: the log keeps five segments of 64 MB and prepares another.
+const ROOM_LOW_BYTES: u64 = 6 * 64_000_000;
 /// Syncs that take this long on average, a whole default heartbeat, are those of a slow disk.
 const SYNC_SLOW_MS: u64 = 100;
 /// A backup fails after this many requests in a row; single ones fail at every bucket.
@@ -41,7 +39,7 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
         let mut found: Vec<_> =
             part(visits, member).filter(|_| visits.serves()).into_iter().collect();
         if let Some(visit) = visits.of(member.id) {
-            let checks = [damage, room, quota, syncs, backup];
+            let checks = [damage, hangs, room, quota, syncs, backup];
             found.extend(checks.iter().filter_map(|check| check(visit, &name)));
             for one in &visit.told.certificates {
                 if !clients.contains(&one) {
@@ -160,21 +158,33 @@ fn damage(visit: &Visit, name: &str) -> Option<Finding> {
     Some(Critical.of("damaged", format!("{name} has found that {damage}"), remedy))
 }
 
+/// Returns the error of a member's status that has these words.
+fn complaint<'a>(visit: &'a Visit, words: &str) -> Option<&'a String> {
+    visit.status.errors.iter().find(|error| error.contains(words))
+}
+
 fn room(visit: &Visit, name: &str) -> Option<Finding> {
-    let (level, code) = match visit.told.room_bytes? {
-        ..ROOM_FULL_BYTES => (Critical, "disk-full"),
-        ROOM_FULL_BYTES..ROOM_LOW_BYTES => (Warning, "disk-low"),
-        _ => return None,
-    };
-    let problem = format!("the disk of {name} has {} left", bytes(visit.told.room_bytes?));
-    Some(level.of(code, problem, "free or enlarge it, or compact and run `etcdctl defrag`"))
+    let remedy = "free or enlarge it, or delete keys, compact and run `etcdctl defrag`";
+    if complaint(visit, "no space left on device").is_some() {
+        let problem = format!("{name} refuses puts because its disk is full");
+        return Some(Critical.of("disk-full", problem, remedy));
+    }
+    let left = bytes(visit.told.room_bytes.filter(|left| *left < ROOM_LOW_BYTES)?);
+    Some(Warning.of("disk-low", format!("the disk of {name} has {left} left"), remedy))
+}
+
+fn hangs(visit: &Visit, name: &str) -> Option<Finding> {
+    let problem = format!("at {name} {}", complaint(visit, "has not answered for")?);
+    Some(Critical.of(
+        "disk-hangs",
+        problem,
+        "check the device, and send its clients to other members",
+    ))
 }
 
 fn quota(visit: &Visit, name: &str) -> Option<Finding> {
     let status = &visit.status;
-    // oxetcd counts the pages in use against the quota, etcd its whole file.
-    let size = if visit.told.room_bytes.is_some() { status.db_size_in_use } else { status.db_size };
-    let percent = size.saturating_mul(100).checked_div(status.db_size_quota.max(0))?;
+    let percent = status.db_size.saturating_mul(100).checked_div(status.db_size_quota.max(0))?;
     let quota = bytes(status.db_size_quota.unsigned_abs());
     let problem = format!("the store of {name} fills {percent}% of its quota of {quota}");
     let remedy = "compact its history, delete keys (`etcdctl du` shows the largest), or raise \

@@ -37,7 +37,9 @@ fn each_trouble_gives_one_finding() {
     check("client-url", 10, |all| all.truncate(2));
     check("behind", 10, |all| all[0].told.replication[2].set_state(State::Behind));
     check("damaged", 20, |all| all[1].told.damage = "2 stored rows are damaged".to_owned());
-    check("disk-full", 20, |all| all[1].told.room_bytes = Some(0));
+    check("disk-full", 20, |all| all[1].status.errors.push("no space left on device".into()));
+    let hangs = "the disk of the log has not answered for 12s";
+    check("disk-hangs", 20, |all| all[1].status.errors.push(hangs.into()));
     check("disk-low", 10, |all| all[1].told.room_bytes = Some(100_000_000));
     check("disk-slow", 10, |all| all[1].told.sync_ms = 150);
     check("backup-fails", 10, |all| all[0].told.backup_failures = 3);
