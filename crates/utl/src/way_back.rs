@@ -12,6 +12,7 @@ use cli::{
     exit::Failure,
     flag::{Flag, Flags, Kind},
 };
+use datadir::{Note, Superseded};
 use export::{EXPORTED_NAME, Files, Target};
 use membership::Membership;
 use storage::{
@@ -47,6 +48,11 @@ pub(crate) fn run(flags: &Flags, timeout: Timeout) -> Result<String, Failure> {
     let data_dir = Path::new(flags.text("data-dir"));
     let wal_dir = given("wal-dir").map_or_else(|| data_dir.join("member/wal"), PathBuf::from);
     let files = Files::new(Arc::new(OsFs), data_dir.join("member/snap"), wal_dir.clone());
+    // etcd does not know the mark, and would bring the old cluster back beside the recovered one.
+    if data_dir.join(Superseded::PATH).exists() {
+        let why = "the cluster was recovered without this member: see etcdutl rebuild --replace";
+        return Err(Failure::error(why));
+    }
     let database = open::find(data_dir)?;
     if !wal::Wal::exists(&OsFs, &wal_dir)? {
         let dir = wal_dir.display();
@@ -122,4 +128,25 @@ fn hand_to_owner(dir: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_a_recovery_left_behind_is_refused() {
+        static COMMAND: cli::Command = cli::Command::BASE.flags(&[
+            ALL_STOPPED,
+            TARGET,
+            Flag::new("data-dir", Kind::Text, ""),
+            Flag::new("wal-dir", Kind::Text, ""),
+        ]);
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("member")).unwrap();
+        fs::write(dir.path().join(Superseded::PATH), r#"{"by":1}"#).unwrap();
+        let words = [format!("--data-dir={}", dir.path().display()).into_bytes()];
+        let refused = run(&cli::parse(vec![&COMMAND], &words).unwrap().flags, None).unwrap_err();
+        assert!(refused.message.contains("recovered without this member"), "{refused}");
+    }
 }
