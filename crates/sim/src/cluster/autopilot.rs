@@ -4,10 +4,13 @@
 //! It removes none of those: the run ends well only if the autopilot does. Each step is also judged
 //! against what the world knows and the leader does not.
 
-use api::raftpb::{ConfChange, ConfChangeType};
+use api::{
+    oxetcdpb::replication::State,
+    raftpb::{ConfChange, ConfChangeType},
+};
 use member::{
-    autopilot::{Autopilot, Policy, Step},
-    lookout::{LOOK_MS, Lookout},
+    autopilot::{Autopilot, Policy, STABLE_MS, Step},
+    lookout::{LOOK_MS, Lookout, Standing},
 };
 use membership::{Member, Membership};
 use rand::Rng;
@@ -15,6 +18,7 @@ use replica::Input;
 
 use super::{
     pilots::{PATIENCE_MS, Pilots},
+    swarm::FaultKind,
     world::{Event, World, member_of},
 };
 
@@ -22,6 +26,8 @@ use super::{
 const SEEDS: u64 = 8;
 /// The election timeout of simulated members.
 const ELECTION_MS: u64 = 1_000;
+/// Faults that upset a quorum are so many times rarer, and one comes with every other step instead.
+const CALMER: u64 = 5;
 /// Time between two acts of the operator.
 const OPERATOR_US: u64 = 2_000_000;
 
@@ -31,6 +37,19 @@ impl World {
         if seed % SEEDS == 4 {
             self.pilots = Some(Pilots::default());
             self.after(0, Event::Look);
+            // It waits for seconds of calm: at their full rate, faults would end before it acts.
+            let swarm = &mut self.swarm;
+            let upsets = [
+                &mut swarm.crash_ms,
+                &mut swarm.blackout_ms,
+                &mut swarm.partition_ms,
+                &mut swarm.pause_ms,
+                &mut swarm.disk_failure_ms,
+                &mut swarm.full_disk_ms,
+                &mut swarm.transfer_ms,
+                &mut swarm.stop_ms,
+            ];
+            upsets.into_iter().flatten().for_each(|mean_ms| *mean_ms *= CALMER);
         }
     }
 
@@ -77,7 +96,10 @@ impl World {
         for learner in &learners {
             pilots.joined_at.entry(*learner).or_insert(status.positions.committed.0);
         }
-        let Some(step) = step else { return Ok(()) };
+        let Some(step) = step else {
+            self.tempt(&view);
+            return Ok(());
+        };
         pilots.judge(step, member, &learners, self.now_us)?;
         // Damage at another member is a second loss, which two voters would not survive.
         if self.is_replacing() && matches!(step, Step::RemoveDead(id) if !self.slots[&id.0].damaged)
@@ -92,7 +114,28 @@ impl World {
         self.members_changed_us = self.now_us;
         let change = ConfChange { id: self.id(), ..step.change() };
         let (term, members_at) = (status.term, status.members_at);
+        if self.faulty && self.rng.random() {
+            self.count("autopilot: steps met by a fault");
+            let kind = FaultKind::ALL[self.rng.random_range(0..FaultKind::ALL.len())];
+            let delay_us = 2 * self.delay();
+            self.after(delay_us, Event::Fault(kind));
+        }
         self.feed(member, Input::ChangeAsLeader { change, term, members_at })
+    }
+
+    /// Pauses a follower shortly before a learner is ready, for more or less than the autopilot waits.
+    /// Faults at random hardly ever meet that moment.
+    fn tempt(&mut self, view: &[Standing]) {
+        let halfway = STABLE_MS / 2 - LOOK_MS..STABLE_MS / 2;
+        let is_due = view.iter().any(|it| it.member.is_learner && halfway.contains(&it.stable_ms));
+        let follower = view.iter().find(|it| !it.member.is_learner && it.state == State::InSync);
+        if let Some(follower) =
+            follower.filter(|_| is_due && self.faulty && self.rng.random_bool(0.7))
+        {
+            self.count("autopilot: voters paused beside a learner");
+            let length_ms = self.rng.random_range(PATIENCE_MS / 2..PATIENCE_MS * 3 / 2);
+            self.slot(follower.member.id.0).paused_until_us = self.now_us + length_ms * 1000;
+        }
     }
 
     /// Loses a machine while nothing else has happened to the members, or adds a learner.
@@ -111,7 +154,7 @@ impl World {
             return Ok(());
         }
         let lost = voters.iter().any(|id| self.slots[id].gone);
-        let grows = self.faulty && voters.len() < 5 && self.rng.random_bool(0.3);
+        let grows = self.faulty && voters.len() < 6 && self.rng.random_bool(0.4);
         if self.members().len() > voters.len() || !(lost || grows) {
             return Ok(());
         }

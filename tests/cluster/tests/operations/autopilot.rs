@@ -45,7 +45,7 @@ fn a_learner_takes_the_place_of_a_dead_member() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs a real etcd: OXETCD_REFERENCE_ETCD"]
+#[ignore = "needs etcd 3.5 or newer: OXETCD_REFERENCE_ETCD"]
 fn members_of_etcd_bear_the_settings_and_are_replaced() -> Result<()> {
     let etcd = Binary::reference()?;
     let binaries = vec![Binary::under_test()?, etcd.clone(), etcd.clone(), etcd];
