@@ -10,7 +10,7 @@ use api::ids::MemberId;
 use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
-use crate::standing::{Peer, Position, Standing, State};
+use crate::standing::{Fault, Peer, Position, Standing, State};
 
 /// The choices of the operator.
 #[derive(Clone, Copy, Debug, Default)]
@@ -107,7 +107,8 @@ pub fn plan(found: &[Standing], wishes: Wishes, salt: u64) -> Result<Plan, Refus
     let members = members(found);
     let sound = || found.iter().filter(|one| one.fault.is_none());
     let voters = || members.iter().filter(|peer| !peer.is_learner);
-    let present = voters().filter(|peer| sound().any(|one| one.member == peer.id)).count();
+    let startable = || found.iter().filter(|one| matches!(one.fault, None | Some(Fault::Unopened)));
+    let present = voters().filter(|peer| startable().any(|one| one.member == peer.id)).count();
     if present > voters().count() / 2 && !wishes.force {
         return Err(Refusal::QuorumFound { found: present, voters: voters().count() });
     }

@@ -91,7 +91,7 @@ pub enum Fault {
     #[error("it has the CORRUPT alarm")]
     Alarm,
     /// A database lies there that the next start makes the store.
-    #[error("its database is not taken over yet: start it, which needs no quorum")]
+    #[error("its database is not taken over yet: start oxetcd on it, which needs no quorum")]
     Unopened,
 }
 

@@ -41,6 +41,7 @@ fn damaged_and_removed_members_are_passed_over_and_their_entries_are_named_as_lo
 #[test]
 fn a_quorum_of_data_dirs_needs_force_and_a_serving_cluster_is_never_recovered() {
     let mut found: Vec<Standing> = (1..=6).map(|id| at(id, 2, 9)).collect();
+    found[2].fault = Some(Fault::Unopened);
     let refusal = Refusal::QuorumFound { found: 3, voters: 5 };
     assert_eq!(plan(&found[..3], Wishes::default(), 1), Err(refusal));
     let force = Wishes { force: true, ..Wishes::default() };
