@@ -5,11 +5,82 @@
 //! behind an argument is found then, unless a switch stands before the argument: what follows a flag is
 //! taken for its value when the arguments are moved, switch or not.
 
+use std::{collections::VecDeque, fmt};
+
 use gotext::quote::quote;
 
 use super::flag::{Flag, Flags, Kind};
 
-/// What came of a command line.
+/// The words of a command line that are still to be read.
+pub type Words = VecDeque<Vec<u8>>;
+
+/// The flags of a program, and the place of their values.
+pub trait FlagSet {
+    /// One of the flags.
+    type Flag: Copy;
+
+    /// Looks a flag up by a name without dashes.
+    fn find(&self, name: &str) -> Option<Self::Flag>;
+
+    /// Whether the flag alone means `true`.
+    fn is_switch(flag: Self::Flag) -> bool;
+
+    /// Stores the value of a flag that was given as `name`, or says why it is no valid one.
+    fn set(&mut self, flag: Self::Flag, name: &str, value: &str) -> Result<(), String>;
+
+    /// Rewrites the next words, where a flag is expected, into a form that Go reads.
+    fn normalize(&mut self, _words: &mut Words) {}
+}
+
+/// A mistake in a command line. It is displayed in Go's words.
+#[derive(Debug)]
+pub enum Mistake {
+    /// No flag has this name.
+    Undefined(String),
+    /// Any other mistake, with its text.
+    Other(String),
+}
+
+impl fmt::Display for Mistake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Mistake::Undefined(name) => write!(f, "flag provided but not defined: -{name}"),
+            Mistake::Other(text) => f.write_str(text),
+        }
+    }
+}
+
+/// Takes flags from the front of `words`, up to the first argument, `--` or mistake.
+pub fn read<S: FlagSet>(flags: &mut S, words: &mut Words) -> Result<(), Mistake> {
+    let next = |words: &mut Words| Some(String::from_utf8_lossy(&words.pop_front()?).into_owned());
+    loop {
+        flags.normalize(words);
+        if !words.front().is_some_and(|word| word.len() > 1 && word[0] == b'-') {
+            return Ok(());
+        }
+        let Some(word) = next(words).filter(|word| word != "--") else { return Ok(()) };
+        let body = word.strip_prefix("--").unwrap_or(&word[1..]);
+        if body.starts_with(['-', '=']) {
+            return Err(Mistake::Other(format!("bad flag syntax: {word}")));
+        }
+        let (name, value) = match body.split_once('=') {
+            Some((name, value)) => (name, Some(value.to_owned())),
+            None => (body, None),
+        };
+        let flag = flags.find(name).ok_or_else(|| Mistake::Undefined(name.to_owned()))?;
+        let value = value
+            .or_else(|| if S::is_switch(flag) { Some("true".to_owned()) } else { next(words) })
+            .ok_or_else(|| Mistake::Other(format!("flag needs an argument: -{name}")))?;
+        flags.set(flag, name, &value).map_err(|why| {
+            Mistake::Other(match S::is_switch(flag) {
+                true => format!("invalid boolean value {} for -{name}: {why}", quote(&value)),
+                false => format!("invalid value {} for flag -{name}: {why}", quote(&value)),
+            })
+        })?;
+    }
+}
+
+/// The result of reading a command line by a table of flags.
 #[derive(Debug, Default)]
 pub struct Parsed {
     /// The flags.
@@ -26,30 +97,11 @@ pub struct Parsed {
 
 /// Reads a line whose flags stand before its arguments.
 pub fn parse(flags: Flags, words: &[Vec<u8>]) -> Parsed {
-    let mut parsed = Parsed { flags, ..Parsed::default() };
-    let mut seen = Vec::new();
-    let mut words = words.iter();
-    let mut rest = words.as_slice();
-    while let Some(word) = words.next() {
-        if word.len() < 2 || word[0] != b'-' {
-            break;
-        }
-        rest = words.as_slice();
-        if word == b"--" {
-            break;
-        }
-        match set(&mut parsed.flags, word, &mut words) {
-            Ok(name) => seen.push(name),
-            Err(error) => {
-                parsed.error = Some(error);
-                break;
-            }
-        }
-        rest = words.as_slice();
-    }
-    parsed.args = rest.to_vec();
-    parsed.twice = parsed.flags.all().find_map(|flag| twice(flag, &seen));
-    parsed
+    let mut given = Given { flags, names: Vec::new() };
+    let mut words = Words::from(words.to_vec());
+    let error = read(&mut given, &mut words).err().map(|mistake| mistake.to_string());
+    let twice = given.flags.all().find_map(|flag| twice(flag, &given.names));
+    Parsed { flags: given.flags, args: words.into(), before_dash: None, error, twice }
 }
 
 /// Reads a line whose flags may stand behind its arguments.
@@ -58,36 +110,30 @@ pub fn parse_reordered(flags: Flags, words: &[Vec<u8>]) -> Parsed {
     Parsed { before_dash, ..parse(flags, &words) }
 }
 
-/// Sets one flag; returns the name that it was given by.
-fn set(
-    flags: &mut Flags,
-    word: &[u8],
-    rest: &mut std::slice::Iter<'_, Vec<u8>>,
-) -> Result<String, String> {
-    let word = String::from_utf8_lossy(word);
-    let body = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).unwrap_or(&word);
-    if body.is_empty() || body.starts_with(['-', '=']) {
-        return Err(format!("bad flag syntax: {word}"));
+/// The flags of a table, and the names that they were given by.
+struct Given {
+    flags: Flags,
+    names: Vec<String>,
+}
+
+impl FlagSet for Given {
+    type Flag = &'static Flag;
+
+    fn find(&self, name: &str) -> Option<&'static Flag> {
+        self.flags.named(name)
     }
-    let (name, value) = match body.split_once('=') {
-        Some((name, value)) => (name, Some(value.to_owned())),
-        None => (body, None),
-    };
-    let flag = flags.named(name);
-    let flag = flag.ok_or_else(|| format!("flag provided but not defined: -{name}"))?;
-    let value = value
-        .or_else(|| flag.value_alone().map(str::to_owned))
-        .or_else(|| rest.next().map(|word| String::from_utf8_lossy(word).into_owned()))
-        .ok_or_else(|| format!("flag needs an argument: -{name}"))?;
-    flags.take(flag, &value).map_err(|why| {
-        let range = "value out of range";
-        let why = if why.ends_with(range) { range } else { "parse error" };
-        match flag.kind {
-            Kind::Bool => format!("invalid boolean value {} for -{name}: {why}", quote(&value)),
-            _ => format!("invalid value {} for flag -{name}: {why}", quote(&value)),
-        }
-    })?;
-    Ok(name.to_owned())
+
+    fn is_switch(flag: &Flag) -> bool {
+        matches!(flag.kind, Kind::Bool)
+    }
+
+    fn set(&mut self, flag: &'static Flag, name: &str, value: &str) -> Result<(), String> {
+        const RANGE: &str = "value out of range";
+        let taken = self.flags.take(flag, value);
+        taken.map_err(|why| if why.ends_with(RANGE) { RANGE } else { "parse error" })?;
+        self.names.push(name.to_owned());
+        Ok(())
+    }
 }
 
 fn twice(flag: &Flag, seen: &[String]) -> Option<String> {

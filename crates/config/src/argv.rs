@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use gotext::quote::quote;
+use cli::go::{self, FlagSet, Mistake, Words};
 
 use crate::flags::{self, Flag};
 use crate::log::Notice;
@@ -40,85 +40,70 @@ pub(crate) enum ArgvError {
 
 /// Reads the words behind the program's name.
 pub(crate) fn parse(words: &[String], config: &mut Config) -> Result<Argv, ArgvError> {
-    let mut argv = Argv::default();
-    let mut rest = words;
-    while let Some((word, behind)) = rest.split_first() {
-        if word.trim().is_empty() {
-            rest = behind;
-            continue;
+    let mut words: Words = words.iter().map(|word| word.as_bytes().to_vec()).collect();
+    let mut reading = Reading { config, argv: Argv::default() };
+    go::read(&mut reading, &mut words).map_err(|mistake| match &mistake {
+        Mistake::Undefined(name) if name == "help" || name == "h" => ArgvError::Help,
+        Mistake::Undefined(name) => {
+            let hint = similar::flag(name).map(|name| format!("; did you mean --{name}?"));
+            ArgvError::Mistake(format!("{mistake}{}", hint.unwrap_or_default()))
         }
-        let long_dash = word.strip_prefix(['\u{2013}', '\u{2014}', '\u{2212}']);
-        let word = match long_dash {
-            Some(name) => format!("--{}", name.trim_start_matches(['-', '\u{2013}', '\u{2014}'])),
-            None => word.clone(),
-        };
-        if word.len() < 2 || !word.starts_with('-') {
-            break;
-        }
-        rest = behind;
-        if word == "--" {
-            break;
-        }
-        let flag = parse_one(&word, &mut rest, config, &mut argv.notices)?;
-        argv.given.extend(flag.names_set());
-    }
-    argv.words = rest.to_vec();
-    Ok(argv)
+        Mistake::Other(_) => ArgvError::Mistake(mistake.to_string()),
+    })?;
+    Ok(Argv { words: words.iter().map(text).collect(), ..reading.argv })
 }
 
-fn parse_one(
-    word: &str,
-    rest: &mut &[String],
-    config: &mut Config,
-    notices: &mut Vec<Notice>,
-) -> Result<&'static Flag, ArgvError> {
-    let mistake = |text: String| Err(ArgvError::Mistake(text));
-    let name = word.strip_prefix("--").unwrap_or(&word[1..]);
-    if name.is_empty() || name.starts_with(['-', '=']) {
-        return mistake(format!("bad flag syntax: {word}"));
+fn text(word: impl AsRef<[u8]>) -> String {
+    String::from_utf8_lossy(word.as_ref()).into_owned()
+}
+
+/// A configuration that takes the values of flags.
+struct Reading<'a> {
+    config: &'a mut Config,
+    argv: Argv,
+}
+
+impl FlagSet for Reading<'_> {
+    type Flag = &'static Flag;
+
+    fn find(&self, name: &str) -> Option<&'static Flag> {
+        flags::find(name)
     }
-    // No flag has a blank in its name.
-    let (name, value) = match name.split_once(|c: char| c == '=' || c.is_whitespace()) {
-        Some((name, value)) => (name, Some(value)),
-        None => (name, None),
-    };
-    let Some(flag) = flags::find(name) else {
-        if name == "help" || name == "h" {
-            return Err(ArgvError::Help);
+
+    fn is_switch(flag: &Flag) -> bool {
+        flag.is_bool()
+    }
+
+    fn set(&mut self, flag: &'static Flag, name: &str, value: &str) -> Result<(), String> {
+        if let Some(meant) = flag.take(self.config, value).map_err(|why| why.to_string())? {
+            self.argv.notices.push(meant::notice("flag", name, value, &meant).early());
         }
-        let hint = similar::flag(name).map(|name| format!("; did you mean --{name}?"));
-        let hint = hint.unwrap_or_default();
-        return mistake(format!("flag provided but not defined: -{name}{hint}"));
-    };
-    let (text, is_bool) = match (value, rest.split_first()) {
-        (Some(value), _) => (value, flag.is_bool()),
-        (None, Some((next, behind))) if flag.is_bool() => match meant::boolean(next) {
-            Some(on) => {
-                *rest = behind;
+        self.argv.given.extend(flag.names_set());
+        Ok(())
+    }
+
+    fn normalize(&mut self, words: &mut Words) {
+        let mut texts = std::iter::from_fn(|| words.pop_front().map(text));
+        let Some(mut word) = texts.find(|word| !word.trim().is_empty()) else { return };
+        if let Some(name) = word.strip_prefix(['\u{2013}', '\u{2014}', '\u{2212}']) {
+            word = format!("--{}", name.trim_start_matches(['-', '\u{2013}', '\u{2014}']));
+        }
+        if word.starts_with('-') {
+            // No flag has a blank in its name.
+            word = word.replacen(|c: char| c == '=' || c.is_whitespace(), "=", 1);
+            let name = word.trim_start_matches('-');
+            if flags::find(name).is_some_and(Flag::is_bool)
+                && let Some(next) = words.front().map(text)
+                && let Some(on) = meant::boolean(&next)
+            {
                 let meant = format!("--{name}={on}");
-                notices.push(meant::notice("flag", name, next, &meant).early());
-                (if on { "true" } else { "false" }, true)
+                self.argv.notices.push(meant::notice("flag", name, &next, &meant).early());
+                words.pop_front();
+                word = format!("{word}={on}");
             }
-            None => ("true", true),
-        },
-        (None, None) if flag.is_bool() => ("true", true),
-        (None, Some((next, behind))) => {
-            *rest = behind;
-            (next.as_str(), false)
         }
-        (None, None) => return mistake(format!("flag needs an argument: -{name}")),
-    };
-    match flag.take(config, text) {
-        Ok(None) => {}
-        Ok(Some(meant)) => notices.push(meant::notice("flag", name, text, &meant).early()),
-        Err(error) if is_bool => {
-            return mistake(format!("invalid boolean value {} for -{name}: {error}", quote(text)));
-        }
-        Err(error) => {
-            return mistake(format!("invalid value {} for flag -{name}: {error}", quote(text)));
-        }
+        words.push_front(word.into_bytes());
     }
-    Ok(flag)
 }
 
 #[cfg(test)]
