@@ -2,13 +2,12 @@
 
 use std::{cell::OnceCell, path::Path, time::Duration};
 
-use http_body_util::{BodyExt, Full, Limited};
+use http1::{BodyError, Connection};
 use hyper::{
     Request,
     body::{Bytes, Incoming},
     header::{HOST, USER_AGENT},
 };
-use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{error::Error, url::Url};
@@ -110,25 +109,20 @@ async fn exchange(connector: &tls::Connector, ask: &Ask, bounds: Bounds) -> Resu
         _ => return Err(Error::HeaderTimeout),
     };
     let (head, body) = response.into_parts();
-    let body = timeout_at(deadline, Limited::new(body, BODY_BYTES_MAX).collect());
+    let body = timeout_at(deadline, http1::collect(body, BODY_BYTES_MAX));
     let body = body.await.map_err(|_| Error::Deadline)?;
-    let body = body.map_err(|error| match error.downcast::<hyper::Error>() {
-        Ok(_) => Error::other("unexpected EOF"),
-        Err(error) => Error::other(error.to_string()),
+    let body = body.map_err(|error| match error {
+        BodyError::Http(_) => Error::other("unexpected EOF"),
+        BodyError::TooLong(_) => Error::other(error.to_string()),
     })?;
-    Ok(Answer { status: head.status.as_u16(), headers: head.headers, body: body.to_bytes() })
+    Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
 }
 
 /// Opens a connection and sends the request on it; the answer's head.
 async fn send(connector: &tls::Connector, ask: &Ask) -> Result<hyper::Response<Incoming>, Error> {
     let stream = connect(connector, &ask.url).await?;
     let failed = |error: hyper::Error| Error::other(hyper_text(&error));
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
-    tokio::spawn(async move {
-        // Its end is told to the one who waits for the answer.
-        let _ = connection.await;
-    });
+    let mut sender = Connection::over(Box::new(stream)).await.map_err(failed)?.spawn();
     let mut request = Request::builder().method(ask.method).uri(ask.url.request_target());
     request = request.header(HOST, &ask.host).header(USER_AGENT, "etcdctl");
     if !ask.content_type.is_empty() {
@@ -138,7 +132,7 @@ async fn send(connector: &tls::Connector, ask: &Ask) -> Result<hyper::Response<I
         request = request.header("Authorization", &ask.authorization);
     }
     let body = ask.body.clone().unwrap_or_default();
-    let request = request.body(Full::new(Bytes::from(body)));
+    let request = request.body(http1::full(Bytes::from(body)));
     let request = request.map_err(|error| Error::other(error.to_string()))?;
     sender.send_request(request).await.map_err(failed)
 }

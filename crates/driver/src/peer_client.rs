@@ -10,17 +10,11 @@ pub mod hash_kv;
 pub mod lease;
 pub mod promote;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use bytes::{Bytes, BytesMut};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt, Full};
-use hyper::{
-    body::Incoming,
-    client::conn::http1::{self, SendRequest},
-};
-use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header};
+use http1::{BodyError, Connection, Pool, Sender};
 use thiserror::Error;
 use tokio::{runtime::Handle, task::JoinSet, time::timeout};
 use transport::{
@@ -31,17 +25,12 @@ use transport::{
 /// The cluster, in requests and answers.
 pub const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
 
-/// Idle connections kept per URL.
-const IDLE_MAX: usize = 16;
-
-type Connection = SendRequest<Full<Bytes>>;
-
 /// Asks other members.
 pub struct PeerClient {
     dial: Arc<dyn Dial>,
     /// Where connections live: they are kept for others than those that opened them.
     tasks: Handle,
-    idle: Mutex<BTreeMap<PeerUrl, Vec<Connection>>>,
+    pool: Pool<PeerUrl>,
 }
 
 /// A request to one URL of a member.
@@ -105,7 +94,7 @@ pub enum PeerError {
 impl PeerClient {
     /// Opens connections by `dial`, as tasks of the runtime `tasks`.
     pub fn new(dial: Arc<dyn Dial>, tasks: Handle) -> PeerClient {
-        PeerClient { dial, tasks, idle: Mutex::default() }
+        PeerClient { dial, tasks, pool: Pool::default() }
     }
 
     /// Sends one request and reads the whole answer.
@@ -117,64 +106,24 @@ impl PeerClient {
     async fn exchange(&self, ask: Ask<'_>) -> Result<Answer, PeerError> {
         let url: PeerUrl = ask.url.parse()?;
         let answer_max = ask.answer_max;
-        let mut request = request(&url, ask)?;
-        let (mut connection, response) = loop {
-            let Some(mut kept) = self.take_idle(&url) else {
-                let mut connection = self.open(&url).await?;
-                let response = connection.send_request(request).await?;
-                break (connection, response);
-            };
-            match kept.try_send_request(request).await {
-                Ok(response) => break (kept, response),
-                Err(mut error) => match error.take_message() {
-                    Some(unsent) => request = unsent,
-                    None => return Err(error.into_error().into()),
-                },
-            }
-        };
-        let answer = collect(response, answer_max).await?;
-        // Ready once the end of the answer has been seen; otherwise it is of no further use.
-        if connection.ready().await.is_ok() {
-            self.keep(url, connection);
-        }
-        Ok(answer)
-    }
-
-    fn take_idle(&self, url: &PeerUrl) -> Option<Connection> {
-        let mut idle = self.idle.lock();
-        let connections = idle.get_mut(url)?;
-        connections.retain(|connection| !connection.is_closed());
-        let taken = connections.pop();
-        if taken.is_none() {
-            idle.remove(url);
-        }
-        taken
-    }
-
-    fn keep(&self, url: PeerUrl, connection: Connection) {
-        let mut idle = self.idle.lock();
-        // Those to members that have gone or moved would otherwise stay for ever.
-        idle.retain(|_, connections| {
-            connections.retain(|connection| !connection.is_closed());
-            !connections.is_empty()
-        });
-        let connections = idle.entry(url).or_default();
-        if connections.len() < IDLE_MAX {
-            connections.push(connection);
-        }
+        let (response, busy) = self.pool.send(&url, request(&url, ask)?, self.open(&url)).await?;
+        let (head, body) = response.into_parts();
+        let body = http1::collect(body, answer_max).await.map_err(|error| match error {
+            BodyError::Http(error) => PeerError::Http(error),
+            BodyError::TooLong(max) => PeerError::TooLong(max),
+        })?;
+        busy.release();
+        Ok(Answer { status: head.status, headers: head.headers, body })
     }
 
     /// Opens a connection whose socket and task belong to `tasks`, not to the caller's thread. Gives up
     /// when the caller does.
-    async fn open(&self, url: &PeerUrl) -> Result<Connection, PeerError> {
-        let (dial, url, tasks) = (self.dial.clone(), url.clone(), self.tasks.clone());
+    async fn open(&self, url: &PeerUrl) -> Result<Sender, PeerError> {
+        let (dial, url) = (self.dial.clone(), url.clone());
         let mut opening = JoinSet::new();
         let open = async move {
             let io = dial.dial(&url).await?;
-            let (sender, connection) = http1::Builder::new().handshake(TokioIo::new(io)).await?;
-            // How it ended is told by the request under way, if there is one.
-            tasks.spawn(async move { connection.await.ok() });
-            Ok(sender)
+            Ok(Connection::over(Box::new(io)).await?.spawn())
         };
         opening.spawn_on(open, &self.tasks);
         let opened = opening.join_next().await.expect("there is one task");
@@ -182,28 +131,15 @@ impl PeerClient {
     }
 }
 
-fn request(url: &PeerUrl, ask: Ask<'_>) -> Result<Request<Full<Bytes>>, PeerError> {
+fn request(url: &PeerUrl, ask: Ask<'_>) -> Result<Request<http1::Body>, PeerError> {
     // A Unix socket has no host.
     let host = if url.scheme().is_unix() { "localhost" } else { url.authority() };
     let host = HeaderValue::from_str(host).map_err(http::Error::from)?;
     let mut request =
-        Request::builder().method(ask.method).uri(ask.path).body(Full::new(ask.body))?;
+        Request::builder().method(ask.method).uri(ask.path).body(http1::full(ask.body))?;
     *request.headers_mut() = ask.headers;
     request.headers_mut().insert(header::HOST, host);
     Ok(request)
-}
-
-async fn collect(response: Response<Incoming>, max: usize) -> Result<Answer, PeerError> {
-    let (head, mut rest) = response.into_parts();
-    let mut body = BytesMut::new();
-    while let Some(frame) = rest.frame().await {
-        let Ok(data) = frame?.into_data() else { continue };
-        if body.len() + data.len() > max {
-            return Err(PeerError::TooLong(max));
-        }
-        body.extend_from_slice(&data);
-    }
-    Ok(Answer { status: head.status, headers: head.headers, body: body.freeze() })
 }
 
 #[cfg(test)]

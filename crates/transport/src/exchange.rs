@@ -1,38 +1,19 @@
-//! One HTTP/1.1 connection of a client, driven by the task that uses it: no second task, so that
-//! bytes which arrive wake their reader directly.
+//! Requests to a peer over one HTTP/1.1 connection, with the peer protocol's limits and errors.
 
-use std::{future::Future, io, pin::Pin, time::Duration};
+use std::{io, time::Duration};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http::{Request, Response, header};
-use http_body_util::{BodyExt, combinators::UnsyncBoxBody};
-use hyper::{
-    body::Incoming,
-    client::conn::http1::{self, Connection, SendRequest},
-};
-use hyper_util::rt::TokioIo;
+use http1::{Body, BodyError, Connection};
+use hyper::body::Incoming;
 
-use crate::{
-    config::Config,
-    dial::{BoxIo, dial},
-    io::WriteDeadline,
-    url::PeerUrl,
-};
-
-/// The body of a request.
-pub(crate) type RequestBody = UnsyncBoxBody<Bytes, io::Error>;
+use crate::{config::Config, dial::dial, io::WriteDeadline, url::PeerUrl};
 
 /// The largest body that is read of an answer which is not a stream.
 pub(crate) const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
-/// An open connection. Between requests nobody looks at it.
-pub(crate) struct Exchange {
-    sender: SendRequest<RequestBody>,
-    connection: Option<Driven>,
-}
-
-/// The half of a connection that reads and writes.
-type Driven = Pin<Box<Connection<TokioIo<WriteDeadline<BoxIo>>, RequestBody>>>;
+/// An open connection to a peer.
+pub(crate) struct Exchange(Connection);
 
 /// The connection broke or the peer does not speak HTTP.
 #[derive(Debug, thiserror::Error)]
@@ -78,24 +59,15 @@ impl Exchange {
         stalled: Duration,
     ) -> Result<Exchange, ExchangeError> {
         let io = dial(&*config.dial, url, config.timing.fresh_dial).await?;
-        let io = TokioIo::new(WriteDeadline::new(io, stalled));
-        let (sender, connection) = http1::Builder::new().handshake(io).await?;
-        Ok(Exchange { sender, connection: Some(Box::pin(connection)) })
+        Ok(Exchange(Connection::over(Box::new(WriteDeadline::new(io, stalled))).await?))
     }
 
     /// Sends `request` and waits for the head of the answer.
     pub(crate) async fn send(
         &mut self,
-        request: Request<RequestBody>,
+        request: Request<Body>,
     ) -> Result<Response<Incoming>, ExchangeError> {
-        let mut answer = std::pin::pin!(self.sender.send_request(request));
-        loop {
-            tokio::select! {
-                biased;
-                answered = &mut answer => return Ok(answered?),
-                () = drive(&mut self.connection), if self.connection.is_some() => {}
-            }
-        }
+        Ok(self.0.send(request).await?)
     }
 
     /// The next bytes of a body; `None` at its end.
@@ -103,45 +75,23 @@ impl Exchange {
         &mut self,
         body: &mut Incoming,
     ) -> Option<Result<Bytes, ExchangeError>> {
-        loop {
-            let frame = tokio::select! {
-                biased;
-                () = drive(&mut self.connection), if self.connection.is_some() => continue,
-                frame = body.frame() => frame?,
-            };
-            match frame.map(hyper::body::Frame::into_data) {
-                Ok(Ok(bytes)) => return Some(Ok(bytes)),
-                Ok(Err(_trailers)) => {}
-                Err(error) => return Some(Err(error.into())),
-            }
-        }
+        Some(self.0.chunk(body).await?.map_err(Into::into))
     }
 
     /// The whole body of an answer, cut off where it is too long to be one of a member.
-    pub(crate) async fn collect(&mut self, mut body: Incoming) -> Result<Bytes, ExchangeError> {
-        let mut all = BytesMut::new();
-        while let Some(chunk) = self.chunk(&mut body).await {
-            let chunk = chunk?;
-            if all.len() + chunk.len() > ANSWER_BYTES_MAX {
-                let reason = "the answer of a peer is too long";
-                return Err(io::Error::new(io::ErrorKind::InvalidData, reason).into());
+    pub(crate) async fn collect(&mut self, body: Incoming) -> Result<Bytes, ExchangeError> {
+        self.0.collect(body, ANSWER_BYTES_MAX).await.map_err(|error| match error {
+            BodyError::Http(error) => error.into(),
+            BodyError::TooLong(_) => {
+                io::Error::new(io::ErrorKind::InvalidData, "the answer of a peer is too long")
+                    .into()
             }
-            all.extend_from_slice(&chunk);
-        }
-        Ok(all.freeze())
+        })
     }
 
     /// True when the connection can take another request, as far as one can tell without asking.
     pub(crate) fn is_reusable(&self) -> bool {
-        self.connection.is_some() && !self.sender.is_closed()
-    }
-}
-
-/// Reads and writes until the connection ends. Why it ended is told by the request under way.
-async fn drive(connection: &mut Option<Driven>) {
-    if let Some(open) = connection {
-        let _told_by_the_request = open.as_mut().await;
-        *connection = None;
+        self.0.is_reusable()
     }
 }
 
@@ -150,8 +100,8 @@ pub(crate) fn request(
     method: http::Method,
     url: &PeerUrl,
     path: &str,
-    body: RequestBody,
-) -> Result<Request<RequestBody>, ExchangeError> {
+    body: Body,
+) -> Result<Request<Body>, ExchangeError> {
     // A Unix socket has no host; Go sends its path, which is no valid header.
     let host = if url.scheme().is_unix() { "localhost" } else { url.authority() };
     Request::builder()
@@ -160,14 +110,4 @@ pub(crate) fn request(
         .header(header::HOST, host)
         .body(body)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error).into())
-}
-
-/// A body without bytes.
-pub(crate) fn no_body() -> RequestBody {
-    http_body_util::Empty::new().map_err(|never| match never {}).boxed_unsync()
-}
-
-/// A body of known bytes.
-pub(crate) fn full_body(bytes: Bytes) -> RequestBody {
-    http_body_util::Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }

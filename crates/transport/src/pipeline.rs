@@ -16,7 +16,7 @@ use tokio::{
 
 use crate::{
     config::{Config, PIPELINE_CONNECTIONS, PIPELINE_MESSAGES_MAX},
-    exchange::{Exchange, ExchangeError, full_body, within},
+    exchange::{Exchange, ExchangeError, within},
     post::{PostError, check_answer, post_request},
     quiet::Quiet,
     sink::Sink,
@@ -134,7 +134,7 @@ impl Worker {
         message: Bytes,
     ) -> Result<(), PostError> {
         let config = self.pipe.config.clone();
-        let body = full_body(message);
+        let body = http1::full(message);
         let request = post_request(&config, url, PATH, "application/protobuf", body)?;
         let limit = config.timing.post;
         let (answer, body) = within(limit, "read", exchange.send(request)).await?.into_parts();

@@ -4,7 +4,7 @@ use http::{Method, Request, StatusCode, header, response};
 
 use crate::{
     config::Config,
-    exchange::{ExchangeError, RequestBody, request},
+    exchange::{ExchangeError, request},
     headers,
     pipeline::Pipe,
     sink::advice_on_mismatch,
@@ -37,8 +37,8 @@ pub(crate) fn post_request(
     url: &PeerUrl,
     path: &str,
     content_type: &'static str,
-    body: RequestBody,
-) -> Result<Request<RequestBody>, ExchangeError> {
+    body: http1::Body,
+) -> Result<Request<http1::Body>, ExchangeError> {
     let mut request = request(Method::POST, url, path, body)?;
     headers::of_request(config, request.headers_mut());
     let content_type = header::HeaderValue::from_static(content_type);

@@ -12,7 +12,7 @@ use tokio::time::{Instant, interval_at, sleep};
 
 use crate::{
     config::Config,
-    exchange::{Exchange, ExchangeError, no_body, request, within},
+    exchange::{Exchange, ExchangeError, request, within},
     stats::PeerStats,
     url::PeerUrl,
 };
@@ -140,7 +140,7 @@ impl Prober {
     /// The time that the peer's clock shows; `None` when its answer is no such thing.
     async fn ask(&mut self) -> Result<Option<i128>, ExchangeError> {
         let (config, url) = (&self.config, &self.urls[self.at]);
-        let request = request(Method::GET, url, PATH, no_body())?;
+        let request = request(Method::GET, url, PATH, http1::empty())?;
         let mut exchange = match self.kept.take().filter(Exchange::is_reusable) {
             Some(exchange) => exchange,
             None => Exchange::open(config, url).await?,

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::{
     codec::{self, Input, MessageDecoder, MsgAppV2Decoder},
     config::Config,
-    exchange::{Exchange, ExchangeError, no_body, request, within},
+    exchange::{Exchange, ExchangeError, request, within},
     headers,
     inbound::Inbound,
     quiet::Quiet,
@@ -140,7 +140,7 @@ impl Reader {
     async fn ask(&self, url: &crate::url::PeerUrl) -> Result<(Exchange, Incoming), DialError> {
         let config = &self.config;
         let path = format!("{}/{}", self.kind.path(), config.member);
-        let mut request = request(Method::GET, url, &path, no_body())?;
+        let mut request = request(Method::GET, url, &path, http1::empty())?;
         headers::of_request(config, request.headers_mut());
         request.headers_mut().insert(headers::RAFT_TO, headers::id_value(self.peer.0));
         let mut exchange = Exchange::open(config, url).await?;

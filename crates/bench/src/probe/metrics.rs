@@ -1,17 +1,13 @@
 //! The few figures wanted of a server's `/metrics` (Prometheus text format over HTTP/1).
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use std::time::Duration;
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
-    time::timeout,
-};
+use tokio::{net::TcpStream, time::timeout};
 
 /// A server that takes longer has no metrics for us.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest answer that is read.
-const ANSWER_MAX_BYTES: u64 = 16 * 1024 * 1024;
+const ANSWER_MAX_BYTES: usize = 16 * 1024 * 1024;
 
 /// Counters of the server's disk work.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -40,25 +36,18 @@ pub(crate) async fn scrape(authority: &str) -> Result<DiskMetrics> {
     let answer = timeout(SCRAPE_TIMEOUT, get(authority, "/metrics"))
         .await
         .context("scrape /metrics in time")??;
-    disk_metrics(body(&answer)?).context("read the write-ahead log's metrics")
+    disk_metrics(&answer).context("read the write-ahead log's metrics")
 }
 
-/// An HTTP/1.0 GET: the answer is unchunked and ends with the connection.
+/// Returns the body of an answer with status 200.
 async fn get(authority: &str, path: &str) -> Result<String> {
-    let mut stream = TcpStream::connect(authority).await.context("connect for /metrics")?;
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {authority}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    stream.take(ANSWER_MAX_BYTES).read_to_end(&mut answer).await?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
-}
-
-/// The body of an answer with status 200.
-fn body(answer: &str) -> Result<&str> {
-    let Some((head, body)) = answer.split_once("\r\n\r\n") else { bail!("answer without a head") };
-    let status = head.split_ascii_whitespace().nth(1).unwrap_or_default();
-    ensure!(status == "200", "HTTP status {status:?}");
-    Ok(body)
+    let stream = TcpStream::connect(authority).await.context("connect for /metrics")?;
+    let mut connection = http1::Connection::over(Box::new(stream)).await?;
+    let request = http::Request::get(path).header(http::header::HOST, authority);
+    let answer = connection.send(request.body(http1::empty())?).await?;
+    ensure!(answer.status() == 200, "HTTP status {}", answer.status());
+    let body = connection.collect(answer.into_body(), ANSWER_MAX_BYTES).await?;
+    Ok(String::from_utf8_lossy(&body).into_owned())
 }
 
 fn disk_metrics(text: &str) -> Option<DiskMetrics> {
@@ -99,12 +88,5 @@ etcd_disk_backend_commit_duration_seconds_count 1.2e+06
         let earlier =
             DiskMetrics { wal_syncs: 2.0, wal_sync_seconds: 0.0025, backend_commits: 1.0 };
         assert_eq!(wanted.since(earlier).wal_syncs, 10.0);
-    }
-
-    #[test]
-    fn a_head_is_checked() {
-        assert_eq!(body("HTTP/1.0 200 OK\r\nA: b\r\n\r\nx 1\n").expect("200"), "x 1\n");
-        assert!(body("HTTP/1.1 404 Not Found\r\n\r\n").is_err());
-        assert!(body("x").is_err());
     }
 }

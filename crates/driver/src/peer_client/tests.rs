@@ -92,7 +92,7 @@ async fn a_connection_that_was_closed_is_replaced() {
     for _ in 0..3 {
         client.ask(ask(&url, SECOND)).await.unwrap();
         // Until this side has noticed.
-        while client.idle.lock().values().flatten().any(|kept| !kept.is_closed()) {
+        while !client.pool.servers().is_empty() {
             tokio::task::yield_now().await;
         }
     }
@@ -160,8 +160,7 @@ async fn connections_that_were_closed_are_forgotten() {
     client.ask(ask(&gone, SECOND * 10)).await.unwrap();
     for _ in 0..1000 {
         client.ask(ask(&stays, SECOND * 10)).await.unwrap();
-        let idle = client.idle.lock().keys().cloned().collect::<Vec<_>>();
-        if idle == [stays.parse().unwrap()] {
+        if client.pool.servers() == [stays.parse().unwrap()] {
             return;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;

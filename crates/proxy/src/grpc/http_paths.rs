@@ -11,8 +11,6 @@ use client::{
 };
 use front::reply::{go_error, method_not_allowed, reply};
 use http::{Method, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper_util::rt::TokioIo;
 use rand::seq::IndexedRandom as _;
 use tonic::body::Body;
 
@@ -100,14 +98,10 @@ async fn scrape(connector: &tls::Connector, endpoint: &Endpoint, encrypted: bool
         Security::Optional | Security::Plain => tls::Scheme::Plain,
     };
     let stream = connector.connect(scheme, host, port.parse().ok()?).await.ok()?;
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.ok()?;
-    let driver = tokio::spawn(connection);
+    let mut connection = http1::Connection::over(Box::new(stream)).await.ok()?;
     let request = Request::get("/metrics").header(header::HOST, &endpoint.authority);
-    let response = sender.send_request(request.body(Empty::<Bytes>::new()).ok()?).await.ok()?;
-    let body = Limited::new(response.into_body(), SCRAPE_MAX).collect().await.ok()?;
-    driver.abort();
-    Some(body.to_bytes())
+    let response = connection.send(request.body(http1::empty()).ok()?).await.ok()?;
+    connection.collect(response.into_body(), SCRAPE_MAX).await.ok()
 }
 
 /// What there is of `/debug/pprof/`: no profiles of Go's runtime, which this program has not.
