@@ -160,6 +160,11 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
+    /// The port of clients.
+    pub(crate) fn client(self) -> u16 {
+        self.client
+    }
+
     /// Two ports that are free now.
     pub(crate) fn free() -> Result<Self> {
         let listen = || TcpListener::bind(("127.0.0.1", 0)).context("find a free port");

@@ -98,7 +98,8 @@ pub(crate) struct CompareArgs {
     /// Names of the workloads to run, with commas between [default: all].
     #[arg(long, value_delimiter = ',')]
     pub(crate) workloads: Vec<String>,
-    /// A workload of your own as `name=verb --option ...`; may be repeated.
+    /// A workload of your own as `name=verb --option ...`; may be repeated. `cluster` before the verb
+    /// runs it on three members, `tls` over mutual TLS.
     #[arg(long = "workload")]
     pub(crate) own: Vec<String>,
     /// Print the names of the workloads and what they run.

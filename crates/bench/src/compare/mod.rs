@@ -4,6 +4,7 @@
 //! a slow drift of the machine falls on both alike.
 
 pub(crate) mod machine;
+mod mutual_tls;
 pub(crate) mod quiet;
 pub(crate) mod run;
 pub(crate) mod table;

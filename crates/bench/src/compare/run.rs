@@ -3,7 +3,9 @@
 use crate::{
     args::compare::{CompareArgs, FillArgs},
     compare::{
-        machine, quiet, table,
+        machine,
+        mutual_tls::MutualTls,
+        quiet, table,
         workloads::{self, Kind, Workload},
     },
     launch::{Home, Ports, Program, Server},
@@ -138,9 +140,8 @@ async fn run_once(
         error: None,
     };
     let outcome = match &workload.kind {
-        Kind::Load(verb) | Kind::Cluster(verb) => {
-            let members = if matches!(workload.kind, Kind::Cluster(_)) { 3 } else { 1 };
-            load(args, verb, server, members).await.map(|report| {
+        Kind::Load(verb) | Kind::Cluster(verb) | Kind::Tls(verb) => {
+            load(args, verb, server, &workload.kind).await.map(|report| {
                 let figures = Figures::of_report(&report);
                 result.report = Some(report);
                 figures
@@ -174,15 +175,20 @@ async fn load(
     args: &CompareArgs,
     verb: &crate::args::Verb,
     program: &Program,
-    members: usize,
+    kind: &Kind,
 ) -> Result<Report> {
-    let roomy = program.with_room();
-    let program = if verb.load().beside.is_some() { &roomy } else { program };
+    let members = if matches!(kind, Kind::Cluster(_)) { 3 } else { 1 };
+    let mut program =
+        if verb.load().beside.is_some() { program.with_room() } else { program.clone() };
     let ports = (0..members).map(|_| Ports::free()).collect::<Result<Vec<_>>>()?;
+    let tls = matches!(kind, Kind::Tls(_)).then(MutualTls::new).transpose()?;
+    if let Some(tls) = &tls {
+        tls.serve(&mut program, ports[0]);
+    }
     let mut servers = Vec::new();
     for index in 0..members {
         let home = Home::create(&args.host)?;
-        servers.push((Server::start_member(program, &home, &ports, index)?, home));
+        servers.push((Server::start_member(&program, &home, &ports, index)?, home));
     }
     for (server, home) in &mut servers {
         server.ready(home).await?;
@@ -190,6 +196,9 @@ async fn load(
     let mut verb = verb.clone();
     let load = verb.load_mut();
     load.endpoints = servers.iter().map(|(server, _)| server.endpoint().clone()).collect();
+    if let Some(tls) = &tls {
+        tls.connect(load)?;
+    }
     load.server_pid = servers.iter().map(|(server, _)| server.pid()).collect();
     load.warmup = args.warmup;
     if load.total.is_none() && load.duration.is_none() {

@@ -29,6 +29,8 @@ pub(crate) enum Kind {
     },
     /// A load on three members.
     Cluster(Box<Verb>),
+    /// A load over mutual TLS.
+    Tls(Box<Verb>),
 }
 
 /// Names and command lines of the loads. Numbers of clients and connections of `put` are those of
@@ -120,6 +122,13 @@ const LOADS: &[(&str, &str)] = &[
     ("lease-grant", "lease-grant --clients 100 --connections 10"),
     ("keepalive-100", "lease-keepalive --clients 100 --connections 10"),
     ("keepalive", "lease-keepalive --clients 1000 --connections 10"),
+    ("tls-put-100", "tls put --clients 100 --connections 10 --val-size 256"),
+    ("tls-range-l-100", "tls range --fill --key-space-size 10000 --clients 100 --connections 10"),
+    (
+        "tls-list-10k",
+        "tls range --fill --key-space-size 10000 --val-size 1024 --span 10000 --clients 1 \
+         --connections 1",
+    ),
 ];
 
 /// Names of the workloads that are no loads.
@@ -175,16 +184,17 @@ fn workload(name: &str, line: &str) -> Result<Workload> {
             cold: line.contains("--cold"),
         },
         line => {
-            let (line, cluster) = match line.strip_prefix("cluster ") {
-                Some(line) => (line, true),
-                None => (line, false),
+            let (kind, line): (fn(_) -> _, _) = match line.split_once(' ') {
+                Some(("cluster", line)) => (Kind::Cluster, line),
+                Some(("tls", line)) => (Kind::Tls, line),
+                _ => (Kind::Load, line),
             };
             let words = std::iter::once("bench").chain(line.split_whitespace());
             let cli = Cli::try_parse_from(words).with_context(|| format!("workload {name:?}"))?;
             let Command::Verb(verb) = cli.command else {
                 bail!("workload {name:?}: {line:?} is no load");
             };
-            if cluster { Kind::Cluster(Box::new(verb)) } else { Kind::Load(Box::new(verb)) }
+            kind(Box::new(verb))
         }
     };
     Ok(Workload { name: name.to_owned(), kind })

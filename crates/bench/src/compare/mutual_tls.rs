@@ -1,0 +1,53 @@
+//! Mutual TLS between the load generator and a server that it starts, as Kubernetes has it.
+
+use std::{fs, path::PathBuf};
+
+use anyhow::{Context as _, Result, anyhow};
+use tempfile::TempDir;
+
+use crate::{
+    args::load::LoadArgs,
+    grpc::endpoint::Endpoint,
+    launch::{Ports, Program},
+};
+
+/// A port for TLS, and one certificate that both sides show and trust.
+pub(crate) struct MutualTls {
+    url: String,
+    cert: PathBuf,
+    key: PathBuf,
+    _folder: TempDir,
+}
+
+impl MutualTls {
+    /// Picks the port and makes the certificate.
+    pub(crate) fn new() -> Result<Self> {
+        let folder = tempfile::tempdir().context("create a folder for certificates")?;
+        let url = format!("https://127.0.0.1:{}", Ports::free()?.client());
+        let (cert, key) = (folder.path().join("cert.pem"), folder.path().join("key.pem"));
+        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+        fs::write(&cert, made.cert.pem())?;
+        fs::write(&key, made.signing_key.serialize_pem())?;
+        Ok(Self { url, cert, key, _folder: folder })
+    }
+
+    /// Has a server listen on the port, too. Its plain port stays, for the wait until it serves.
+    pub(crate) fn serve(&self, program: &mut Program, ports: Ports) {
+        program.args.extend([
+            format!("--listen-client-urls=http://127.0.0.1:{},{}", ports.client(), self.url),
+            format!("--cert-file={}", self.cert.display()),
+            format!("--key-file={}", self.key.display()),
+            format!("--trusted-ca-file={}", self.cert.display()),
+            "--client-cert-auth".to_owned(),
+        ]);
+    }
+
+    /// Sends a load to the port.
+    pub(crate) fn connect(&self, load: &mut LoadArgs) -> Result<()> {
+        load.endpoints = vec![Endpoint::parse(&self.url).map_err(|why| anyhow!("{why}"))?];
+        load.security.cacert = Some(self.cert.clone());
+        load.security.cert = Some(self.cert.clone());
+        load.security.key = Some(self.key.clone());
+        Ok(())
+    }
+}
