@@ -35,7 +35,7 @@ impl Answer {
         if (has_ended || self.body.is_end_stream())
             && let Some(connection) = self.connection.take()
         {
-            connection.rest();
+            connection.release();
         }
     }
 }

@@ -1,23 +1,14 @@
-//! Connections that are kept for the next request.
+//! Connects to the servers of buckets, directly or through a proxy.
 
-use std::{sync::Arc, time::Duration};
+use std::io;
 
 use http::{HeaderValue, Response, Uri, uri::Scheme};
-use hyper::{body::Incoming, client::conn::http1::SendRequest};
-use hyper_util::rt::TokioIo;
+use http_body_util::BodyExt as _;
+use http1::{Connection, Sender};
+use hyper::body::Incoming;
 use object_store::client::HttpRequestBody;
-use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use crate::requests::{Failure, proxy::Proxy};
-
-/// Connections that are kept at most.
-const IDLE_MAX: usize = 8;
-/// How long one is kept. Servers and what stands in between close them without a word after a while,
-/// and a request that is sent then waits for its time limit.
-const IDLE_FOR: Duration = Duration::from_secs(15);
-
-type Sender = SendRequest<HttpRequestBody>;
 
 /// The other end of connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,81 +34,35 @@ impl Origin {
     }
 }
 
-struct Idle {
-    origin: Origin,
-    sender: Sender,
-    since: Instant,
-}
-
 /// Opens connections and keeps them.
 pub(super) struct Pool {
     connector: tls::Connector,
     proxy: Option<Proxy>,
-    idle: Arc<Mutex<Vec<Idle>>>,
+    idle: http1::Pool<Origin>,
 }
 
 /// A connection with an answer under way.
-pub(super) struct Busy {
-    origin: Origin,
-    sender: Sender,
-    idle: Arc<Mutex<Vec<Idle>>>,
-}
+pub(super) type Busy = http1::Busy<Origin>;
 
-impl Busy {
-    /// Keeps the connection: its answer has been read.
-    pub(super) fn rest(self) {
-        let mut idle = self.idle.lock();
-        if idle.len() == IDLE_MAX {
-            idle.remove(0);
-        }
-        idle.push(Idle { origin: self.origin, sender: self.sender, since: Instant::now() });
+impl From<hyper::Error> for Failure {
+    fn from(error: hyper::Error) -> Failure {
+        Failure::cut(&error)
     }
 }
 
 impl Pool {
     pub(super) fn new(connector: tls::Connector, proxy: Option<Proxy>) -> Pool {
-        Pool { connector, proxy, idle: Arc::default() }
+        Pool { connector, proxy, idle: http1::Pool::default() }
     }
 
     /// Sends a request over a connection that is kept, or over a new one.
     pub(super) async fn send(
         &self,
         origin: &Origin,
-        mut request: http::Request<HttpRequestBody>,
+        request: http::Request<HttpRequestBody>,
     ) -> Result<(Response<Incoming>, Busy), Failure> {
-        loop {
-            let kept = self.kept(origin).await;
-            let is_kept = kept.is_some();
-            let mut sender = match kept {
-                Some(sender) => sender,
-                None => self.open(origin).await?,
-            };
-            match sender.try_send_request(request).await {
-                Ok(response) => {
-                    let idle = self.idle.clone();
-                    return Ok((response, Busy { origin: origin.clone(), sender, idle }));
-                }
-                Err(mut error) => match error.take_message() {
-                    // The server had closed it: nothing was sent.
-                    Some(unsent) if is_kept => request = unsent,
-                    _ => return Err(Failure::cut(error.error())),
-                },
-            }
-        }
-    }
-
-    async fn kept(&self, origin: &Origin) -> Option<Sender> {
-        loop {
-            let mut sender = {
-                let mut idle = self.idle.lock();
-                idle.retain(|idle| idle.since.elapsed() < IDLE_FOR && !idle.sender.is_closed());
-                let at = idle.iter().rposition(|idle| idle.origin == *origin)?;
-                idle.remove(at).sender
-            };
-            if sender.ready().await.is_ok() {
-                return Some(sender);
-            }
-        }
+        let request = request.map(|body| body.map_err(io::Error::other).boxed_unsync());
+        self.idle.send(origin, request, self.open(origin)).await
     }
 
     async fn open(&self, origin: &Origin) -> Result<Sender, Failure> {
@@ -133,10 +78,6 @@ impl Pool {
             tls::Error::Handshake(_) => Failure::Certificate(error.to_string()),
             error => Failure::Unreached(error.to_string()),
         })?;
-        let shaken = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-        let (sender, connection) = shaken.map_err(|error| Failure::cut(&error))?;
-        // Its errors are those of the request that is under way.
-        tokio::spawn(async move { drop(connection.await) });
-        Ok(sender)
+        Ok(Connection::over(Box::new(stream)).await?.spawn())
     }
 }
