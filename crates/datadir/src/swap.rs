@@ -5,7 +5,7 @@
 
 use std::{
     fs,
-    os::unix::fs::DirBuilderExt,
+    os::unix::fs::{DirBuilderExt, MetadataExt},
     path::{Path, PathBuf},
 };
 
@@ -82,8 +82,24 @@ impl DataDir {
 }
 
 impl Held {
+    /// Refuses folders that a rename would fail on, or would move to another disk.
+    pub fn check_exchangeable(&self) -> Result<()> {
+        for folder in [self.dir.member(), self.dir.wal.clone()] {
+            let folder: PathBuf = folder.components().collect();
+            let Ok(own) = folder.symlink_metadata() else { continue };
+            ensure!(
+                !own.is_symlink()
+                    && own.dev() == folder.join("..").metadata().at("stat", &folder)?.dev(),
+                "{} is a link or a mount point, and cannot be exchanged: move its files to a plain folder",
+                folder.display()
+            );
+        }
+        Ok(())
+    }
+
     /// Begins new folders, with an empty `snap`.
     pub fn stage(&self) -> Result<Staged<'_>> {
+        self.check_exchangeable()?;
         self.dir.clear_staged()?;
         let staged = Staged(&self.dir);
         let snap = staged.snap();
@@ -154,6 +170,17 @@ mod tests {
             fs::create_dir_all(folder).unwrap();
             fs::write(folder.join("file"), text).unwrap();
         }
+    }
+
+    #[test]
+    fn a_log_behind_a_link_is_refused_before_anything_changes() {
+        let top = tempfile::tempdir().unwrap();
+        let (root, wal) = (top.path().join("data"), top.path().join("log"));
+        fill([&root.join("member/snap"), &wal], "old");
+        std::os::unix::fs::symlink(&wal, root.join("member/wal")).unwrap();
+        let dir = DataDir::new(&root, None);
+        let refusal = dir.hold().unwrap().stage().err().unwrap();
+        assert!(refusal.to_string().contains("is a link") && !dir.is_in_repair());
     }
 
     #[test]

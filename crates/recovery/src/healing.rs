@@ -151,8 +151,9 @@ fn may_leave(view: &View, old: MemberId, has_heir: bool) -> Result<(), String> {
         return Err("the leader, which would send the store, is damaged".to_owned());
     }
     let is_unfinished = |id: &MemberId| {
-        heir(members, *id)
-            .is_some_and(|(heir, votes)| heir.is_learner && (votes || !heir.is_started()))
+        heir(members, *id).is_some_and(|(heir, votes)| {
+            heir.id != old && heir.is_learner && (votes || !heir.is_started())
+        })
     };
     // Two leaders may have added an heir each: the lower id goes first.
     let rivals = members.members().map(|member| member.id).filter(|id| !has_heir || *id < old);
@@ -166,7 +167,9 @@ fn add_heir(members: &Membership, damaged: &Member) -> Result<Step, String> {
     if members.learners().count() >= members.max_learners() {
         return Err("--max-learners leaves no room for the learner that takes its place".to_owned());
     }
-    let id = heir_ids(damaged.id, !damaged.is_learner).find(|id| !members.is_removed(*id));
+    // An heir that is damaged before its promotion passes the vote on.
+    let votes = !damaged.is_learner || awaited_vote(members, damaged.id).is_some();
+    let id = heir_ids(damaged.id, votes).find(|id| !members.is_removed(*id));
     let id = id.ok_or_else(|| format!("its healing was called off {HEIRS_MAX} times"))?;
     let heir = Member { id, peer_urls: nowhere(damaged.id), is_learner: true, ..Member::default() };
     Ok(propose(ConfChangeType::ConfChangeAddLearnerNode, id, membership::member_to_json(&heir)))

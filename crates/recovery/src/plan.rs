@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::standing::{Fault, Peer, Position, Standing, State};
 
+/// The time in which a running member must have taken an [`Order`].
+pub const ORDER_VALID: std::time::Duration = std::time::Duration::from_secs(30);
+
 /// The choices of the operator.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Wishes {

@@ -105,3 +105,16 @@ fn a_learner_stays_a_learner_and_a_removed_member_stays_removed() {
     members.apply(&Change::Remove(MemberId(5)), &mut Vec::new());
     assert_eq!(heal(&mut members, 5, &[1, 2, 3, 4]), Answer::Gone);
 }
+
+#[test]
+fn an_heir_that_is_damaged_before_its_promotion_passes_the_vote_on() {
+    let mut members = cluster(5, 2);
+    let Answer::Join { heir: first, .. } = heal(&mut members, 5, &[1, 2, 3]) else {
+        panic!("no heir")
+    };
+    let Answer::Join { heir, .. } = heal(&mut members, first, &[1, 2, 3]) else {
+        panic!("it waits")
+    };
+    assert_eq!(heal(&mut members, first, &[1, 2, 3, heir]), Answer::Gone);
+    assert_eq!(members.voters().count(), 5);
+}

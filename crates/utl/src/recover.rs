@@ -27,8 +27,6 @@ use self::{
 
 /// The time for a running survivor to serve once its data dir is ready: a start with 8 GB on a slow disk.
 const VERIFY_LIMIT: Duration = Duration::from_secs(120);
-/// The time for it to take its order, for which it looks every second.
-const RESTART_LIMIT: Duration = Duration::from_secs(30);
 /// The pause between two looks at it.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -76,6 +74,10 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
         confirm()?;
         // The question may have stood for long.
         let again = collect::collect(config, &asker)?;
+        ensure!(
+            again.unclear.is_empty() || wishes.force,
+            "a member has come back since the plan was shown: run this again"
+        );
         let again = plan::plan(&again.standings, wishes, salt)?;
         ensure!(again == plan, "the members have changed since the plan was shown: run this again");
     }
@@ -135,7 +137,7 @@ fn verify(dir: &DataDir, order: &Order, asker: &Asker) -> Result<Standing> {
     let began = Instant::now();
     while dir.path_of::<Order>().exists() {
         ensure!(
-            began.elapsed() < RESTART_LIMIT,
+            began.elapsed() < plan::ORDER_VALID,
             "the member does not take the order: stop it, and run this again"
         );
         std::thread::sleep(PAUSE);

@@ -88,6 +88,15 @@ async fn lead(handle: &Handle, request: &Request) -> Result<Answer, Failure> {
     if !handle.leads() {
         return Err(Error::NotLeader.into());
     }
+    // A member that heals has stopped. If it answers, the request comes from a damaged copy of its data.
+    let named = handle.shared().membership.read().member(MemberId(request.member)).cloned();
+    if let Some(named) = named
+        && !request.dry_run
+        && handle.active_since(named.id).is_some()
+        && !matches!(ask::standing(handle.peers(), &named.peer_urls).await, Reply::Silent)
+    {
+        return Ok(Answer::Wait("a member with this id is running".to_owned()));
+    }
     let sound = sound_members(handle, request).await;
     handle.linearizable().await?;
     let seen = handle.inspect().await.filter(|seen| !seen.peers.is_empty());
@@ -107,7 +116,7 @@ async fn lead(handle: &Handle, request: &Request) -> Result<Answer, Failure> {
                 change = change.r#type().as_str_name(),
                 "healing a damaged member"
             );
-            handle.propose_conf_change(change).await?;
+            handle.change_as_leader(change, &seen.status).await?;
         }
     }
     Ok(Answer::GoOn)

@@ -1,8 +1,8 @@
 //! The repairs before a start: an exchange that was interrupted, an order to recover, a healing.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use api::{
     ids::{ClusterId, MemberId},
     walpb::Metadata,
@@ -12,7 +12,7 @@ use driver::{peer_client::PeerClient, running::Parts};
 use membership::{InitialCluster, Member};
 use recovery::{
     healing::{Answer, Request},
-    plan::Order,
+    plan::{ORDER_VALID, Order},
     standing::{Fault, Standing},
 };
 use tokio::time::{Instant, sleep};
@@ -73,6 +73,7 @@ pub(crate) async fn prepare(settings: &Settings, client: &PeerClient) -> Result<
 fn obey(dir: &DataDir) -> Result<()> {
     let held = dir.hold()?;
     let Some(order) = dir.read::<Order>().transpose() else { return Ok(()) };
+    let order = check_age(&dir.path_of::<Order>()).and(order);
     // Taken first: an order that ends the process, or that comes back with the old data, must not run again.
     dir.remove::<Order>()?;
     match order.and_then(|order| held.recover(&order)) {
@@ -94,6 +95,13 @@ fn obey(dir: &DataDir) -> Result<()> {
     Ok(())
 }
 
+/// Refuses an order that `etcdutl` no longer waits for: the old cluster may have gone on since.
+fn check_age(order: &Path) -> Result<()> {
+    let age = order.metadata()?.modified()?.elapsed().unwrap_or_else(|ahead| ahead.duration());
+    ensure!(age < ORDER_VALID, "the order is out of date: run `etcdutl recover` again");
+    Ok(())
+}
+
 async fn heal(
     settings: &Settings,
     client: &PeerClient,
@@ -102,6 +110,8 @@ async fn heal(
 ) -> Result<bool> {
     let Some(fault @ (Fault::Rows(_) | Fault::Files(_))) = &own.fault else { return Ok(false) };
     tracing::warn!(damage = %fault, "the member is damaged, and asks its peers to heal it");
+    // Before the member is removed: afterwards it could neither heal nor go on.
+    held.check_exchangeable()?;
     let (urls, others) = addresses(settings, own);
     let request = Request { cluster: own.cluster, member: own.member, urls, dry_run: false };
     let (deadline, mut told) = (Instant::now() + TURN_LIMIT, String::new());
@@ -160,5 +170,18 @@ pub(crate) fn introduce(settings: &Settings, parts: &mut Parts) {
     if settings.config.self_heal && parts.had_data && !is_known {
         parts.remotes = data_dir(settings).roster().iter().map(Member::from).collect();
         parts.members = parts.members.max(parts.remotes.len());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_order_that_outlived_its_command_is_refused() {
+        let order = tempfile::NamedTempFile::new().unwrap();
+        check_age(order.path()).unwrap();
+        order.as_file().set_modified(std::time::SystemTime::now() - 2 * ORDER_VALID).unwrap();
+        assert!(check_age(order.path()).unwrap_err().to_string().contains("out of date"));
     }
 }

@@ -68,6 +68,11 @@ impl Warden {
             if has_heir {
                 restart("to heal");
             }
+            // Its heir may have been added while it was down. Supervisors restart only what has failed.
+            fatal(
+                "the damaged member was removed",
+                &"start it again: a healing goes on from there",
+            );
         }
     }
 
@@ -77,7 +82,11 @@ impl Warden {
 
     /// Asks the members that are not connected whether they have become another cluster.
     async fn end_if_superseded(&self) {
-        let handle = &self.handle;
+        let (handle, dir) = (&self.handle, self.dir.clone());
+        // `etcdutl recover` also marks members that run.
+        if let Ok(Ok(Some(mark))) = cores::blocking(move || dir.read::<Superseded>()).await {
+            fatal("the member is refused", &refusal(&self.dir, &mark));
+        }
         let mut away = self.members();
         if away.is_empty() {
             away = self.dir.roster();
