@@ -8,6 +8,7 @@ use std::{
     os::unix::{fs::DirBuilderExt, process::CommandExt},
     path::PathBuf,
     process::{Child, Command, ExitStatus, Stdio},
+    sync::Arc,
     time::Duration,
 };
 
@@ -19,6 +20,7 @@ use ::backup::{
 };
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::{base, objects::Objects};
 use crate::{clock::unix_ms, handle::Handle};
@@ -30,6 +32,8 @@ const FOLDER: &str = "backup-verify";
 const STORES: u64 = 3;
 /// It is ended when less room than this is left: four files of the log.
 const ROOM_MIN_BYTES: u64 = 256 << 20;
+/// Memory that a restore takes beside an index like the member's.
+const MEMORY_BYTES: u64 = 256 << 20;
 /// How often it is looked after.
 const LOOK: Duration = Duration::from_millis(100);
 
@@ -39,6 +43,8 @@ pub(super) struct Verifier {
     url: String,
     key_file: Option<PathBuf>,
     folder: PathBuf,
+    /// Held during a proof: one of an earlier leadership may still use the folder.
+    turn: Arc<Mutex<()>>,
 }
 
 impl Verifier {
@@ -46,11 +52,12 @@ impl Verifier {
     pub(super) fn new(handle: &Handle, url: String, key_file: Option<PathBuf>) -> Verifier {
         let folder = handle.snap_dir.with_file_name(FOLDER);
         let _none = fs::remove_dir_all(&folder);
-        Verifier { url, key_file, folder }
+        Verifier { url, key_file, folder, turn: Arc::default() }
     }
 
     /// Proves the newest state as well as this member can, and tells the log.
     pub(super) fn run(&self, handle: &Handle, objects: &Objects, plan: &Plan) -> Result<()> {
+        let _turn = self.turn.lock();
         let size = handle.backend.size()?;
         let room = size.in_use * STORES + ROOM_MIN_BYTES;
         let (how, proven) = if objects.keys.encrypt() && !objects.keys.decrypt() {
@@ -61,6 +68,9 @@ impl Verifier {
                 free = size.room,
                 "no room to prove the backup by a restore"
             );
+            ("checksums", check(objects, plan))
+        } else if lacks_memory(|name| fs::read_to_string(format!("/sys/fs/cgroup/{name}")).ok()) {
+            tracing::warn!("the container has too little memory to prove the backup by a restore");
             ("checksums", check(objects, plan))
         } else {
             let restored = self.restore(handle, objects, plan);
@@ -113,6 +123,16 @@ impl Verifier {
     }
 }
 
+/// Whether a restore might pass the limit of the container, whose files `read` returns. Kubernetes then
+/// kills all its processes, the member too.
+fn lacks_memory(read: impl Fn(&str) -> Option<String>) -> bool {
+    let number = |name, label: &str| {
+        read(name)?.lines().find_map(|line| line.strip_prefix(label)?.parse::<u64>().ok())
+    };
+    let figures = number("memory.max", "").zip(number("memory.stat", "anon "));
+    figures.is_some_and(|(limit, used)| limit < 2 * used + MEMORY_BYTES)
+}
+
 /// Waits for the end of a restore; an error says why it is to be ended.
 fn look_after(handle: &Handle, objects: &Objects, child: &mut Child) -> Result<ExitStatus> {
     loop {
@@ -137,4 +157,20 @@ fn check(objects: &Objects, plan: &Plan) -> Result<()> {
         bail!(why);
     }
     objects.wait(objects.bucket.put(&proof.to_string(), Bytes::new())).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_restore_needs_memory_for_a_second_member() {
+        let lacks = |limit: &str| {
+            super::lacks_memory(|name| {
+                Some(
+                    if name == "memory.max" { limit } else { "anon 1000000000\nfile 9\n" }
+                        .to_owned(),
+                )
+            })
+        };
+        assert_eq!(["2000000000\n", "3000000000\n", "max\n"].map(lacks), [true, false, false]);
+    }
 }
