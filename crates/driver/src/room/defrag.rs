@@ -21,6 +21,8 @@ const LOOK: Duration = Duration::from_secs(1);
 /// What a copy that nobody asked for leaves free, unless puts are refused already: the reserve, and two
 /// segments of the log.
 const SPARE_BYTES: u64 = 160 << 20;
+/// Bytes that a requested copy leaves free, so that puts are not refused because of it.
+const REQUESTED_SPARE_BYTES: u64 = 64 << 20;
 
 /// When a member defragments without a request.
 #[derive(Clone, Copy, Debug)]
@@ -72,11 +74,11 @@ pub async fn run(handle: Handle, automatic: Automatic) {
         let (allocated, in_use) = handle.progress.db_size();
         let size = Size { allocated, in_use, room: handle.progress.db_room() };
         let is_requested = !handle.room.requests.lock().is_empty();
+        let spare = |usual| if keeper::trouble(&handle).is_some() { COMMIT_BYTES } else { usual };
         if is_requested {
-            defragment(&handle, "request", COMMIT_BYTES).await;
+            defragment(&handle, "request", spare(REQUESTED_SPARE_BYTES)).await;
         } else if trigger.is_due(size, handle.clock.now_ms()) {
-            let spare = if keeper::trouble(&handle).is_some() { COMMIT_BYTES } else { SPARE_BYTES };
-            defragment(&handle, "--auto-defrag-percent", spare).await;
+            defragment(&handle, "--auto-defrag-percent", spare(SPARE_BYTES)).await;
         }
         tokio::select! {
             () = tokio::time::sleep(LOOK) => {}

@@ -80,8 +80,21 @@ fn open_store(snap_dir: &Path, settings: &Settings) -> Result<Arc<dyn Backend>> 
     let mut progress = |done: u64, total: u64| {
         tracing::info!(path = %db.display(), done, total, "reading the database of etcd");
     };
-    let adopted = engine::adopt(snap_dir, LmdbOptions::default(), &mut progress)
-        .with_context(|| format!("failed to read the database {}", db.display()))?;
+    let mut adopt = || engine::adopt(snap_dir, LmdbOptions::default(), &mut progress);
+    let adopted = match adopt() {
+        // Each restart during a downgrade exports and adopts, and `db` is newer than both copies.
+        Err(storage::Error::Full(_)) if snap_dir.join(export::EXPORTED_NAME).exists() => {
+            tracing::warn!(
+                "no room to read the database; removing the stores from before its export"
+            );
+            let _none = std::fs::remove_file(snap_dir.join(engine::ADOPTED_NAME));
+            std::fs::remove_dir_all(snap_dir.join(export::EXPORTED_NAME))?;
+            adopt()
+        }
+        done => done,
+    };
+    let adopted =
+        adopted.with_context(|| format!("failed to read the database {}", db.display()))?;
     if let Some(adopted) = adopted {
         tracing::info!(
             path = %db.display(),

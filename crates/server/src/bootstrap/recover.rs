@@ -221,8 +221,10 @@ fn newest_covered(
             "database file ({} index {applied}) does not match with snapshot (index {newest}): the \
              write-ahead log has gone on without it, as when another etcd has run on this data dir. To \
              keep what was written since, save a snapshot with that etcd (etcdctl snapshot save) and \
-             restore it into a new data dir; a member of a cluster can also be removed and added anew",
-            path.display()
+             restore it into a new data dir; a member of a cluster can also be removed and added anew. \
+             If etcd has run after an export that was interrupted, rename that store to {} and start again",
+            path.display(),
+            export::EXPORTED_NAME
         );
     }
     let newest = records.into_iter().max_by_key(|snapshot| snapshot.index);

@@ -2,6 +2,7 @@
 
 use std::{
     fs::{self, File},
+    os::unix::fs::{MetadataExt, lchown},
     path::Path,
     sync::{
         Arc, OnceLock,
@@ -71,6 +72,12 @@ impl DataFile {
         let own = self.data.metadata().map_err(io("stat", &self.data_file))?;
         // Some file systems have one mode for all files, and refuse.
         let _as_it_was_made = file.data.set_permissions(own.permissions());
+        let mut readers = path.as_os_str().to_owned();
+        readers.push("-lock");
+        for made in [path, Path::new(&readers)] {
+            // After `sudo etcdutl defrag` the member must still open them.
+            let _only_root_may = lchown(made, Some(own.uid()), Some(own.gid()));
+        }
         file.data_file.clone_from(&self.data_file);
         file.damage = self.damage.clone();
         if self.locked.lock().is_some() {

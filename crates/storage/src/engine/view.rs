@@ -61,6 +61,10 @@ impl ReadTx for LmdbRead<'_> {
         }
         // A view of a file that was replaced ages as it would have in that file.
         let successor = self.backend.successor.get();
+        let is_short = |room| room < super::limits::REPLACED_ROOM_BYTES_MIN;
+        if successor.is_some() && super::disk_room(&self.backend.data_file).is_some_and(is_short) {
+            return u64::MAX;
+        }
         let since = successor.map_or(0, |(file, then)| file.freed.load(Ordering::Acquire) - then);
         self.backend.freed.load(Ordering::Acquire) - self.freed_before + since
     }
