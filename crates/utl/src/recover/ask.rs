@@ -3,11 +3,8 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
-use bytes::Bytes;
+use anyhow::{Result, ensure};
 use futures_util::future::join_all;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_util::rt::TokioIo;
 use recovery::standing::{ANSWER_BYTES_MAX, PATH, QUORUM_QUERY, Standing};
 use transport::{Dial, url::PeerUrl};
 
@@ -56,17 +53,15 @@ impl Asker {
             Err(error) if is_unreachable(&error) => return Ok(Reply::Silent),
             stream => stream?,
         };
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        self.runtime.spawn(connection);
+        let mut connection = http1::Connection::over(Box::new(stream)).await?;
         let host = if url.scheme().is_unix() { "localhost" } else { url.authority() };
-        let request = hyper::Request::get(format!("{PATH}?{QUORUM_QUERY}")).header("host", host);
-        let answer = sender.send_request(request.body(Empty::<Bytes>::new())?).await?;
+        let request = http::Request::get(format!("{PATH}?{QUORUM_QUERY}")).header("host", host);
+        let answer = connection.send(request.body(http1::empty())?).await?;
         let status = answer.status();
         ensure!(status != 404, "it runs etcd, or an earlier release of oxetcd");
         ensure!(status.is_success(), "it answers {status}");
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
-        Ok(Reply::Told(serde_json::from_slice(&body.map_err(|error| anyhow!(error))?.to_bytes())?))
+        let body = connection.collect(answer.into_body(), ANSWER_BYTES_MAX).await?;
+        Ok(Reply::Told(serde_json::from_slice(&body)?))
     }
 }
 
