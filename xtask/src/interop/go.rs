@@ -39,16 +39,11 @@ fn check(program: &Path, flags: &[&str], members: &[&Server]) -> Result<()> {
     sh(command(program).args(flags).arg(endpoints.join(",")))
 }
 
-/// Tells whether there is a Go that builds etcd's modules.
-pub(super) fn is_present() -> bool {
-    let Ok(version) = capture(command("go").args(["env", "GOVERSION"])) else { return false };
-    let minor = version.trim().strip_prefix("go1.").and_then(|rest| rest.split('.').next());
-    minor.and_then(|minor| minor.parse::<u32>().ok()).is_some_and(|minor| minor >= GO_MINOR)
-}
-
 /// The program, built; `None` where there is no Go for it.
 fn build() -> Result<Option<PathBuf>> {
-    if !is_present() {
+    let Ok(version) = capture(command("go").args(["env", "GOVERSION"])) else { return Ok(None) };
+    let minor = version.trim().strip_prefix("go1.").and_then(|rest| rest.split('.').next());
+    if minor.and_then(|minor| minor.parse::<u32>().ok()).is_none_or(|minor| minor < GO_MINOR) {
         return Ok(None);
     }
     let program = root().join("target/peers/go-client");
