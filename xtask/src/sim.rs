@@ -1,4 +1,4 @@
-//! Runs the simulator, and the old sins that it must catch.
+//! Runs the simulator, and the mutants that it must catch.
 
 use anyhow::Result;
 

@@ -1,4 +1,4 @@
-//! What comes of an entry: the answer, and what the member has to do about it.
+//! The result of an entry: the answer, and what the member has to do about it.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -67,8 +67,8 @@ pub enum Response {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     /// An empty entry. The first of its term is one: reads may be served in that term, and its leader
-    /// becomes the primary lessor. What of a change of members is left when another one is under way
-    /// is an empty entry, too.
+    /// becomes the primary lessor. Raft also writes an empty entry in place of a change of members
+    /// that it refuses because another is pending.
     LeaderElected {
         /// The term of the entry.
         term: Term,

@@ -1,4 +1,4 @@
-//! What apply writes and everyone else reads.
+//! The state that apply writes and all other threads read.
 
 use std::sync::Arc;
 

@@ -194,7 +194,7 @@ fn plan_time(found: &[(History, &Contents)], time_ms: u64) -> Result<Plan, PlanE
     Err(next.map_or(PlanError::Nothing, before))
 }
 
-/// The same for a revision. Those of a restored cluster may begin again below the ones of before: the
+/// Plans the restore of a revision. Those of a restored cluster may begin again below the ones of before: the
 /// newest history that has the revision counts.
 fn plan_revision(found: &[(History, &Contents)], revision: i64) -> Result<Plan, PlanError> {
     let mut nearest: Option<Result<Plan, PlanError>> = None;

@@ -59,7 +59,7 @@ impl Program {
 }
 
 impl Program {
-    /// The same with room for stores beyond the default quota.
+    /// Copies the server's settings with room for stores beyond the default quota.
     pub(crate) fn with_room(&self) -> Self {
         let mut args = vec!["--quota-backend-bytes=8589934592".to_owned()];
         args.extend(self.args.iter().cloned());

@@ -22,7 +22,7 @@ impl Options {
         Options { variables: texts.collect(), asks_machine: true }
     }
 
-    /// The same with one more variable.
+    /// Adds one variable.
     pub fn with(mut self, name: &str, value: &str) -> Options {
         self.variables.insert(name.to_owned(), value.to_owned());
         self

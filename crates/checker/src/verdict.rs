@@ -39,7 +39,7 @@ impl Violation {
         Violation { rule, message, window: (at, at), operations: Vec::new() }
     }
 
-    /// The same, shown by these operations.
+    /// Adds the operations that show the violation.
     pub fn with(mut self, operations: &[usize]) -> Violation {
         self.operations.extend_from_slice(operations);
         self

@@ -202,7 +202,7 @@ async fn over_udp(server: SocketAddr, query: &[u8], id: u16) -> io::Result<Vec<u
     }
 }
 
-/// The same over TCP: each message after its length.
+/// Asks over TCP: each message after its length.
 async fn over_tcp(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(server).await?;
     let length = u16::try_from(query.len()).map_err(io::Error::other)?;

@@ -1,5 +1,5 @@
-//! What threads ask of the scheduler: those that serve requests, or measure them, to have their turn
-//! soon, those that do slow work to give way to them.
+//! Priorities of threads: those that serve requests, or measure them, get their turn
+//! soon, and those that do slow work give way to them.
 //!
 //! To give way is for work that takes long and holds no lock that a request waits for, or for moments
 //! alone: a thread that has lost its processor while it holds one would keep the request waiting all

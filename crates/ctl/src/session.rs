@@ -37,7 +37,7 @@ impl Session {
         Session::open_on(invocation, &mut Builder::new_current_thread())
     }
 
-    /// The same, for a command that makes many calls at once.
+    /// Opens a session for a command that makes many calls at once.
     pub(crate) fn open_parallel(invocation: &Invocation) -> Result<Session, Failure> {
         Session::open_on(invocation, &mut Builder::new_multi_thread())
     }

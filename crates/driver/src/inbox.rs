@@ -115,7 +115,7 @@ impl<T> Inbox<T> {
         self.state.lock().eager = eager;
     }
 
-    /// Adds an item that must not be lost and can wait for whatever comes next.
+    /// Queues an item without waking the thread; it is handled at the next wake-up.
     pub(crate) fn push_quietly(&self, item: T) {
         self.state.lock().quiet.push(item);
     }
@@ -132,7 +132,7 @@ impl<T> Inbox<T> {
         self.drain_many(deadline, Gather::Nothing, batch);
     }
 
-    /// The same, but items that may wait are left as `gather` says.
+    /// Takes the queued items, but leaves those that may wait as `gather` says.
     pub(crate) fn drain_many(&self, deadline: Option<Instant>, gather: Gather, batch: &mut Vec<T>) {
         assert!(batch.is_empty(), "an inbox is drained into an empty batch");
         let mut state = self.state.lock();
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_pushed_lazily_keeps_its_place_and_wakes_nobody() {
+    fn lazy_items_keep_their_order_and_wake_no_thread() {
         let inbox = Inbox::new(0);
         let mut batch = Vec::new();
         inbox.set_eager(false);
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_wait_is_left_behind_by_what_cannot() {
+    fn urgent_items_overtake_those_that_may_wait() {
         let inbox = Inbox::new(100);
         let long = Duration::from_secs(60);
         let mut batch = Vec::new();

@@ -31,7 +31,7 @@ pub struct Limits {
     pub request_bytes_max: usize,
     /// How large the store may grow (`--quota-backend-bytes`).
     pub quota: apply::Quota,
-    /// The same as `Status` and metrics show it; negative for none.
+    /// The quota as `Status` and metrics show it; negative for none.
     pub quota_bytes: i64,
     /// Most operations in one list of a transaction (`--max-txn-ops`).
     pub txn_ops_max: usize,

@@ -1,4 +1,4 @@
-//! What the threads of a member tell the others: positions in the log, the leader, sizes.
+//! Numbers that the threads of a member share: positions in the log, the leader, sizes.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
@@ -9,7 +9,7 @@ use tokio::sync::watch;
 /// Shared, lock-free status of one member. Written by the drivers, read by the services.
 pub struct Progress {
     leader: watch::Sender<u64>,
-    /// The same, for those who ask with every answer: a look at the channel takes a lock.
+    /// A copy of the leader's id for response headers: a look at the channel takes a lock.
     leader_now: AtomicU64,
     term: AtomicU64,
     last_committed: Mutex<(RaftIndex, Term)>,

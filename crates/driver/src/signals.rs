@@ -1,5 +1,5 @@
-//! What the driver's threads tell the loops that watch over a member: events that are counted, so
-//! that nobody who was busy misses one.
+//! Events from the driver's threads to the loops that watch over a member. They are counted, so
+//! that a busy loop misses none.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -14,7 +14,7 @@ pub struct Signals {
     first_commit: watch::Sender<u64>,
     /// The cluster version was set.
     cluster_version: watch::Sender<u64>,
-    /// There has been no leader for so long that streams which need one end.
+    /// Fires when streams that require a leader must be closed.
     leaderless: watch::Sender<u64>,
     /// When raft ticked last, in clock milliseconds.
     ticked_ms: AtomicU64,

@@ -1,4 +1,4 @@
-//! What versions mean: which cluster version to set, which downgrade is allowed, when one is over.
+//! Rules of versions: which cluster version to set, which downgrade is allowed, when one is over.
 
 use api::version;
 use membership::{Downgrade, Version};
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_join() {
+    fn versions_decide_whether_a_member_may_join() {
         let clusters = |list: &[&str]| list.iter().map(|s| Version::parse(s)).collect::<Vec<_>>();
         assert!(may_join(clusters(&["3.5.0", "3.7.0"]), false));
         assert!(may_join(clusters(&["not_decided", "3.7.0"]), false));

@@ -1,4 +1,4 @@
-//! Who waits for the result of which request.
+//! Tasks that wait for the result of a request, by its id.
 //!
 //! A wait has a deadline, which [`Waiters::expire`] holds it to: one look at all of them ten times a
 //! second instead of a timer for each.

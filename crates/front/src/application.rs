@@ -1,4 +1,4 @@
-//! What a connection asks of the program that it belongs to.
+//! The interface between a connection and the program that serves it.
 
 use std::pin::Pin;
 

@@ -1,4 +1,4 @@
-//! What every server of gRPC has to say of calls, in the words of etcd's gRPC library where tonic has
+//! Errors that every gRPC server gives, in the words of etcd's gRPC library where tonic has
 //! others: unknown services and methods, oversized messages, compression.
 
 use std::time::Duration;

@@ -67,7 +67,7 @@ pub enum LogDone<T> {
     Recorded,
     /// The log will be opened at this snapshot: nothing before it is needed.
     Released(RaftIndex, Purged),
-    /// The same of a snapshot of the leader: the store may follow.
+    /// A snapshot of the leader is recorded: the store may follow.
     Restored(RaftIndex, Purged, T),
 }
 

@@ -1,4 +1,4 @@
-//! What must be durable before what. Everything that survives a loss of power follows from this page.
+//! The order of durable writes. Everything that survives a loss of power follows from this page.
 //!
 //! ```text
 //! a change      1  entry in the log of a quorum, synced     before  it is applied anywhere

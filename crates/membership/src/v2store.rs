@@ -141,7 +141,7 @@ impl Membership {
         index.directory("/0", inner)
     }
 
-    /// The same as a snapshot of a v2 store without keys.
+    /// Writes the membership as a snapshot of a v2 store without keys.
     pub fn to_v2_store(&self) -> Vec<u8> {
         let mut index = Index(0);
         let node = self.v2_node(&mut index);

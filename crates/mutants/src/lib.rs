@@ -1,4 +1,4 @@
-//! Old sins, each as a defect of our own code that can be switched on: bugs of etcd's record, of
+//! Known bugs, each as a defect of our own code that can be switched on: bugs of etcd's record, of
 //! Jepsen's reports, and of our own past. The simulator must catch every one of them; what it
 //! cannot see it does not test.
 //!

@@ -29,7 +29,7 @@ pub struct Field {
     pub number: u32,
     /// Its name in the `.proto` file.
     pub name: &'static str,
-    /// The same in camel case.
+    /// The name in camel case.
     pub json_name: &'static str,
     /// Whether it has any number of values.
     pub repeated: bool,

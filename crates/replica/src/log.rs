@@ -144,7 +144,7 @@ impl Log {
         &self.pace
     }
 
-    /// The same, to be filled.
+    /// The pace of reads, for refilling.
     pub(crate) fn pace_mut(&mut self) -> &mut Pace {
         &mut self.pace
     }

@@ -296,7 +296,7 @@ impl Node {
         }
         if message.msg_type == MessageType::MsgPropose {
             let can_propose = self.can_propose();
-            // The old sin of leases that come back takes an empty entry in the middle of a term.
+            // The mutant shows only if raft appends an empty entry in mid-term, which this queue prevents.
             let queues = self.leads() && !is_on(Mutant::PromotedAgain);
             self.queue(&mut message, now_ms, |conf_change| !can_propose || conf_change && queues);
             if message.entries.is_empty() {

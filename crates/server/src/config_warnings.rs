@@ -1,4 +1,4 @@
-//! What etcd warns of in settings that it takes all the same.
+//! Warns of doubtful but valid settings, as etcd does.
 
 use std::time::Duration;
 

@@ -130,7 +130,7 @@ fn check_data_dir(config: &Config) {
     }
 }
 
-/// Signals that mean nothing to etcd mean nothing here: unheard they would end the process.
+/// Ignores the signals that etcd ignores. By default they would kill the process.
 fn bear_other_signals() -> Result<()> {
     let [one, two] = [SignalKind::user_defined1(), SignalKind::user_defined2()];
     for kind in [one, two, SignalKind::alarm(), SignalKind::io()] {

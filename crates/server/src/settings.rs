@@ -1,4 +1,4 @@
-//! What the server needs of the configuration, in its own terms.
+//! Turns the configuration into the server's settings.
 
 use std::{
     path::{Path, PathBuf},

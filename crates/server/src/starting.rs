@@ -1,4 +1,4 @@
-//! What a member says of itself at its start: the lines that tell an operator, and the scripts of
+//! The log of a member's start: the lines that tell an operator, and the scripts of
 //! operators, what it runs with. Messages and fields are etcd's.
 
 use config::{Config, GoDuration, Retention, UrlsMap, log::strings};

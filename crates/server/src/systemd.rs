@@ -1,4 +1,4 @@
-//! What systemd is told (`Type=notify`): that the member serves, that it stops and, if the unit asks
+//! Tells systemd (`Type=notify`) that the member serves, that it stops and, if the unit asks
 //! for it (`WatchdogSec=`), that it is alive.
 //!
 //! Alive means that the node thread answers: a process whose raft loop hangs is not worth keeping.

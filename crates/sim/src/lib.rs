@@ -4,13 +4,13 @@
 //! can be seen of it with [`model::Model`]: answers, history, events, leases, what a crash leaves.
 //!
 //! [`cluster`] runs whole clusters on a simulated network, disk and clock. What it can see is shown
-//! by the mutants that it catches: `sins`, in builds with the feature `switch`.
+//! by the mutants that it catches: `mutant_table`, in builds with the feature `switch`.
 
 pub mod against_model;
 pub mod cluster;
 pub mod machine;
+#[cfg(feature = "switch")]
+pub mod mutant_table;
 pub mod requests;
 pub mod runner;
-#[cfg(feature = "switch")]
-pub mod sins;
 pub mod verdict;

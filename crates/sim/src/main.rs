@@ -1,7 +1,7 @@
 //! `sim [--seeds N] [--from SEED] [--every N] [--threads N]`: runs seeds and sums up what they did. A seed
 //! that fails is named, and running it alone shows the same failure again.
 //!
-//! With the feature `switch`: `--mutant NAME` runs them with an old sin, and `--table FILE` looks for
+//! With the feature `switch`: `--mutant NAME` runs them with a mutant, and `--table FILE` looks for
 //! the first seed that catches each of all and writes the table.
 
 use std::process::ExitCode;
@@ -80,7 +80,7 @@ fn with_mutants(options: &Options) -> Result<bool, String> {
     use std::sync::Mutex;
 
     use mutants::Mutant;
-    use sim::{sins, verdict};
+    use sim::{mutant_table, verdict};
 
     let named = |mutant: &&Mutant| {
         options.mutant.as_ref().is_none_or(|names| names.split(',').any(|n| n == mutant.name()))
@@ -93,7 +93,7 @@ fn with_mutants(options: &Options) -> Result<bool, String> {
                 loop {
                     let next = queue.lock().expect("nobody panics while holding it").next();
                     let Some(mutant) = next else { return };
-                    let row = sins::hunt(*mutant, options.seeds());
+                    let row = mutant_table::hunt(*mutant, options.seeds());
                     let name = mutant.name();
                     match &row.caught {
                         // Of one mutant everything is told.
@@ -113,7 +113,7 @@ fn with_mutants(options: &Options) -> Result<bool, String> {
     let mut rows = rows.into_inner().expect("nobody panics while holding it");
     rows.sort_by_key(|row| row.mutant);
     if let Some(file) = &options.table {
-        std::fs::write(file, sins::table(&rows, options.seeds))
+        std::fs::write(file, mutant_table::table(&rows, options.seeds))
             .map_err(|error| format!("{file}: {error}"))?;
     }
     let caught = rows.iter().filter(|row| row.caught.is_some()).count();

@@ -43,12 +43,12 @@ impl<'t> Image<'t> {
         Image::plan_in_pieces(tx, &mut |_| {})
     }
 
-    /// The same for an image that has [`Bucket::V2`] as well.
+    /// Plans an image that has [`Bucket::V2`] as well.
     pub fn plan_with_v2(tx: &'t dyn ReadTx) -> Result<Image<'t>, Error> {
         Image::plan_of(tx, true, &mut |_| {})
     }
 
-    /// The same; `pause` is called between pieces of the work, with the bytes that were read.
+    /// Plans an image; `pause` is called between pieces of the work, with the bytes that were read.
     pub fn plan_in_pieces(
         tx: &'t dyn ReadTx,
         pause: &mut dyn FnMut(usize),

@@ -160,7 +160,7 @@ impl Window {
     }
 }
 
-/// So many changes count.
+/// Counts changes, leaving out the rows of the revision bucket.
 fn counted(ops: &[Op]) -> usize {
     ops.iter().filter(|op| op.bucket() != Bucket::Revision).count()
 }

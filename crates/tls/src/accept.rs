@@ -114,7 +114,7 @@ impl Acceptor {
         Ok(Acceptor { tls: Some(Arc::new(tls)), plain: false })
     }
 
-    /// The same, and connections without TLS too: the first byte tells them apart.
+    /// Accepts connections without TLS too: the first byte tells them apart.
     pub fn or_plain(&self) -> Acceptor {
         Acceptor { tls: self.tls.clone(), plain: true }
     }

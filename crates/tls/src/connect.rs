@@ -121,7 +121,7 @@ impl Connector {
         Connector { inner: Arc::new(Inner::plain(options)) }
     }
 
-    /// The same, with another name that servers' certificates must have.
+    /// Copies the connector with another name that servers' certificates must have.
     pub fn with_server_name(&self, name: &str) -> Connector {
         let mut inner = Inner::clone(&self.inner);
         inner.server_name = Some(name.to_owned());

@@ -66,7 +66,7 @@ pub struct Timing {
     pub probe: Duration,
     /// Between looks at what the probes found, while they fail or in the beginning.
     pub probe_report_unhealthy: Duration,
-    /// The same while they succeed.
+    /// The time between reports while probes succeed.
     pub probe_report_healthy: Duration,
 }
 

@@ -184,7 +184,7 @@ impl Store {
         Ok(event)
     }
 
-    /// The same for a file that must be as `compare` says.
+    /// Sets the value of a file if it is as `compare` says.
     pub fn compare_and_swap(
         &mut self,
         at: &str,

@@ -1,4 +1,4 @@
-//! What a call says about who sends it: a token, or the certificate of its connection.
+//! The credentials of a call: a token, or the certificate of its connection.
 
 use std::sync::Arc;
 

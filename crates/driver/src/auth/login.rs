@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_known_dies_with_the_stored_hash() {
+    async fn a_cached_comparison_ends_when_the_stored_hash_changes() {
         let passwords = Passwords::new(4, 1).unwrap();
         assert!(passwords.matches("alice", hash("secret"), "secret".into()).await.unwrap());
         passwords.inner.turns.close();

@@ -1,4 +1,4 @@
-//! What others see of the backup of a member, and what they may ask of it.
+//! The status of a member's backup, and requests to it.
 
 use std::{
     sync::{Arc, mpsc},

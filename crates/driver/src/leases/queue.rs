@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_tried_comes_next_in_its_order() {
+    fn untried_renewals_come_next_in_their_order() {
         let mut queue = Queue::default();
         (0..10).for_each(|id| queue.push(LeaseId(id)));
         let mut seen = Vec::new();

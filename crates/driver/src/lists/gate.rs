@@ -1,7 +1,7 @@
-//! How much of long answers is in memory at once.
+//! Limits the bytes of long answers that are in memory at once.
 //!
 //! Invariants: an answer waits only while others that are on their way to their clients fill the
-//! room; those who wait are let in in the order they came. What its client takes no more of keeps
+//! room; those who wait are let in in the order they came. If a client stops reading, its answer
 //! nobody waiting: whoever sends it says so ([`Share::forgo`]).
 
 use std::{collections::VecDeque, sync::Arc};
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_slow_client_has_keeps_nobody_waiting() {
+    fn a_slow_client_s_answer_does_not_block_others() {
         let gate = Gate::new(LONG);
         let mut slow = now(gate.enter(LONG));
         slow.set(LONG + 7);
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn who_goes_away_while_it_waits_takes_nothing() {
+    fn a_cancelled_waiter_reserves_nothing() {
         let gate = Gate::new(1);
         let first = now(gate.enter(LONG));
         let mut gone = Box::pin(gate.enter(LONG));

@@ -56,7 +56,7 @@ async fn the_steps_are_what_one_read_answers() {
 }
 
 #[tokio::test]
-async fn what_is_not_in_the_order_of_keys_is_read_as_one() {
+async fn ranges_not_sorted_by_key_are_read_in_one_step() {
     let (lists, store) = (Lists::start().unwrap(), store(2000));
     let reads = [
         RangeQuery { order: SortOrder::Descend, ..all() },

@@ -1,4 +1,4 @@
-//! What a scrape reads: every series as text, with those that are looked up only then.
+//! Renders every series as text, and looks up those that are computed at a scrape.
 
 use api::ids::MemberId;
 use prometheus::{Encoder, TextEncoder};

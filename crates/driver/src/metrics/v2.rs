@@ -1,4 +1,4 @@
-//! What was asked of the v2 store, as series: brought up to the store's own counters when they are read.
+//! Series of the v2 store, copied from its own counters at each scrape.
 
 use prometheus::{IntCounter, IntCounterVec};
 use v2store::Counts;

@@ -1,4 +1,4 @@
-//! What other members say of the cluster: its members, their versions, whether a downgrade is under
+//! Asks other members about the cluster: its members, their versions, whether a downgrade is under
 //! way. Asked before a member starts, and by the leader that watches the versions.
 
 use std::time::Duration;

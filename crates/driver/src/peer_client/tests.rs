@@ -100,7 +100,7 @@ async fn a_connection_that_was_closed_is_replaced() {
 }
 
 #[tokio::test]
-async fn what_is_too_long_late_or_absurd_is_an_error() {
+async fn long_late_or_malformed_answers_are_errors() {
     let client = client();
     let (url, _) = member(ok("more than ten bytes"), 1).await;
     let error = client.ask(ask(&url, SECOND)).await.err().unwrap();

@@ -1,4 +1,4 @@
-//! What the transport tells this member.
+//! Passes messages and events from the transport to this member.
 
 use std::{io, time::Instant};
 

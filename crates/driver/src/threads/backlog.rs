@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_woken_for_what_nobody_watches_unless_it_is_much() {
+    fn small_changes_do_not_wake_an_idle_watch_thread() {
         let (inbox, backlog) = (Inbox::new(usize::MAX), Backlog::default());
         inbox.set_eager(false);
         for _ in 0..3 {

@@ -1,4 +1,4 @@
-//! Who waits for a physical compaction to end.
+//! Lets requests wait for the end of a physical compaction.
 
 use tokio::sync::watch;
 

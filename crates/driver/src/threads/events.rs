@@ -1,4 +1,4 @@
-//! What can happen to the threads of a member.
+//! The events in the inboxes of a member's threads.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use watch::{
 
 use super::outlet::Outlet;
 
-/// What can happen to the node thread.
+/// An event for the node thread.
 pub(crate) enum NodeEvent {
     /// A client's change.
     Propose {

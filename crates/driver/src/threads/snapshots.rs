@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_has_lost_its_name_and_then_its_room() {
+    fn purged_files_are_unlinked_before_their_space_is_freed() {
         let dir = tempfile::tempdir().unwrap();
         let name = format!("{:016x}.snap.db", 3);
         fs::write(dir.path().join(&name), vec![1; 2 * GOING_BYTES as usize + 1]).unwrap();

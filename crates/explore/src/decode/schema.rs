@@ -49,7 +49,7 @@ pub(super) enum Kind {
     Double,
     /// Seconds and nanoseconds, shown to the second.
     Time,
-    /// The same, shown to the microsecond.
+    /// A time, shown to the microsecond.
     MicroTime,
     /// Nanoseconds.
     Duration,

@@ -86,7 +86,7 @@ impl Rest {
     }
 }
 
-/// Whether a client that resets its stream so has just lost interest.
+/// Whether the client cancelled the call on purpose.
 fn is_farewell(error: &h2::Error) -> bool {
     matches!(error.reason(), Some(Reason::NO_ERROR | Reason::CANCEL))
 }

@@ -289,7 +289,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_written_goes_out_when_its_owner_says_so() {
+    async fn written_bytes_go_out_when_the_owner_says_so() {
         let (near, mut far) = tokio::io::duplex(1 << 20);
         let (mut socket, outgoing) = Outgoing::new(near, None);
         socket.write_all(b"one").await.unwrap();

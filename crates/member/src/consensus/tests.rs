@@ -1,4 +1,4 @@
-//! Who does the jobs, and in which order.
+//! Tests of which thread does each job, and in which order.
 
 use std::convert::Infallible;
 

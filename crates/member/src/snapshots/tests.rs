@@ -52,7 +52,7 @@ fn under_load_a_slow_store_still_lets_the_log_go() {
 }
 
 #[test]
-fn what_was_cut_before_a_snapshot_of_the_leader_is_forgotten() {
+fn a_snapshot_of_the_leader_discards_an_earlier_cut() {
     let mut snapshots = snapshots();
     snapshots.cut(at(10));
     snapshots.cut(at(20));

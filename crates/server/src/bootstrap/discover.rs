@@ -1,4 +1,4 @@
-//! What discovery finds takes the place of `--initial-cluster`.
+//! Replaces `--initial-cluster` by the members that discovery finds.
 
 use anyhow::{Context, Result};
 use vfs::os::OsFs;

@@ -1,4 +1,4 @@
-//! What clients and other members ask of a member about the cluster.
+//! Tests of requests about the cluster, from clients and from other members.
 
 use api::{
     error::Error,

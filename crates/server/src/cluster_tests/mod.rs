@@ -119,7 +119,7 @@ impl Rig {
         }
     }
 
-    /// The same, where members will serve clients.
+    /// Makes a rig whose members will serve clients.
     fn serving(size: usize) -> Rig {
         let mut rig = Rig::new(size);
         rig.client_ports = free_ports(size);

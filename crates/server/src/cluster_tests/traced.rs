@@ -1,4 +1,4 @@
-//! What a member tells a collector of traces.
+//! Tests of the spans that a member sends to a collector.
 
 use api::etcdserverpb::{LeaseGrantRequest, RangeRequest, TxnRequest};
 use http::Request;

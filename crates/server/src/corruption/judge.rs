@@ -1,4 +1,4 @@
-//! What hashes of several members say about who is corrupt. Pure.
+//! Finds corrupt members by comparing their hashes. Pure.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub(super) struct Own {
     pub(super) id: MemberId,
     /// Its hash before its peers were asked.
     pub(super) first: HashKv,
-    /// The same after a linearizable read.
+    /// The own hash after a linearizable read.
     pub(super) second: HashKv,
     /// Its revision at the second hash.
     pub(super) revision: i64,

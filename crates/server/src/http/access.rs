@@ -1,4 +1,4 @@
-//! Who may use the HTTP paths of the client listener: names of this host, origins of scripts, and
+//! Checks access to the HTTP paths of the client listener: names of this host, origins of scripts, and
 //! certificates that the gateway would not pass on (`docs/spec/http.md`, section 1).
 
 use std::collections::BTreeSet;

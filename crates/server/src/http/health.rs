@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_excluded_is_not_checked() {
+    fn excluded_checks_do_not_run() {
         let left = |query: &str| without_excluded(READYZ.to_vec(), &Form::of_query(query)).len();
         assert_eq!(left(""), 4);
         assert_eq!(left("exclude=&exclude=bogus&exclude=a,b&exclude=%zz"), 4);

@@ -1,4 +1,4 @@
-//! What the lock and election services are made of: calls of KV, Lease and Watch, made in the name
+//! The common part of the lock and election services: calls of KV, Lease and Watch, made in the name
 //! of the client that asked (`docs/spec/grpc.md`, section 10).
 //!
 //! A session is a lease. Who competes for a name puts a key below it, made of the name and the

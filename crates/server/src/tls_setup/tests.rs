@@ -1,4 +1,4 @@
-//! What flags of TLS are refused with.
+//! Tests of the errors for wrong TLS flags.
 
 use super::*;
 

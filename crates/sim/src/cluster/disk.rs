@@ -172,7 +172,7 @@ pub(super) fn image_of(view: &dyn ReadTx) -> Bytes {
     write(Image::plan(view))
 }
 
-/// The same as a backup has it.
+/// Makes the image of a store as a backup has it.
 pub(super) fn image_with_v2(view: &dyn ReadTx) -> Bytes {
     write(Image::plan_with_v2(view))
 }

@@ -67,7 +67,7 @@ fn an_old_sin_is_caught() {
     use crate::runner::Seeds;
 
     for mutant in [Mutant::FutureEvents, Mutant::TxnRetried, Mutant::CompactedReadable] {
-        let row = crate::sins::hunt(mutant, Seeds { from: 0, count: 20, every: 1 });
+        let row = crate::mutant_table::hunt(mutant, Seeds { from: 0, count: 20, every: 1 });
         assert!(row.caught.is_some(), "{} is not caught by 20 seeds", mutant.name());
     }
 }

@@ -18,7 +18,7 @@ pub const DB_NAME: &str = "db";
 pub const ADOPTED_NAME: &str = "db.adopted";
 /// The name of our store in `member/snap`, a directory.
 pub const STORE_NAME: &str = "oxetcd";
-/// The same while it is being made.
+/// The name of the store's folder while it is being made.
 const UNFINISHED_NAME: &str = "oxetcd.adopting";
 
 /// Progress is told each time that so many bytes are done.

@@ -17,7 +17,7 @@ use crate::{Bucket, Error};
 
 /// What this release writes.
 pub(super) const FORMAT: u8 = 2;
-/// The same for a store that has, or had, values in pieces.
+/// The format of a store that has, or had, values in pieces.
 pub(super) const FORMAT_WITH_PIECES: u8 = 3;
 /// The key of the format among the engine's records.
 pub(super) const FORMAT_KEY: &[u8] = b"format";

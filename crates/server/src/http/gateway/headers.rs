@@ -1,4 +1,4 @@
-//! What of an HTTP request's headers a call gets to see, by the rules of grpc-gateway: its own
+//! Passes the headers of an HTTP request on to its call, by the rules of grpc-gateway: its own
 //! metadata without their prefix, the standard headers with one, the deadline.
 
 use base64::{Engine as _, alphabet, engine::general_purpose as base64_engines};

@@ -1,4 +1,4 @@
-//! Who sends a request of the v2 API: a name and a password, or a certificate.
+//! The credentials of a request of the v2 API: a name and a password, or a certificate.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::{Request, header};

@@ -1,4 +1,4 @@
-//! The table of old sins: every mutant, and how soon the simulator catches it.
+//! The table of all mutants, and how soon the simulator catches it.
 
 use mutants::Mutant;
 
@@ -39,7 +39,7 @@ pub fn hunt(mutant: Mutant, seeds: Seeds) -> Row {
 pub fn table(rows: &[Row], seeds: u64) -> String {
     let caught = rows.iter().filter(|row| row.caught.is_some()).count();
     let mut text = format!(
-        "<!-- Written by `cargo xtask mutants`; do not edit. -->\n\n# Old sins\n\n\
+        "<!-- Written by `cargo xtask mutants`; do not edit. -->\n\n# Mutants\n\n\
          Bugs of etcd's own record of robustness (issues on GitHub), of Jepsen's reports, and of our \
          past, each\nas a defect of our code (`crates/mutants`) that is switched on in the simulator. \
          Seeds are run from 0 until\none fails, at most {seeds}. A place \"as the simulator has it\" is \
