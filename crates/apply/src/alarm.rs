@@ -13,7 +13,7 @@ use storage::{Op, schema};
 
 use crate::{
     ApplyError, Response, Shared,
-    outcome::{Traces, header},
+    outcome::{Effects, header},
 };
 
 /// The raised alarms: of a kind, by a member. Kinds that this release does not know are kept.
@@ -62,7 +62,7 @@ impl Alarms {
 pub(crate) fn alarm(
     shared: &Shared,
     request: &AlarmRequest,
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let alarm = AlarmMember { member_id: request.member_id, alarm: request.alarm };
     let mut alarms = shared.alarms.write();

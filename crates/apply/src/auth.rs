@@ -16,7 +16,7 @@ use auth::{AuthStore, User};
 
 use crate::{
     ApplyError, Response, Shared,
-    outcome::{Traces, header},
+    outcome::{Effects, header},
 };
 
 /// When and where an entry about authentication is applied.
@@ -32,7 +32,7 @@ pub(crate) fn auth(
     shared: &Shared,
     request: &InternalRaftRequest,
     at: At,
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> Option<Result<Response, ApplyError>> {
     if let Some(login) = &request.authenticate {
         return Some(authenticate(shared, login, at));
@@ -93,7 +93,7 @@ fn change(
     shared: &Shared,
     request: &InternalRaftRequest,
     at: At,
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> Option<Result<(), auth::Error>> {
     if !is_change(request) {
         return None;

@@ -10,7 +10,7 @@ use api::{
 };
 use membership::{AttributesOutcome, Downgrade, Version};
 
-use crate::{Effect, Response, Shared, outcome::Traces, v2};
+use crate::{Effect, Response, Shared, outcome::Effects, v2};
 
 /// Sets the version that the cluster agreed on.
 ///
@@ -19,7 +19,7 @@ use crate::{Effect, Response, Shared, outcome::Traces, v2};
 pub(crate) fn set_version(
     shared: &Shared,
     request: &ClusterVersionSetRequest,
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> Response {
     let version = Version::parse(&request.ver)
         .unwrap_or_else(|| panic!("apply: cluster version {:?} is not a version", request.ver));
@@ -48,7 +48,7 @@ pub(crate) fn check_version(request: &InternalRaftRequest) -> Result<(), String>
 pub(crate) fn set_attributes(
     shared: &Shared,
     request: ClusterMemberAttrSetRequest,
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> Response {
     let attributes = request.member_attributes.unwrap_or_default();
     let id = MemberId(request.member_id);
@@ -65,7 +65,7 @@ pub(crate) fn set_attributes(
 pub(crate) fn set_downgrade(
     shared: &Shared,
     request: DowngradeInfoSetRequest,
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> Response {
     let downgrade = match request.enabled {
         true => Downgrade { enabled: true, target_version: request.ver },

@@ -4,14 +4,14 @@ use api::etcdserverpb::{CompactionRequest, CompactionResponse};
 
 use crate::{
     ApplyError, Effect, Response, Shared,
-    outcome::{Traces, header},
+    outcome::{Effects, header},
 };
 
 /// Marks history before the revision as compacted.
 pub(crate) fn compact(
     shared: &Shared,
     request: &CompactionRequest,
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
     shared.store.compact(request.revision, &mut traces.ops)?;
     let (revision, physical) = (request.revision, request.physical);

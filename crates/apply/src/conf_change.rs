@@ -4,7 +4,7 @@ use api::{error::Error, ids::MemberId, raftpb::ConfChange};
 use membership::{Change, Invalid, Member};
 use prost::Message;
 
-use crate::{ApplyError, Effect, Response, Shared, outcome::Traces, v2};
+use crate::{ApplyError, Effect, Response, Shared, outcome::Effects, v2};
 
 /// Carries out a conf change of the log. Returns the id of the proposal and its answer: the members.
 ///
@@ -15,7 +15,7 @@ pub(crate) fn conf_change(
     local: MemberId,
     index: u64,
     data: &[u8],
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> (u64, Result<Response, ApplyError>) {
     let change = ConfChange::decode(data)
         .unwrap_or_else(|error| panic!("apply: entry {index} is no conf change: {error}"));

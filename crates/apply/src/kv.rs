@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 
 use crate::{
     ApplyError, Response, Shared,
-    outcome::{Traces, header},
+    outcome::{Effects, header},
 };
 
 /// No lease.
@@ -38,7 +38,7 @@ pub(crate) fn range(shared: &Shared, request: &RangeRequest) -> Result<Response,
 pub(crate) fn put(
     shared: &Shared,
     request: &PutRequest,
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
     check_lease(&shared.lessor, request)?;
     let mut txn = shared.store.write(&mut traces.ops);
@@ -54,7 +54,7 @@ pub(crate) fn put(
 pub(crate) fn delete_range(
     shared: &Shared,
     request: &DeleteRangeRequest,
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let mut txn = shared.store.write(&mut traces.ops);
     let response = delete_in(&mut txn, &shared.lessor, request);

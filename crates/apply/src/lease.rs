@@ -12,7 +12,7 @@ use membership::Version;
 
 use crate::{
     ApplyError, Response, Shared,
-    outcome::{Traces, header},
+    outcome::{Effects, header},
 };
 
 /// From this cluster version on every member stores checkpoints.
@@ -23,7 +23,7 @@ pub(crate) fn grant(
     shared: &Shared,
     request: &LeaseGrantRequest,
     now_ms: u64,
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let id = LeaseId(request.id);
     let ttl = shared.lessor.lock().grant(id, request.ttl, now_ms, &mut traces.ops)?;
@@ -37,7 +37,7 @@ pub(crate) fn grant(
 pub(crate) fn revoke(
     shared: &Shared,
     request: &LeaseRevokeRequest,
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let keys = shared.lessor.lock().revoke(LeaseId(request.id), &mut traces.ops)?;
     if !keys.is_empty() {
@@ -56,7 +56,7 @@ pub(crate) fn checkpoint(
     shared: &Shared,
     request: &LeaseCheckpointRequest,
     store_always: bool,
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let version = shared.membership.read().cluster_version();
     let persist = store_always || version >= Some(CHECKPOINTS_STORED_FROM);

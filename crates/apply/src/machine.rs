@@ -19,7 +19,7 @@ use storage::{Backend, schema};
 use crate::{
     Alarms, Applied, ApplyError, Effect, Permit, Response, Shared, alarm, auth, cluster, compact,
     conf_change, kv, lease,
-    outcome::Traces,
+    outcome::Effects,
     quota::{self, Quota},
     txn, v2,
 };
@@ -140,7 +140,7 @@ impl StateMachine {
     pub fn apply(&mut self, entry: &Entry, context: Context) -> Applied {
         let index = RaftIndex(entry.index);
         if index <= self.applied {
-            return finish(0, Ok(Response::Empty), Traces::default());
+            return finish(0, Ok(Response::Empty), Effects::default());
         }
         assert!(
             index == self.applied.next(),
@@ -182,12 +182,12 @@ impl StateMachine {
         match EntryType::try_from(entry.r#type) {
             Ok(EntryType::EntryNormal) if entry.data.is_empty() => {
                 let effects = vec![Effect::LeaderElected { term: Term(entry.term) }];
-                finish(0, Ok(Response::Empty), Traces { effects, ..Traces::default() })
+                finish(0, Ok(Response::Empty), Effects { effects, ..Effects::default() })
             }
             Ok(EntryType::EntryNormal) => self.apply_request(entry, context),
             Ok(EntryType::EntryConfChange) => {
                 let (shared, local) = (&self.shared, self.config.member_id);
-                let mut traces = Traces::default();
+                let mut traces = Effects::default();
                 let (id, result) =
                     conf_change::conf_change(shared, local, entry.index, &entry.data, &mut traces);
                 finish(id, result, traces)
@@ -207,13 +207,13 @@ impl StateMachine {
         let request = match read {
             v2::Data::Request(request) => request,
             v2::Data::V2(request) => {
-                let mut traces = Traces::default();
+                let mut traces = Effects::default();
                 let (id, response) = v2::apply(&self.shared, &request, context, &mut traces);
                 return finish(id, Ok(response), traces);
             }
         };
         let id = id_of(request.id, request.header.as_ref());
-        let mut traces = Traces::default();
+        let mut traces = Effects::default();
         let result = match admit(&request, &self.shared) {
             Err(error) => Err(error),
             Ok(()) => {
@@ -232,7 +232,7 @@ impl StateMachine {
         mut request: Box<InternalRaftRequest>,
         context: Context,
         at: auth::At,
-        traces: &mut Traces,
+        traces: &mut Effects,
     ) -> Result<Response, ApplyError> {
         let shared = &self.shared;
         if let Some(set) = &request.cluster_version_set {
@@ -342,13 +342,13 @@ fn id_of(id: u64, header: Option<&RequestHeader>) -> u64 {
 }
 
 /// The write has taken effect, but there was no room for it.
-fn no_space(traces: &mut Traces) -> Result<Response, ApplyError> {
+fn no_space(traces: &mut Effects) -> Result<Response, ApplyError> {
     traces.effects.push(Effect::RaiseNoSpace);
     Err(Error::NoSpace.into())
 }
 
-fn finish(request_id: u64, result: Result<Response, ApplyError>, traces: Traces) -> Applied {
-    let Traces { changes, effects, ops } = traces;
+fn finish(request_id: u64, result: Result<Response, ApplyError>, traces: Effects) -> Applied {
+    let Effects { changes, effects, ops } = traces;
     Applied { request_id, result, changes, effects, ops }
 }
 

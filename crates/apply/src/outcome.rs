@@ -159,7 +159,7 @@ impl From<ReadError> for ApplyError {
 
 /// What a family's function leaves behind beside its answer.
 #[derive(Debug, Default)]
-pub(crate) struct Traces {
+pub(crate) struct Effects {
     pub(crate) changes: Option<Changes>,
     pub(crate) effects: Vec<Effect>,
     pub(crate) ops: Vec<Op>,

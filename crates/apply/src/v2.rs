@@ -16,7 +16,7 @@ use prost::{Message, encoding};
 use storage::Op;
 use v2store::{Action, Compare, Error, Event, Store, Ttl, text};
 
-use crate::{Context, Effect, Response, Shared, StateMachine, cluster, outcome::Traces};
+use crate::{Context, Effect, Response, Shared, StateMachine, cluster, outcome::Effects};
 
 /// A request of the v2 API. Texts are bytes: clients may send any.
 #[derive(Clone, PartialEq, Message)]
@@ -124,7 +124,7 @@ pub(crate) fn apply(
     shared: &Shared,
     request: &V2Request,
     context: Context,
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> (u64, Response) {
     let path = text::from_bytes(&request.path);
     let is_bare_put = request.method == "PUT"
@@ -207,7 +207,7 @@ fn run(
 }
 
 /// Counts a change of the members.
-pub(crate) fn conf_changed(shared: &Shared, change: &Change, traces: &mut Traces) {
+pub(crate) fn conf_changed(shared: &Shared, change: &Change, traces: &mut Effects) {
     let mut store = shared.v2.write();
     match change {
         Change::Add(new) => added(&mut store, new.id),
@@ -218,7 +218,7 @@ pub(crate) fn conf_changed(shared: &Shared, change: &Change, traces: &mut Traces
 }
 
 /// Counts a member that the other records have already.
-pub(crate) fn member_added(shared: &Shared, id: MemberId, traces: &mut Traces) {
+pub(crate) fn member_added(shared: &Shared, id: MemberId, traces: &mut Effects) {
     let mut store = shared.v2.write();
     added(&mut store, id);
     store.take_ops(&mut traces.ops);
@@ -238,7 +238,7 @@ fn removed(store: &mut Store, id: MemberId) {
 }
 
 /// Counts a change of what is set of a member or the cluster.
-pub(crate) fn cluster_changed(shared: &Shared, key: &str, traces: &mut Traces) {
+pub(crate) fn cluster_changed(shared: &Shared, key: &str, traces: &mut Effects) {
     let mut store = shared.v2.write();
     store.outside(Action::Set, key);
     store.take_ops(&mut traces.ops);

@@ -81,7 +81,7 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
     let (messages, inbox) = mpsc::channel();
     let status = Arc::new(Mutex::new(Status::default()));
     let mut work = Shipping {
-        shipper: Shipper::new(settings, handle.cluster),
+        shipper: Shipper::new(settings, handle.cluster()),
         log: LogOnDisk::new(handle, options.wal_dir.clone()),
         objects,
         messages: messages.clone(),
@@ -102,8 +102,8 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
 fn about(handle: &Handle, options: &Options) -> Info {
     Info {
         version: ::backup::info::VERSION,
-        cluster_id: handle.cluster.to_string(),
-        member_id: handle.member.to_string(),
+        cluster_id: handle.cluster().to_string(),
+        member_id: handle.member().to_string(),
         release: api::version::SERVER.to_owned(),
         max_learners: options.max_learners,
         store_checkpoints: options.store_checkpoints,
@@ -167,7 +167,7 @@ impl Shipping {
         let mut events = VecDeque::from([event]);
         let mut requests = Vec::new();
         while let Some(event) = events.pop_front() {
-            self.shipper.handle(event, self.handle.clock.now_ms(), &mut requests);
+            self.shipper.handle(event, self.handle.clock().now_ms(), &mut requests);
             for Request { number, deadline_ms, work } in requests.drain(..) {
                 match work {
                     Work::Read { from, to, bytes_max } => {
@@ -178,9 +178,9 @@ impl Shipping {
                 }
             }
         }
-        self.handle.progress.hold_log(self.shipper.hold());
+        self.handle.progress().hold_log(self.shipper.hold());
         let status = self.shipper.status();
-        if let Some(metrics) = &self.handle.metrics.backup {
+        if let Some(metrics) = &self.handle.observers().metrics().backup {
             metrics.show(&status);
         }
         *self.status.lock() = status.clone();
@@ -189,7 +189,7 @@ impl Shipping {
 
     /// Has the bucket asked for something; the answer comes as a message.
     fn begin(&self, number: u64, deadline_ms: u64, work: Work) {
-        let time = Duration::from_millis(deadline_ms.saturating_sub(self.handle.clock.now_ms()));
+        let time = Duration::from_millis(deadline_ms.saturating_sub(self.handle.clock().now_ms()));
         let (handle, about) = (self.handle.clone(), self.about.clone());
         let (objects, verifier) =
             (self.objects.until(Instant::now() + time), self.verifier.clone());

@@ -1,273 +1,201 @@
-//! What services hold of the member.
+//! The ports of a running member and the parts of its store, held together.
+//!
+//! Code that needs one or two ports takes those: [`MemberStatus`], [`Proposer`], [`Reader`],
+//! [`Authenticator`], [`Observers`]. No port knows the handle.
 
 use std::{
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
-    time::Duration,
 };
 
-use api::{
-    error::Error,
-    etcdserverpb::ResponseHeader,
-    ids::{ClusterId, MemberId},
-};
-use apply::{Response, Shared};
 use member::renewals::Renewals;
 use parking_lot::Mutex;
-use prometheus::IntCounter;
-use telemetry::Tracer;
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::sync::Semaphore;
 
 use crate::{
-    auth::gate::Gate,
+    auth::Authenticator,
     backup::view::Backup,
-    clock::Clock,
     inbox::Inbox,
     leases::waiting::Waiting,
-    limits::Limits,
     lists::Lists,
-    metrics::Metrics,
+    member_status::MemberStatus,
+    observers::Observers,
     peer_client::PeerClient,
-    peers::connections::Connections,
-    progress::Progress,
-    read_gate::ReadGate,
-    request_id::RequestIds,
+    proposal::Proposer,
+    reader::Reader,
     room::Room,
-    signals::Signals,
-    status::Failure,
-    threads::{NodeEvent, WatchCommand, backlog::Backlog, compaction::CompactionGate},
-    waiters::Waiters,
+    threads::{WatchCommand, backlog::Backlog, compaction::CompactionProgress},
 };
 
-/// The outcome of a proposal: what apply made of it.
-pub type Outcome = Result<Response, Failure>;
-
-/// A cheap clone of everything a service needs.
+/// Hands out the parts of a running member; cheap to clone. Dereferences to its [`MemberStatus`].
 #[derive(Clone)]
 pub struct Handle {
     inner: Arc<Inner>,
 }
 
-/// The parts of a running member that services share.
-pub struct Inner {
-    pub(crate) member: MemberId,
-    pub(crate) cluster: ClusterId,
-    pub(crate) ids: RequestIds,
-    pub(crate) waiters: Waiters<Outcome>,
-    pub(crate) reads: ReadGate,
+/// The parts that a handle is made of.
+pub(crate) struct Inner {
+    pub(crate) status: Arc<MemberStatus>,
+    pub(crate) observers: Arc<Observers>,
+    pub(crate) proposer: Arc<Proposer>,
+    pub(crate) reader: Arc<Reader>,
     pub(crate) renewals: Renewals,
-    /// Renewals of leases on their way to the leader.
     pub(crate) forwards: Waiting,
-    pub(crate) node: Arc<Inbox<NodeEvent>>,
     pub(crate) watch: Arc<Inbox<WatchCommand>>,
-    pub(crate) compactions: CompactionGate,
+    pub(crate) compactions: CompactionProgress,
     pub(crate) damaged: crate::damaged::Damaged,
     pub(crate) oversight: crate::oversight::Oversight,
-    pub(crate) progress: Progress,
     pub(crate) room: Room,
-    pub(crate) shared: Shared,
-    /// Long reads of it.
     pub(crate) lists: Lists,
-    pub(crate) auth: Gate,
-    pub(crate) window: storage::Window,
+    pub(crate) auth: Authenticator,
+    pub(crate) window: Arc<storage::Window>,
     pub(crate) backend: Arc<dyn storage::Backend>,
-    pub(crate) limits: Limits,
-    pub(crate) metrics: Metrics,
-    pub(crate) clock: Clock,
-    /// The spans of calls.
-    pub(crate) tracer: Tracer,
     pub(crate) watch_backlog: Backlog,
     pub(crate) watch_stats: Mutex<Option<watch::hub::Stats>>,
-    pub(crate) signals: Signals,
-    pub(crate) v2_stats: crate::v2_stats::V2Stats,
     pub(crate) peers: PeerClient,
-    /// The connections to the other members.
-    pub(crate) network: Connections,
-    /// Snapshots of the store that may be sent to clients at once.
     pub(crate) snapshots: Arc<Semaphore>,
-    /// `member/snap` in the data dir.
     pub(crate) snap_dir: PathBuf,
-    /// Where the log and the files of snapshots are.
     pub(crate) fs: Arc<dyn vfs::Fs>,
-    /// Where work that threads of the driver hand off runs.
     pub(crate) tasks: tokio::runtime::Handle,
-    /// Set when the threads start, if there is to be one.
     pub(crate) backup: OnceLock<Backup>,
 }
 
 impl std::ops::Deref for Handle {
-    type Target = Inner;
+    type Target = MemberStatus;
 
-    fn deref(&self) -> &Inner {
-        &self.inner
+    fn deref(&self) -> &MemberStatus {
+        &self.inner.status
     }
 }
 
-/// What the rest of the server may see of a running member.
 impl Handle {
-    /// This member.
-    pub fn member(&self) -> MemberId {
-        self.member
+    /// Shares `inner`.
+    pub(crate) fn new(inner: Inner) -> Handle {
+        Handle { inner: Arc::new(inner) }
     }
 
-    /// Its cluster.
-    pub fn cluster(&self) -> ClusterId {
-        self.cluster
+    /// The port that tells how the member stands.
+    pub fn status(&self) -> &Arc<MemberStatus> {
+        &self.inner.status
     }
 
-    /// How far it is, and who leads.
-    pub fn progress(&self) -> &Progress {
-        &self.progress
+    /// The port of metrics and spans.
+    pub fn observers(&self) -> &Arc<Observers> {
+        &self.inner.observers
     }
 
-    /// The replicated state, for reading.
-    pub fn shared(&self) -> &Shared {
-        &self.shared
+    /// The port that takes requests through raft.
+    pub fn proposer(&self) -> &Arc<Proposer> {
+        &self.inner.proposer
     }
 
-    /// Long reads of it.
+    /// The port that makes reads linearizable.
+    pub fn reader(&self) -> &Arc<Reader> {
+        &self.inner.reader
+    }
+
+    /// The leader's rules for renewing leases.
+    pub(crate) fn renewals(&self) -> &Renewals {
+        &self.inner.renewals
+    }
+
+    /// Renewals of leases on their way to the leader.
+    pub(crate) fn forwards(&self) -> &Waiting {
+        &self.inner.forwards
+    }
+
+    /// The revision up to which history is removed.
+    pub(crate) fn compactions(&self) -> &CompactionProgress {
+        &self.inner.compactions
+    }
+
+    /// The state of the disk under the store.
+    pub(crate) fn room(&self) -> &Room {
+        &self.inner.room
+    }
+
+    /// Changes that wait for the watch thread.
+    pub(crate) fn watch_backlog(&self) -> &Backlog {
+        &self.inner.watch_backlog
+    }
+
+    /// The last counts of the watch hub.
+    pub(crate) fn watch_stats(&self) -> &Mutex<Option<watch::hub::Stats>> {
+        &self.inner.watch_stats
+    }
+
+    /// Where the log and the files of snapshots are.
+    pub(crate) fn fs(&self) -> &Arc<dyn vfs::Fs> {
+        &self.inner.fs
+    }
+
+    /// Keeps the backup that was started for this member.
+    pub(crate) fn set_backup(&self, backup: Backup) {
+        assert!(self.inner.backup.set(backup).is_ok(), "a member starts once");
+    }
+
+    /// The threads and the budget of long reads.
     pub fn lists(&self) -> &Lists {
-        &self.lists
-    }
-
-    /// Limits of requests and queues.
-    pub fn limits(&self) -> &Limits {
-        &self.limits
-    }
-
-    /// Every series.
-    pub fn metrics(&self) -> &Metrics {
-        &self.metrics
-    }
-
-    /// The spans of calls.
-    pub fn tracer(&self) -> &Tracer {
-        &self.tracer
-    }
-
-    /// Events that streams wait for.
-    pub fn signals(&self) -> &Signals {
-        &self.signals
+        &self.inner.lists
     }
 
     /// Asks other members.
     pub fn peers(&self) -> &PeerClient {
-        &self.peers
-    }
-
-    /// The connections to the other members.
-    pub fn network(&self) -> &Connections {
-        &self.network
+        &self.inner.peers
     }
 
     /// The store on the disk.
     pub fn backend(&self) -> &Arc<dyn storage::Backend> {
-        &self.backend
+        &self.inner.backend
     }
 
     /// Damaged rows that were found.
     pub fn damaged(&self) -> &crate::damaged::Damaged {
-        &self.damaged
+        &self.inner.damaged
     }
 
     /// Findings about members, disk and certificates.
     pub fn oversight(&self) -> &crate::oversight::Oversight {
-        &self.oversight
-    }
-
-    /// Counts of the v2 API.
-    pub fn v2_stats(&self) -> &crate::v2_stats::V2Stats {
-        &self.v2_stats
+        &self.inner.oversight
     }
 
     /// Snapshots of the store that may be sent to clients at once.
     pub fn snapshots(&self) -> &Arc<Semaphore> {
-        &self.snapshots
+        &self.inner.snapshots
     }
 
     /// The folder of snapshots of the log.
     pub fn snap_dir(&self) -> &Path {
-        &self.snap_dir
+        &self.inner.snap_dir
     }
 
     /// Runs what outlives a connection.
     pub fn tasks(&self) -> &tokio::runtime::Handle {
-        &self.tasks
+        &self.inner.tasks
     }
 
     /// The backup, if this member has one.
     pub fn backup(&self) -> Option<&Backup> {
-        self.backup.get()
+        self.inner.backup.get()
     }
 
     /// Changes of the store that are not on the disk yet.
     pub fn window(&self) -> &storage::Window {
-        &self.window
+        &self.inner.window
     }
 
-    /// How requests prove their user.
-    pub fn auth(&self) -> &Gate {
-        &self.auth
-    }
-
-    /// A number that no other request of the cluster has.
-    pub fn next_id(&self) -> u64 {
-        self.ids.next()
+    /// The port that identifies and judges callers.
+    pub fn auth(&self) -> &Authenticator {
+        &self.inner.auth
     }
 
     /// Returns once history is removed up to `revision`.
     pub async fn wait_compacted(&self, revision: i64) {
-        self.compactions.wait(revision).await;
+        self.inner.compactions.wait(revision).await;
     }
 
     /// Tells the watch thread something.
     pub fn watch(&self) -> &Inbox<WatchCommand> {
-        &self.watch
-    }
-
-    /// From when on an apply, or a read, is worth a warning, and where it is counted.
-    pub fn slow_apply(&self) -> (Duration, &IntCounter) {
-        (self.limits.slow_apply, &self.metrics.slow_applies)
-    }
-
-    /// Shares `inner`.
-    pub fn new(inner: Inner) -> Handle {
-        Handle { inner: Arc::new(inner) }
-    }
-
-    /// Waits at most a second until this member has applied what is committed now (lease answers).
-    pub async fn catch_up(&self) -> Result<(), Failure> {
-        let committed = self.progress.committed();
-        if self.progress.applied() >= committed {
-            return Ok(());
-        }
-        let wait = self.progress.wait_applied(committed);
-        match timeout(Duration::from_secs(1), wait).await {
-            Ok(()) => Ok(()),
-            Err(_) => Err(Error::TimeoutWaitAppliedIndex.into()),
-        }
-    }
-
-    /// The response header at revision `revision`; 0 leaves the store's current one.
-    pub fn header(&self, revision: i64) -> ResponseHeader {
-        let revision = if revision == 0 { self.shared.store.revision() } else { revision };
-        ResponseHeader { revision, ..self.header_without_revision() }
-    }
-
-    /// The response header of services that have no revision.
-    pub fn header_without_revision(&self) -> ResponseHeader {
-        ResponseHeader {
-            cluster_id: self.cluster.0,
-            member_id: self.member.0,
-            revision: 0,
-            raft_term: self.progress.term().0,
-            leader_id: self.progress.leader().0,
-        }
-    }
-
-    /// Completes a header that apply made (which knows only the revision).
-    pub fn complete(&self, header: &mut Option<ResponseHeader>) {
-        let revision = header.as_ref().map_or(0, |header| header.revision);
-        *header = Some(self.header(revision));
+        &self.inner.watch
     }
 }

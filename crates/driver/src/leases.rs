@@ -25,7 +25,7 @@ pub use queue::Queue;
 pub use renew::{renew, renew_at_once, renew_here, renew_one_here};
 
 use crate::{
-    handle::Handle, leadership::time_left, peer_client::lease::LeaseError, status::Failure,
+    failure::Failure, handle::Handle, leadership::time_left, peer_client::lease::LeaseError,
 };
 
 /// Pause between two tries to reach the leader.
@@ -75,10 +75,10 @@ pub async fn time_to_live(
             Err(Unanswered::Failed(failure)) => Err(failure),
         };
     }
-    let deadline = Instant::now() + handle.limits.request_timeout;
+    let deadline = Instant::now() + handle.limits().request_timeout;
     while Instant::now() < deadline {
         let leader = handle.wait_leader(deadline).await?;
-        if leader.id == handle.member {
+        if leader.id == handle.member() {
             match time_to_live_here(handle, request).await {
                 Ok(found) => return Ok(found),
                 Err(Unanswered::NotFound) => return Ok(unknown),
@@ -86,7 +86,7 @@ pub async fn time_to_live(
             }
         } else {
             for url in &leader.peer_urls {
-                match handle.peers.time_to_live(url, request, time_left(deadline)).await {
+                match handle.peers().time_to_live(url, request, time_left(deadline)).await {
                     Ok(found) => return Ok(found),
                     Err(LeaseError::NotFound) => return Ok(unknown),
                     Err(LeaseError::Retry(error)) => {
@@ -107,7 +107,7 @@ pub async fn time_to_live_here(
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Unanswered> {
     match time_left_of(handle, request) {
-        Err(Unanswered::NotFound) if handle.is_confirmed_leader().await => {
+        Err(Unanswered::NotFound) if handle.reader().is_confirmed_leader().await => {
             time_left_of(handle, request)
         }
         Err(Unanswered::NotFound) => Err(Unanswered::NotPrimary),
@@ -120,8 +120,8 @@ fn time_left_of(
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Unanswered> {
     let id = LeaseId(request.id);
-    let now = handle.clock.now_ms();
-    let lessor = handle.shared.lessor.lock();
+    let now = handle.clock().now_ms();
+    let lessor = handle.shared().lessor.lock();
     let found = lessor.time_to_live(id, now).ok_or(Unanswered::NotFound)?;
     let ttl = found.remaining_ttl.ok_or(Unanswered::NotPrimary)?;
     let keys = if request.keys { lessor.keys(id).unwrap_or_default() } else { Vec::new() };

@@ -1,7 +1,7 @@
 //! A running member: its threads, and what may be asked of it.
 //!
 //! The rules of a member are pure and lie below (`member`, `replica`, `apply`). Here they meet clocks,
-//! disks and other threads. The services above ask through a [`handle::Handle`].
+//! disks and other threads. The services above ask through five ports, which a [`handle::Handle`] hands out.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
@@ -11,6 +11,7 @@ pub mod clock;
 pub mod consensus;
 pub mod damaged;
 pub mod describe;
+pub mod failure;
 pub mod fatal;
 pub mod handle;
 pub mod inbox;
@@ -18,22 +19,26 @@ pub mod leadership;
 pub mod leases;
 pub mod limits;
 pub mod lists;
+pub mod member_status;
 pub mod metrics;
+pub mod observers;
 pub mod oversight;
 pub mod peer_client;
 pub mod peers;
 pub mod progress;
 pub mod proposal;
-pub mod read_gate;
+pub mod reader;
 pub mod reconfig;
 pub mod request_id;
 pub mod room;
 pub mod running;
 pub mod signals;
 pub mod slow;
-pub mod status;
 pub mod threads;
 pub mod v2;
 pub mod v2_stats;
 pub mod versions;
 pub mod waiters;
+
+#[cfg(test)]
+mod port_tests;

@@ -3,7 +3,10 @@
 //! It is encoded as an `InternalRaftRequest`, without making one where that costs something. One has room for
 //! every kind of request and is large to move about.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use api::{
     error::Error,
@@ -16,14 +19,19 @@ use auth::Identity;
 use bytes::Bytes;
 use prometheus::IntGauge;
 use prost::{Message, encoding::message};
+use storage::Window;
 
 use crate::{
-    handle::{Handle, Outcome},
+    clock,
+    failure::Failure,
+    inbox::Inbox,
+    member_status::MemberStatus,
     metrics::request_name,
+    observers::Observers,
+    request_id::RequestIds,
     slow,
-    status::Failure,
     threads::NodeEvent,
-    waiters::{Ended, Wait},
+    waiters::{Ended, Wait, Waiters},
 };
 
 /// The numbers of fields of `InternalRaftRequest`.
@@ -91,43 +99,90 @@ fn encode(
 /// How often waits are looked at.
 const EXPIRY: Duration = Duration::from_millis(100);
 
-/// Counts a proposal while somebody waits for it.
-struct Pending<'a>(&'a IntGauge);
+/// The outcome of a proposal: the answer of apply, or the reason why there is none.
+pub type Outcome = Result<apply::Response, Failure>;
 
-impl Pending<'_> {
-    fn new(gauge: &IntGauge) -> Pending<'_> {
+/// Counts and times a request of the v3 API while its caller waits.
+struct Pending<'a> {
+    gauge: &'a IntGauge,
+    name: &'static str,
+    began: Instant,
+}
+
+impl<'a> Pending<'a> {
+    fn new(gauge: &'a IntGauge, name: &'static str) -> Pending<'a> {
         gauge.inc();
-        Pending(gauge)
+        Pending { gauge, name, began: Instant::now() }
     }
 }
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        self.0.dec();
+        self.gauge.dec();
     }
 }
 
 /// A request under way through raft.
-struct Sent<'a> {
+pub(crate) struct Sent<'a> {
     wait: Wait<'a, Outcome>,
-    name: &'static str,
-    began: Instant,
     began_ms: u64,
     had_leader: bool,
-    _pending: Pending<'a>,
+    pending: Option<Pending<'a>>,
+}
+
+/// The port that takes requests through raft.
+pub struct Proposer {
+    status: Arc<MemberStatus>,
+    observers: Arc<Observers>,
+    ids: RequestIds,
+    waiters: Waiters<Outcome>,
+    node: Inbox<NodeEvent>,
+    /// Read for its size alone: proposals are refused while the store is far behind.
+    window: Arc<Window>,
 }
 
 /// Ends the waits whose time is up, for ever.
-pub async fn expire_waits(handle: Handle) {
+pub async fn expire_waits(proposer: Arc<Proposer>) {
     let mut ticks = tokio::time::interval(EXPIRY);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        handle.waiters.expire(handle.clock.now_ms());
+        proposer.waiters.expire(proposer.status.clock().now_ms());
     }
 }
 
-impl Handle {
+impl Proposer {
+    /// A port with an empty inbox for the node thread.
+    pub(crate) fn new(
+        status: Arc<MemberStatus>,
+        observers: Arc<Observers>,
+        window: Arc<Window>,
+    ) -> Proposer {
+        let ids = RequestIds::new(status.member(), clock::unix_ms());
+        let node = Inbox::new(status.limits().node_inbox_max);
+        Proposer { status, observers, ids, waiters: Waiters::new(), node, window }
+    }
+
+    /// The state of the member that proposes.
+    pub fn status(&self) -> &Arc<MemberStatus> {
+        &self.status
+    }
+
+    /// The inbox of the node thread.
+    pub(crate) fn node(&self) -> &Inbox<NodeEvent> {
+        &self.node
+    }
+
+    /// The requests that wait for their outcome.
+    pub(crate) fn waiters(&self) -> &Waiters<Outcome> {
+        &self.waiters
+    }
+
+    /// Returns a number that no other request of the cluster has.
+    pub fn next_id(&self) -> u64 {
+        self.ids.next()
+    }
+
     /// Takes a request through raft and returns what applying it answered
     /// (`docs/spec/raft-server.md`, section 4): backpressure, size, propose, wait.
     pub fn propose(
@@ -142,13 +197,13 @@ impl Handle {
         }
     }
 
-    /// The same for a request of `who`, after the check of pressure.
+    /// Proposes a request of `who`. The caller has checked the pressure.
     pub(crate) async fn propose_for(&self, who: Identity, proposal: Proposal) -> Outcome {
         let sent = self.send(who, proposal, None)?;
         self.outcome(sent).await
     }
 
-    /// The same for a request that only the leader of a term may propose.
+    /// Proposes a request that only the leader of a term may propose.
     pub(crate) async fn propose_in(
         &self,
         who: Identity,
@@ -160,48 +215,60 @@ impl Handle {
     }
 
     /// Registers a wait for the request `id`, for as long as a request may take.
-    pub(crate) fn wait_for(&self, id: u64) -> Wait<'_, Outcome> {
-        let limit_ms = self.limits.request_timeout.as_millis() as u64;
-        self.waiters.register(id, self.clock.now_ms() + limit_ms)
+    pub(crate) fn wait_for(&self, id: u64) -> Sent<'_> {
+        let began_ms = self.status.clock().now_ms();
+        let limit_ms = self.status.limits().request_timeout.as_millis() as u64;
+        let had_leader = self.status.progress().leader() != MemberId(0);
+        Sent {
+            wait: self.waiters.register(id, began_ms + limit_ms),
+            began_ms,
+            had_leader,
+            pending: None,
+        }
     }
 
-    /// Hands a request to the node thread.
+    /// Encodes and counts a request, and hands it to the node thread.
     fn send(
         &self,
         who: Identity,
         proposal: Proposal,
         as_leader_of: Option<Term>,
     ) -> Result<Sent<'_>, Failure> {
-        let id = self.ids.next();
-        let (username, auth_revision) = (who.user, who.revision);
-        let header = RequestHeader { id, username, auth_revision };
-        let data = proposal.encode(header, self.limits.request_bytes_max);
+        let id = self.next_id();
+        let header = RequestHeader { id, username: who.user, auth_revision: who.revision };
+        let data = proposal.encode(header, self.status.limits().request_bytes_max);
         let data = Bytes::from(data.ok_or(Error::RequestTooLarge)?);
-        let sent = Sent {
-            name: request_name::of(&data),
-            began_ms: self.clock.now_ms(),
-            began: Instant::now(),
-            had_leader: self.progress.leader() != MemberId(0),
-            wait: self.wait_for(id),
-            // Counted before the push, and until this is dropped, by its client maybe.
-            _pending: Pending::new(&self.metrics.proposals_pending),
-        };
-        let size = data.len();
-        self.progress.add_unsynced(size);
+        // Counted before the push, and until this is dropped, by its client maybe.
+        let pending =
+            Pending::new(&self.observers.metrics().proposals_pending, request_name::of(&data));
         slow::asks(|| slow::Asked::Proposal(data.clone()));
         telemetry::event("Send raft proposal");
+        Ok(Sent { pending: Some(pending), ..self.send_entry(id, data, as_leader_of)? })
+    }
+
+    /// Hands the encoded request `id` to the node thread, unless its inbox is full.
+    pub(crate) fn send_entry(
+        &self,
+        id: u64,
+        data: Bytes,
+        as_leader_of: Option<Term>,
+    ) -> Result<Sent<'_>, Failure> {
+        let (sent, size) = (self.wait_for(id), data.len());
+        self.status.progress().add_unsynced(size);
         if self.node.push(NodeEvent::Propose { id, data, as_leader_of }).is_err() {
-            self.progress.remove_unsynced(size);
+            self.status.progress().remove_unsynced(size);
             return Err(Error::TooManyRequests.into());
         }
         Ok(sent)
     }
 
-    /// Waits for what comes of a request.
-    async fn outcome(&self, mut sent: Sent<'_>) -> Outcome {
+    /// Waits until a request is applied, its time is up or the member stops.
+    pub(crate) async fn outcome(&self, mut sent: Sent<'_>) -> Outcome {
         let ended = sent.wait.result().await;
-        let answered = matches!(ended, Ended::Answered(_));
-        self.metrics.observe_request(sent.name, answered, sent.began.elapsed());
+        if let Some(Pending { name, began, .. }) = &sent.pending {
+            let answered = matches!(ended, Ended::Answered(_));
+            self.observers.metrics().observe_request(name, answered, began.elapsed());
+        }
         match ended {
             Ended::Answered(outcome) => {
                 telemetry::event("Receive raft result");
@@ -209,7 +276,7 @@ impl Handle {
             }
             Ended::Dropped => Err(Error::Stopped.into()),
             Ended::Expired => {
-                self.metrics.proposals_failed.inc();
+                self.observers.metrics().proposals_failed.inc();
                 let failure = self.timed_out(sent.began_ms, sent.had_leader);
                 telemetry::failed(&failure.message);
                 Err(failure)
@@ -219,23 +286,24 @@ impl Handle {
 
     /// Refuses work while apply, the log or the storage thread is behind.
     pub(crate) fn check_pressure(&self) -> Result<(), Failure> {
-        self.check_gap(self.limits.apply_gap_max)
+        self.check_gap(self.status.limits().apply_gap_max)
     }
 
-    /// The same for one request: leases may be revoked for longer if the gate PriorityRequest is on.
+    /// Checks the pressure for one request. With the gate PriorityRequest, revocations pass for longer.
     pub(crate) fn check_pressure_on(&self, proposal: &Proposal) -> Result<(), Failure> {
-        let goes_first = self.limits.priority_requests && proposal.revokes();
+        let goes_first = self.status.limits().priority_requests && proposal.revokes();
         let factor = if goes_first { 2 } else { 1 };
-        self.check_gap(self.limits.apply_gap_max * factor)
+        self.check_gap(self.status.limits().apply_gap_max * factor)
     }
 
     fn check_gap(&self, apply_gap_max: u64) -> Result<(), Failure> {
-        if self.progress.stopping() {
+        if self.status.progress().stopping() {
             return Err(Error::Stopped.into());
         }
-        let behind = self.progress.committed().0.saturating_sub(self.progress.applied().0);
-        let unflushed = self.window.pending_bytes() > self.limits.window_bytes_max;
-        let unsynced = self.progress.unsynced() > self.limits.unsynced_bytes_max;
+        let behind =
+            self.status.progress().committed().0.saturating_sub(self.status.progress().applied().0);
+        let unflushed = self.window.pending_bytes() > self.status.limits().window_bytes_max;
+        let unsynced = self.status.progress().unsynced() > self.status.limits().unsynced_bytes_max;
         if behind > apply_gap_max || unflushed || unsynced {
             return Err(Error::TooManyRequests.into());
         }
@@ -244,16 +312,17 @@ impl Handle {
 
     /// The failure of a proposal whose time has passed (`docs/spec/raft-server.md`, section 2). One
     /// that never met a leader has not been proposed at all.
-    pub(crate) fn timed_out(&self, began_ms: u64, had_leader: bool) -> Failure {
-        if !had_leader && self.progress.leader() == MemberId(0) {
+    fn timed_out(&self, began_ms: u64, had_leader: bool) -> Failure {
+        if !had_leader && self.status.progress().leader() == MemberId(0) {
             return Failure::DEADLINE;
         }
-        let grace_ms = 2 * self.limits.election_timeout.as_millis() as u64;
-        let since = self.progress.leader_since_ms();
+        let grace_ms = 2 * self.status.limits().election_timeout.as_millis() as u64;
+        let since = self.status.progress().leader_since_ms();
         if since != 0 && began_ms < since && since - began_ms < grace_ms {
             return Error::TimeoutDueToLeaderFail.into();
         }
-        if self.progress.leader() != MemberId(0) && self.was_cut_off_since(began_ms) {
+        if self.status.progress().leader() != MemberId(0) && self.status.was_cut_off_since(began_ms)
+        {
             return Error::TimeoutDueToConnectionLost.into();
         }
         Error::Timeout.into()

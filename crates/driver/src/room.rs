@@ -20,7 +20,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
-use crate::status::Failure;
+use crate::failure::Failure;
 use pulse::Pulse;
 use volume::Volumes;
 

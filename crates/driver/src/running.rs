@@ -22,40 +22,34 @@ use membership::Member;
 use rand::Rng;
 use replica::{Node, Recovered};
 use storage::Backend;
-use telemetry::Tracer;
 use tokio::sync::Semaphore;
 use wal::Wal;
 
 use crate::{
-    auth, backup,
-    clock::{self, Clock},
-    damaged,
+    auth, backup, damaged,
     handle::{Handle, Inner},
     inbox::Inbox,
-    leadership::TICKS_MISSED_MAX,
     leases::waiting::Waiting,
     limits::Limits,
     lists::Lists,
-    metrics::Metrics,
+    member_status::MemberStatus,
+    observers::Observers,
     peer_client::PeerClient,
-    peers::{self, connections::Connections},
+    peers,
     progress::Progress,
-    read_gate::ReadGate,
-    request_id::RequestIds,
+    proposal::Proposer,
+    reader::Reader,
     room::{Room, stalls},
-    signals::Signals,
     threads::{
         NodeEvent, WatchCommand,
         apply_loop::{self, ApplyLoop, Outlets},
-        compaction::CompactionGate,
+        compaction::CompactionProgress,
         loan::loan,
         node_loop::{Hands, NodeLoop},
         storage_loop::{self, StorageEvent},
         wal_loop::{self, Logger},
         watch_loop,
     },
-    v2_stats,
-    waiters::Waiters,
 };
 
 /// How a member runs.
@@ -140,9 +134,9 @@ impl Threads {
     pub fn start(handle: &Handle, options: &Options, parts: Parts) -> Result<Threads> {
         if let Some(options) = &options.backup {
             // Before anything of the log can go.
-            handle.progress.hold_log(Some(RaftIndex(0)));
+            handle.progress().hold_log(Some(RaftIndex(0)));
             let backup = backup::start(handle, options.clone()).context("start the backup")?;
-            assert!(handle.backup.set(backup).is_ok(), "a member starts once");
+            handle.set_backup(backup);
         }
         start_network(handle, options, &parts.remotes, &parts.founders);
         storage_loop::refresh_size(handle);
@@ -150,7 +144,7 @@ impl Threads {
         let at = (recovered.applied, Term(recovered.hard_state.term));
         let cuts = Cuts::new(recovered.snapshot.0, options.limits.snapshot_count);
         let storage = Arc::new(Inbox::new(usize::MAX));
-        let outlets = Outlets { storage: storage.clone(), tasks: handle.tasks.clone() };
+        let outlets = Outlets { storage: storage.clone(), tasks: handle.tasks().clone() };
         let (log, logger) = loan(Logger::new(handle, wal));
         let (apply, applier) = loan(ApplyLoop { apply: Apply::new(machine, at, cuts), outlets });
         let node_loop = node_loop(options, (member, members), recovered, Hands { log, apply })?;
@@ -169,7 +163,7 @@ impl Threads {
             handle: handle.clone(),
         };
         if members > 1 && options.config.initial_election_tick_advance {
-            handle.tasks.spawn(advance_ticks(handle.clone(), election_ticks(options)));
+            handle.tasks().spawn(advance_ticks(handle.clone(), election_ticks(options)));
         }
         Ok(started)
     }
@@ -180,17 +174,17 @@ impl Threads {
         if let Some(backup) = self.handle.backup() {
             backup.stop();
         }
-        self.handle.node.push_always(NodeEvent::Stop);
+        self.handle.proposer().node().push_always(NodeEvent::Stop);
         self.node.join().expect(joined);
         self.wal.join().expect(joined);
         self.apply.join().expect(joined);
-        self.handle.watch.push_always(WatchCommand::Stop);
+        self.handle.watch().push_always(WatchCommand::Stop);
         self.watch.join().expect(joined);
         self.storage.push_always(StorageEvent::Stop);
         self.store.join().expect(joined);
         drop(self.running);
         self.disks.join().expect(joined);
-        self.handle.waiters.forget();
+        self.handle.proposer().waiters().forget();
     }
 }
 
@@ -220,35 +214,31 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
     let compacted = shared.store.compact_revision();
     let finished = if unfinished { compacted - 1 } else { compacted };
     let term = api::ids::Term(recovered.hard_state.term);
+    let progress = Progress::new(recovered.applied, term);
+    let Options { name, config, limits, .. } = options;
+    let status = Arc::new(MemberStatus::new(*member, *cluster, progress, shared, limits.clone()));
+    let observers = Arc::new(Observers::start(name, config, limits.slow_apply));
+    let window = Arc::new(storage::Window::new());
+    let proposer = Arc::new(Proposer::new(status.clone(), observers.clone(), window.clone()));
+    let reader = Arc::new(Reader::new(proposer.clone(), observers.clone()));
     Ok(Handle::new(Inner {
-        member: *member,
-        cluster: *cluster,
-        ids: RequestIds::new(*member, clock::unix_ms()),
-        waiters: Waiters::new(),
-        reads: ReadGate::new(options.limits.request_timeout),
+        auth: auth::Authenticator::new(config, proposer.clone(), reader.clone())?,
+        status,
+        observers,
+        proposer,
+        reader,
         renewals: Renewals::new(options.limits.election_timeout.as_millis() as u64),
         forwards: Waiting::default(),
-        node: Arc::new(Inbox::new(options.limits.node_inbox_max)),
         watch: Arc::new(Inbox::new(usize::MAX)),
-        compactions: CompactionGate::new(finished),
+        compactions: CompactionProgress::new(finished),
         oversight: crate::oversight::Oversight::new(&options.config),
         damaged: damaged::Damaged::default(),
-        progress: Progress::new(recovered.applied, term),
         room: Room::new(&options.snap_dir, log_disk(options)),
-        shared,
-        auth: auth::gate::Gate::new(&options.config)?,
-        window: storage::Window::new(),
+        window,
         backend: parts.backend.clone(),
-        limits: options.limits.clone(),
-        metrics: Metrics::new(&options.config),
-        clock: Clock::start(),
-        tracer: Tracer::start(&options.config.tracing),
         watch_backlog: Default::default(),
         watch_stats: parking_lot::Mutex::default(),
-        signals: Signals::new(TICKS_MISSED_MAX * options.limits.heartbeat),
-        v2_stats: v2_stats::V2Stats::new(&options.name, options.config.enable_v2),
         peers,
-        network: Connections::default(),
         snapshots: Arc::new(Semaphore::new(options.limits.snapshot_streams_max)),
         snap_dir: options.snap_dir.clone(),
         fs: options.fs.clone(),
@@ -267,23 +257,23 @@ fn start_network(
     founders: &[membership::Member],
 ) {
     let config = transport::Config {
-        member: handle.member,
-        cluster: handle.cluster,
+        member: handle.member(),
+        cluster: handle.cluster(),
         versions: transport::Versions::default(),
         peer_urls: options.peer_urls.clone(),
         dial: options.dial.clone(),
-        runtime: handle.tasks.clone(),
+        runtime: handle.tasks().clone(),
         timing: transport::Timing { stalled: options.peer_stalled, ..transport::Timing::default() },
     };
     let sink = Arc::new(peers::MemberSink(handle.clone()));
-    handle.network.start(transport::Transport::new(config, sink));
-    for member in remotes.iter().filter(|member| member.id != handle.member) {
-        handle.network.add_remote(member.id, &member.peer_urls);
+    handle.network().start(transport::Transport::new(config, sink));
+    for member in remotes.iter().filter(|member| member.id != handle.member()) {
+        handle.network().add_remote(member.id, &member.peer_urls);
     }
-    let membership = handle.shared.membership.read().clone();
+    let membership = handle.shared().membership.read().clone();
     let known = membership.members().chain(founders);
-    for member in known.filter(|member| member.id != handle.member) {
-        handle.network.add(member.id, &member.peer_urls);
+    for member in known.filter(|member| member.id != handle.member()) {
+        handle.network().add(member.id, &member.peer_urls);
     }
 }
 
@@ -294,20 +284,20 @@ async fn advance_ticks(handle: Handle, election_ticks: usize) {
     const POLLS: u32 = 100;
     for _ in 0..POLLS {
         tokio::time::sleep(POLL).await;
-        if handle.progress.stopping() {
+        if handle.progress().stopping() {
             return;
         }
-        let active = handle.network.active_count();
+        let active = handle.network().active_count();
         if active > 1 {
             let ticks = election_ticks.saturating_sub(2);
             tracing::info!(
-                "local-member-id" = %handle.member,
+                "local-member-id" = %handle.member(),
                 "forward-ticks" = ticks,
                 "election-ticks" = election_ticks,
                 "active-remote-members" = active,
                 "initialized peer connections; fast-forwarding election ticks"
             );
-            handle.node.push_always(NodeEvent::AdvanceTicks(ticks));
+            handle.proposer().node().push_always(NodeEvent::AdvanceTicks(ticks));
             return;
         }
     }

@@ -3,14 +3,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use api::{error::Error, ids::MemberId};
 use apply::{Response, V2Request};
 use bytes::Bytes;
 use storage::Op;
 use tokio::time::{MissedTickBehavior, interval};
 use v2store::{Code, Event};
 
-use crate::{clock, handle::Handle, status::Failure, threads::NodeEvent, waiters::Ended};
+use crate::{clock, failure::Failure, handle::Handle};
 
 /// How often the leader looks for keys that expire.
 const SYNC: Duration = Duration::from_millis(500);
@@ -43,13 +42,13 @@ impl From<Failure> for V2Failure {
 impl Handle {
     /// Reads from this member's store.
     pub fn v2_get(&self, path: &str, recursive: bool) -> Result<Arc<Event>, V2Failure> {
-        let found = self.shared.v2.read().get(path, recursive, clock::unix_ns());
+        let found = self.shared().v2.read().get(path, recursive, clock::unix_ns());
         found.map_err(V2Failure::Store)
     }
 
     /// Takes a request through raft.
     pub async fn v2_propose(&self, request: V2Request) -> Result<Arc<Event>, V2Failure> {
-        self.check_pressure()?;
+        self.proposer().check_pressure()?;
         let grows = matches!(&request.method[..], b"PUT" | b"POST");
         let cost = if grows { request.path.len() + request.val.len() } else { 0 };
         self.check_quota(cost as u64).await?;
@@ -60,30 +59,13 @@ impl Handle {
     }
 
     async fn v2_through_raft(&self, mut request: V2Request) -> Result<Response, Failure> {
-        let id = self.ids.next();
+        let id = self.proposer().next_id();
         request.id = id;
         if request.time == 0 {
             request.time = clock::unix_ns();
         }
         let data = Bytes::from(request.to_entry());
-        let began_ms = self.clock.now_ms();
-        let had_leader = self.progress.leader() != MemberId(0);
-        let mut wait = self.wait_for(id);
-        let size = data.len();
-        self.progress.add_unsynced(size);
-        let event = NodeEvent::Propose { id, data, as_leader_of: None };
-        if self.node.push(event).is_err() {
-            self.progress.remove_unsynced(size);
-            return Err(Error::TooManyRequests.into());
-        }
-        match wait.result().await {
-            Ended::Answered(outcome) => outcome,
-            Ended::Dropped => Err(Error::Stopped.into()),
-            Ended::Expired => {
-                self.metrics.proposals_failed.inc();
-                Err(self.timed_out(began_ms, had_leader))
-            }
-        }
+        self.proposer().outcome(self.proposer().send_entry(id, data, None)?).await
     }
 }
 
@@ -108,11 +90,11 @@ pub async fn sync(handle: Handle) {
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
-            () = handle.progress.wait_stopping() => return,
+            () = handle.progress().wait_stopping() => return,
         }
-        handle.v2_stats.saw_leader(handle.progress.leader());
-        let leads = handle.progress.leader() == handle.member;
-        if leads && handle.shared.v2.read().has_ttl() {
+        handle.observers().v2_stats().saw_leader(handle.progress().leader());
+        let leads = handle.progress().leader() == handle.member();
+        if leads && handle.shared().v2.read().has_ttl() {
             let method = Bytes::from_static(b"SYNC");
             let request = V2Request { method, ..V2Request::default() };
             if let Err(failure) = handle.v2_through_raft(request).await {

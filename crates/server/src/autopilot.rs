@@ -35,7 +35,7 @@ pub(crate) async fn run(handle: Handle) {
             told = Told::default();
             handle.progress().wait_leader(|leader| leader == handle.member()).await;
         }
-        let Some(seen) = handle.inspect().await else { return };
+        let Some(seen) = handle.proposer().inspect().await else { return };
         let (view, policy) = {
             let (members, now_ms) =
                 (handle.shared().membership.read(), began.elapsed().as_millis());
@@ -62,11 +62,11 @@ async fn take(handle: Handle, step: Step, standing: Standing, seen: replica::Sta
         Step::RemoveDead(_) => ("remove_dead", "removed a dead member: a learner takes its place"),
         Step::RemoveUnstarted(_) => ("remove_unstarted", "removed a member that never started"),
     };
-    match handle.change_as_leader(step.change(), &seen).await {
+    match handle.proposer().change_as_leader(step.change(), &seen).await {
         Ok(_) => {
-            handle.metrics().autopilot.changes.with_label_values(&[action]).inc();
+            handle.observers().metrics().autopilot.changes.with_label_values(&[action]).inc();
             if matches!(step, Step::Promote(_)) {
-                handle.metrics().promoted(None);
+                handle.observers().metrics().promoted(None);
             }
             tracing::info!(
                 "member-id" = %step.member(),

@@ -8,7 +8,10 @@
 mod by_revision;
 mod periodic;
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use api::{
     error::Error,
@@ -17,7 +20,7 @@ use api::{
 use config::{GoDuration, Retention};
 
 use by_revision::ByRevision;
-use driver::handle::Handle;
+use driver::proposal::Proposer;
 use periodic::Periodic;
 
 /// When to compact, and at which revision.
@@ -125,24 +128,25 @@ fn duration(ms: u64) -> GoDuration {
 }
 
 /// Compacts until the member stops.
-pub(crate) async fn run(handle: Handle, mut compactor: Compactor) {
+pub(crate) async fn run(proposer: Arc<Proposer>, mut compactor: Compactor) {
     let began = Instant::now();
     let now_ms = || began.elapsed().as_millis() as u64;
     loop {
-        let wait = compactor.begin_wait(handle.shared().store.revision());
+        let wait = compactor.begin_wait(proposer.status().shared().store.revision());
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
-            () = handle.progress().wait_stopping() => return,
+            () = proposer.status().progress().wait_stopping() => return,
         }
-        if handle.progress().leader() != handle.member() {
+        if proposer.status().progress().leader() != proposer.status().member() {
             continue;
         }
-        let Some(revision) = compactor.due(handle.shared().store.revision(), now_ms()) else {
+        let Some(revision) = compactor.due(proposer.status().shared().store.revision(), now_ms())
+        else {
             continue;
         };
         compactor.log_start(revision);
         let start = Instant::now();
-        match compact(&handle, revision).await {
+        match compact(&proposer, revision).await {
             Ok(()) => {
                 compactor.compacted(revision, now_ms());
                 compactor.log_end(revision, start.elapsed());
@@ -153,11 +157,11 @@ pub(crate) async fn run(handle: Handle, mut compactor: Compactor) {
 }
 
 /// Proposes a compaction; one that has happened already is as good.
-async fn compact(handle: &Handle, revision: i64) -> Result<(), String> {
+async fn compact(proposer: &Proposer, revision: i64) -> Result<(), String> {
     let compaction = Some(CompactionRequest { revision, physical: false });
-    match handle.propose(InternalRaftRequest { compaction, ..Default::default() }).await {
+    match proposer.propose(InternalRaftRequest { compaction, ..Default::default() }).await {
         Ok(_) => Ok(()),
-        Err(failure) if failure.message == Error::Compacted.message() => Ok(()),
+        Err(failure) if failure.is(Error::Compacted) => Ok(()),
         Err(failure) => Err(failure.message.into_owned()),
     }
 }

@@ -21,7 +21,7 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep},
 };
 
-use driver::{handle::Handle, peer_client::hash_kv::PeerHash, status::Failure};
+use driver::{failure::Failure, handle::Handle, peer_client::hash_kv::PeerHash};
 use judge::{Compared, Own};
 
 /// Compares this member with its peers before it serves anybody (gate InitialCorruptCheck). Peers
@@ -81,7 +81,7 @@ pub(crate) async fn check_periodically(handle: Handle, period: Duration) {
 async fn check_now(handle: &Handle) -> Result<(), Failure> {
     let first = own_hash(handle, 0).await?;
     let peers = peer_hashes(handle, first.revision).await;
-    handle.linearizable().await?;
+    handle.reader().linearizable().await?;
     let second = own_hash(handle, 0).await?;
     let revision = handle.shared().store.revision();
     let own = Own { id: handle.member(), first, second, revision };
@@ -189,7 +189,7 @@ fn raise(handle: &Handle, member: MemberId) {
             alarm: AlarmType::Corrupt as i32,
         });
         let request = InternalRaftRequest { alarm, ..Default::default() };
-        if let Err(failure) = handle.propose(request).await {
+        if let Err(failure) = handle.proposer().propose(request).await {
             tracing::warn!(error = %failure.message, "failed to raise the CORRUPT alarm");
         }
     });

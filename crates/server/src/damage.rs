@@ -49,7 +49,7 @@ pub(crate) async fn watch(handle: Handle) {
         }
         if first && handle.leads() {
             tracing::warn!("gives the leadership away: its store is damaged");
-            handle.hand_over_leadership().await;
+            handle.proposer().hand_over_leadership().await;
         }
     }
 }

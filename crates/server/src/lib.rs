@@ -68,7 +68,7 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
     config::log::written();
     match result {
         Ok(0) => ExitCode::SUCCESS,
-        Ok(signal) => die_of(signal),
+        Ok(signal) => exit_by_signal(signal),
         Err(error) => {
             // etcd's words for whatever keeps it from starting.
             config::fatal!(error = %format!("{error:#}"), "discovery failed")
@@ -83,7 +83,7 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     let mut settings = Settings::new(config)?;
     let mut terminate = signal(SignalKind::terminate()).context("watch for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("watch for SIGINT")?;
-    bear_other_signals()?;
+    ignore_other_signals()?;
     let peer = listen::bind_peers(config, &settings.security).await.inspect_err(|error| {
         tracing::error!(error = %format!("{error:#}"), "creating peer listener failed");
     })?;
@@ -131,7 +131,7 @@ fn check_data_dir(config: &Config) {
 }
 
 /// Ignores the signals that etcd ignores. By default they would kill the process.
-fn bear_other_signals() -> Result<()> {
+fn ignore_other_signals() -> Result<()> {
     let [one, two] = [SignalKind::user_defined1(), SignalKind::user_defined2()];
     for kind in [one, two, SignalKind::alarm(), SignalKind::io()] {
         // Whoever asked to hear of it once keeps the process from ending by it.
@@ -153,13 +153,13 @@ async fn signalled(terminate: &mut Signal, interrupt: &mut Signal) -> i32 {
 /// Ends the process at once, whatever its threads wait for: a name may be looked up for half a minute.
 fn leave(signal: i32) -> ! {
     config::log::written();
-    die_of(signal);
+    exit_by_signal(signal);
     std::process::exit(0)
 }
 
 /// Ends the process by the signal it was sent, as etcd does; as the first process of a container,
 /// which no signal ends, with 0.
-fn die_of(signal: i32) -> ExitCode {
+fn exit_by_signal(signal: i32) -> ExitCode {
     if std::process::id() != 1 {
         // SAFETY: both calls take plain numbers; the handler being replaced is tokio's own.
         unsafe {

@@ -84,7 +84,8 @@ impl Member {
             ));
         }
         // Those that stop may wait, too.
-        let expiring = handle.tasks().spawn(driver::proposal::expire_waits(handle.clone()));
+        let expiring =
+            handle.tasks().spawn(driver::proposal::expire_waits(handle.proposer().clone()));
         let mut tasks = tokio::task::JoinSet::new();
         for bound in listeners.clients {
             let settings = settings.http.clone();
@@ -97,17 +98,20 @@ impl Member {
         }
         tasks.spawn(lease_loop::run(handle.clone()));
         tasks.spawn(driver::v2::sync(handle.clone()));
-        tasks.spawn(auth::sweep(handle.clone()));
-        tasks.spawn(systemd::run(handle.clone()));
+        tasks.spawn(auth::sweep(handle.status().clone()));
+        tasks.spawn(systemd::run(handle.proposer().clone()));
         monitors::spawn(&handle, &settings.monitors, &settings.security, &mut tasks);
         let warden = mending::Warden::new(&handle, settings);
         tasks.spawn(warden.clone().run());
-        let publish =
-            publish::run(handle.clone(), settings.name.clone(), settings.client_urls.clone());
+        let publish = publish::run(
+            handle.proposer().clone(),
+            settings.name.clone(),
+            settings.client_urls.clone(),
+        );
         handle.tasks().spawn(warden.clone().admit(publish));
         let lowered = handle.tasks().spawn(departure::follow(handle.clone()));
         tokio::select! {
-            () = stop => handle.hand_over_leadership().await,
+            () = stop => handle.proposer().hand_over_leadership().await,
             () = handle.progress().wait_removed() => {
                 warden.removed();
                 let error = "the member has been permanently removed from the cluster";
@@ -123,7 +127,7 @@ impl Member {
         while peer_tasks.join_next().await.is_some() {}
         expiring.abort();
         departure::export_if_due(&handle, settings, lowered.await.ok().flatten());
-        handle.tracer().close().await;
+        handle.observers().tracer().close().await;
     }
 }
 

@@ -18,11 +18,11 @@ use membership::{Member, Membership};
 use tokio::time::{Instant as Deadline, sleep};
 
 use driver::{
+    failure::Failure,
     handle::Handle,
     leadership::time_left,
     peer_client::promote::Promotion,
     reconfig::{self, Links},
-    status::Failure,
 };
 
 /// Pause between two tries to have the leader promote.
@@ -52,7 +52,7 @@ pub(crate) async fn add(handle: &Handle, new: &Member) -> Result<Vec<Member>, Fa
         false => ConfChangeType::ConfChangeAddNode,
     };
     let context = membership::member_to_json(new);
-    handle.propose_conf_change(change(kind, new.id, context)).await
+    handle.proposer().propose_conf_change(change(kind, new.id, context)).await
 }
 
 /// Removes a member; returns those that are left.
@@ -61,7 +61,7 @@ pub(crate) async fn remove(handle: &Handle, id: MemberId) -> Result<Vec<Member>,
         judge(handle, "remove", id, |members, links| reconfig::may_remove(members, id, links))?;
     }
     let kind = ConfChangeType::ConfChangeRemoveNode;
-    handle.propose_conf_change(change(kind, id, Vec::new())).await
+    handle.proposer().propose_conf_change(change(kind, id, Vec::new())).await
 }
 
 /// Moves a member to other peer URLs; returns all members.
@@ -76,7 +76,7 @@ pub(crate) async fn update(
     }
     let context = membership::member_to_json(&Member { id, peer_urls, ..Member::default() });
     let kind = ConfChangeType::ConfChangeUpdateNode;
-    handle.propose_conf_change(change(kind, id, context)).await
+    handle.proposer().propose_conf_change(change(kind, id, context)).await
 }
 
 /// Makes a learner a voter; returns all members. `token` names who asks, for the leader to judge.
@@ -89,7 +89,10 @@ pub(crate) async fn promote(
     match promote_here(handle, id).await {
         Err(failure) if failure == not_leader => promote_at_leader(handle, id, token).await,
         done => {
-            handle.metrics().promoted(done.as_ref().err().map(|failure| &*failure.message));
+            handle
+                .observers()
+                .metrics()
+                .promoted(done.as_ref().err().map(|failure| &*failure.message));
             done
         }
     }
@@ -97,12 +100,12 @@ pub(crate) async fn promote(
 
 async fn promote_here(handle: &Handle, id: MemberId) -> Result<Vec<Member>, Failure> {
     handle.catch_up().await?;
-    let inspection = handle.inspect().await.ok_or(Error::Stopped)?;
+    let inspection = handle.proposer().inspect().await.ok_or(Error::Stopped)?;
     reconfig::learner_in_sync(&inspection.peers, handle.member(), id)?;
     if handle.limits().strict_reconfig {
         judge(handle, "promote", id, |members, _| reconfig::may_promote(members))?;
     }
-    handle.propose_conf_change(Step::Promote(id).change()).await
+    handle.proposer().propose_conf_change(Step::Promote(id).change()).await
 }
 
 async fn promote_at_leader(

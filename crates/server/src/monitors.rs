@@ -53,7 +53,7 @@ pub(crate) fn spawn(
     tasks.spawn(until_stop(handle.clone(), sync_times::watch(handle.clone())));
     tasks.spawn(monitor::watch_cluster(handle.clone(), settings.version_check));
     tasks.spawn(monitor::watch_storage(handle.clone(), settings.version_check));
-    tasks.spawn(leadership::watch_streams(handle.clone()));
+    tasks.spawn(leadership::watch_streams(handle.status().clone()));
     tasks.spawn(damage::watch(handle.clone()));
     if !settings.scrub.is_zero() {
         tasks.spawn(damage::scrub(handle.clone(), settings.scrub));
@@ -69,6 +69,6 @@ pub(crate) fn spawn(
         tasks.spawn(corruption::check_compactions(handle.clone(), period));
     }
     if let Some(compactor) = Compactor::new(settings.retention) {
-        tasks.spawn(compactor::run(handle.clone(), compactor));
+        tasks.spawn(compactor::run(handle.proposer().clone(), compactor));
     }
 }

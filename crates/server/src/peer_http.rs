@@ -97,7 +97,7 @@ async fn promote(handle: &Handle, id: &str, headers: &HeaderMap) -> Response<Bod
     };
     let token = headers.get(header::AUTHORIZATION);
     let promoted = async {
-        handle.require_admin(&caller(token)).await?;
+        handle.auth().require_admin(&caller(token)).await?;
         members::promote(handle, id, token).await
     };
     let response = match promoted.await {
@@ -260,7 +260,7 @@ async fn time_to_live(handle: &Handle, request: LeaseInternalRequest) -> Respons
 }
 
 async fn downgrade_enabled(handle: &Handle) -> Response<Body> {
-    let response = match handle.linearizable().await {
+    let response = match handle.reader().linearizable().await {
         Ok(()) => {
             let enabled = handle.shared().membership.read().downgrade().enabled;
             reply(StatusCode::OK, "text/plain", enabled.to_string())

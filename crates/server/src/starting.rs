@@ -3,7 +3,7 @@
 
 use config::{Config, GoDuration, Retention, UrlsMap, log::strings};
 
-use driver::handle::Handle;
+use driver::member_status::MemberStatus;
 
 /// Says what a member is about to start with.
 pub(crate) fn announce(config: &Config, initialized: bool) {
@@ -96,9 +96,9 @@ fn kept(config: &Config) -> String {
 }
 
 /// Says where a member serves.
-pub(crate) fn serving(config: &Config, handle: &Handle) {
+pub(crate) fn serving(config: &Config, status: &MemberStatus) {
     tracing::info!(
-        "local-member-id" = %handle.member(),
+        "local-member-id" = %status.member(),
         "initial-advertise-peer-urls" = %strings(&config.initial_advertise_peer_urls.texts()),
         "listen-peer-urls" = %strings(&config.listen_peer_urls.texts()),
         "advertise-client-urls" = %strings(&config.advertise_client_urls.texts()),

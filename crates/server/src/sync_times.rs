@@ -14,10 +14,10 @@ const SYNCS_MIN: u64 = 10;
 
 /// Runs for ever.
 pub(crate) async fn watch(handle: Handle) {
-    let mut readings = VecDeque::from([handle.metrics().log_syncs(); READINGS]);
+    let mut readings = VecDeque::from([handle.observers().metrics().log_syncs(); READINGS]);
     loop {
         tokio::time::sleep(READ).await;
-        let now = handle.metrics().log_syncs();
+        let now = handle.observers().metrics().log_syncs();
         let then = readings.pop_front().unwrap_or(now);
         readings.push_back(now);
         let (syncs, seconds) = (now.0.saturating_sub(then.0), now.1 - then.1);

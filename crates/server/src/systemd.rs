@@ -5,31 +5,33 @@
 //! Nothing is sent, and nothing fails, where nobody listens (`NOTIFY_SOCKET` is not set). The
 //! variable is left in place, as in etcd.
 
+use std::sync::Arc;
+
 use tokio::time::{interval, timeout};
 
-use driver::handle::Handle;
+use driver::proposal::Proposer;
 
 /// Runs until the member stops.
-pub(crate) async fn run(handle: Handle) {
+pub(crate) async fn run(proposer: Arc<Proposer>) {
     tokio::select! {
-        () = handle.progress().wait_ready() => {}
-        () = handle.progress().wait_stopping() => return,
+        () = proposer.status().progress().wait_ready() => {}
+        () = proposer.status().progress().wait_stopping() => return,
     }
     tell("READY=1");
     tokio::select! {
-        () = watchdog(&handle) => {}
-        () = handle.progress().wait_stopping() => {}
+        () = watchdog(&proposer) => {}
+        () = proposer.status().progress().wait_stopping() => {}
     }
     tell("STOPPING=1");
 }
 
 /// Tells that the member is alive, twice as often as asked; without a watchdog waits for ever.
-async fn watchdog(handle: &Handle) {
+async fn watchdog(proposer: &Proposer) {
     let Some(limit) = config::watchdog_limit() else { return std::future::pending().await };
     let mut ticks = interval(limit / 2);
     loop {
         ticks.tick().await;
-        if timeout(limit / 2, handle.inspect()).await.is_ok() {
+        if timeout(limit / 2, proposer.inspect()).await.is_ok() {
             tell("WATCHDOG=1");
         } else {
             tracing::warn!("the node thread does not answer; systemd's watchdog is not fed");

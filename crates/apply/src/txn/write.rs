@@ -17,7 +17,7 @@ use crate::{
     ApplyError, Response, Shared,
     compare::Before,
     kv,
-    outcome::{Traces, header},
+    outcome::{Effects, header},
 };
 
 /// Runs a transaction. Where nobody waits for the answer its ranges are left out: they change
@@ -26,7 +26,7 @@ pub(crate) fn write(
     shared: &Shared,
     request: &TxnRequest,
     has_waiter: bool,
-    traces: &mut Traces,
+    traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let mut txn = shared.store.write(&mut traces.ops);
     let unchecked = is_on(Mutant::TxnCheckedWhereAwaited) && !has_waiter;

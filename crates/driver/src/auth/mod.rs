@@ -1,16 +1,19 @@
-//! Who sends a request, and whether it may: tokens and certificates become identities, identities
+//! Identifies and judges callers: tokens and certificates become identities, identities
 //! are judged by the store of users.
 //!
 //! The judgement of what goes through raft is apply's; services ask here for what never does. Both
 //! use the same rules (`apply::Permit`).
 
+mod authenticator;
 mod caller;
-pub mod gate;
 mod leases;
 mod login;
 mod v2;
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use api::{
     error::Error,
@@ -26,12 +29,13 @@ use ring::digest;
 use tokens::Provider;
 use tokio::{sync::SemaphorePermit, time::timeout};
 
+pub use authenticator::Authenticator;
 pub use caller::{Caller, CommonName};
 
 use crate::{
-    handle::{Handle, Outcome},
-    proposal::Proposal,
-    status::Failure,
+    failure::Failure,
+    member_status::MemberStatus,
+    proposal::{Outcome, Proposal},
 };
 
 /// How often tokens that ended are dropped.
@@ -39,15 +43,15 @@ const SWEEP: Duration = Duration::from_secs(1);
 /// Letters in a simple token before the index.
 const TOKEN_LETTERS: usize = 16;
 
-impl Handle {
+impl Authenticator {
     /// Who sends a call: the user of its token, else of its certificate; `None` when it does not
     /// say, or while authentication is off. A token that is not good is refused.
     pub async fn identify(&self, caller: &Caller) -> Result<Option<Identity>, Failure> {
-        if !self.shared.auth.read().is_enabled() {
+        if !self.status.shared().auth.read().is_enabled() {
             return Ok(None);
         }
         if let Some(token) = &caller.token {
-            let who = match &self.auth.provider {
+            let who = match &self.provider {
                 // In a box: it is not to make the futures of those without a token larger.
                 Provider::Simple => Box::pin(self.of_simple_token(token)).await,
                 Provider::Jwt(jwt) => jwt.verify(token, since_epoch()),
@@ -58,10 +62,10 @@ impl Handle {
             }
             return Ok(Some(who.ok_or(Error::InvalidAuthToken)?));
         }
-        if !self.auth.trusts_certificates {
+        if !self.trusts_certificates {
             return Ok(None);
         }
-        let revision = self.shared.auth.read().revision();
+        let revision = self.status.shared().auth.read().revision();
         let named = caller.common_name.as_ref();
         Ok(named.map(|name| Identity { user: name.to_string(), revision }))
     }
@@ -71,19 +75,19 @@ impl Handle {
     async fn of_simple_token(&self, token: &str) -> Option<Identity> {
         let (_, index) = token.split_once('.')?;
         let made = index.parse::<u64>().ok()?.saturating_add(1);
-        let known = self.progress.wait_applied(RaftIndex(made));
-        timeout(self.limits.request_timeout, known).await.ok()?;
+        let known = self.status.progress().wait_applied(RaftIndex(made));
+        timeout(self.status.limits().request_timeout, known).await.ok()?;
         // The revision of the moment at which the token was found good.
-        let auth = self.shared.auth.read();
-        let mut tokens = self.shared.tokens.lock();
-        let user = tokens.user_of(token, self.clock.now_ms())?.to_owned();
+        let auth = self.status.shared().auth.read();
+        let mut tokens = self.status.shared().tokens.lock();
+        let user = tokens.user_of(token, self.status.clock().now_ms())?.to_owned();
         Some(Identity { user, revision: auth.revision() })
     }
 
     /// Refuses a call of nobody; any user will do.
     pub async fn require_user(&self, caller: &Caller) -> Result<(), Failure> {
         let who = self.identify(caller).await?;
-        if who.is_none() && self.shared.auth.read().is_enabled() {
+        if who.is_none() && self.status.shared().auth.read().is_enabled() {
             return Err(Error::UserEmpty.into());
         }
         Ok(())
@@ -92,30 +96,30 @@ impl Handle {
     /// Refuses a call of anyone but an administrator.
     pub async fn require_admin(&self, caller: &Caller) -> Result<(), Failure> {
         let who = self.identify(caller).await?.unwrap_or_default();
-        Ok(self.shared.auth.read().check_admin(&who)?)
+        Ok(self.status.shared().auth.read().check_admin(&who)?)
     }
 
     /// Judges a call that is answered from the state here. What it returns is to be shown to
-    /// [`Handle::still_permitted`] when the answer is made.
+    /// [`Self::still_permitted`] when the answer is made.
     pub async fn permitted(
         &self,
         caller: &Caller,
         check: impl FnOnce(&Permit<'_>) -> Result<(), auth::Error>,
     ) -> Result<Identity, Failure> {
         let who = self.identify(caller).await?.unwrap_or_default();
-        let auth = self.shared.auth.read();
+        let auth = self.status.shared().auth.read();
         if auth.is_enabled() {
-            check(&Permit { auth: &auth, lessor: &self.shared.lessor, who: &who })?;
+            check(&Permit { auth: &auth, lessor: &self.status.shared().lessor, who: &who })?;
         }
         Ok(who)
     }
 
     /// Refuses an answer when users or roles have changed since its caller was judged.
     pub fn still_permitted(&self, who: &Identity) -> Result<(), Failure> {
-        Ok(self.shared.auth.read().check_current(who)?)
+        Ok(self.status.shared().auth.read().check_current(who)?)
     }
 
-    /// Takes a caller's request through raft; see [`Handle::propose`]. Apply judges it by the name
+    /// Takes a caller's request through raft; see [`crate::proposal::Proposer::propose`]. Apply judges it by the name
     /// that it carries.
     pub fn propose_as(
         &self,
@@ -125,9 +129,9 @@ impl Handle {
         // Not within the future: see `Proposal`.
         let proposal = request.into();
         async move {
-            self.check_pressure_on(&proposal)?;
+            self.proposer.check_pressure_on(&proposal)?;
             let who = self.identify(caller).await?;
-            self.propose_for(who.unwrap_or_default(), proposal).await
+            self.proposer.propose_for(who.unwrap_or_default(), proposal).await
         }
     }
 
@@ -139,12 +143,12 @@ impl Handle {
         term: Term,
     ) -> Outcome {
         let who = {
-            let auth = self.shared.auth.read();
+            let auth = self.status.shared().auth.read();
             if auth.is_enabled() { auth.root() } else { Identity::nobody() }
         };
         let proposal = Proposal::from(request);
-        self.check_pressure_on(&proposal)?;
-        self.propose_in(who, proposal, term).await
+        self.proposer.check_pressure_on(&proposal)?;
+        self.proposer.propose_in(who, proposal, term).await
     }
 
     /// Hashes the password of a user that an administrator makes or changes. Hashing costs time:
@@ -156,10 +160,10 @@ impl Handle {
     ) -> Result<String, Failure> {
         if self.require_admin(caller).await.is_err() {
             // This member may be behind.
-            self.linearizable().await?;
+            self.reader.linearizable().await?;
             self.require_admin(caller).await?;
         }
-        self.auth.passwords.hash(password).await
+        self.passwords.hash(password).await
     }
 
     /// Logs a user in: compares the password here, then lets every member know the token. When the
@@ -170,7 +174,7 @@ impl Handle {
     ) -> Result<AuthenticateResponse, Failure> {
         {
             let _turn = self.login_turn().await?;
-            self.linearizable().await?;
+            self.reader.linearizable().await?;
         }
         // No turn is held while a password is compared, which takes long.
         loop {
@@ -179,11 +183,11 @@ impl Handle {
                 let _turn = self.login_turn().await?;
                 self.propose_login(&request.name).await?
             };
-            if revision != self.shared.auth.read().revision() {
+            if revision != self.status.shared().auth.read().revision() {
                 tracing::info!("revision when password checked became stale; retrying");
                 continue;
             }
-            if let Provider::Jwt(jwt) = &self.auth.provider {
+            if let Provider::Jwt(jwt) = &self.provider {
                 let who = Identity { user: request.name, revision: signed_at };
                 response.token = jwt.sign(&who, since_epoch());
             }
@@ -193,14 +197,14 @@ impl Handle {
 
     /// Waits until few enough logins are on their way, for as long as a request may take.
     async fn login_turn(&self) -> Result<SemaphorePermit<'_>, Failure> {
-        let turn = timeout(self.limits.request_timeout, self.auth.logins.acquire()).await;
+        let turn = timeout(self.status.limits().request_timeout, self.logins.acquire()).await;
         turn.map_err(|_| Error::Timeout)?.map_err(|_| Error::Stopped.into())
     }
 
     /// The auth revision at which a name and a password were found to belong together.
     async fn compare_password(&self, request: &AuthenticateRequest) -> Result<u64, Failure> {
         let (hash, revision) = {
-            let auth = self.shared.auth.read();
+            let auth = self.status.shared().auth.read();
             if !auth.is_enabled() {
                 return Err(Error::AuthNotEnabled.into());
             }
@@ -211,7 +215,7 @@ impl Handle {
             (user.password_hash(), auth.revision())
         };
         let (name, password) = (&request.name, request.password.clone());
-        if self.auth.passwords.matches(name, hash, password).await? {
+        if self.passwords.matches(name, hash, password).await? {
             return Ok(revision);
         }
         tracing::warn!(user = %name, "invalid authentication was requested");
@@ -220,7 +224,7 @@ impl Handle {
 
     /// Proposes the token of a login; with the answer comes the auth revision at its apply.
     async fn propose_login(&self, name: &str) -> Result<(AuthenticateResponse, u64), Failure> {
-        let simple_token = match &self.auth.provider {
+        let simple_token = match &self.provider {
             Provider::Simple => random_letters(),
             Provider::Jwt(jwt) if jwt.is_verify_only() => return Err(VERIFY_ONLY),
             Provider::Jwt(_) | Provider::None => String::new(),
@@ -232,8 +236,8 @@ impl Handle {
             simple_token,
         });
         let request = InternalRaftRequest { authenticate, ..Default::default() };
-        match self.propose(request).await? {
-            Response::Authenticate { .. } if matches!(self.auth.provider, Provider::None) => {
+        match self.proposer.propose(request).await? {
+            Response::Authenticate { .. } if matches!(self.provider, Provider::None) => {
                 Err(Error::AuthFailed.into())
             }
             Response::Authenticate { response, revision } => Ok((response, revision)),
@@ -265,12 +269,12 @@ fn since_epoch() -> Duration {
 }
 
 /// Drops tokens that ended, until the member stops.
-pub async fn sweep(handle: Handle) {
+pub async fn sweep(status: Arc<MemberStatus>) {
     let mut ticks = tokio::time::interval(SWEEP);
     loop {
         tokio::select! {
-            _ = ticks.tick() => handle.shared.tokens.lock().sweep(handle.clock.now_ms()),
-            () = handle.progress.wait_stopping() => return,
+            _ = ticks.tick() => status.shared().tokens.lock().sweep(status.clock().now_ms()),
+            () = status.progress().wait_stopping() => return,
         }
     }
 }

@@ -3,10 +3,10 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 
-use super::gate::Gate;
-use crate::status::Failure;
+use super::Authenticator;
+use crate::failure::Failure;
 
-impl Gate {
+impl Authenticator {
     /// Whether `password` is the one of `hash`, which is stored for a user of the v2 API.
     pub async fn v2_matches(
         &self,

@@ -35,18 +35,18 @@ impl LogOnDisk {
             self.measured = Some(Instant::now());
             self.bytes = size(&self.dir);
         }
-        let progress = &self.handle.progress;
+        let progress = self.handle.progress();
         // What is committed by the time that is read here is in what is read after it.
         let time_ms = unix_ms();
         let (term, leader) = (progress.term(), progress.leader());
-        let revision = self.handle.shared.store.revision();
+        let revision = self.handle.shared().store.revision();
         let applied = progress.applied();
         let (committed, _) = progress.last_committed();
-        let is_primary = self.handle.shared.lessor.lock().primary_term() == Some(term);
+        let is_primary = self.handle.shared().lessor.lock().primary_term() == Some(term);
         LogState {
             time_ms,
             term,
-            leads: is_primary && leader == self.handle.member,
+            leads: is_primary && leader == self.handle.member(),
             last: progress.log_end(),
             committed,
             readable: committed,
@@ -60,9 +60,9 @@ impl LogOnDisk {
     /// Committed entries of it.
     pub(super) fn read(&mut self, from: RaftIndex, to: RaftIndex, bytes_max: usize) -> Answer {
         let follower = self.follower.take().filter(|follower| follower.next() == from);
-        let new = || Follower::new(self.handle.fs.clone(), &self.dir, from);
+        let new = || Follower::new(self.handle.fs().clone(), &self.dir, from);
         let mut follower = follower.unwrap_or_else(new);
-        match follower.read(self.handle.progress.last_committed(), to, bytes_max) {
+        match follower.read(self.handle.progress().last_committed(), to, bytes_max) {
             Ok(Followed::Entries(entries)) => {
                 self.follower = Some(follower);
                 Answer::Entries(entries)

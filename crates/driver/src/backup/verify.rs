@@ -50,7 +50,7 @@ pub(super) struct Verifier {
 impl Verifier {
     /// Removes what a restore has left that ended with its member.
     pub(super) fn new(handle: &Handle, url: String, key_file: Option<PathBuf>) -> Verifier {
-        let folder = handle.snap_dir.with_file_name(FOLDER);
+        let folder = handle.snap_dir().with_file_name(FOLDER);
         let _none = fs::remove_dir_all(&folder);
         Verifier { url, key_file, folder, turn: Arc::default() }
     }
@@ -58,7 +58,7 @@ impl Verifier {
     /// Proves the newest state as well as this member can, and tells the log.
     pub(super) fn run(&self, handle: &Handle, objects: &Objects, plan: &Plan) -> Result<()> {
         let _turn = self.turn.lock();
-        let size = handle.backend.size()?;
+        let size = handle.backend().size()?;
         let room = size.in_use * STORES + ROOM_MIN_BYTES;
         let (how, proven) = if objects.keys.encrypt() && !objects.keys.decrypt() {
             ("checksums", check(objects, plan))
@@ -139,9 +139,9 @@ fn look_after(handle: &Handle, objects: &Objects, child: &mut Child) -> Result<E
         if let Some(status) = child.try_wait()? {
             return Ok(status);
         }
-        ensure!(!handle.progress.stopping(), "the member stops");
+        ensure!(!handle.progress().stopping(), "the member stops");
         ensure!(!objects.is_late(), "the restore took too long");
-        ensure!(handle.backend.size()?.room >= ROOM_MIN_BYTES, "the restore filled the disk");
+        ensure!(handle.backend().size()?.room >= ROOM_MIN_BYTES, "the restore filled the disk");
         std::thread::sleep(LOOK);
     }
 }

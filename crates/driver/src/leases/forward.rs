@@ -24,9 +24,9 @@ const TRIES: u32 = 3;
 /// must be tried again, perhaps elsewhere.
 pub(super) async fn renew(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     let ids = ids[..ids.len().min(RENEWALS_MAX)].to_vec();
-    let (answered, must_send) = handle.forwards.add(ids);
+    let (answered, must_send) = handle.forwards().add(ids);
     if must_send {
-        handle.tasks.spawn(run(handle.clone()));
+        handle.tasks().spawn(run(handle.clone()));
     }
     answered.await.ok().flatten()
 }
@@ -34,7 +34,7 @@ pub(super) async fn renew(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewe
 /// Sends what waits until nothing does.
 async fn run(handle: Handle) {
     loop {
-        let parts = handle.forwards.take();
+        let parts = handle.forwards().take();
         if parts.is_empty() {
             return;
         }
@@ -58,26 +58,26 @@ async fn run(handle: Handle) {
 
 /// Asks the present leader, for as long as it is that.
 async fn ask(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let mut leaders = handle.progress.watch_leader();
+    let mut leaders = handle.progress().watch_leader();
     let leader = MemberId(*leaders.borrow_and_update());
-    let leader = handle.shared.membership.read().member(leader).cloned()?;
-    if leader.id == handle.member {
+    let leader = handle.shared().membership.read().member(leader).cloned()?;
+    if leader.id == handle.member() {
         return None;
     }
     tokio::select! {
         renewed = ask_member(handle, &leader, ids) => renewed,
         _another = leaders.changed() => None,
-        () = handle.progress.wait_stopping() => None,
+        () = handle.progress().wait_stopping() => None,
     }
 }
 
 async fn ask_member(handle: &Handle, leader: &Member, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let limit = handle.limits.request_timeout / TRIES;
+    let limit = handle.limits().request_timeout / TRIES;
     let deadline = Instant::now() + limit;
-    let (forwards, term) = (&handle.forwards, handle.progress.term());
+    let (forwards, term) = (handle.forwards(), handle.progress().term());
     for url in &leader.peer_urls {
         if ids.len() > 1 && !forwards.is_single(leader.id, term) {
-            match handle.peers.renew_all(url, ids, limit).await {
+            match handle.peers().renew_all(url, ids, limit).await {
                 Ok(Some(renewed)) => return Some(renewed),
                 Ok(None) => forwards.set_single(leader.id, term),
                 Err(error) => {
@@ -87,7 +87,7 @@ async fn ask_member(handle: &Handle, leader: &Member, ids: &[LeaseId]) -> Option
             }
         }
         let each = stream::iter(ids.to_vec()).map(|id| async move {
-            match handle.peers.renew(url, id.0, time_left(deadline)).await {
+            match handle.peers().renew(url, id.0, time_left(deadline)).await {
                 Ok(ttl) => Some(Renewed::Alive(ttl)),
                 Err(LeaseError::NotFound) => Some(Renewed::Gone),
                 Err(LeaseError::Retry(error)) => {

@@ -10,7 +10,7 @@ use member::renewals::Proof;
 use tokio::time::{Instant, sleep};
 
 use super::{RETRY, Renewed, Unanswered, forward, not_primary};
-use crate::{handle::Handle, status::Failure};
+use crate::{failure::Failure, handle::Handle};
 
 /// Leases that are renewed before other tasks have their turn at the thread.
 const STEP: usize = 1024;
@@ -23,12 +23,12 @@ pub async fn renew(
     permit: impl Fn(LeaseId) -> Result<(), Failure>,
 ) -> Result<Vec<Renewed>, Failure> {
     if handle.leads() {
-        if !handle.ensure_leadership().await {
+        if !handle.reader().ensure_leadership().await {
             return Err(not_primary());
         }
         // A grant may be committed and not applied yet, or a revocation.
         let caught_up = handle.catch_up().await;
-        if handle.limits.slow_keep_alive {
+        if handle.limits().slow_keep_alive {
             caught_up?;
         }
         match renew_here(handle, permitted(ids, &permit)?).await {
@@ -37,11 +37,11 @@ pub async fn renew(
             Err(Unanswered::NotPrimary | Unanswered::NotFound) => {}
         }
     }
-    let deadline = Instant::now() + handle.limits.request_timeout;
+    let deadline = Instant::now() + handle.limits().request_timeout;
     while Instant::now() < deadline {
         let leader = handle.wait_leader(deadline).await?;
         let permitted = permitted(ids, &permit)?;
-        let renewed = if leader.id == handle.member {
+        let renewed = if leader.id == handle.member() {
             let _too_much_to_do = handle.catch_up().await;
             renew_here(handle, permitted).await.ok()
         } else {
@@ -52,7 +52,7 @@ pub async fn renew(
         }
         tokio::select! {
             () = sleep(RETRY) => {}
-            () = handle.progress.wait_stopping() => return Err(Error::Stopped.into()),
+            () = handle.progress().wait_stopping() => return Err(Error::Stopped.into()),
         }
     }
     Err(Error::Timeout.into())
@@ -61,17 +61,17 @@ pub async fn renew(
 /// Renews leases if nothing has to be waited for: this member leads, has applied everything and needs no
 /// quorum, and callers need not say who they are. Most renewals are such.
 pub fn renew_at_once(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let (progress, now_ms) = (&handle.progress, handle.clock.now_ms());
+    let (progress, now_ms) = (handle.progress(), handle.clock().now_ms());
     let is_ready = handle.leads()
-        && !handle.signals.is_tick_late(now_ms)
+        && !handle.signals().is_tick_late(now_ms)
         && progress.applied() >= progress.committed()
-        && !handle.shared.auth.read().is_enabled();
+        && !handle.shared().auth.read().is_enabled();
     if !is_ready || ids.len() > STEP {
         return None;
     }
     let mut all = Vec::with_capacity(ids.len());
-    let checkpointed = handle.renewals.renew(&handle.shared, ids, now_ms, &mut all).ok()?;
-    let proof = handle.renewals.proof(handle.member, &handle.shared, &all, now_ms);
+    let checkpointed = handle.renewals().renew(handle.shared(), ids, now_ms, &mut all).ok()?;
+    let proof = handle.renewals().proof(handle.member(), handle.shared(), &all, now_ms);
     (checkpointed.is_empty() && proof == Proof::Given).then(|| {
         count(handle, &all);
         all
@@ -80,7 +80,7 @@ pub fn renew_at_once(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
 
 fn count(handle: &Handle, renewed: &[Renewed]) {
     let alive = renewed.iter().filter(|renewed| matches!(renewed, Renewed::Alive(_))).count();
-    handle.metrics.leases.renewed.inc_by(alive as u64);
+    handle.observers().metrics().leases.renewed.inc_by(alive as u64);
 }
 
 /// Renews one lease in this member's memory, if it is the primary; returns its time to live.
@@ -93,7 +93,7 @@ pub async fn renew_one_here(handle: &Handle, id: LeaseId) -> Result<i64, Unanswe
         }
         tokio::select! {
             () = sleep(RETRY) => {}
-            () = handle.progress.wait_stopping() => return Err(Unanswered::NotPrimary),
+            () = handle.progress().wait_stopping() => return Err(Unanswered::NotPrimary),
         }
     }
 }
@@ -116,7 +116,7 @@ fn permitted(
 /// Renews leases in this member's memory, if it is the primary and has applied what is committed. Returns
 /// what became of each.
 pub async fn renew_here(handle: &Handle, ids: &[LeaseId]) -> Result<Vec<Renewed>, Unanswered> {
-    let (renewals, shared, clock) = (&handle.renewals, &handle.shared, &handle.clock);
+    let (renewals, shared, clock) = (handle.renewals(), handle.shared(), &handle.clock());
     let mut all = Vec::with_capacity(ids.len());
     for step in ids.chunks(STEP) {
         if !all.is_empty() {
@@ -132,8 +132,8 @@ pub async fn renew_here(handle: &Handle, ids: &[LeaseId]) -> Result<Vec<Renewed>
         }
     }
     let asked_ms = clock.now_ms();
-    if renewals.proof(handle.member, shared, &all, asked_ms) == Proof::Quorum {
-        if !handle.is_confirmed_leader().await {
+    if renewals.proof(handle.member(), shared, &all, asked_ms) == Proof::Quorum {
+        if !handle.reader().is_confirmed_leader().await {
             return Err(Unanswered::NotPrimary);
         }
         renewals.confirm(shared, ids, (asked_ms, clock.now_ms()), &mut all);
@@ -146,6 +146,9 @@ pub async fn renew_here(handle: &Handle, ids: &[LeaseId]) -> Result<Vec<Renewed>
 async fn clear_checkpoints(handle: &Handle, ids: &[LeaseId]) -> Result<(), Failure> {
     let cleared = ids.iter().map(|id| LeaseCheckpoint { id: id.0, remaining_ttl: 0 });
     let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints: cleared.collect() });
-    handle.propose(InternalRaftRequest { lease_checkpoint, ..Default::default() }).await?;
+    handle
+        .proposer()
+        .propose(InternalRaftRequest { lease_checkpoint, ..Default::default() })
+        .await?;
     Ok(())
 }

@@ -6,11 +6,11 @@
 //! The first keys are read at once, by the thread of the connection: most ranges have no more.
 //!
 //! An answer is held until its client has read it. How many bytes of such answers there may be before
-//! further ones are begun is limited (`gate`).
+//! further ones are begun is limited (`budget`).
 //!
 //! Invariant: the steps together are what one read at the revision of the first would have answered.
 
-mod gate;
+mod budget;
 
 use std::{io, sync::Arc, thread};
 
@@ -19,9 +19,9 @@ use bytes::Bytes;
 use cores::{Workers, priority};
 use mvcc::{RangeAnswer, RangeQuery, ReadError, SortOrder, SortTarget, Store};
 
-use self::gate::Gate;
-pub use self::gate::Share;
-use crate::{limits::LONG_ANSWERS_BYTES, status::Failure};
+pub use self::budget::Reservation;
+use self::budget::ResponseBudget;
+use crate::{failure::Failure, limits::LONG_ANSWERS_BYTES};
 
 /// Keys of a range that are read at once.
 const FIRST_KEYS: i64 = 256;
@@ -32,7 +32,7 @@ const STEP_TURNS: i64 = 40;
 
 /// See the module.
 pub struct Lists {
-    gate: Arc<Gate>,
+    budget: Arc<ResponseBudget>,
     /// The threads that read; they end with this.
     readers: Workers,
 }
@@ -50,7 +50,7 @@ impl Lists {
     pub fn start() -> io::Result<Lists> {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         let readers = Workers::start("range", (cores / 2).max(1), priority::set_background)?;
-        Ok(Lists { gate: Gate::new(LONG_ANSWERS_BYTES), readers })
+        Ok(Lists { budget: ResponseBudget::new(LONG_ANSWERS_BYTES), readers })
     }
 
     /// Does work that reads much, when it is its turn.
@@ -66,7 +66,7 @@ impl Lists {
         &self,
         store: &Arc<Store>,
         query: RangeQuery,
-    ) -> Result<(RangeAnswer, Option<Share>), Failure> {
+    ) -> Result<(RangeAnswer, Option<Reservation>), Failure> {
         if !is_divisible(&query) {
             let store = store.clone();
             return Ok((self.run(move || store.range(&query)).await??, None));
@@ -74,8 +74,7 @@ impl Lists {
         loop {
             match self.in_steps(store, &query).await {
                 // A compaction overtook it: to its client it happened after that.
-                Err(failure)
-                    if query.revision <= 0 && failure.message == Error::Compacted.message() => {}
+                Err(failure) if query.revision <= 0 && failure.is(Error::Compacted) => {}
                 answer => return answer,
             }
         }
@@ -85,7 +84,7 @@ impl Lists {
         &self,
         store: &Arc<Store>,
         query: &RangeQuery,
-    ) -> Result<(RangeAnswer, Option<Share>), Failure> {
+    ) -> Result<(RangeAnswer, Option<Reservation>), Failure> {
         let mut first = query.clone();
         first.limit = least(query.limit, FIRST_KEYS);
         let answer = store.range(&first)?;
@@ -95,7 +94,7 @@ impl Lists {
         let bytes = bytes_of(&answer.kvs);
         let keys = least(query.limit, answer.count);
         let expected = bytes / answer.kvs.len().max(1) * usize::try_from(keys).unwrap_or(0);
-        let mut share = self.gate.enter(expected).await;
+        let mut share = self.budget.enter(expected).await;
         let rest = RangeQuery { uncounted: true, ..query.clone() };
         let mut reading = Reading { query: rest, answer, bytes };
         reading

@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use membership::Member;
 
 use super::{Answer, Ask, PeerClient};
-use crate::status::Failure;
+use crate::failure::Failure;
 
 const ANSWER_MAX: usize = 4 << 20;
 

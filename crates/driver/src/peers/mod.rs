@@ -26,6 +26,6 @@ pub fn send(handle: &Handle, mut messages: Vec<Message>) {
             send::snapshot(handle, snapshot);
         }
     }
-    handle.v2_stats.sent(&messages, sink::size_of_message);
-    handle.network.send(messages);
+    handle.observers().v2_stats().sent(&messages, sink::size_of_message);
+    handle.network().send(messages);
 }

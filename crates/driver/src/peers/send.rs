@@ -31,12 +31,15 @@ const PLAN_RATE: f64 = (256 << 20) as f64;
 /// Begins to send the store to the receiver of `message`. Raft always hears how it ended.
 pub(super) fn snapshot(handle: &Handle, message: Message) {
     let to = MemberId(message.to);
-    let tasks = handle.tasks.clone();
+    let tasks = handle.tasks().clone();
     let handle = handle.clone();
     tasks.spawn_blocking(move || {
         if let Err(error) = send(&handle, message) {
             tracing::warn!("remote-peer-id" = %to, %error, "failed to send database snapshot");
-            handle.node.push_always(NodeEvent::SnapshotStatus { to, delivered: false });
+            handle
+                .proposer()
+                .node()
+                .push_always(NodeEvent::SnapshotStatus { to, delivered: false });
         }
     });
 }
@@ -45,12 +48,12 @@ pub(super) fn snapshot(handle: &Handle, message: Message) {
 fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     storage_loop::flush(handle);
     let broken = |error: storage::Error| io::Error::other(error);
-    let view = handle.backend.read().map_err(broken)?;
+    let view = handle.backend().read().map_err(broken)?;
     let mut spread = Spread::at_rate(PLAN_RATE);
-    let mut pause = |bytes| spread.pass(handle.progress.stopping(), bytes);
+    let mut pause = |bytes| spread.pass(handle.progress().stopping(), bytes);
     let image = Image::plan_in_pieces(&*view, &mut pause).map_err(broken)?;
     message.snapshot = Some(describe(handle, &*view)?);
-    let Some(transport) = handle.network.transport() else {
+    let Some(transport) = handle.network().transport() else {
         return Err(io::ErrorKind::NotConnected.into());
     };
     let (body, feed) = body();
@@ -58,7 +61,7 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     // A receiver that goes away ends the feed: the transport has noticed that, too.
     let mut spread = Spread::over(image.bytes());
     let mut send = |chunk: Bytes| {
-        spread.pass(handle.progress.stopping(), chunk.len());
+        spread.pass(handle.progress().stopping(), chunk.len());
         if room::keeper::pins_too_much(handle, &*view) {
             return Err(io::Error::other(TOO_SLOW));
         }
@@ -79,7 +82,7 @@ fn describe(handle: &Handle, view: &dyn ReadTx) -> io::Result<Snapshot> {
     let at = storage::schema::read_consistent(view).map_err(io::Error::other)?;
     let (index, term) = at.unwrap_or_default();
     let membership =
-        Membership::load(view, handle.cluster, usize::MAX).map_err(io::Error::other)?;
+        Membership::load(view, handle.cluster(), usize::MAX).map_err(io::Error::other)?;
     let metadata = SnapshotMetadata {
         conf_state: Some(membership.conf_state()),
         index: index.0,

@@ -29,7 +29,7 @@ impl MemberSink {
         }
         let metadata = message.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.as_ref());
         let index = metadata.map_or(0, |metadata| metadata.index);
-        let there = received_path(&self.0.snap_dir, RaftIndex(index)).exists();
+        let there = received_path(self.0.snap_dir(), RaftIndex(index)).exists();
         if !there {
             tracing::warn!(
                 "snapshot-index" = index,
@@ -45,9 +45,9 @@ impl MemberSink {
     /// Whether the disk of the log or apply (which waits while a store of the leader is installed) is
     /// so far behind that no more entries are taken in.
     fn is_behind(&self) -> bool {
-        let progress = &self.0.progress;
+        let progress = self.0.progress();
         let backlog = progress.peer_bytes() + progress.unsynced() + progress.unapplied();
-        backlog > self.0.limits.backlog_bytes_max
+        backlog > self.0.limits().backlog_bytes_max
     }
 }
 
@@ -59,8 +59,8 @@ impl Sink for MemberSink {
     fn messages(&self, mut messages: Vec<Message>) -> usize {
         messages.retain(|message| self.admit(message));
         let came = messages.len();
-        self.0.v2_stats.received(&messages, size_of_message);
-        if self.0.progress.peer_bytes() > self.0.limits.peer_bytes_max {
+        self.0.observers().v2_stats().received(&messages, size_of_message);
+        if self.0.progress().peer_bytes() > self.0.limits().peer_bytes_max {
             return came;
         }
         if self.is_behind() {
@@ -71,32 +71,32 @@ impl Sink for MemberSink {
             return dropped;
         }
         let bytes = messages.iter().map(size_of_message).sum();
-        self.0.progress.add_peer_bytes(bytes);
-        self.0.node.push_always(NodeEvent::Messages { messages, bytes });
+        self.0.progress().add_peer_bytes(bytes);
+        self.0.proposer().node().push_always(NodeEvent::Messages { messages, bytes });
         dropped
     }
 
     fn unreachable(&self, id: MemberId) {
-        self.0.v2_stats.failed(id);
-        self.0.node.push_always(NodeEvent::Unreachable(id));
+        self.0.observers().v2_stats().failed(id);
+        self.0.proposer().node().push_always(NodeEvent::Unreachable(id));
     }
 
     fn snapshot_status(&self, id: MemberId, ok: bool) {
-        self.0.node.push_always(NodeEvent::SnapshotStatus { to: id, delivered: ok });
+        self.0.proposer().node().push_always(NodeEvent::SnapshotStatus { to: id, delivered: ok });
     }
 
     fn removed(&self) {
-        self.0.progress.set_removed();
+        self.0.progress().set_removed();
     }
 
     fn is_founding(&self) -> bool {
-        let (progress, members) = (&self.0.progress, self.0.shared.membership.read());
+        let (progress, members) = (self.0.progress(), self.0.shared().membership.read());
         // The first entries of a log name the founders, one each.
         progress.leader().0 == 0 && progress.applied().0 <= members.members().count() as u64
     }
 
     fn is_removed(&self, id: MemberId) -> bool {
-        self.0.shared.membership.read().is_removed(id)
+        self.0.shared().membership.read().is_removed(id)
     }
 
     fn receive_snapshot(
@@ -104,7 +104,7 @@ impl Sink for MemberSink {
         _from: MemberId,
         index: RaftIndex,
     ) -> io::Result<Box<dyn SnapshotReceiver>> {
-        let receiver = Box::new(Receiver::create(&self.0.fs, &self.0.snap_dir, index)?);
+        let receiver = Box::new(Receiver::create(self.0.fs(), self.0.snap_dir(), index)?);
         Ok(Box::new(Timed { receiver, began: Instant::now(), handle: self.0.clone() }))
     }
 }
@@ -124,7 +124,7 @@ impl SnapshotReceiver for Timed {
     fn finish(self: Box<Self>) -> io::Result<()> {
         let syncing = Instant::now();
         self.receiver.finish()?;
-        let snapshots = &self.handle.metrics.snapshots;
+        let snapshots = &self.handle.observers().metrics().snapshots;
         snapshots.db_fsync.observe(syncing.elapsed().as_secs_f64());
         snapshots.db_save.observe(self.began.elapsed().as_secs_f64());
         Ok(())

@@ -14,7 +14,7 @@ use storage::{Defragmented, Size};
 use tokio::sync::oneshot;
 
 use super::{COMMIT_BYTES, keeper};
-use crate::{handle::Handle, status::Failure, threads::storage_loop};
+use crate::{failure::Failure, handle::Handle, threads::storage_loop};
 
 /// Between two looks at the size of the file.
 const LOOK: Duration = Duration::from_secs(1);
@@ -47,14 +47,14 @@ impl Automatic {
 pub async fn request(handle: &Handle, patience: Duration) -> Result<(), Failure> {
     let (sender, answer) = oneshot::channel();
     {
-        let mut requests = handle.room.requests.lock();
+        let mut requests = handle.room().requests.lock();
         requests.retain(|(_, waiting)| !waiting.is_closed());
-        requests.push((handle.shared.store.compact_revision(), sender));
+        requests.push((handle.shared().store.compact_revision(), sender));
     }
-    handle.room.requested.notify_one();
+    handle.room().requested.notify_one();
     tokio::select! {
         answer = answer => answer.unwrap_or_else(|_| Err(Error::Stopped.into())),
-        () = handle.progress.wait_stopping() => Err(Error::Stopped.into()),
+        () = handle.progress().wait_stopping() => Err(Error::Stopped.into()),
         () = tokio::time::sleep(patience) => {
             tracing::info!("answered before the client's deadline; defragmenting goes on");
             Ok(())
@@ -65,25 +65,25 @@ pub async fn request(handle: &Handle, patience: Duration) -> Result<(), Failure>
 /// Serves requests and watches the file, until the member stops.
 pub async fn run(handle: Handle, automatic: Automatic) {
     let Automatic { percent, delay, at_start_bytes } = automatic;
-    let mut trigger = Trigger::new(handle.member, percent, delay.as_millis() as u64);
-    let (allocated, in_use) = handle.progress.db_size();
+    let mut trigger = Trigger::new(handle.member(), percent, delay.as_millis() as u64);
+    let (allocated, in_use) = handle.progress().db_size();
     if at_start_bytes > 0 && allocated.saturating_sub(in_use) >= at_start_bytes {
         defragment(&handle, "--bootstrap-defrag-threshold-megabytes", SPARE_BYTES).await;
     }
-    while !handle.progress.stopping() {
-        let (allocated, in_use) = handle.progress.db_size();
-        let size = Size { allocated, in_use, room: handle.progress.db_room() };
-        let is_requested = !handle.room.requests.lock().is_empty();
+    while !handle.progress().stopping() {
+        let (allocated, in_use) = handle.progress().db_size();
+        let size = Size { allocated, in_use, room: handle.progress().db_room() };
+        let is_requested = !handle.room().requests.lock().is_empty();
         let spare = |usual| if keeper::trouble(&handle).is_some() { COMMIT_BYTES } else { usual };
         if is_requested {
             defragment(&handle, "request", spare(REQUESTED_SPARE_BYTES)).await;
-        } else if trigger.is_due(size, handle.clock.now_ms()) {
+        } else if trigger.is_due(size, handle.clock().now_ms()) {
             defragment(&handle, "--auto-defrag-percent", spare(SPARE_BYTES)).await;
         }
         tokio::select! {
             () = tokio::time::sleep(LOOK) => {}
-            () = handle.room.requested.notified() => {}
-            () = handle.progress.wait_stopping() => {}
+            () = handle.room().requested.notified() => {}
+            () = handle.progress().wait_stopping() => {}
         }
     }
 }
@@ -91,28 +91,28 @@ pub async fn run(handle: Handle, automatic: Automatic) {
 /// Defragments once, and leaves `spare` bytes of the disk free meanwhile.
 async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
     // Revisions that are about to be removed are not copied.
-    let compacted = handle.shared.store.compact_revision();
-    while tokio::time::timeout(LOOK, handle.compactions.wait(compacted)).await.is_err() {
-        if handle.room.is_disk_full() || handle.progress.stopping() {
+    let compacted = handle.shared().store.compact_revision();
+    while tokio::time::timeout(LOOK, handle.compactions().wait(compacted)).await.is_err() {
+        if handle.room().is_disk_full() || handle.progress().stopping() {
             break;
         }
     }
     keeper::count(handle, || false).await;
-    let (allocated, in_use) = handle.progress.db_size();
+    let (allocated, in_use) = handle.progress().db_size();
     tracing::info!(
         cause,
         "current-db-size-bytes" = allocated,
         "current-db-size-in-use-bytes" = in_use,
         "defragmenting"
     );
-    let (began, metrics) = (Instant::now(), &handle.metrics.store);
+    let (began, metrics) = (Instant::now(), &handle.observers().metrics().store);
     metrics.defragmenting.set(1);
     let outcome = on_a_thread(handle.clone(), in_use, spare).await;
     metrics.defragmenting.set(0);
     match &outcome {
         Ok(()) => {
             metrics.defrag.observe(began.elapsed().as_secs_f64());
-            let (now, in_use) = handle.progress.db_size();
+            let (now, in_use) = handle.progress().db_size();
             tracing::info!(
                 "current-db-size-bytes-diff" = now as i64 - allocated as i64,
                 "current-db-size-bytes" = now,
@@ -124,7 +124,7 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
         Err(failure) => tracing::warn!(error = %failure.message, "failed to defragment"),
     }
     // A request that came after a further compaction needs a further copy.
-    let mut requests = handle.room.requests.lock();
+    let mut requests = handle.room().requests.lock();
     for (_, waiting) in requests.extract_if(.., |(revision, _)| *revision <= compacted) {
         let _client_left = waiting.send(outcome.clone());
     }
@@ -146,9 +146,9 @@ async fn on_a_thread(handle: Handle, in_use: u64, spare: u64) -> Result<(), Fail
 /// Takes all steps, after a failure those that free the copy.
 fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
     let mut outcome = Ok(());
-    while !handle.progress.stopping() {
+    while !handle.progress().stopping() {
         let began = Instant::now();
-        let step = handle.backend.defragment(STEP_BYTES).unwrap_or_else(|error| {
+        let step = handle.backend().defragment(STEP_BYTES).unwrap_or_else(|error| {
             outcome = Err(failed(error));
             Defragmented::Released
         });
@@ -158,24 +158,24 @@ fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
             Defragmented::Copied(_) => {
                 outcome = check_room(handle, spare);
                 if outcome.is_err() {
-                    handle.backend.abandon_defragmentation();
+                    handle.backend().abandon_defragmentation();
                 }
             }
             Defragmented::Swapped => {
-                handle.metrics.store.defrag_blocking.observe(took.as_secs_f64())
+                handle.observers().metrics().store.defrag_blocking.observe(took.as_secs_f64())
             }
             Defragmented::Held | Defragmented::Released => {}
             Defragmented::Done => return outcome,
         }
         std::thread::sleep(pause(step, took));
     }
-    handle.backend.abandon_defragmentation();
+    handle.backend().abandon_defragmentation();
     Err(Error::Stopped.into())
 }
 
 fn check_room(handle: &Handle, needed: u64) -> Result<(), Failure> {
-    let free = handle.room.store_free.load(Ordering::Relaxed);
-    if free >= needed && !handle.room.is_disk_full() {
+    let free = handle.room().store_free.load(Ordering::Relaxed);
+    if free >= needed && !handle.room().is_disk_full() {
         return Ok(());
     }
     let message = format!(

@@ -13,7 +13,7 @@ use api::{
 use storage::ReadTx;
 
 use super::{Short, Space};
-use crate::{handle::Handle, status::Failure, threads::storage_loop};
+use crate::{failure::Failure, handle::Handle, threads::storage_loop};
 
 /// How long a write that finds no room waits for a compaction that is making some.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -27,14 +27,14 @@ const FULL: &str = "no space left on device, or no address space: writes are ref
                     compact` and `etcdctl defrag`";
 
 fn space(handle: &Handle) -> Space {
-    let (allocated, in_use) = handle.progress.db_size();
+    let (allocated, in_use) = handle.progress().db_size();
     Space {
-        quota: handle.limits.quota,
+        quota: handle.limits().quota,
         allocated,
         in_use,
-        room: handle.progress.db_room(),
-        log_room: handle.room.log_room(),
-        waiting: (handle.window.pending_bytes() + handle.progress.unsynced()) as u64,
+        room: handle.progress().db_room(),
+        log_room: handle.room().log_room(),
+        waiting: (handle.window().pending_bytes() + handle.progress().unsynced()) as u64,
     }
 }
 
@@ -53,7 +53,7 @@ impl Handle {
 
 async fn look_again(handle: &Handle, cost: u64) -> Result<(), Failure> {
     // With the alarm on, the write is refused in any case.
-    if !handle.shared.alarms.read().has(AlarmType::Nospace) {
+    if !handle.shared().alarms.read().has(AlarmType::Nospace) {
         count(handle, || space(handle).lacks(cost).is_none()).await;
     }
     match space(handle).lacks(cost) {
@@ -67,15 +67,15 @@ async fn look_again(handle: &Handle, cost: u64) -> Result<(), Failure> {
 /// Counts what deletes and compactions have given back by now, unless that is `known` by the time that
 /// it is this one's turn.
 pub async fn count(handle: &Handle, known: impl Fn() -> bool) {
-    let _one_counts = handle.room.counting.lock().await;
+    let _one_counts = handle.room().counting.lock().await;
     if known() {
         return;
     }
-    if let Some(revision) = handle.shared.store.compacting() {
-        let _in_time = tokio::time::timeout(PATIENCE, handle.compactions.wait(revision)).await;
+    if let Some(revision) = handle.shared().store.compacting() {
+        let _in_time = tokio::time::timeout(PATIENCE, handle.compactions().wait(revision)).await;
     }
     let counting = handle.clone();
-    let work = cores::blocking(move || match counting.room.is_disk_full() {
+    let work = cores::blocking(move || match counting.room().is_disk_full() {
         // A commit would wait for room: only what there is of it is looked at.
         true => storage_loop::refresh_size(&counting),
         false => storage_loop::flush(&counting),
@@ -90,11 +90,11 @@ pub(crate) fn while_full<T>(
     commit: impl Fn() -> Result<T, storage::Error>,
 ) -> Result<T, storage::Error> {
     loop {
-        let done = handle.room.store_pulse.during(&commit);
+        let done = handle.room().store_pulse.during(&commit);
         let is_full = matches!(done, Err(storage::Error::Full(_)));
-        handle.room.disk_full.store(is_full, Ordering::Relaxed);
-        let may_wait = !handle.progress.stopping()
-            && handle.window.pending_bytes() <= handle.limits.window_bytes_max;
+        handle.room().disk_full.store(is_full, Ordering::Relaxed);
+        let may_wait = !handle.progress().stopping()
+            && handle.window().pending_bytes() <= handle.limits().window_bytes_max;
         if !is_full || !may_wait {
             return done;
         }
@@ -107,33 +107,33 @@ pub(crate) fn while_full<T>(
 /// Measures the store and its disks.
 pub(crate) fn measure(handle: &Handle) -> Result<(), storage::Error> {
     // Held throughout: an older measurement must not take the place of a newer one.
-    let mut volumes = handle.room.volumes.lock();
-    let (store, log) = volumes.look(handle.room.is_disk_full());
-    let size = handle.backend.size()?;
-    handle.progress.set_db_size(storage::Size { room: size.room.min(store.for_puts), ..size });
-    handle.room.store_free.store(store.in_all, Ordering::Relaxed);
-    handle.room.log_room.store(log.for_puts, Ordering::Relaxed);
+    let mut volumes = handle.room().volumes.lock();
+    let (store, log) = volumes.look(handle.room().is_disk_full());
+    let size = handle.backend().size()?;
+    handle.progress().set_db_size(storage::Size { room: size.room.min(store.for_puts), ..size });
+    handle.room().store_free.store(store.in_all, Ordering::Relaxed);
+    handle.room().log_room.store(log.for_puts, Ordering::Relaxed);
     for (of, free) in [("store", store), ("log", log)] {
         let bytes = i64::try_from(free.for_puts).unwrap_or(i64::MAX);
-        handle.metrics.store.free.with_label_values(&[of]).set(bytes);
+        handle.observers().metrics().store.free.with_label_values(&[of]).set(bytes);
     }
     Ok(())
 }
 
 /// Describes a disk that is too full for a request of the largest size.
 pub fn trouble(handle: &Handle) -> Option<String> {
-    let is_short = space(handle).lacks_disk(handle.limits.request_bytes_max as u64);
-    (is_short || handle.room.is_disk_full()).then(|| FULL.to_owned())
+    let is_short = space(handle).lacks_disk(handle.limits().request_bytes_max as u64);
+    (is_short || handle.room().is_disk_full()).then(|| FULL.to_owned())
 }
 
 fn warn(handle: &Handle) {
-    let mut warned = handle.room.warned.lock();
+    let mut warned = handle.room().warned.lock();
     if warned.is_none_or(|last| last.elapsed() > WARNING_PAUSE) {
         *warned = Some(Instant::now());
-        let (allocated, in_use) = handle.progress.db_size();
+        let (allocated, in_use) = handle.progress().db_size();
         tracing::error!(
-            "left-bytes" = handle.progress.db_room(),
-            "left-for-log-bytes" = handle.room.log_room(),
+            "left-bytes" = handle.progress().db_room(),
+            "left-for-log-bytes" = handle.room().log_room(),
             "current-db-size-bytes" = allocated,
             "current-db-size-in-use-bytes" = in_use,
             "{FULL}"
@@ -150,11 +150,11 @@ pub fn pins_too_much(handle: &Handle, view: &dyn ReadTx) -> bool {
 pub(crate) async fn raise_no_space(handle: &Handle) {
     let alarm = Some(AlarmRequest {
         action: AlarmAction::Activate as i32,
-        member_id: handle.member.0,
+        member_id: handle.member().0,
         alarm: AlarmType::Nospace as i32,
     });
     let request = InternalRaftRequest { alarm, ..Default::default() };
-    if let Err(failure) = handle.propose(request).await {
+    if let Err(failure) = handle.proposer().propose(request).await {
         tracing::warn!(error = %failure.message, "failed to raise the NOSPACE alarm");
     }
 }

@@ -17,13 +17,18 @@ const STORE: &str = "store";
 /// Runs until the sender of `ended` is dropped. `limit` is `--disk-stall-timeout`.
 pub(crate) fn run(handle: &Handle, limit: Duration, ended: &Receiver<()>) {
     let limit = limit.as_secs_f64().ceil() as u64;
-    let pulses = [(LOG, handle.room.log_pulse()), (STORE, handle.room.store_pulse())];
+    let pulses = [(LOG, handle.room().log_pulse()), (STORE, handle.room().store_pulse())];
     let mut watches = pulses.map(|(of, pulse)| {
-        (of, pulse, Stall::new(limit), handle.metrics.store.stalled.with_label_values(&[of]))
+        (
+            of,
+            pulse,
+            Stall::new(limit),
+            handle.observers().metrics().store.stalled.with_label_values(&[of]),
+        )
     });
     while ended.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
         for (of, pulse, stall, gauge) in &mut watches {
-            let finding = stall.look(pulse.waits_at(), handle.progress.stopping());
+            let finding = stall.look(pulse.waits_at(), handle.progress().stopping());
             gauge.set(stall.seconds() as i64);
             if let Some(finding) = finding {
                 act(handle, of, stall.seconds(), finding);
@@ -37,8 +42,8 @@ fn act(handle: &Handle, of: &str, seconds: u64, finding: Finding) {
         Finding::Hangs => tracing::error!(
             of,
             seconds,
-            "unsynced-bytes" = handle.progress.unsynced(),
-            "uncommitted-bytes" = handle.window.pending_bytes(),
+            "unsynced-bytes" = handle.progress().unsynced(),
+            "uncommitted-bytes" = handle.window().pending_bytes(),
             "the disk hangs; the member goes on when it answers: look at the device (`dmesg`, \
              `iostat -x`), or replace the member"
         ),
@@ -54,7 +59,8 @@ fn text(of: &str, seconds: u64) -> String {
 /// Describes the disks that hang now.
 pub fn troubles(handle: &Handle) -> impl Iterator<Item = String> {
     [LOG, STORE].into_iter().filter_map(|of| {
-        let seconds = handle.metrics.store.stalled.with_label_values(&[of]).get() as u64;
+        let seconds =
+            handle.observers().metrics().store.stalled.with_label_values(&[of]).get() as u64;
         (seconds >= HANGS_AFTER).then(|| text(of, seconds))
     })
 }

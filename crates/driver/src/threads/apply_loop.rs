@@ -80,7 +80,7 @@ impl ApplyLoop {
         match event {
             ApplyEvent::Committed(entries) => {
                 self.apply_batch(handle, &entries);
-                handle.progress.remove_unapplied(size_of_entries(&entries));
+                handle.progress().remove_unapplied(size_of_entries(&entries));
             }
             ApplyEvent::Restore { snapshot, saved } => self.restore(handle, &snapshot, &saved),
         }
@@ -105,7 +105,7 @@ impl ApplyLoop {
             "incoming-leader-snapshot-term" = metadata.term,
             "applying snapshot"
         );
-        handle.metrics.snapshots_applying.inc();
+        handle.observers().metrics().snapshots_applying.inc();
         let install = || {
             let (done, replaced) = mpsc::channel();
             let v2 = crate::v2::rows_of(&snapshot.data);
@@ -113,10 +113,10 @@ impl ApplyLoop {
             replaced.recv().expect("the storage thread outlives this one")
         };
         let mut rest = Rest::new(handle, &self.outlets);
-        if let Err(error) = self.apply.restore(at, &*handle.backend, &mut rest, install) {
+        if let Err(error) = self.apply.restore(at, &**handle.backend(), &mut rest, install) {
             fatal("failed to recover from a snapshot of the leader", &error);
         }
-        handle.metrics.snapshots_applying.dec();
+        handle.observers().metrics().snapshots_applying.dec();
         tracing::info!("applied-index" = at.0.0, "applied snapshot");
     }
 }
@@ -140,27 +140,28 @@ impl Around for Rest<'_> {
     fn context(&mut self, entry: &Entry) -> Context {
         self.name = request_name::of(&entry.data);
         // What it is asked for is whether to read: a put does not.
-        let has_waiter = self.name == "Put" || self.handle.waiters.waits(apply::request_id(entry));
-        let (_, size_in_use) = self.handle.progress.db_size();
+        let has_waiter =
+            self.name == "Put" || self.handle.proposer().waiters().waits(apply::request_id(entry));
+        let (_, size_in_use) = self.handle.progress().db_size();
         let BatchTime { now_ms, unix_ns, .. } = self.time;
         Context { now_ms, has_waiter, size_in_use, unix_ns }
     }
 
     fn look(&mut self, entry: &Entry, applied: &Applied) {
         let took = self.time.lap();
-        count(&self.handle.metrics, self.name, entry, applied, took);
+        count(self.handle.observers().metrics(), self.name, entry, applied, took);
         warn(self.handle, entry, applied, took);
     }
 
     /// Tells the storage thread where it needs to know.
     fn store(&mut self, ops: Vec<Op>, at: At) {
-        let (handle, limits) = (self.handle, &self.handle.limits);
-        handle.window.append(ops, at, handle.shared.store.revision());
-        let full = handle.window.pending_bytes() > limits.window_bytes_flush
-            || handle.window.pending_ops() > limits.window_ops_flush;
+        let (handle, limits) = (self.handle, self.handle.limits());
+        handle.window().append(ops, at, handle.shared().store.revision());
+        let full = handle.window().pending_bytes() > limits.window_bytes_flush
+            || handle.window().pending_ops() > limits.window_ops_flush;
         if full {
             self.outlets.storage.push_always(StorageEvent::Full);
-        } else if handle.progress.arm_flush() {
+        } else if handle.progress().arm_flush() {
             self.outlets.storage.push_always(StorageEvent::Filled);
         }
     }
@@ -169,10 +170,12 @@ impl Around for Rest<'_> {
         let handle = self.handle;
         match effect {
             Effect::Compact { .. } => self.outlets.storage.push_always(StorageEvent::Compact),
-            Effect::ConfChange(change) => handle.node.push_always(NodeEvent::ConfChange { change }),
+            Effect::ConfChange(change) => {
+                handle.proposer().node().push_always(NodeEvent::ConfChange { change })
+            }
             Effect::LeaderElected { term } => {
                 promote(handle, term);
-                handle.signals.first_commit();
+                handle.signals().first_commit();
             }
             Effect::RaiseNoSpace => {
                 let handle = handle.clone();
@@ -182,50 +185,53 @@ impl Around for Rest<'_> {
             }
             Effect::ClusterVersion { version, last } => {
                 say_version(handle, version, last);
-                handle.signals.cluster_version();
+                handle.signals().cluster_version();
             }
             Effect::UnknownRequest => tracing::warn!("passed over an entry of an unknown kind"),
-            Effect::AddPeer { id, peer_urls } => handle.network.add(id, &peer_urls),
-            Effect::UpdatePeer { id, peer_urls } => handle.network.update(id, &peer_urls),
-            Effect::RemovePeer(id) => handle.network.remove(id),
+            Effect::AddPeer { id, peer_urls } => handle.network().add(id, &peer_urls),
+            Effect::UpdatePeer { id, peer_urls } => handle.network().update(id, &peer_urls),
+            Effect::RemovePeer(id) => handle.network().remove(id),
             Effect::RemovedSelf => {
                 let handle = handle.clone();
                 self.outlets.tasks.spawn(async move {
                     tokio::time::sleep(FAREWELL).await;
-                    handle.progress.set_removed();
+                    handle.progress().set_removed();
                 });
             }
         }
     }
 
     fn members_replaced(&mut self) {
-        let membership = self.handle.shared.membership.read().clone();
-        self.handle.network.replace_all(self.handle.member, membership.members());
+        let membership = self.handle.shared().membership.read().clone();
+        self.handle.network().replace_all(self.handle.member(), membership.members());
     }
 
     fn applied(&mut self, index: RaftIndex) {
-        self.handle.progress.set_applied(index);
-        self.handle.node.push_quietly(NodeEvent::Applied { index });
+        self.handle.progress().set_applied(index);
+        self.handle.proposer().node().push_quietly(NodeEvent::Applied { index });
     }
 
     fn notify(&mut self, changes: Vec<Changes>) {
-        let bytes_max = self.handle.limits.watch_backlog_bytes_max;
-        self.handle.watch_backlog.hand_over(&self.handle.watch, changes, bytes_max);
+        let bytes_max = self.handle.limits().watch_backlog_bytes_max;
+        self.handle.watch_backlog().hand_over(self.handle.watch(), changes, bytes_max);
     }
 
     fn answer(&mut self, answers: impl ExactSizeIterator<Item = Answer>) {
-        self.handle.waiters.answer(answers.map(|(id, result)| (id, result.map_err(Into::into))));
+        self.handle
+            .proposer()
+            .waiters()
+            .answer(answers.map(|(id, result)| (id, result.map_err(Into::into))));
     }
 
     fn cut(&mut self, at: At) {
         let began = Instant::now();
-        let snapshot = member::snapshots::cut(&self.handle.shared, at);
-        self.handle.metrics.snapshots.marshal.observe(began.elapsed().as_secs_f64());
-        self.handle.node.push_quietly(NodeEvent::Cut(snapshot));
+        let snapshot = member::snapshots::cut(self.handle.shared(), at);
+        self.handle.observers().metrics().snapshots.marshal.observe(began.elapsed().as_secs_f64());
+        self.handle.proposer().node().push_quietly(NodeEvent::Cut(snapshot));
     }
 
     fn restored(&mut self) {
-        self.handle.watch.push_always(WatchCommand::Lagged);
+        self.handle.watch().push_always(WatchCommand::Lagged);
     }
 }
 
@@ -238,7 +244,7 @@ struct BatchTime {
 
 impl BatchTime {
     fn now(handle: &Handle) -> BatchTime {
-        let (now_ms, unix_ns) = (handle.clock.now_ms(), clock::unix_ns());
+        let (now_ms, unix_ns) = (handle.clock().now_ms(), clock::unix_ns());
         BatchTime { now_ms, unix_ns, last: Instant::now() }
     }
 
@@ -254,15 +260,15 @@ fn say_version(handle: &Handle, version: Version, last: Option<Version>) {
     let short = |version: Version| format!("{}.{}", version.major, version.minor);
     match last {
         Some(last) => tracing::info!(
-            "cluster-id" = %handle.cluster,
-            "local-member-id" = %handle.member,
+            "cluster-id" = %handle.cluster(),
+            "local-member-id" = %handle.member(),
             from = short(last),
             to = short(version),
             "updated cluster version"
         ),
         None => tracing::info!(
-            "cluster-id" = %handle.cluster,
-            "local-member-id" = %handle.member,
+            "cluster-id" = %handle.cluster(),
+            "local-member-id" = %handle.member(),
             "cluster-version" = short(version),
             "set initial cluster version"
         ),
@@ -296,7 +302,7 @@ fn warn(handle: &Handle, entry: &Entry, applied: &Applied, took: Duration) {
         return;
     }
     let error = applied.result.as_ref().err().map(|error| &*error.message);
-    slow::warn_of_apply(handle.slow_apply(), "", took, error, || {
+    slow::warn_of_apply(handle.observers().slow_apply(), "", took, error, || {
         (describe::entry(&entry.data), size_text(&applied.result))
     });
     if let Some(error) = error.filter(|error| *error != Error::Compacted.message()) {
@@ -342,12 +348,12 @@ fn size_text(result: &Result<Response, ApplyError>) -> String {
 /// If this member leads in `term`, it has committed in it: it is the one to expire leases. An older
 /// leader's entry says nothing of what this one has still to apply.
 fn promote(handle: &Handle, term: Term) {
-    let extend = handle.limits.election_timeout.as_millis() as u64;
-    let now = handle.clock.now_ms();
+    let extend = handle.limits().election_timeout.as_millis() as u64;
+    let now = handle.clock().now_ms();
     // Looked at under the lock: who loses leadership says so first and takes the lock then. The term
     // last: it is told before the leader.
-    let mut lessor = handle.shared.lessor.lock();
-    if handle.progress.leader() == handle.member && handle.progress.term() == term {
+    let mut lessor = handle.shared().lessor.lock();
+    if handle.progress().leader() == handle.member() && handle.progress().term() == term {
         lessor.promote(term, extend, now);
     }
 }

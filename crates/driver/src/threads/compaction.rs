@@ -3,14 +3,14 @@
 use tokio::sync::watch;
 
 /// The revision up to which the store has been compacted in the backend too.
-pub(crate) struct CompactionGate {
+pub(crate) struct CompactionProgress {
     finished: watch::Sender<i64>,
 }
 
-impl CompactionGate {
+impl CompactionProgress {
     /// Compacted up to `finished` when the process started.
-    pub(crate) fn new(finished: i64) -> CompactionGate {
-        CompactionGate { finished: watch::Sender::new(finished) }
+    pub(crate) fn new(finished: i64) -> CompactionProgress {
+        CompactionProgress { finished: watch::Sender::new(finished) }
     }
 
     /// The storage thread has removed everything that a compaction at `revision` drops.

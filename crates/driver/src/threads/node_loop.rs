@@ -43,9 +43,10 @@ impl NodeLoop {
     /// Little's law the wait for them costs a third of the latency that clients see anyway, and saves
     /// most syncs and wake-ups.
     fn gather(handle: &Handle) -> Gather {
-        let pending = usize::try_from(handle.metrics.proposals_pending.get()).unwrap_or(0);
-        if pending >= handle.limits.batch_pending_min {
-            return Gather::For(pending / 3, handle.limits.batch_linger);
+        let pending =
+            usize::try_from(handle.observers().metrics().proposals_pending.get()).unwrap_or(0);
+        if pending >= handle.limits().batch_pending_min {
+            return Gather::For(pending / 3, handle.limits().batch_linger);
         }
         Gather::Nothing
     }
@@ -56,9 +57,9 @@ impl NodeLoop {
         let mut next_tick = Instant::now() + self.tick;
         loop {
             let deadline = self.paced_at().map_or(next_tick, |at| at.min(next_tick));
-            handle.node.drain_many(Some(deadline), Self::gather(handle), &mut batch);
+            handle.proposer().node().drain_many(Some(deadline), Self::gather(handle), &mut batch);
             let now = Instant::now();
-            let now_ms = handle.clock.now_ms();
+            let now_ms = handle.clock().now_ms();
             if now >= next_tick {
                 self.tick(handle, now, now_ms);
                 // A late thread does not make up for ticks: that would shorten timeouts.
@@ -74,7 +75,7 @@ impl NodeLoop {
             let Ok(()) =
                 self.consensus.settle(now_ms, &mut Busy { hands: &mut self.hands, handle });
             if stop {
-                handle.progress.set_serves_reads(false);
+                handle.progress().set_serves_reads(false);
                 return self.hands.stop();
             }
         }
@@ -99,7 +100,7 @@ impl NodeLoop {
             }
             Ticked::Kept => return,
         }
-        handle.signals.ticked(now_ms);
+        handle.signals().ticked(now_ms);
     }
 
     /// A leader whose heartbeats are late may be deposed: that is worth a warning.
@@ -108,8 +109,8 @@ impl NodeLoop {
         let late = last.and_then(|last| (now - last).checked_sub(2 * self.tick));
         if let Some(exceeded) = late {
             let peers = self.consensus.node().peers();
-            for peer in peers.into_iter().filter(|peer| peer.id != handle.member) {
-                handle.metrics.heartbeats_late.inc();
+            for peer in peers.into_iter().filter(|peer| peer.id != handle.member()) {
+                handle.observers().metrics().heartbeats_late.inc();
                 tracing::warn!(
                     to = %peer.id,
                     "heartbeat-interval" = %GoDuration::from(self.tick),
@@ -125,7 +126,7 @@ impl NodeLoop {
     fn handle(&mut self, handle: &Handle, event: NodeEvent, now_ms: u64) {
         let input = match event {
             NodeEvent::Propose { id, data, as_leader_of } => {
-                handle.progress.remove_unsynced(data.len());
+                handle.progress().remove_unsynced(data.len());
                 match as_leader_of {
                     None => Input::Propose { ticket: id, data },
                     Some(term) => Input::ProposeAsLeader { ticket: id, data, term },
@@ -144,7 +145,7 @@ impl NodeLoop {
                 return;
             }
             NodeEvent::Messages { messages, bytes } => {
-                handle.progress.remove_peer_bytes(bytes);
+                handle.progress().remove_peer_bytes(bytes);
                 for message in messages {
                     self.consensus.handle(Input::Message(message), now_ms);
                 }
@@ -209,9 +210,9 @@ impl consensus::Hands for Busy<'_> {
         let handle = self.handle;
         match job {
             Job::Save(save) => {
-                handle.progress.add_unsynced(save.bytes);
+                handle.progress().add_unsynced(save.bytes);
                 if let Some(last) = save.entries.last() {
-                    handle.progress.set_log_end(RaftIndex(last.index));
+                    handle.progress().set_log_end(RaftIndex(last.index));
                 }
                 self.log(LogJob::Save(save));
             }
@@ -225,13 +226,13 @@ impl consensus::Hands for Busy<'_> {
             Job::Apply(entries) => self.apply(entries),
             Job::Restore(snapshot) => self.restore(snapshot),
             Job::Send(messages) => peers::send(handle, messages),
-            Job::Term(term) => handle.progress.set_term(term),
+            Job::Term(term) => handle.progress().set_term(term),
             Job::Leader(leader, _) => leader_changed(handle, leader),
-            Job::ServesReads(serves) => handle.progress.set_serves_reads(serves),
-            Job::ReadReady(id, index) => handle.reads.answer(id, index),
+            Job::ServesReads(serves) => handle.progress().set_serves_reads(serves),
+            Job::ReadReady(id, index) => handle.reader().answer(id, index),
             Job::Dropped(ticket) => {
                 let failure = api::error::Error::TooManyRequests.into();
-                handle.waiters.answer([(ticket, Err(failure))]);
+                handle.proposer().waiters().answer([(ticket, Err(failure))]);
             }
             Job::Refused(_, Refusal::LogLost) => fatal(
                 "the data dir of this member was lost or replaced",
@@ -257,11 +258,11 @@ impl Busy<'_> {
 
     fn apply(&mut self, entries: Vec<Entry>) {
         if let Some(last) = entries.last() {
-            self.handle.progress.set_committed(RaftIndex(last.index), Term(last.term));
+            self.handle.progress().set_committed(RaftIndex(last.index), Term(last.term));
         }
         match self.hands.apply.own() {
             None => {
-                self.handle.progress.add_unapplied(size_of_entries(&entries));
+                self.handle.progress().add_unapplied(size_of_entries(&entries));
                 self.hands.apply.give(ApplyEvent::Committed(entries));
             }
             Some(apply) => apply.apply_batch(self.handle, &entries),
@@ -272,8 +273,8 @@ impl Busy<'_> {
     fn restore(&mut self, snapshot: Box<Snapshot>) {
         let metadata = snapshot.metadata.as_ref();
         let (index, term) = metadata.map_or((0, 0), |metadata| (metadata.index, metadata.term));
-        self.handle.progress.set_committed(RaftIndex(index), Term(term));
-        self.handle.progress.set_log_end(RaftIndex(index));
+        self.handle.progress().set_committed(RaftIndex(index), Term(term));
+        self.handle.progress().set_log_end(RaftIndex(index));
         let (saved, is_saved) = mpsc::channel();
         self.log(LogJob::Restore(snapshot.clone(), saved));
         self.hands.apply.give(ApplyEvent::Restore { snapshot, saved: is_saved });
@@ -281,24 +282,24 @@ impl Busy<'_> {
 }
 
 fn leader_changed(handle: &Handle, leader: MemberId) {
-    let before = handle.progress.leader();
-    let leads = leader == handle.member;
-    handle.progress.set_leader(leader, leads.then(|| handle.clock.now_ms()));
+    let before = handle.progress().leader();
+    let leads = leader == handle.member();
+    handle.progress().set_leader(leader, leads.then(|| handle.clock().now_ms()));
     if leader == before {
         return;
     }
     if leader.0 != 0 {
-        handle.metrics.leader_changes.inc();
+        handle.observers().metrics().leader_changes.inc();
     }
     say_who_leads(handle, before, leader);
     if !leads {
-        handle.shared.lessor.lock().demote();
+        handle.shared().lessor.lock().demote();
     }
 }
 
 /// Says in raft's own words whom this member follows.
 fn say_who_leads(handle: &Handle, before: MemberId, leader: MemberId) {
-    let (member, term) = (handle.member, handle.progress.term().0);
+    let (member, term) = (handle.member(), handle.progress().term().0);
     if leader == member {
         tracing::info!(target: "logger:raft", "{member} became leader at term {term}");
     }

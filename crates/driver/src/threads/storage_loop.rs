@@ -59,7 +59,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
         for event in batch.drain(..) {
             match event {
                 StorageEvent::Filled => {
-                    flush_at.get_or_insert_with(|| Instant::now() + handle.limits.flush_interval);
+                    flush_at.get_or_insert_with(|| Instant::now() + handle.limits().flush_interval);
                 }
                 StorageEvent::Full => flush_now = true,
                 StorageEvent::Compact => {
@@ -102,27 +102,27 @@ fn earliest(a: Option<Instant>, b: Option<Instant>) -> Option<Instant> {
 
 /// When to take the next step of a compaction, if one is under way.
 fn next_step(handle: &Handle) -> Option<Instant> {
-    let compacting = handle.shared.store.compacting().is_some();
-    compacting.then(|| Instant::now() + handle.limits.compaction_pause)
+    let compacting = handle.shared().store.compacting().is_some();
+    compacting.then(|| Instant::now() + handle.limits().compaction_pause)
 }
 
 /// Removes one batch of revisions. What it removes is committed with, or after, the entry that
 /// scheduled the compaction; the last step commits at once, for those who wait.
 fn compaction_step(handle: &Handle) {
     let began = Instant::now();
-    let step = parts(handle).compact(handle.limits.compaction_batch);
+    let step = parts(handle).compact(handle.limits().compaction_batch);
     let step = step.unwrap_or_else(|error| fatal("failed to compact the store", &error));
     let Some(step) = step else { return };
-    let first = *handle.metrics.compaction_began.lock().get_or_insert(began);
+    let first = *handle.observers().metrics().compaction_began.lock().get_or_insert(began);
     if step.must_flush {
         flush(handle);
     }
-    count_step(&handle.metrics.compactions, began, step.removed);
+    count_step(&handle.observers().metrics().compactions, began, step.removed);
     if step.is_last {
-        *handle.metrics.compaction_began.lock() = None;
+        *handle.observers().metrics().compaction_began.lock() = None;
         let took = first.elapsed();
-        handle.metrics.compactions.total.observe(took.as_secs_f64() * 1000.0);
-        handle.compactions.finish(step.revision);
+        handle.observers().metrics().compactions.total.observe(took.as_secs_f64() * 1000.0);
+        handle.compactions().finish(step.revision);
         tracing::info!(
             "compact-revision" = step.revision,
             took = %config::GoDuration::from(took),
@@ -132,7 +132,7 @@ fn compaction_step(handle: &Handle) {
 }
 
 fn parts(handle: &Handle) -> Parts<'_> {
-    Parts { store: &handle.shared.store, window: &handle.window, backend: &*handle.backend }
+    Parts { store: &handle.shared().store, window: handle.window(), backend: &**handle.backend() }
 }
 
 fn count_step(compactions: &Compactions, began: Instant, removed: usize) {
@@ -145,8 +145,8 @@ fn count_step(compactions: &Compactions, began: Instant, removed: usize) {
 /// Commits the window. Also called by those who must see the backend up to date (hashes, physical
 /// compactions).
 pub fn flush(handle: &Handle) {
-    handle.progress.disarm_flush();
-    let (began, bytes) = (Instant::now(), handle.window.pending_bytes());
+    handle.progress().disarm_flush();
+    let (began, bytes) = (Instant::now(), handle.window().pending_bytes());
     match room::keeper::while_full(handle, || parts(handle).flush()) {
         Ok(None) => {}
         Ok(Some(flushed)) => {
@@ -159,10 +159,10 @@ pub fn flush(handle: &Handle) {
                 );
             }
             let took = began.elapsed().as_secs_f64();
-            handle.metrics.backend_commit.observe(took);
-            handle.metrics.store.write.observe(took);
+            handle.observers().metrics().backend_commit.observe(took);
+            handle.observers().metrics().store.write.observe(took);
             let event = NodeEvent::Flushed { index: flushed.index, term: flushed.term };
-            handle.node.push_quietly(event);
+            handle.proposer().node().push_quietly(event);
         }
         Err(error) => fatal("failed to commit to the store", &error),
     }
@@ -174,7 +174,7 @@ pub fn flush(handle: &Handle) {
 /// meanwhile: the apply thread waits for the end of this, and the window is held.
 fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId, Bytes)> {
     let (index, term) = at;
-    let path = received_path(&handle.snap_dir, index);
+    let path = received_path(handle.snap_dir(), index);
     tracing::info!(path = %path.display(), "snapshot-index" = index.0, "restoring the store");
     let broken = |error: &dyn std::fmt::Display| -> ! {
         fatal(&format!("failed to read the snapshot {}", path.display()), error)
@@ -184,22 +184,22 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     let bytes = std::fs::metadata(&path).map_or(0, |file| file.len());
     let mut spread = Spread::over(bytes);
     let imported = storage::image::import(&db).inspect(|op| {
-        handle.room.store_pulse().beat();
-        spread.pass(handle.progress.stopping(), op.as_ref().map_or(0, Op::bytes));
+        handle.room().store_pulse().beat();
+        spread.pass(handle.progress().stopping(), op.as_ref().map_or(0, Op::bytes));
     });
-    let store = &handle.shared.store;
+    let store = &handle.shared().store;
     // What a planned flush was for is dropped with the window: the next changes need one of their own.
-    handle.progress.disarm_flush();
+    handle.progress().disarm_flush();
     let replaced = parts(handle).install(at, imported, v2);
     let replaced = replaced.unwrap_or_else(|error| broken(&error));
     if replaced.unfinished_compaction.is_none() {
-        handle.compactions.finish(store.compact_revision());
+        handle.compactions().finish(store.compact_revision());
     }
-    snapshots::remove_covered(&handle.snap_dir, index);
-    handle.damaged.forget();
+    snapshots::remove_covered(handle.snap_dir(), index);
+    handle.damaged().forget();
     refresh_size(handle);
     let event = NodeEvent::Flushed { index, term };
-    handle.node.push_quietly(event);
+    handle.proposer().node().push_quietly(event);
     tracing::info!("snapshot-index" = index.0, revision = store.revision(), "restored the store");
     replaced.attachments
 }

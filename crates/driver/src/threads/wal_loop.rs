@@ -38,7 +38,7 @@ pub(crate) struct Logger {
 pub(crate) fn run(handle: &Handle, borrower: Borrower<Logger, WalJob>) {
     borrower.run(|logger, batch| {
         logger.run(handle, batch.drain(..).flatten(), |ready| {
-            handle.node.push_always(NodeEvent::Persisted { ready });
+            handle.proposer().node().push_always(NodeEvent::Persisted { ready });
         });
     });
 }
@@ -47,8 +47,8 @@ impl Logger {
     /// A log with nothing to be written.
     pub(crate) fn new(handle: &Handle, wal: Wal) -> Logger {
         let keep =
-            Keep { segments: handle.limits.wals_max, snapshots: handle.limits.snapshots_max };
-        let log = Log::new(wal, handle.fs.clone(), handle.snap_dir.clone(), keep);
+            Keep { segments: handle.limits().wals_max, snapshots: handle.limits().snapshots_max };
+        let log = Log::new(wal, handle.fs().clone(), handle.snap_dir().to_owned(), keep);
         Logger { log, segment_began_at: 0, segments_cut: 0 }
     }
 
@@ -65,7 +65,7 @@ impl Logger {
                 LogDone::Written | LogDone::Recorded => {}
                 LogDone::Released(index, purged) => {
                     // The store is beyond it: databases that the leader sent before are history.
-                    snapshots::remove_covered(&handle.snap_dir, index);
+                    snapshots::remove_covered(handle.snap_dir(), index);
                     released(handle, index, &purged);
                 }
                 LogDone::Restored(index, purged, saved) => {
@@ -84,27 +84,27 @@ impl Logger {
         jobs: &mut impl Iterator<Item = WalJob>,
     ) -> Option<LogDone<mpsc::Sender<()>>> {
         let log = &mut self.log;
-        log.hold_from(handle.progress.log_held_from());
+        log.hold_from(handle.progress().log_held_from());
         let syncs = log.stats().syncs;
         let began = Instant::now();
-        let done = handle.room.log_pulse().during(|| log.step(jobs));
+        let done = handle.room().log_pulse().during(|| log.step(jobs));
         let done = done.unwrap_or_else(|failed| fatal(failed.what, &failed.error))?;
         let elapsed = began.elapsed();
         let took = elapsed.as_secs_f64();
         match &done {
             LogDone::Saved { bytes, .. } => {
-                handle.progress.remove_unsynced(*bytes);
+                handle.progress().remove_unsynced(*bytes);
                 let stats = log.stats();
                 if stats.syncs > syncs {
                     warn_of_sync(elapsed);
-                    handle.metrics.wal_fsync.observe(took);
+                    handle.observers().metrics().wal_fsync.observe(took);
                 }
-                handle.metrics.store.wal_write.observe(took);
-                handle.metrics.wal_bytes.set(stats.bytes as i64);
+                handle.observers().metrics().store.wal_write.observe(took);
+                handle.observers().metrics().wal_bytes.set(stats.bytes as i64);
             }
             LogDone::Written => {
-                handle.metrics.snapshots.save.observe(took);
-                handle.metrics.snapshots.fsync.observe(took);
+                handle.observers().metrics().snapshots.save.observe(took);
+                handle.observers().metrics().snapshots.fsync.observe(took);
             }
             LogDone::Recorded | LogDone::Released(..) | LogDone::Restored(..) => {}
         }
@@ -119,7 +119,7 @@ impl Logger {
             self.segment_began_at = stats.bytes;
         }
         if stats.bytes - self.segment_began_at > PREPARE_AFTER_BYTES
-            && handle.room.log_room() > PREPARE_ROOM_BYTES
+            && handle.room().log_room() > PREPARE_ROOM_BYTES
         {
             prepare_segment(&mut self.log, handle);
         }
@@ -139,9 +139,9 @@ fn prepare_segment(log: &mut Log<mpsc::Sender<()>>, handle: &Handle) {
     let handle = handle.clone();
     let work = move || {
         let mut spread = Spread::at_rate(PREPARE_RATE);
-        let mut pause = |bytes| spread.pass(handle.progress.stopping(), bytes as usize);
+        let mut pause = |bytes| spread.pass(handle.progress().stopping(), bytes as usize);
         match preparation.run_in_pieces(&mut pause) {
-            Ok(segment) => handle.node.push_always(NodeEvent::Prepared(segment)),
+            Ok(segment) => handle.proposer().node().push_always(NodeEvent::Prepared(segment)),
             // The save that fills the segment makes the next one itself, or fails as this did.
             Err(error) => tracing::warn!(%error, "failed to prepare the next WAL segment"),
         }
@@ -171,7 +171,7 @@ fn released(handle: &Handle, index: RaftIndex, purged: &Purged) {
     if let Some(error) = error {
         tracing::warn!(%error, "failed to purge old WAL segments and snapshot files");
     }
-    if handle.limits.snapshots_max > 0 {
-        snapshots::purge(&handle.snap_dir, handle.limits.snapshots_max, index);
+    if handle.limits().snapshots_max > 0 {
+        snapshots::purge(handle.snap_dir(), handle.limits().snapshots_max, index);
     }
 }

@@ -31,7 +31,7 @@ impl Sink for Outlets {
 
 /// The store as the hub reads it.
 fn history(handle: &Handle) -> StoreHistory<'_> {
-    StoreHistory::new(&handle.shared.store, |error| {
+    StoreHistory::new(&handle.shared().store, |error| {
         fatal("failed to read a replaced value for watchers", error)
     })
 }
@@ -53,7 +53,7 @@ struct WatchLoop<'a> {
 
 /// Runs until [`WatchCommand::Stop`].
 pub fn run(handle: &Handle) {
-    let hub = WatchHub::new(handle.shared.store.revision(), Budget::ETCD);
+    let hub = WatchHub::new(handle.shared().store.revision(), Budget::ETCD);
     let (outlets, ticks, tick_of) = (Outlets::default(), BTreeSet::new(), BTreeMap::new());
     let mut watch = WatchLoop { handle, hub, outlets, ticks, tick_of };
     let mut batch = Vec::new();
@@ -63,9 +63,9 @@ pub fn run(handle: &Handle) {
         let deadline = if more { Some(Instant::now()) } else { watch.next_deadline() };
         let has_streams = !watch.outlets.0.is_empty();
         if std::mem::replace(&mut eager, has_streams) != has_streams {
-            handle.watch.set_eager(has_streams);
+            handle.watch().set_eager(has_streams);
         }
-        handle.watch.drain(deadline, &mut batch);
+        handle.watch().drain(deadline, &mut batch);
         for command in batch.drain(..) {
             if matches!(command, WatchCommand::Stop) {
                 return;
@@ -75,7 +75,7 @@ pub fn run(handle: &Handle) {
         watch.tick(Instant::now());
         let history = history(handle);
         more = watch.hub.needs_sync() && watch.sync(&history);
-        *handle.watch_stats.lock() = Some(watch.hub.stats());
+        *handle.watch_stats().lock() = Some(watch.hub.stats());
     }
 }
 
@@ -108,11 +108,11 @@ impl WatchLoop<'_> {
         let history = history(self.handle);
         match command {
             WatchCommand::Changed(changes) => {
-                self.handle.watch_backlog.taken(&changes);
+                self.handle.watch_backlog().taken(&changes);
                 self.hub.notify(&changes, &history, &mut self.outlets);
             }
             WatchCommand::Lagged => {
-                self.handle.watch_backlog.caught_up();
+                self.handle.watch_backlog().caught_up();
                 self.hub.lagged(history.revision());
             }
             WatchCommand::Open(stream, outlet) => {
@@ -146,7 +146,7 @@ impl WatchLoop<'_> {
     /// Sets the next progress notification of a stream: the interval and up to a tenth of it more,
     /// so that streams opened together do not stay together.
     fn schedule(&mut self, stream: StreamId) {
-        let interval = self.handle.limits.watch_progress_interval;
+        let interval = self.handle.limits().watch_progress_interval;
         let jitter = interval / 10 * rand::rng().random_range(0..1000) / 1000;
         let at = Instant::now() + interval + jitter;
         self.ticks.insert((at, stream));

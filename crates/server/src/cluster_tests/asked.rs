@@ -16,8 +16,8 @@ use http::{HeaderMap, Method};
 
 use super::*;
 use driver::{
+    failure::Failure,
     peer_client::{Answer, Ask},
-    status::Failure,
 };
 
 use crate::{bootstrap, cluster_version::storage, members};

@@ -67,7 +67,7 @@ async fn the_leader_finds_a_follower_that_differs() {
     .await;
     let put = PutRequest { key: "b".into(), ..PutRequest::default() };
     let request = InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() };
-    let failure = rig.handle(others[0]).propose(request).await.unwrap_err();
+    let failure = rig.handle(others[0]).proposer().propose(request).await.unwrap_err();
     assert_eq!(failure, api::error::Error::Corrupt.into());
     rig.end().await;
 }
@@ -84,7 +84,7 @@ async fn hashes_of_compactions_show_the_minority() {
     let id = rig.handle(corrupt).member().0;
     let compaction = Some(CompactionRequest { revision: 3, physical: false });
     let request = InternalRaftRequest { compaction, ..InternalRaftRequest::default() };
-    rig.handle(corrupt).propose(request).await.unwrap();
+    rig.handle(corrupt).proposer().propose(request).await.unwrap();
     eventually("everybody knows the corrupt member", || {
         rig.numbers().iter().all(|number| rig.corrupt_members(*number) == [id])
     })

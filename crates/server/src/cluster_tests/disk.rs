@@ -117,14 +117,14 @@ async fn leadership_leaves_a_disk_that_hangs() {
     let put = PutRequest { key: "k".into(), value: "v".into(), ..PutRequest::default() };
     let request = InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() };
     let handle = rig.handle(stuck).clone();
-    let lost = tokio::spawn(async move { handle.propose(request).await });
+    let lost = tokio::spawn(async move { handle.proposer().propose(request).await });
     eventually("somebody else leads", || {
         others.iter().any(|n| rig.handle(*n).progress().leader() == rig.handle(*n).member())
     })
     .await;
     let leader = rig.leader_among(&others).await;
     rig.put(leader, "meanwhile", "2").await;
-    persist("read without the member", || rig.handle(leader).linearizable()).await;
+    persist("read without the member", || rig.handle(leader).reader().linearizable()).await;
     switches[stuck - 1].store(false, Ordering::SeqCst);
     drop(lost.await);
     rig.put(stuck, "after", "3").await;

@@ -19,7 +19,8 @@ async fn the_majority_goes_on_without_its_leader() {
     // Whom nobody answers knows that it does not lead, and reads nothing.
     eventually("the old leader gives up", || rig.handle(old).progress().leader() == MemberId(0))
         .await;
-    let read = tokio::time::timeout(Duration::from_secs(1), rig.handle(old).linearizable());
+    let read =
+        tokio::time::timeout(Duration::from_secs(1), rig.handle(old).reader().linearizable());
     assert!(!matches!(read.await, Ok(Ok(()))));
     assert_eq!(rig.value(old, "b"), None);
     rig.rejoin(old);
@@ -53,7 +54,7 @@ async fn leadership_goes_where_it_is_sent() {
     let rig = Rig::started(3).await;
     let (leader, follower) = (rig.leader().await, rig.follower().await);
     let target = rig.handle(follower).member();
-    rig.handle(leader).transfer_leader(target, PATIENCE).await.unwrap();
+    rig.handle(leader).proposer().transfer_leader(target, PATIENCE).await.unwrap();
     assert_eq!(rig.leader().await, follower);
     rig.put(leader, "a", "1").await;
     rig.assert_equal().await;

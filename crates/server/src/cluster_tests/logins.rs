@@ -33,7 +33,7 @@ async fn with_root() -> Rig {
         InternalRaftRequest { auth_user_grant_role: Some(grant), ..none() },
         InternalRaftRequest { auth_enable: Some(AuthEnableRequest {}), ..none() },
     ] {
-        rig.handle(1).propose(request).await.unwrap();
+        rig.handle(1).proposer().propose(request).await.unwrap();
     }
     rig
 }
@@ -49,12 +49,12 @@ async fn few_logins_are_on_their_way_at_once_and_all_arrive() {
         let handle = handle.clone();
         waiting.spawn(async move {
             let request = AuthenticateRequest { name: "root".into(), password: "r".into() };
-            handle.authenticate(request).await
+            handle.auth().authenticate(request).await
         });
     }
     // While others have all turns nobody gets through; everything else does.
     for _ in 0..10 {
-        handle.linearizable().await.unwrap();
+        handle.reader().linearizable().await.unwrap();
     }
     assert!(waiting.try_join_next().is_none());
     drop(turns);

@@ -76,7 +76,7 @@ async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// Tries again until it succeeds.
-async fn persist<T, F: Future<Output = Result<T, driver::status::Failure>>>(
+async fn persist<T, F: Future<Output = Result<T, driver::failure::Failure>>>(
     what: &str,
     mut attempt: impl FnMut() -> F,
 ) -> T {
@@ -279,7 +279,7 @@ impl Rig {
             ..PutRequest::default()
         };
         let request = InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() };
-        persist("put a key", || self.handle(number).propose(request.clone())).await;
+        persist("put a key", || self.handle(number).proposer().propose(request.clone())).await;
     }
 
     /// The value that a member has, without asking the others.

@@ -34,7 +34,7 @@ async fn fill(rig: &Rig, leader: usize) {
     let handle = rig.handle(leader);
     let trimmed = async {
         loop {
-            let inspection = handle.inspect().await.expect("it runs");
+            let inspection = handle.proposer().inspect().await.expect("it runs");
             if inspection.status.first > first {
                 return;
             }
@@ -64,7 +64,7 @@ async fn a_member_far_behind_gets_the_store() {
     rig.wait_ready().await;
     rig.assert_equal().await;
     let (leader, target) = (rig.leader().await, rig.handle(follower).member());
-    rig.handle(leader).transfer_leader(target, PATIENCE).await.unwrap();
+    rig.handle(leader).proposer().transfer_leader(target, PATIENCE).await.unwrap();
     rig.put(follower, "new", "2").await;
     rig.assert_equal().await;
     rig.end().await;

@@ -18,7 +18,7 @@ async fn three_members_become_one_cluster() {
         assert_eq!(sorted, ["m1", "m2", "m3"]);
         assert!(membership.members().all(|member| !member.client_urls.is_empty()));
     }
-    persist("read on a follower", || rig.handle(follower).linearizable()).await;
+    persist("read on a follower", || rig.handle(follower).reader().linearizable()).await;
     let series = String::from_utf8(driver::metrics::exposition::text(rig.handle(follower)));
     let series = series.unwrap();
     for name in [

@@ -11,7 +11,7 @@ use api::{
 use membership::{Downgrade, Version};
 
 use driver::versions as decide;
-use driver::{handle::Handle, status::Failure};
+use driver::{failure::Failure, handle::Handle};
 
 /// Answers a request; the header is filled in.
 pub(crate) async fn downgrade(
@@ -55,7 +55,7 @@ async fn enable(handle: &Handle, target: &str) -> Result<Version, Failure> {
 /// Ends a downgrade. That there is none is no failure to the client.
 async fn cancel(handle: &Handle) -> Result<Version, Failure> {
     let cancelled = async {
-        handle.linearizable().await?;
+        handle.reader().linearizable().await?;
         if !handle.shared().membership.read().downgrade().enabled {
             return Err(Error::NoInflightDowngrade.into());
         }
@@ -71,7 +71,10 @@ async fn cancel(handle: &Handle) -> Result<Version, Failure> {
 pub(crate) async fn set(handle: &Handle, target: Option<Version>) -> Result<(), Failure> {
     let ver = target.map(|target| target.to_string()).unwrap_or_default();
     let downgrade_info_set = Some(DowngradeInfoSetRequest { enabled: target.is_some(), ver });
-    handle.propose(InternalRaftRequest { downgrade_info_set, ..Default::default() }).await?;
+    handle
+        .proposer()
+        .propose(InternalRaftRequest { downgrade_info_set, ..Default::default() })
+        .await?;
     Ok(())
 }
 
@@ -86,7 +89,7 @@ fn cluster_version(handle: &Handle) -> Result<Version, Failure> {
 
 /// Judges a target by what the cluster has committed.
 async fn check(handle: &Handle, target: Version) -> Result<(), Failure> {
-    handle.linearizable().await?;
+    handle.reader().linearizable().await?;
     let current = cluster_version(handle)?;
     let under_way = handle.shared().membership.read().downgrade().clone();
     Ok(judge(target, current, &under_way)?)

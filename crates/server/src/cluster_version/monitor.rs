@@ -59,7 +59,7 @@ async fn set_cluster(handle: &Handle, current: Option<Version>, version: Version
     }
     let cluster_version_set = Some(ClusterVersionSetRequest { ver: version.to_string() });
     let request = InternalRaftRequest { cluster_version_set, ..Default::default() };
-    match handle.propose(request).await {
+    match handle.proposer().propose(request).await {
         Ok(_) => tracing::info!("cluster-version" = %shown, "cluster version is updated"),
         Err(failure) => {
             tracing::warn!(error = %failure.message, "failed to update cluster version");

@@ -8,7 +8,7 @@ use membership::Version;
 use storage::{Op, schema::meta};
 
 use driver::versions as decide;
-use driver::{handle::Handle, status::Failure, threads::storage_loop};
+use driver::{failure::Failure, handle::Handle, threads::storage_loop};
 
 /// The version of a store that has none recorded.
 const UNRECORDED: Version = Version { major: 3, minor: 5, patch: 0 };

@@ -8,7 +8,7 @@ use front::reply::go_error;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use tonic::body::Body;
 
-use driver::{auth::CommonName, handle::Handle};
+use driver::{auth::CommonName, member_status::MemberStatus};
 
 /// Marks the requests of connections with TLS.
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +53,7 @@ impl Access {
     /// The answer to a request that is not let in.
     pub(super) fn refuse<B>(
         &self,
-        handle: &Handle,
+        status: &MemberStatus,
         request: &Request<B>,
     ) -> Option<Response<Body>> {
         if request.extensions().get::<Encrypted>().is_none() {
@@ -66,7 +66,7 @@ impl Access {
         }
         let named = request.extensions().get::<CommonName>().is_some_and(|name| !name.0.is_empty());
         let through_gateway = self.gateway && request.uri().path().starts_with("/v3/");
-        if named && self.cert_auth && through_gateway && handle.shared().auth.read().is_enabled() {
+        if named && self.cert_auth && through_gateway && status.shared().auth.read().is_enabled() {
             let text = "CommonName of client sending a request against gateway will be ignored and \
                         not used as expected";
             return Some(go_error(StatusCode::BAD_REQUEST, text));

@@ -12,7 +12,7 @@ use super::{
     grpc::{Grpc, Serving},
     pieces::{Outgoing, Pieces},
 };
-use driver::{lists::Share, slow::Ends};
+use driver::{lists::Reservation, slow::Ends};
 
 use crate::services::Services;
 
@@ -41,7 +41,7 @@ impl Grpc {
     ) -> impl Future<Output = Answer> + Send + use<Q, A> {
         let run = self.run(path, ends, request, headers, &mut |request, call| {
             if let Some(call) = call {
-                self.handle.metrics().grpc.received(call, bytes);
+                self.handle.observers().metrics().grpc.received(call, bytes);
             }
             service(self.services.clone(), request)
         });
@@ -50,7 +50,7 @@ impl Grpc {
             let (served, mut call) = run.await;
             let answer = encoded(served);
             if let Some(call) = &mut call {
-                let metrics = &grpc.handle.metrics().grpc;
+                let metrics = &grpc.handle.observers().metrics().grpc;
                 match &answer {
                     Answer::Message(framed, _) => {
                         metrics.answered(call, framed.len() - PREFIX_BYTES);
@@ -84,7 +84,7 @@ fn encoded<A: Outgoing>(served: Result<Response<A>, Status>) -> Answer {
     };
     let message = match message.pieces(length) {
         Ok(mut pieces) => {
-            pieces.hold(extensions.remove::<Arc<Share>>().and_then(Arc::into_inner));
+            pieces.hold(extensions.remove::<Arc<Reservation>>().and_then(Arc::into_inner));
             return Answer::Long(pieces, metadata.into_headers());
         }
         Err(message) => message,

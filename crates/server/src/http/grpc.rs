@@ -25,10 +25,10 @@ use tower_service::Service;
 
 use super::leader_bound::LeaderBound;
 use driver::{
+    failure::Failure,
     handle::Handle,
     metrics::Call,
     slow::{self, Ends},
-    status::Failure,
 };
 
 use crate::services::{Health, Services};
@@ -100,7 +100,7 @@ impl Grpc {
             auth: server!(AuthServer, services.clone(), limit),
             lock: server!(LockServer, services.clone(), limit),
             election: server!(ElectionServer, services.clone(), limit),
-            health: server!(HealthServer, Health(handle.clone()), limit),
+            health: server!(HealthServer, Health(handle.status().clone()), limit),
             backup: server!(BackupServer, services.clone(), limit),
             operations: server!(OperationsServer, services.clone(), limit),
             services,
@@ -115,7 +115,7 @@ impl Grpc {
         let path = request.uri().path().to_owned();
         let encoding = request.headers().get(ENCODING).cloned();
         let bound = STREAMS.contains(&path.as_str()) && asks_for_leader(request.headers());
-        let (metrics, path) = (&self.handle.metrics().grpc, path.as_str());
+        let (metrics, path) = (&self.handle.observers().metrics().grpc, path.as_str());
         let mut work = |request, call: Option<&Call>| -> Serving<'_, _> {
             let request = metrics.requests(call, request);
             Box::pin(async move { Ok(self.dispatch(path, request).await) })
@@ -144,11 +144,11 @@ impl Grpc {
         headers: fn(&Q) -> &HeaderMap,
         work: &mut dyn FnMut(Q, Option<&Call>) -> Serving<'a, A>,
     ) -> impl Future<Output = (Result<A, Status>, Option<Call>)> + Send + use<'a, Q, A> {
-        let metrics = &self.handle.metrics().grpc;
+        let metrics = &self.handle.observers().metrics().grpc;
         let slow = self.handle.limits().slow_request;
         let mut call = metrics.start(path);
         let span = call.as_mut().and_then(|call| {
-            let span = self.handle.tracer().call(path, headers(&request))?;
+            let span = self.handle.observers().tracer().call(path, headers(&request))?;
             call.begin_span(span, ends.local)
         });
         let timeout = deadline(headers(&request));

@@ -13,7 +13,7 @@ use mvcc::RangeQuery;
 use tonic::body::Body;
 
 use super::v2::form::Form;
-use driver::{handle::Handle, status::Failure};
+use driver::{failure::Failure, handle::Handle};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
@@ -129,7 +129,7 @@ async fn run_checks(handle: &Handle, kind: &str, checks: &[Check]) -> (String, b
     for check in checks {
         let name = check.name();
         let result = check.run(handle).await;
-        handle.metrics().checks.record(kind, name, result.is_ok());
+        handle.observers().metrics().checks.record(kind, name, result.is_ok());
         match result {
             Ok(()) => lines.push_str(&format!("[+]{name} ok\n")),
             Err(reason) => {
@@ -144,10 +144,10 @@ async fn run_checks(handle: &Handle, kind: &str, checks: &[Check]) -> (String, b
 /// `/health`: alarms, then the leader, then a read.
 async fn health(handle: &Handle, query: &Form) -> Response<Body> {
     let Some(reason) = sickness(handle, query).await else {
-        handle.metrics().health_success.inc();
+        handle.observers().metrics().health_success.inc();
         return reply(StatusCode::OK, TEXT, r#"{"health":"true","reason":""}"#);
     };
-    handle.metrics().health_failures.inc();
+    handle.observers().metrics().health_failures.inc();
     let reason = reason.replace('\\', "\\\\").replace('"', "\\\"");
     let body = format!(r#"{{"health":"false","reason":"{reason}"}}"#);
     tracing::warn!(output = body, "status-code" = 503, "/health error");
@@ -182,7 +182,7 @@ async fn sickness(handle: &Handle, query: &Form) -> Option<String> {
 async fn probe(handle: &Handle, serializable: bool) -> Result<(), String> {
     let read = async {
         if !serializable {
-            handle.linearizable().await?;
+            handle.reader().linearizable().await?;
         }
         let request = RangeRequest {
             key: Bytes::from_static(b"\0"),
@@ -194,7 +194,7 @@ async fn probe(handle: &Handle, serializable: bool) -> Result<(), String> {
         Ok::<(), Failure>(())
     };
     let told = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
-    let span = handle.tracer().own("range", telemetry::range(&told));
+    let span = handle.observers().tracer().own("range", telemetry::range(&told));
     let read = telemetry::within(span, read).await;
     read.map_err(|failure: Failure| failure.message.into_owned())
 }

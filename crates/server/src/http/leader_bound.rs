@@ -14,7 +14,7 @@ use http::{HeaderMap, HeaderValue};
 use hyper::body::{Body as HttpBody, Frame};
 use tonic::{Status, body::Body};
 
-use driver::handle::Handle;
+use driver::member_status::MemberStatus;
 
 /// The body of a response until the leader is lost; then the error as its trailers.
 pub(super) struct LeaderBound {
@@ -25,8 +25,8 @@ pub(super) struct LeaderBound {
 
 impl LeaderBound {
     /// Bounds `stream` by the leaders that this member sees from now on.
-    pub(super) fn new(handle: &Handle, stream: Body) -> LeaderBound {
-        let mut leaderless = handle.signals().watch_leaderless();
+    pub(super) fn new(status: &MemberStatus, stream: Body) -> LeaderBound {
+        let mut leaderless = status.signals().watch_leaderless();
         let lost = async move {
             // The sender lives as long as the member; without it streams end by themselves.
             if leaderless.changed().await.is_err() {

@@ -24,7 +24,7 @@ use prost::{
     encoding::{self, WireType},
 };
 
-use driver::lists::Share;
+use driver::lists::Reservation;
 
 /// Messages from this length on are sent in pieces.
 const LONG_BYTES: usize = 256 << 10;
@@ -70,7 +70,7 @@ pub(super) struct Pieces {
     /// What comes last; `None` once all is sent.
     tail: Option<Vec<u8>>,
     /// What it takes of the room for long answers.
-    share: Option<Share>,
+    share: Option<Reservation>,
 }
 
 impl Pieces {
@@ -80,13 +80,13 @@ impl Pieces {
     }
 
     /// Holds the answer's share until it is sent.
-    pub(super) fn hold(&mut self, share: Option<Share>) {
+    pub(super) fn hold(&mut self, share: Option<Reservation>) {
         self.share = share;
     }
 
     /// Whether other answers may be waiting for this one.
     pub(super) fn is_waited_for(&self) -> bool {
-        self.share.as_ref().is_some_and(Share::counts)
+        self.share.as_ref().is_some_and(Reservation::counts)
     }
 
     /// The client takes nothing for now: others do not wait for it any more.

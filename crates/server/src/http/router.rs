@@ -37,7 +37,7 @@ impl Router {
     /// Of one listener.
     pub(super) fn new(surface: Surface, handle: Handle, access: Access) -> Router {
         let grpc = Arc::new(Grpc::new(&handle));
-        let gateway = access.gateway.then(|| Gateway::new(handle.clone(), grpc.clone()));
+        let gateway = access.gateway.then(|| Gateway::new(handle.status().clone(), grpc.clone()));
         let v2 = access.v2.then(|| v2::V2::new(handle.clone(), access.cert_auth));
         let (access, ends) = (Arc::new(access), Ends::default());
         Router { surface, handle, grpc, gateway, v2, access, ends }

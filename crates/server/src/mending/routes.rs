@@ -1,7 +1,7 @@
 //! The answers on the peer port: this member's standing, and a leader's steps of a healing.
 
 use api::{error::Error, ids::MemberId};
-use driver::{handle::Handle, status::Failure};
+use driver::{failure::Failure, handle::Handle};
 use front::reply::{go_error, method_not_allowed, reply};
 use futures_util::future::join_all;
 use http::{Method, Response, StatusCode};
@@ -44,8 +44,9 @@ fn json(status: StatusCode, value: &impl serde::Serialize) -> Response<Body> {
 async fn tell(handle: &Handle, tries_quorum: bool) -> Result<Response<Body>, Failure> {
     // An election that is under way has ended by then.
     let patience = 3 * handle.limits().election_timeout;
-    let serves = tries_quorum && timeout(patience, handle.linearizable()).await == Ok(Ok(()));
-    let status = handle.inspect().await.ok_or(Error::Stopped)?.status;
+    let serves =
+        tries_quorum && timeout(patience, handle.reader().linearizable()).await == Ok(Ok(()));
+    let status = handle.proposer().inspect().await.ok_or(Error::Stopped)?.status;
     let mut standing = Standing {
         cluster: handle.cluster().0,
         member: handle.member().0,
@@ -98,8 +99,8 @@ async fn lead(handle: &Handle, request: &Request) -> Result<Answer, Failure> {
         return Ok(Answer::Wait("a member with this id is running".to_owned()));
     }
     let sound = sound_members(handle, request).await;
-    handle.linearizable().await?;
-    let seen = handle.inspect().await.filter(|seen| !seen.peers.is_empty());
+    handle.reader().linearizable().await?;
+    let seen = handle.proposer().inspect().await.filter(|seen| !seen.peers.is_empty());
     let seen = seen.ok_or(Error::NotLeader)?;
     let members = handle.shared().membership.read().clone();
     let sound = seen.peers.iter().filter(|peer| sound.contains(&peer.id));
@@ -116,7 +117,7 @@ async fn lead(handle: &Handle, request: &Request) -> Result<Answer, Failure> {
                 change = change.r#type().as_str_name(),
                 "healing a damaged member"
             );
-            handle.change_as_leader(change, &seen.status).await?;
+            handle.proposer().change_as_leader(change, &seen.status).await?;
         }
     }
     Ok(Answer::GoOn)

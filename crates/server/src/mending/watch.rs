@@ -153,7 +153,7 @@ impl Warden {
             }
             let is_due = handed.is_none_or(|at| at.elapsed() > HAND_OVER_PAUSE);
             if is_damaged && is_due && handle.leads() && !others.is_empty() {
-                handle.hand_over_leadership().await;
+                handle.proposer().hand_over_leadership().await;
                 handed = Some(Instant::now());
             }
             let request =

@@ -8,7 +8,7 @@ use apply::Response as Applied;
 use tonic::{Request, Response, Status};
 
 use super::Services;
-use driver::{auth::Caller, status::Failure};
+use driver::{auth::Caller, failure::Failure};
 
 /// A request with this one field.
 macro_rules! raft {
@@ -21,7 +21,7 @@ macro_rules! raft {
 macro_rules! answered {
     ($self:ident, $request:ident, $field:ident, $applied:ident) => {{
         let (caller, request) = Caller::split($request);
-        match $self.0.propose_as(&caller, raft!($field: request)).await? {
+        match $self.0.auth().propose_as(&caller, raft!($field: request)).await? {
             Applied::$applied(mut response) => {
                 $self.0.complete(&mut response.header);
                 Ok(Response::new(response))
@@ -38,7 +38,7 @@ impl Services {
         caller: &Caller,
         request: InternalRaftRequest,
     ) -> Result<Option<ResponseHeader>, Failure> {
-        match self.0.propose_as(caller, request).await? {
+        match self.0.auth().propose_as(caller, request).await? {
             Applied::AuthChange(mut header) => {
                 self.0.complete(&mut header);
                 Ok(header)
@@ -61,7 +61,7 @@ impl Auth for Services {
         &self,
         request: Request<pb::AuthenticateRequest>,
     ) -> Result<Response<pb::AuthenticateResponse>, Status> {
-        let mut response = self.0.authenticate(request.into_inner()).await?;
+        let mut response = self.0.auth().authenticate(request.into_inner()).await?;
         self.0.complete(&mut response.header);
         Ok(Response::new(response))
     }
@@ -94,7 +94,7 @@ impl Auth for Services {
         let password = std::mem::take(&mut request.password);
         request.hashed_password.clear();
         if request.options.is_none_or(|options| !options.no_password) {
-            request.hashed_password = self.0.hash_password(&caller, password).await?;
+            request.hashed_password = self.0.auth().hash_password(&caller, password).await?;
         }
         let name = request.name.clone();
         let header = self.change(&caller, raft!(auth_user_add: request)).await?;
@@ -120,7 +120,7 @@ impl Auth for Services {
         let (caller, mut request) = Caller::split(request);
         let password = std::mem::take(&mut request.password);
         if !password.is_empty() {
-            request.hashed_password = self.0.hash_password(&caller, password).await?;
+            request.hashed_password = self.0.auth().hash_password(&caller, password).await?;
         }
         let name = request.name.clone();
         let header = self.change(&caller, raft!(auth_user_change_password: request)).await?;

@@ -8,7 +8,7 @@ use api::{
     },
 };
 use backup::shipper;
-use driver::{auth::Caller, backup::view, clock::unix_ms, status::Failure};
+use driver::{auth::Caller, backup::view, clock::unix_ms, failure::Failure};
 use tonic::{Request, Response, Status};
 
 use super::Services;
@@ -22,7 +22,7 @@ impl Backup for Services {
         &self,
         request: Request<BackupStatusRequest>,
     ) -> Result<Response<BackupStatusResponse>, Status> {
-        self.0.require_admin(&Caller::split(request).0).await?;
+        self.0.auth().require_admin(&Caller::split(request).0).await?;
         let backup = self.backup()?;
         Ok(Response::new(BackupStatusResponse {
             header: Some(self.0.header(0)),
@@ -35,7 +35,7 @@ impl Backup for Services {
         &self,
         request: Request<MakeBaseRequest>,
     ) -> Result<Response<MakeBaseResponse>, Status> {
-        self.0.require_admin(&Caller::split(request).0).await?;
+        self.0.auth().require_admin(&Caller::split(request).0).await?;
         let backup = self.backup()?;
         if self.0.progress().leader() != self.0.member() {
             return Err(Failure::from(Error::NotLeader).into());

@@ -24,7 +24,7 @@ impl Cluster for Services {
     ) -> Result<Response<MemberAddResponse>, Status> {
         let (caller, request) = Caller::split(request);
         let new = members::new_member(&request.peer_urls, request.is_learner)?;
-        self.0.require_admin(&caller).await?;
+        self.0.auth().require_admin(&caller).await?;
         let members = members::add(&self.0, &new).await?;
         Ok(Response::new(MemberAddResponse {
             header: Some(self.0.header_without_revision()),
@@ -38,7 +38,7 @@ impl Cluster for Services {
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.require_admin(&caller).await?;
+        self.0.auth().require_admin(&caller).await?;
         let id = MemberId(request.id);
         let members = members::remove(&self.0, id).await?;
         let header = Some(self.0.header_without_revision());
@@ -50,7 +50,7 @@ impl Cluster for Services {
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.require_admin(&caller).await?;
+        self.0.auth().require_admin(&caller).await?;
         let members = members::update(&self.0, MemberId(request.id), request.peer_urls).await?;
         let header = Some(self.0.header_without_revision());
         Ok(Response::new(MemberUpdateResponse { header, members: to_proto(&members) }))
@@ -62,9 +62,9 @@ impl Cluster for Services {
     ) -> Result<Response<MemberListResponse>, Status> {
         let (caller, request) = Caller::split(request);
         if request.linearizable {
-            self.0.linearizable().await?;
+            self.0.reader().linearizable().await?;
         }
-        self.0.require_user(&caller).await?;
+        self.0.auth().require_user(&caller).await?;
         let membership = self.0.shared().membership.read();
         let members = membership.members().map(membership::Member::to_proto).collect();
         Ok(Response::new(MemberListResponse {
@@ -79,7 +79,7 @@ impl Cluster for Services {
     ) -> Result<Response<MemberPromoteResponse>, Status> {
         let token = token(request.metadata());
         let (caller, request) = Caller::split(request);
-        self.0.require_admin(&caller).await?;
+        self.0.auth().require_admin(&caller).await?;
         let id = MemberId(request.id);
         let members = members::promote(&self.0, id, token.as_ref()).await?;
         let header = Some(self.0.header_without_revision());

@@ -1,6 +1,6 @@
 //! The standard gRPC health service: the empty service name is SERVING once clients are served.
 
-use std::pin::Pin;
+use std::{pin::Pin, sync::Arc};
 
 use api::health::{
     HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus,
@@ -10,11 +10,11 @@ use futures_core::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use driver::handle::Handle;
+use driver::member_status::MemberStatus;
 
 /// Answers health checks of one member.
 #[derive(Clone)]
-pub(crate) struct Health(pub(crate) Handle);
+pub(crate) struct Health(pub(crate) Arc<MemberStatus>);
 
 type Statuses = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
 
@@ -43,14 +43,14 @@ impl HealthService for Health {
     ) -> Result<Response<Statuses>, Status> {
         let known = request.into_inner().service.is_empty();
         let (sender, stream) = tokio::sync::mpsc::channel(2);
-        let handle = self.0.clone();
+        let status = self.0.clone();
         let first = if known { ServingStatus::Serving } else { ServingStatus::ServiceUnknown };
         cores::spawn(async move {
             if sender.send(Ok(answer(first))).await.is_err() {
                 return;
             }
             tokio::select! {
-                () = handle.progress().wait_stopping() => {
+                () = status.progress().wait_stopping() => {
                     let _gone = sender.send(Ok(answer(ServingStatus::NotServing))).await;
                 }
                 () = sender.closed() => {}

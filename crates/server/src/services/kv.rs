@@ -20,11 +20,11 @@ use super::{Services, range_stream::RangeStream};
 use driver::{
     auth::Caller,
     describe,
+    failure::Failure,
     handle::Handle,
-    lists::Share,
+    lists::Reservation,
     proposal::Proposal,
     slow::{self, Answered, Asked},
-    status::Failure,
 };
 
 /// Ranges with a limit up to this are read by the threads that serve connections.
@@ -42,14 +42,14 @@ impl Services {
         if !request.serializable && self.0.is_learner() {
             return Err(Failure::from(Error::NotSupportedForLearner).into());
         }
-        self.0.metrics().ranges.inc();
+        self.0.observers().metrics().ranges.inc();
         validate::check_range(&request).map_err(Failure::from)?;
         slow::asks(|| Asked::Range(request.clone()));
         let span = telemetry::child("range", || telemetry::range(&request));
         let answer = telemetry::within(span, read(&self.0, &caller, &request, began)).await;
         let error = answer.as_ref().err().map(|failure| &*failure.message);
         slow::warn_of_apply(
-            self.0.slow_apply(),
+            self.0.observers().slow_apply(),
             "read-only range ",
             began.elapsed(),
             error,
@@ -83,7 +83,7 @@ impl Services {
         self.0.check_quota(quota::put_cost(&request)).await?;
         validate::check_put(&request).map_err(Failure::from)?;
         let span = telemetry::child("put", || telemetry::key_only(&request.key));
-        let proposal = self.0.propose_as(&caller, Proposal::Put(request));
+        let proposal = self.0.auth().propose_as(&caller, Proposal::Put(request));
         match telemetry::within(span, proposal).await? {
             Applied::Put(mut response) => {
                 self.0.complete(&mut response.header);
@@ -106,7 +106,7 @@ impl Services {
         let (caller, request) = Caller::split(request);
         validate::check_delete_range(&request).map_err(Failure::from)?;
         let span = telemetry::child("delete_range", || telemetry::deletion(&request));
-        let proposal = self.0.propose_as(&caller, Proposal::DeleteRange(request));
+        let proposal = self.0.auth().propose_as(&caller, Proposal::DeleteRange(request));
         match telemetry::within(span, proposal).await? {
             Applied::DeleteRange(mut response) => {
                 self.0.complete(&mut response.header);
@@ -136,10 +136,14 @@ impl Services {
             slow::asks(|| Asked::Reads(request.clone()));
             let asked = request.clone();
             let read = telemetry::within(span, read_only_txn(&self.0, &caller, request)).await;
-            self.0.metrics().observe_request("ReadonlyTxn", read.is_ok(), began.elapsed());
+            self.0.observers().metrics().observe_request(
+                "ReadonlyTxn",
+                read.is_ok(),
+                began.elapsed(),
+            );
             let error = read.as_ref().err().map(|failure| &*failure.message);
             slow::warn_of_apply(
-                self.0.slow_apply(),
+                self.0.observers().slow_apply(),
                 "read-only txn ",
                 began.elapsed(),
                 error,
@@ -147,7 +151,7 @@ impl Services {
             );
             read?
         } else {
-            let proposal = self.0.propose_as(&caller, Proposal::Txn(request));
+            let proposal = self.0.auth().propose_as(&caller, Proposal::Txn(request));
             match telemetry::within(span, proposal).await? {
                 Applied::Txn(response) => response,
                 other => unreachable!("a transaction was answered by {other:?}"),
@@ -179,14 +183,14 @@ impl Kv for Services {
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeStream>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.metrics().ranges.inc();
+        self.0.observers().metrics().ranges.inc();
         validate::check_range(&request).map_err(Failure::from)?;
         validate::check_range_stream(&request).map_err(Failure::from)?;
         let span = telemetry::child("range_streaming", || telemetry::range_stream(&request));
         if !request.serializable {
-            self.0.linearizable().await?;
+            self.0.reader().linearizable().await?;
         }
-        let who = self.0.permitted(&caller, |permit| permit.range(&request)).await?;
+        let who = self.0.auth().permitted(&caller, |permit| permit.range(&request)).await?;
         Ok(Response::new(RangeStream::new(self.0.clone(), request, who, span)))
     }
 
@@ -210,16 +214,16 @@ impl Kv for Services {
         request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.require_admin(&caller).await?;
+        self.0.auth().require_admin(&caller).await?;
         let physical = request.physical;
         let span = telemetry::child("compact", || telemetry::compaction(&request));
         let compaction = Some(request);
         let request = InternalRaftRequest { compaction, ..Default::default() };
         // The span goes on until the store is compacted, if the client waits for that.
-        let proposal = self.0.propose_as(&caller, request);
+        let proposal = self.0.auth().propose_as(&caller, request);
         let outcome = telemetry::within(span.clone(), proposal).await;
         // A refused one waits too: for the compaction that made it superfluous.
-        let compacted = |failure: &Failure| failure.message == Error::Compacted.message();
+        let compacted = |failure: &Failure| failure.is(Error::Compacted);
         if physical && outcome.as_ref().err().is_none_or(compacted) {
             let compacted = self.0.shared().store.compact_revision();
             tokio::select! {
@@ -245,17 +249,17 @@ async fn read(
     caller: &Caller,
     request: &RangeRequest,
     began: Instant,
-) -> Result<(RangeResponse, Option<Share>), Failure> {
+) -> Result<(RangeResponse, Option<Reservation>), Failure> {
     if !request.serializable {
-        handle.linearizable().await?;
+        handle.reader().linearizable().await?;
     }
-    let who = handle.permitted(caller, |permit| permit.range(request)).await?;
+    let who = handle.auth().permitted(caller, |permit| permit.range(request)).await?;
     let reading = Instant::now();
     let answer = range(handle, request).await;
-    let requests = &handle.metrics().requests;
+    let requests = &handle.observers().metrics().requests;
     requests.observe_range(answer.is_ok(), reading.elapsed());
-    handle.metrics().observe_request("Range", answer.is_ok(), began.elapsed());
-    handle.still_permitted(&who)?;
+    handle.observers().metrics().observe_request("Range", answer.is_ok(), began.elapsed());
+    handle.auth().still_permitted(&who)?;
     answer
 }
 
@@ -276,7 +280,7 @@ fn sizes_of_reads(answer: &TxnResponse) -> String {
 async fn range(
     handle: &Handle,
     request: &RangeRequest,
-) -> Result<(RangeResponse, Option<Share>), Failure> {
+) -> Result<(RangeResponse, Option<Reservation>), Failure> {
     let query = RangeQuery::from(request);
     let (answer, share) = if is_small(request) {
         (handle.shared().store.range(&query)?, None)
@@ -304,15 +308,15 @@ async fn read_only_txn(
     request: TxnRequest,
 ) -> Result<TxnResponse, Failure> {
     if !txn::is_serializable(&request) {
-        handle.linearizable().await?;
+        handle.reader().linearizable().await?;
     }
-    let who = handle.permitted(caller, |permit| permit.txn(&request)).await?;
+    let who = handle.auth().permitted(caller, |permit| permit.txn(&request)).await?;
     let store = handle.shared().store.clone();
     let read = cores::blocking(move || txn::read_only(&store, &request)).await;
-    handle.still_permitted(&who)?;
+    handle.auth().still_permitted(&who)?;
     let read = read.map_err(|_| Failure::from(Error::Stopped))??;
-    handle.metrics().ranges.inc_by(read.responses.len() as u64);
-    handle.metrics().txns.inc_by(u64::from(read.responses.len() > 1));
+    handle.observers().metrics().ranges.inc_by(read.responses.len() as u64);
+    handle.observers().metrics().txns.inc_by(u64::from(read.responses.len() > 1));
     Ok(read)
 }
 

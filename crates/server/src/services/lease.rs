@@ -26,9 +26,9 @@ use tonic::{Request, Response, Status, Streaming};
 use super::Services;
 use driver::{
     auth::Caller,
+    failure::Failure,
     handle::Handle,
     leases::{self, Queue, Renewed},
-    status::Failure,
 };
 
 /// Pause between two looks at leases whose end is on its way.
@@ -67,7 +67,7 @@ impl KeepAlives {
             Poll::Ready(Some(Ok(request))) => self.queue.push(LeaseId(request.id)),
             Poll::Ready(None) => self.end = Some(Ok(())),
             Poll::Ready(Some(Err(status))) => {
-                let failures = &self.handle.metrics().requests.stream_failures;
+                let failures = &self.handle.observers().metrics().requests.stream_failures;
                 failures.with_label_values(&["receive", "lease-keepalive"]).inc();
                 self.end = Some(Err(status));
             }
@@ -160,13 +160,13 @@ impl Lease for Services {
         self.0.check_quota(LEASE_COST).await?;
         while request.id == 0 {
             // A positive id: the sign bit is cleared.
-            request.id = (self.0.next_id() & (u64::MAX >> 1)) as i64;
+            request.id = (self.0.proposer().next_id() & (u64::MAX >> 1)) as i64;
         }
         let span = telemetry::child("lease_grant", || telemetry::grant(&request));
-        self.0.require_user(&caller).await?;
+        self.0.auth().require_user(&caller).await?;
         let lease_grant = Some(request);
         let request = InternalRaftRequest { lease_grant, ..Default::default() };
-        match telemetry::within(span, self.0.propose_as(&caller, request)).await? {
+        match telemetry::within(span, self.0.auth().propose_as(&caller, request)).await? {
             Applied::LeaseGrant(mut response) => {
                 self.0.complete(&mut response.header);
                 Ok(Response::new(response))
@@ -181,10 +181,10 @@ impl Lease for Services {
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
         let (caller, request) = Caller::split(request);
         let span = telemetry::child("lease_revoke", || telemetry::id_only(request.id));
-        self.0.require_user(&caller).await?;
+        self.0.auth().require_user(&caller).await?;
         let lease_revoke = Some(request);
         let request = InternalRaftRequest { lease_revoke, ..Default::default() };
-        match telemetry::within(span, self.0.propose_as(&caller, request)).await? {
+        match telemetry::within(span, self.0.auth().propose_as(&caller, request)).await? {
             Applied::LeaseRevoke(mut response) => {
                 self.0.complete(&mut response.header);
                 Ok(Response::new(response))
@@ -219,9 +219,9 @@ impl Lease for Services {
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        let seen = self.0.may_see_lease(&caller, &request).await?;
+        let seen = self.0.auth().may_see_lease(&caller, &request).await?;
         let mut response = leases::time_to_live(&self.0, request).await?;
-        self.0.still_seen(seen)?;
+        self.0.auth().still_seen(seen)?;
         response.header = Some(self.0.header(0));
         Ok(Response::new(response))
     }
@@ -232,7 +232,7 @@ impl Lease for Services {
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let (caller, _) = Caller::split(request);
         let ids = self.0.shared().lessor.lock().leases();
-        self.0.may_list_leases(&caller, &ids).await?;
+        self.0.auth().may_list_leases(&caller, &ids).await?;
         let leases = ids.into_iter().map(|id| LeaseStatus { id: id.0 }).collect();
         Ok(Response::new(LeaseLeasesResponse { header: Some(self.0.header(0)), leases }))
     }
@@ -243,7 +243,7 @@ async fn keep_alive(handle: Handle, caller: Arc<Caller>, ids: Vec<LeaseId>) -> R
     let header = handle.header(0);
     let begin = |id: &LeaseId| telemetry::child("lease_renew", || telemetry::id_only(id.0));
     let _spans: Vec<Span> = ids.iter().map_while(begin).collect();
-    let who = handle.identify(&caller).await?;
-    let permit = |id| handle.may_renew(who.as_ref(), id);
+    let who = handle.auth().identify(&caller).await?;
+    let permit = |id| handle.auth().may_renew(who.as_ref(), id);
     Ok((header, leases::renew(&handle, &ids, permit).await?))
 }

@@ -23,7 +23,7 @@ use membership::Downgrade;
 use tonic::{Request, Response, Status};
 
 use super::Services;
-use driver::{auth::Caller, handle::Handle, room, status::Failure, threads::storage_loop};
+use driver::{auth::Caller, failure::Failure, handle::Handle, room, threads::storage_loop};
 
 use crate::cluster_version::{self, downgrade};
 
@@ -42,8 +42,8 @@ impl Maintenance for Services {
     ) -> Result<Response<AlarmResponse>, Status> {
         let (caller, request) = Caller::split(request);
         match AlarmAction::try_from(request.action) {
-            Ok(AlarmAction::Get) => self.0.require_user(&caller).await?,
-            _ => self.0.require_admin(&caller).await?,
+            Ok(AlarmAction::Get) => self.0.auth().require_user(&caller).await?,
+            _ => self.0.auth().require_admin(&caller).await?,
         }
         if AlarmAction::try_from(request.action).is_err() {
             // Real etcd crashes here; nothing of it reaches raft.
@@ -52,7 +52,7 @@ impl Maintenance for Services {
         }
         let alarm = Some(request);
         let request = InternalRaftRequest { alarm, ..Default::default() };
-        match self.0.propose_as(&caller, request).await? {
+        match self.0.auth().propose_as(&caller, request).await? {
             Applied::Alarm(mut response) => {
                 self.0.complete(&mut response.header);
                 Ok(Response::new(response))
@@ -65,7 +65,7 @@ impl Maintenance for Services {
         &self,
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusResponse>, Status> {
-        self.0.require_user(&Caller::split(request).0).await?;
+        self.0.auth().require_user(&Caller::split(request).0).await?;
         // A view of the store waits for a disk that hangs, which the thread of connections must not.
         let handle = self.0.clone();
         Ok(Response::new(blocking(move || Ok(status(&handle))).await?))
@@ -78,14 +78,14 @@ impl Maintenance for Services {
         request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
         let deadline = front::grpc::deadline(&request.metadata().clone().into_headers());
-        self.0.require_admin(&Caller::split(request).0).await?;
+        self.0.auth().require_admin(&Caller::split(request).0).await?;
         let patience = deadline.map_or(UNTIL_THE_CLIENT_LEAVES, |deadline| deadline / 5 * 4);
         room::defrag::request(&self.0, patience).await?;
         Ok(Response::new(DefragmentResponse { header: Some(self.0.header(0)) }))
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        self.0.require_admin(&Caller::split(request).0).await?;
+        self.0.auth().require_admin(&Caller::split(request).0).await?;
         let handle = self.0.clone();
         let began = Instant::now();
         let hash = blocking(move || {
@@ -93,7 +93,7 @@ impl Maintenance for Services {
             Ok(storage::hash_all(&*handle.backend().read()?)?)
         })
         .await?;
-        self.0.metrics().store.hash.observe(began.elapsed().as_secs_f64());
+        self.0.observers().metrics().store.hash.observe(began.elapsed().as_secs_f64());
         Ok(Response::new(HashResponse { header: Some(self.0.header(0)), hash }))
     }
 
@@ -102,11 +102,11 @@ impl Maintenance for Services {
         request: Request<HashKvRequest>,
     ) -> Result<Response<HashKvResponse>, Status> {
         let (caller, HashKvRequest { revision }) = Caller::split(request);
-        self.0.require_admin(&caller).await?;
+        self.0.auth().require_admin(&caller).await?;
         let handle = self.0.clone();
         let began = Instant::now();
         let hash = blocking(move || Ok(handle.shared().store.hash_kv(revision)?)).await?;
-        self.0.metrics().store.hash_rev.observe(began.elapsed().as_secs_f64());
+        self.0.observers().metrics().store.hash_rev.observe(began.elapsed().as_secs_f64());
         Ok(Response::new(HashKvResponse {
             header: Some(self.0.header(0)),
             hash: hash.hash,
@@ -121,7 +121,7 @@ impl Maintenance for Services {
     ) -> Result<Response<Snapshots>, Status> {
         // What `etcdutl rebuild` asks for: a member cannot do without them.
         let with_v2 = request.metadata().contains_key("oxetcd-v2-keys");
-        self.0.require_admin(&Caller::split(request).0).await?;
+        self.0.auth().require_admin(&Caller::split(request).0).await?;
         let messages = super::snapshot::stream(&self.0, with_v2).await;
         Ok(Response::new(Box::pin(messages)))
     }
@@ -131,7 +131,7 @@ impl Maintenance for Services {
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.require_admin(&caller).await?;
+        self.0.auth().require_admin(&caller).await?;
         let target = MemberId(request.target_id);
         if self.0.progress().leader() != self.0.member() {
             return Err(Failure::from(Error::NotLeader).into());
@@ -146,7 +146,7 @@ impl Maintenance for Services {
         if !known {
             return Err(Failure::from(Error::BadLeaderTransferee).into());
         }
-        self.0.transfer_leader(target, UNTIL_THE_CLIENT_LEAVES).await?;
+        self.0.proposer().transfer_leader(target, UNTIL_THE_CLIENT_LEAVES).await?;
         Ok(Response::new(MoveLeaderResponse { header: Some(self.0.header(0)) }))
     }
 
@@ -155,7 +155,7 @@ impl Maintenance for Services {
         request: Request<DowngradeRequest>,
     ) -> Result<Response<DowngradeResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.require_admin(&caller).await?;
+        self.0.auth().require_admin(&caller).await?;
         let answer = downgrade::downgrade(&self.0, request).await?;
         Ok(Response::new(answer))
     }

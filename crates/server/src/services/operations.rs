@@ -22,8 +22,8 @@ impl Operations for Services {
         request: Request<InspectRequest>,
     ) -> Result<Response<InspectResponse>, Status> {
         let (handle, caller) = (&self.0, Caller::split(request).0);
-        handle.require_user(&caller).await?;
-        let is_admin = handle.require_admin(&caller).await.is_ok();
+        handle.auth().require_user(&caller).await?;
+        let is_admin = handle.auth().require_admin(&caller).await.is_ok();
         let reader = handle.clone();
         let status = maintenance::blocking(move || Ok(maintenance::status(&reader))).await?;
         let findings = handle.oversight().findings();
@@ -47,7 +47,7 @@ impl Operations for Services {
         request: Request<SetAutopilotRequest>,
     ) -> Result<Response<SetAutopilotResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.require_admin(&caller).await?;
+        self.0.auth().require_admin(&caller).await?;
         let set = request.settings.clone().unwrap_or_default();
         for (name, ms) in [("dead-after", set.dead_after_ms), ("start-within", set.start_within_ms)]
         {
@@ -61,7 +61,7 @@ impl Operations for Services {
         // a listing of alarms, which changes nothing.
         let (alarm, set_autopilot) = (Some(AlarmRequest::default()), Some(request));
         let request = InternalRaftRequest { alarm, set_autopilot, ..Default::default() };
-        self.0.propose_as(&caller, request).await?;
+        self.0.auth().propose_as(&caller, request).await?;
         let policy = self.0.oversight().policy(&self.0.shared().membership.read());
         tracing::info!(
             enabled = policy.enabled,

@@ -19,7 +19,7 @@ use telemetry::Span;
 use tonic::Status;
 
 use super::kv::key_range;
-use driver::{handle::Handle, lists::next_key, status::Failure};
+use driver::{failure::Failure, handle::Handle, lists::next_key};
 
 const FIRST_CHUNK_KEYS: i64 = 10;
 
@@ -85,7 +85,7 @@ impl Stream for RangeStream {
         let Some(reading) = &mut self.reading else {
             // All is sent: the client learns whether it still was allowed to see it, as in etcd.
             let who = self.who.take();
-            let refused = who.and_then(|who| self.handle.still_permitted(&who).err());
+            let refused = who.and_then(|who| self.handle.auth().still_permitted(&who).err());
             return Poll::Ready(refused.map(|failure| Err(failure.into())));
         };
         let Poll::Ready(step) = reading.as_mut().poll(cx) else { return Poll::Pending };

@@ -113,8 +113,11 @@ impl Session {
     /// Watches keys from a revision on.
     pub(super) async fn watch(&self, range: KeyRange, from: i64) -> Result<LocalWatch, Status> {
         let caller = Caller::new(&self.metadata, &self.extensions);
-        let judged =
-            self.services.0.permitted(&caller, |permit| permit.auth.check_read(permit.who, &range));
+        let judged = self
+            .services
+            .0
+            .auth()
+            .permitted(&caller, |permit| permit.auth.check_read(permit.who, &range));
         judged.await.map_err(|failure| inner(failure.into()))?;
         Ok(LocalWatch::new(&self.services.0, range, from))
     }

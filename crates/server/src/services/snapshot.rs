@@ -104,7 +104,7 @@ fn send(handle: &Handle, sender: &mpsc::Sender<Message>, last_word: &LastWord, w
     match send_view(handle, sender, last_word, with_v2) {
         Ok(bytes) => {
             let took = began.elapsed();
-            handle.metrics().snapshot_duration.observe(took.as_secs_f64());
+            handle.observers().metrics().snapshot_duration.observe(took.as_secs_f64());
             tracing::info!(
                 "total-bytes" = bytes,
                 ?took,

@@ -34,8 +34,8 @@ use self::rights::Rights;
 use super::Services;
 use driver::{
     auth::Caller,
+    failure::Failure,
     handle::Handle,
-    status::Failure,
     threads::{
         WatchCommand,
         outlet::{Item, Outlet},
@@ -132,7 +132,7 @@ async fn serve_requests(
                 // The stream's credentials are judged at each watcher that it creates.
                 let creates = matches!(request.request_union, Some(RequestUnion::CreateRequest(_)));
                 let who = match creates {
-                    true => handle.identify(&caller).await,
+                    true => handle.auth().identify(&caller).await,
                     false => Ok(None),
                 };
                 let known_as =
@@ -152,7 +152,7 @@ async fn serve_requests(
             }
             Ok(None) => std::future::pending().await,
             Err(status) => {
-                let failures = &handle.metrics().requests.stream_failures;
+                let failures = &handle.observers().metrics().requests.stream_failures;
                 failures.with_label_values(&["receive", "watch"]).inc();
                 return status;
             }
@@ -240,7 +240,7 @@ impl Responses {
         let fragmented = matches!(delivery, Delivery::Events { fragment: true, .. });
         let began = Instant::now();
         let whole = self.complete(response::response(delivery));
-        let (metrics, events) = (self.handle.metrics(), whole.events.len());
+        let (metrics, events) = (self.handle.observers().metrics(), whole.events.len());
         metrics.watch_events.inc_by(events as u64);
         metrics.events_taken.inc_by(events as u64);
         if events > 0 || !whole.canceled {
@@ -283,7 +283,12 @@ impl Stream for Responses {
             Item::Reply(response) => {
                 let began = Instant::now();
                 let response = self.complete(*response);
-                self.handle.metrics().sends.control.observe(began.elapsed().as_secs_f64());
+                self.handle
+                    .observers()
+                    .metrics()
+                    .sends
+                    .control
+                    .observe(began.elapsed().as_secs_f64());
                 response
             }
         })))
@@ -296,7 +301,7 @@ impl Drop for Responses {
         self.items.close();
         while let Ok(item) = self.items.try_recv() {
             if let Item::Delivery(Delivery::Events { events, .. }) = item {
-                self.handle.metrics().events_taken.inc_by(events.len() as u64);
+                self.handle.observers().metrics().events_taken.inc_by(events.len() as u64);
             }
         }
         self.handle.watch().push_always(WatchCommand::Close(self.stream));

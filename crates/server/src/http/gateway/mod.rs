@@ -22,7 +22,7 @@ use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};
 
 use super::grpc::Grpc;
-use driver::{handle::Handle, slow::Ends};
+use driver::{member_status::MemberStatus, slow::Ends};
 use messages::{Answers, Feeding};
 
 /// How much longer JSON may be than the message that it says: base64 whose every character is
@@ -32,13 +32,13 @@ const JSON_FACTOR: usize = 8;
 /// Answers the paths below `/v3/`.
 #[derive(Clone)]
 pub(super) struct Gateway {
-    handle: Handle,
+    status: Arc<MemberStatus>,
     grpc: Arc<Grpc>,
 }
 
 impl Gateway {
-    pub(super) fn new(handle: Handle, grpc: Arc<Grpc>) -> Gateway {
-        Gateway { handle, grpc }
+    pub(super) fn new(status: Arc<MemberStatus>, grpc: Arc<Grpc>) -> Gateway {
+        Gateway { status, grpc }
     }
 
     /// Answers a request of the network, which may ask for a WebSocket.
@@ -70,7 +70,7 @@ impl Gateway {
     ) -> Result<Response<Body>, Status> {
         let (parts, body) = request.into_parts();
         let metadata = headers::metadata(&parts.headers)?;
-        let limit = self.handle.limits().grpc_bytes_max.saturating_mul(JSON_FACTOR);
+        let limit = self.status.limits().grpc_bytes_max.saturating_mul(JSON_FACTOR);
         let (body, feeding) = if method.client_streams {
             let (body, feeding) = messages::stream(method, body, limit);
             (body, Some(feeding))

@@ -107,7 +107,7 @@ fn forwarded(request: &HeaderMap) -> HeaderMap {
 /// Serves a WebSocket until its call or its client ends.
 async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: HeaderMap) {
     let Ok(connection) = upgrade.await else { return };
-    let limit = gateway.handle.limits().grpc_bytes_max.saturating_mul(JSON_FACTOR);
+    let limit = gateway.status.limits().grpc_bytes_max.saturating_mul(JSON_FACTOR);
     let limits =
         WebSocketConfig::default().max_message_size(Some(limit)).max_frame_size(Some(limit));
     let io = TokioIo::new(connection);
@@ -148,7 +148,7 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
     tokio::select! {
         () = answer => {}
         () = read => {}
-        () = gateway.handle.progress().wait_stopping() => {}
+        () = gateway.status.progress().wait_stopping() => {}
     }
     let _gone = sink.close().await;
 }

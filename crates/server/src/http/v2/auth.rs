@@ -97,7 +97,7 @@ impl V2 {
         serde_json::from_str(value).map_err(|error| {
             let message = format!("a resource of v2 auth is no JSON: {error}").into();
             let code = api::error::Code::Internal;
-            V2Failure::Member(driver::status::Failure { code, message })
+            V2Failure::Member(driver::failure::Failure { code, message })
         })
     }
 

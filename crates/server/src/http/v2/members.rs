@@ -16,7 +16,7 @@ use super::{
     form::read_body,
     internal_error, json, message, with_cluster_id,
 };
-use driver::{auth::Caller, status::Failure};
+use driver::{auth::Caller, failure::Failure};
 
 use crate::members;
 
@@ -143,7 +143,7 @@ async fn update(v2: &V2, request: Request<Incoming>, below: &str) -> Answer {
 /// With authentication of today's API on, members are changed through that API only: users of this one
 /// are others.
 async fn permit(v2: &V2) -> Result<(), Response<Body>> {
-    let admitted = v2.handle.require_admin(&Caller::default()).await;
+    let admitted = v2.handle.auth().require_admin(&Caller::default()).await;
     admitted.map_err(|failure| other(&failure))
 }
 

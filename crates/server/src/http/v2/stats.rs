@@ -13,7 +13,7 @@ pub(super) fn own(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     }
     json(
         StatusCode::OK,
-        v2.handle.v2_stats().own(v2.handle.member(), v2.handle.progress().leader()),
+        v2.handle.observers().v2_stats().own(v2.handle.member(), v2.handle.progress().leader()),
     )
 }
 
@@ -26,7 +26,10 @@ pub(super) fn leader(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
         return message(StatusCode::FORBIDDEN, "not current leader");
     }
     let membership = v2.handle.shared().membership.read();
-    json(StatusCode::OK, v2.handle.v2_stats().followers(v2.handle.member(), &membership))
+    json(
+        StatusCode::OK,
+        v2.handle.observers().v2_stats().followers(v2.handle.member(), &membership),
+    )
 }
 
 /// What was asked of the store.

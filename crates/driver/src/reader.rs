@@ -1,4 +1,4 @@
-//! The readers of a member that wait for a linearizable read; [`rounds`] serves them.
+//! The port that makes reads linearizable. Readers wait here, and [`rounds`] serves them.
 
 mod rounds;
 
@@ -10,29 +10,37 @@ use member::reads::{Limits, Reads};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::status::Failure;
+use crate::{
+    failure::Failure, member_status::MemberStatus, observers::Observers, proposal::Proposer,
+};
 
 /// How long one attempt waits for its answer before a new id is sent.
 const RETRY: Duration = Duration::from_millis(500);
 
 /// A task that waits, and the thread that it is on.
-type Reader = (Option<Arc<ThreadQueue>>, oneshot::Sender<Result<(), Failure>>);
+type Waiter = (Option<Arc<ThreadQueue>>, oneshot::Sender<Result<(), Failure>>);
 
 /// An id that raft was asked under, and the index that it answered.
 type Answer = (u64, RaftIndex);
 
 /// Readers that wait, and the way of raft's answers to the task that runs their rounds.
-pub(crate) struct ReadGate {
-    reads: Mutex<Reads<Reader>>,
+pub struct Reader {
+    status: Arc<MemberStatus>,
+    observers: Arc<Observers>,
+    /// Its ids and its inbox carry the questions to raft.
+    proposer: Arc<Proposer>,
+    reads: Mutex<Reads<Waiter>>,
     answers: Mutex<Option<mpsc::UnboundedSender<Answer>>>,
 }
 
-impl ReadGate {
-    /// An open gate; a round takes at most `timeout`.
-    pub(crate) fn new(timeout: Duration) -> ReadGate {
+impl Reader {
+    /// A port without readers. A round takes at most as long as a request may.
+    pub(crate) fn new(proposer: Arc<Proposer>, observers: Arc<Observers>) -> Reader {
+        let status = proposer.status().clone();
+        let timeout = status.limits().request_timeout;
         let (timeout_ms, retry_ms) = (timeout.as_millis() as u64, RETRY.as_millis() as u64);
         let reads = Mutex::new(Reads::new(Limits { timeout_ms, retry_ms }));
-        ReadGate { reads, answers: Mutex::new(None) }
+        Reader { status, observers, proposer, reads, answers: Mutex::new(None) }
     }
 
     /// Raft's answer to the attempt `id`: reads are linearizable from `index` on.

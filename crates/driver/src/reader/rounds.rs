@@ -4,7 +4,7 @@
 //! A member without others that leads needs no rounds: whatever has been acknowledged, it has applied
 //! (`replica::Node::serves_reads_alone`).
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use api::{
     error::Error,
@@ -18,39 +18,64 @@ use tokio::{
     time::sleep,
 };
 
-use super::{Answer, RETRY, Reader};
-use crate::{handle::Handle, status::Failure, threads::NodeEvent};
+use super::{Answer, RETRY, Reader, Waiter};
+use crate::{failure::Failure, threads::NodeEvent};
 
-impl Handle {
+impl Reader {
     /// Returns once a read of the shared stores is linearizable: after a round that began after this call,
     /// with its index applied.
-    pub async fn linearizable(&self) -> Result<(), Failure> {
-        if self.progress.serves_reads() {
+    pub async fn linearizable(self: &Arc<Self>) -> Result<(), Failure> {
+        if self.status.progress().serves_reads() {
             return Ok(());
         }
         let (sender, receiver) = oneshot::channel();
-        if self.reads.reads.lock().join((ThreadQueue::current(), sender)) {
+        if self.reads.lock().join((ThreadQueue::current(), sender)) {
             // Not among the member's tasks: waking another thread twice a round costs a third of the reads.
             cores::spawn(run_rounds(self.clone()));
         }
         receiver.await.unwrap_or_else(|_| Err(Error::Stopped.into()))
     }
+
+    /// Whether this member still leads. One whose ticks stalled may have been replaced without
+    /// knowing: it asks a quorum.
+    pub(crate) async fn ensure_leadership(self: &Arc<Self>) -> bool {
+        if !self.status.signals().is_tick_late(self.status.clock().now_ms()) {
+            return true;
+        }
+        if let Err(failure) = self.linearizable().await {
+            tracing::warn!(error = %failure.message, "failed to check the own leadership");
+            return false;
+        }
+        self.status.leads()
+    }
+
+    /// Whether a quorum says, after this call, that this member leads. One that stood still may have
+    /// been replaced without knowing; its clock does not tell. Also, what had been answered before
+    /// this call is applied here after it: a learner can have applied more than its leader.
+    pub(crate) async fn is_confirmed_leader(self: &Arc<Self>) -> bool {
+        let alone = self.status.shared().membership.read().is_only(self.status.member());
+        let term = self.status.progress().term();
+        alone
+            || (self.linearizable().await.is_ok()
+                && self.status.leads()
+                && self.status.progress().term() == term)
+    }
 }
 
 /// Runs rounds until nobody waits.
-async fn run_rounds(handle: Handle) {
-    let mut events = Events::new(&handle);
+async fn run_rounds(reader: Arc<Reader>) {
+    let mut events = Events::new(&reader);
     loop {
-        let now_ms = handle.clock.now_ms();
-        let step = handle.reads.reads.lock().step(now_ms);
+        let now_ms = reader.status.clock().now_ms();
+        let step = reader.reads.lock().step(now_ms);
         match step {
-            Step::Ask { unanswered } => ask(&handle, unanswered, now_ms),
+            Step::Ask { unanswered } => ask(&reader, unanswered, now_ms),
             Step::Wait { until_ms, index } => {
                 let at_most = Duration::from_millis(until_ms.saturating_sub(now_ms));
-                events.next(&handle, at_most, index).await;
+                events.next(&reader, at_most, index).await;
             }
             Step::Ended(readers, outcome) => {
-                answer_readers(readers, &outcome.map_err(|failed| explain(&handle, failed)));
+                answer_readers(readers, &outcome.map_err(|failed| explain(&reader, failed)));
                 events.pass_over();
             }
             Step::Idle => return,
@@ -59,7 +84,7 @@ async fn run_rounds(handle: Handle) {
 }
 
 /// Asks raft for an index, for the first time or again.
-fn ask(handle: &Handle, unanswered: Option<u64>, now_ms: u64) {
+fn ask(reader: &Reader, unanswered: Option<u64>, now_ms: u64) {
     if let Some(id) = unanswered {
         tracing::warn!(
             "sent-request-id" = id,
@@ -67,20 +92,20 @@ fn ask(handle: &Handle, unanswered: Option<u64>, now_ms: u64) {
             "waiting for ReadIndex response took too long, retrying"
         );
     }
-    let id = handle.ids.next();
-    handle.reads.reads.lock().asked(id, now_ms);
-    handle.node.push_always(NodeEvent::ReadIndex { id });
+    let id = reader.proposer.next_id();
+    reader.reads.lock().asked(id, now_ms);
+    reader.proposer.node().push_always(NodeEvent::ReadIndex { id });
 }
 
 /// Counts and logs a round that served nobody; returns what its readers are told.
-fn explain(handle: &Handle, failed: Failed) -> Failure {
+fn explain(reader: &Reader, failed: Failed) -> Failure {
     if failed != Failed::Unapplied {
-        handle.metrics.read_indexes_failed.inc();
+        reader.observers.metrics().read_indexes_failed.inc();
     }
     if failed == Failed::Unconfirmed {
-        handle.metrics.read_indexes_slow.inc();
+        reader.observers.metrics().read_indexes_slow.inc();
         tracing::warn!(
-            timeout = %GoDuration::from(handle.limits.request_timeout),
+            timeout = %GoDuration::from(reader.status.limits().request_timeout),
             "timed out waiting for read index response (local node might have slow network)"
         );
     }
@@ -91,7 +116,7 @@ fn explain(handle: &Handle, failed: Failed) -> Failure {
     }
 }
 
-fn answer_readers(readers: Vec<Reader>, result: &Result<(), Failure>) {
+fn answer_readers(readers: Vec<Waiter>, result: &Result<(), Failure>) {
     let mut batch = JobBatch::default();
     for (home, reader) in readers {
         batch.add(home, (reader, result.clone()));
@@ -110,11 +135,11 @@ struct Events {
 
 impl Events {
     /// Events from now on.
-    fn new(handle: &Handle) -> Events {
+    fn new(reader: &Reader) -> Events {
         let (sender, answers) = mpsc::unbounded_channel();
-        *handle.reads.answers.lock() = Some(sender);
-        let leader = handle.progress.watch_leader();
-        Events { answers, leader, first_commit: handle.signals.watch_first_commit() }
+        *reader.answers.lock() = Some(sender);
+        let leader = reader.status.progress().watch_leader();
+        Events { answers, leader, first_commit: reader.status.signals().watch_first_commit() }
     }
 
     /// Forgets changes of before the round that is about to begin.
@@ -124,28 +149,28 @@ impl Events {
     }
 
     /// Tells the round of the next event. `index` is the entry whose application it waits for.
-    async fn next(&mut self, handle: &Handle, at_most: Duration, index: Option<RaftIndex>) {
+    async fn next(&mut self, reader: &Reader, at_most: Duration, index: Option<RaftIndex>) {
         let applied = async {
             match index {
-                Some(index) => handle.progress.wait_applied(index).await,
+                Some(index) => reader.status.progress().wait_applied(index).await,
                 None => std::future::pending().await,
             }
         };
-        let reads = &handle.reads.reads;
+        let reads = &reader.reads;
         tokio::select! {
             biased;
             Some((id, index)) = self.answers.recv() => reads.lock().confirmed(id, index),
-            () = applied => reads.lock().applied(handle.progress.applied()),
+            () = applied => reads.lock().applied(reader.status.progress().applied()),
             changed = self.leader.changed() => {
-                changed.expect("the sender is in the handle");
+                changed.expect("the sender is in the status");
                 let leader = MemberId(*self.leader.borrow_and_update());
                 reads.lock().leader_changed(leader);
             }
             changed = self.first_commit.changed() => {
-                changed.expect("the sender is in the handle");
+                changed.expect("the sender is in the status");
                 reads.lock().first_commit();
             }
-            () = handle.progress.wait_stopping() => reads.lock().stop(),
+            () = reader.status.progress().wait_stopping() => reads.lock().stop(),
             () = sleep(at_most) => {}
         }
     }

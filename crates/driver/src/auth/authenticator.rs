@@ -1,4 +1,6 @@
-//! What a member needs to know who its callers are.
+//! Builds the port that identifies and judges callers.
+
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use config::Config;
@@ -6,10 +8,15 @@ use tokens::Provider;
 use tokio::sync::Semaphore;
 
 use super::login::Passwords;
-use crate::limits::LOGINS_AT_ONCE_MAX;
+use crate::{
+    limits::LOGINS_AT_ONCE_MAX, member_status::MemberStatus, proposal::Proposer, reader::Reader,
+};
 
-/// What a member needs to know who its callers are.
-pub struct Gate {
+/// The port that identifies callers, judges their rights and proposes in their name.
+pub struct Authenticator {
+    pub(super) status: Arc<MemberStatus>,
+    pub(super) proposer: Arc<Proposer>,
+    pub(super) reader: Arc<Reader>,
     pub(super) provider: Provider,
     pub(super) passwords: Passwords,
     /// One permit for each login that may be on its way through the cluster: thousands at once would
@@ -21,9 +28,13 @@ pub struct Gate {
     pub ends_watches: bool,
 }
 
-impl Gate {
-    /// The gate that the flags describe.
-    pub fn new(config: &Config) -> anyhow::Result<Gate> {
+impl Authenticator {
+    /// The port that the flags describe.
+    pub(crate) fn new(
+        config: &Config,
+        proposer: Arc<Proposer>,
+        reader: Arc<Reader>,
+    ) -> anyhow::Result<Authenticator> {
         let provider = Provider::new(&config.auth_token).inspect_err(|error| {
             tracing::warn!(%error, "failed to create token provider");
         })?;
@@ -34,7 +45,16 @@ impl Gate {
         let trusts_certificates = config.client_tls.client_cert_auth;
         let logins = Semaphore::new(LOGINS_AT_ONCE_MAX);
         let ends_watches = config.watch_needs_right;
-        Ok(Gate { provider, passwords, logins, trusts_certificates, ends_watches })
+        Ok(Authenticator {
+            status: proposer.status().clone(),
+            proposer,
+            reader,
+            provider,
+            passwords,
+            logins,
+            trusts_certificates,
+            ends_watches,
+        })
     }
 }
 

@@ -23,6 +23,11 @@ impl Failure {
         code: Code::DeadlineExceeded,
         message: Cow::Borrowed("context deadline exceeded"),
     };
+
+    /// Whether this is `error`. Clients and other members know errors by their text, too.
+    pub fn is(&self, error: Error) -> bool {
+        self.message == error.message()
+    }
 }
 
 impl From<Error> for Failure {

@@ -2,7 +2,7 @@
 //!
 //! Invariants: an answer waits only while others that are on their way to their clients fill the
 //! room; those who wait are let in in the order they came. If a client stops reading, its answer
-//! nobody waiting: whoever sends it says so ([`Share::forgo`]).
+//! no longer counts: the sender calls [`Reservation::release`].
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -15,7 +15,7 @@ use cores::LongAnswer;
 const LIGHT_BYTES: usize = 1 << 20;
 
 /// See the module.
-pub(super) struct Gate {
+pub(super) struct ResponseBudget {
     room: usize,
     state: Mutex<State>,
 }
@@ -25,25 +25,25 @@ struct State {
     /// Bytes of the answers that are in.
     bytes: usize,
     /// Who waits, and with how many bytes.
-    waiting: VecDeque<(usize, oneshot::Sender<Share>)>,
+    waiting: VecDeque<(usize, oneshot::Sender<Reservation>)>,
 }
 
 /// The part of the room that an answer takes, until it is sent or dropped.
-pub struct Share {
-    gate: Arc<Gate>,
+pub struct Reservation {
+    budget: Arc<ResponseBudget>,
     bytes: usize,
     /// Kept for as long as the connection is to be elsewhere.
     long: Option<LongAnswer>,
 }
 
-impl Gate {
-    /// A gate that lets nobody in while the bytes that are in are `room` or more.
-    pub(super) fn new(room: usize) -> Arc<Gate> {
-        Arc::new(Gate { room, state: Mutex::default() })
+impl ResponseBudget {
+    /// A budget that lets nobody in while the bytes that are in are `room` or more.
+    pub(super) fn new(room: usize) -> Arc<ResponseBudget> {
+        Arc::new(ResponseBudget { room, state: Mutex::default() })
     }
 
     /// Waits until there is room for some of an answer of about so many bytes.
-    pub(super) async fn enter(self: &Arc<Gate>, bytes: usize) -> Share {
+    pub(super) async fn enter(self: &Arc<ResponseBudget>, bytes: usize) -> Reservation {
         if bytes < LIGHT_BYTES {
             self.state.lock().bytes += bytes;
             return self.share(bytes);
@@ -68,11 +68,11 @@ impl Gate {
         share
     }
 
-    fn share(self: &Arc<Gate>, bytes: usize) -> Share {
-        Share { gate: self.clone(), bytes, long: None }
+    fn share(self: &Arc<ResponseBudget>, bytes: usize) -> Reservation {
+        Reservation { budget: self.clone(), bytes, long: None }
     }
 
-    fn leave(self: &Arc<Gate>, bytes: usize) {
+    fn leave(self: &Arc<ResponseBudget>, bytes: usize) {
         let mut let_in = Vec::new();
         {
             let mut state = self.state.lock();
@@ -90,12 +90,12 @@ impl Gate {
     }
 }
 
-impl Share {
+impl Reservation {
     /// The answer turned out to have so many bytes.
     pub(super) fn set(&mut self, bytes: usize) {
         match bytes.checked_sub(self.bytes) {
             Some(more) => {
-                self.gate.state.lock().bytes += more;
+                self.budget.state.lock().bytes += more;
                 self.bytes = bytes;
             }
             None => self.sent(self.bytes - bytes),
@@ -107,12 +107,12 @@ impl Share {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
         if bytes > 0 {
-            self.gate.leave(bytes);
+            self.budget.leave(bytes);
         }
     }
 
     /// Its client is slow: others do not wait for it.
-    pub(crate) fn forgo(&mut self) {
+    pub(crate) fn release(&mut self) {
         self.sent(self.bytes);
     }
 
@@ -122,9 +122,9 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for Reservation {
     fn drop(&mut self) {
-        self.forgo();
+        self.release();
     }
 }
 
@@ -152,15 +152,15 @@ mod tests {
     const LONG: usize = 4 * LIGHT_BYTES;
 
     #[test]
-    fn who_finds_the_room_full_waits_and_is_let_in_in_turn() {
-        let gate = Gate::new(LONG + 1);
-        let one = now(gate.enter(LONG));
-        let mut two = now(gate.enter(LONG));
-        let mut third = pin!(gate.enter(LONG));
-        let mut fourth = pin!(gate.enter(LONG));
+    fn a_full_budget_admits_waiters_in_order() {
+        let budget = ResponseBudget::new(LONG + 1);
+        let one = now(budget.enter(LONG));
+        let mut two = now(budget.enter(LONG));
+        let mut third = pin!(budget.enter(LONG));
+        let mut fourth = pin!(budget.enter(LONG));
         assert!(poll(third.as_mut()).is_pending());
         assert!(poll(fourth.as_mut()).is_pending());
-        let light = now(gate.enter(LIGHT_BYTES - 1));
+        let light = now(budget.enter(LIGHT_BYTES - 1));
         drop(light);
         assert!(poll(third.as_mut()).is_pending());
         two.sent(LONG - 2);
@@ -174,30 +174,30 @@ mod tests {
         let Poll::Ready(fourth) = poll(fourth) else { panic!("there is room") };
         assert!(fourth.counts());
         drop((two, fourth));
-        assert_eq!(gate.state.lock().bytes, 0);
+        assert_eq!(budget.state.lock().bytes, 0);
     }
 
     #[test]
     fn a_slow_client_s_answer_does_not_block_others() {
-        let gate = Gate::new(LONG);
-        let mut slow = now(gate.enter(LONG));
+        let budget = ResponseBudget::new(LONG);
+        let mut slow = now(budget.enter(LONG));
         slow.set(LONG + 7);
-        let mut next = pin!(gate.enter(LONG));
+        let mut next = pin!(budget.enter(LONG));
         assert!(poll(next.as_mut()).is_pending());
-        slow.forgo();
+        slow.release();
         assert!(!slow.counts());
         let Poll::Ready(next) = poll(next) else { panic!("there is room") };
         drop((slow, next));
-        assert_eq!(gate.state.lock().bytes, 0);
+        assert_eq!(budget.state.lock().bytes, 0);
     }
 
     #[test]
     fn a_cancelled_waiter_reserves_nothing() {
-        let gate = Gate::new(1);
-        let first = now(gate.enter(LONG));
-        let mut gone = Box::pin(gate.enter(LONG));
-        let mut let_in = Box::pin(gate.enter(LONG));
-        let mut last = pin!(gate.enter(LONG));
+        let budget = ResponseBudget::new(1);
+        let first = now(budget.enter(LONG));
+        let mut gone = Box::pin(budget.enter(LONG));
+        let mut let_in = Box::pin(budget.enter(LONG));
+        let mut last = pin!(budget.enter(LONG));
         assert!(poll(gone.as_mut()).is_pending());
         assert!(poll(let_in.as_mut()).is_pending());
         assert!(poll(last.as_mut()).is_pending());
@@ -207,6 +207,6 @@ mod tests {
         drop(let_in);
         let Poll::Ready(last) = poll(last) else { panic!("there is room") };
         drop(last);
-        assert_eq!(gate.state.lock().bytes, 0);
+        assert_eq!(budget.state.lock().bytes, 0);
     }
 }
