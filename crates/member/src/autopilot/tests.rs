@@ -87,6 +87,7 @@ impl Rig {
             positions: Positions { committed, ..Positions::default() },
             first: RaftIndex(1),
             members_at: RaftIndex(1),
+            last_term: Term(self.term),
             waiting_proposals: 0,
         };
         let (members, peers): (Vec<_>, Vec<_>) = self.members.iter().cloned().unzip();
