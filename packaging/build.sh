@@ -24,5 +24,6 @@ export CFLAGS="-ffile-prefix-map=$sources=/cargo -ffile-prefix-map=$target=/targ
 export SOURCE_DATE_EPOCH=0
 export OXETCD_GIT_SHA="${OXETCD_GIT_SHA:-$(git describe --always --dirty --abbrev=7 --exclude '*')}"
 [ $cc = cc ] || RUSTFLAGS="$RUSTFLAGS -C linker=$cc"
-cargo build --locked --release -p oxetcd --target $triple >&2
+# Optimizing the whole program at once takes one core for minutes, and keeps the image below its limit.
+cargo rustc --locked --release -p oxetcd --bin oxetcd --target $triple -- -C lto=fat >&2
 echo "$target/$triple/release/oxetcd"
