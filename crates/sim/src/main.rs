@@ -8,6 +8,10 @@ use std::process::ExitCode;
 
 use sim::runner::{Seeds, remember_panics, run_many};
 
+/// The allocator of the C library takes a seventh of the time of a seed.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[derive(Default)]
 struct Options {
     seeds: u64,
