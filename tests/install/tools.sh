@@ -5,7 +5,7 @@ set -euo pipefail
 mkdir -p "$1"
 cd "$1"
 
-packages=(ca-certificates curl iproute2 jq mmdebstrap openssl procps qemu-user rpm skopeo umoci)
+packages=(ca-certificates curl iproute2 jq libdeflate-tools mmdebstrap openssl procps qemu-user rpm skopeo umoci)
 if ! dpkg -s "${packages[@]}" &>/dev/null; then
   apt-get -qq update
   DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends "${packages[@]}"

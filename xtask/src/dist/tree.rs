@@ -95,7 +95,9 @@ impl<'r> Tree<'r> {
         let plain = scratch.place("tar")?;
         self.tar(&plain)?;
         let sum = sha256(&plain)?;
-        capture(command("gzip").arg(format!("-n{}", self.release.compression())).arg(&plain))?;
+        // libdeflate packs 3 % better than gzip, which the image needs for its limit.
+        let level = if self.release.trial { "-1" } else { "-12" };
+        capture(command("libdeflate-gzip").arg(level).arg(&plain))?;
         fs::rename(scratch.place("tar.gz")?, to)?;
         Ok(sum)
     }
