@@ -55,6 +55,8 @@ fn main() -> Result<ExitCode> {
         println!("{name}");
         let quota = format!("--quota-backend-bytes={}", (2 * arguments.megabytes + 1000) << 20);
         let options = Options::of(binary, 1).flag(&quota).flag("--snapshot-count=5000");
+        // The client pings every 2 s during long calls, for which servers send it away by default.
+        let options = options.flag("--grpc-keepalive-min-time=1s");
         let (is_good, result) =
             Cluster::with(options, async |cluster| run(cluster, &arguments, is_etcd).await)?;
         reached &= is_good || is_etcd;
