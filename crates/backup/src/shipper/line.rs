@@ -49,6 +49,22 @@ impl Line {
     pub(super) fn next(&self) -> RaftIndex {
         self.next.index.next()
     }
+
+    /// Moves past the entries that the bucket has, and returns the last one of the gap that follows, if
+    /// segments lie behind it. Copies made now would lack marks of time, and might displace those.
+    fn skip_stored(&mut self, catalog: &Catalog) -> Option<RaftIndex> {
+        for segment in catalog.histories.get(&self.history)?.segments.keys() {
+            if segment.first > self.next() {
+                return Some(RaftIndex(segment.first.0 - 1));
+            }
+            if segment.last > self.next.index {
+                self.next = joint_of(segment);
+                self.time_ms = self.time_ms.max(segment.time_ms);
+                self.revision = self.revision.max(segment.revision);
+            }
+        }
+        None
+    }
 }
 
 impl Shipper {
@@ -209,7 +225,7 @@ impl Shipper {
 
     /// Cuts the next segment if it is time, and sends what waits.
     pub(super) fn ship(&mut self, now_ms: u64, out: &mut Vec<Request>) {
-        let Some(line) = &self.line else { return };
+        let Some(line) = &mut self.line else { return };
         if !self.put_pause.is_over(now_ms) {
             return;
         }
@@ -223,8 +239,13 @@ impl Shipper {
         let is_due = self.is_stopping || line.cut_ms + self.settings.cut_ms <= now_ms;
         let has_room = self.puts.len() < self.settings.puts;
         let to = self.notes.end().map_or(self.state.readable, |end| end.min(self.state.readable));
-        let from = line.next.index.next();
-        if is_due && has_room && from <= to && !self.calls.any(|call| matches!(call, Call::Read)) {
+        let is_reading = self.calls.any(|call| matches!(call, Call::Read));
+        if !is_due || !has_room || is_reading || line.next() > to {
+            return;
+        }
+        let to = line.skip_stored(&self.catalog).map_or(to, |gap_end| gap_end.min(to));
+        let from = line.next();
+        if from <= to {
             let work = Work::Read { from, to, bytes_max: self.settings.segment_bytes };
             self.calls.ask(Call::Read, work, deadline_ms, out);
         }

@@ -30,8 +30,8 @@ fn seeds_that_once_failed_run_clean() {
 #[test]
 fn backups_that_once_failed_are_whole() {
     // Marks of time were lifted when entries were shipped again (183), and a log was let go for a history
-    // that nobody had seen yet (57).
-    for seed in [15, 57, 183, 211, 407] {
+    // that nobody had seen yet (57). Segments behind a gap were shipped again without marks (9472).
+    for seed in [15, 57, 183, 211, 407, 9472] {
         let report = run(seed).unwrap_or_else(|what| panic!("{what}"));
         assert!(report.restores > 0, "seed {seed}: {report:?}");
     }
