@@ -5,6 +5,7 @@
 //! defines. Declaring a module is none, and neither is exporting what a module below has.
 
 mod modules;
+mod open_fields;
 #[cfg(test)]
 mod tests;
 
@@ -27,10 +28,12 @@ const ABOVE: &[(&str, usize)] = &[];
 /// Names that one file takes from another, by the two files.
 type Imports = BTreeMap<(String, String), BTreeSet<String>>;
 
-/// Reports every crate whose largest circle is not what it may be.
+/// Reports every crate whose largest circle is not what it may be, and open fields of much imported structs.
 pub(crate) fn check(findings: &mut Vec<String>) -> Result<()> {
     let crates = crates()?;
-    for (name, imports) in &crates {
+    findings.extend(open_fields::judge(&crates, open_fields::VALUES));
+    for (name, roots) in &crates {
+        let imports = &roots.iter().flat_map(Modules::imports).collect();
         let allowed = ABOVE.iter().find(|row| row.0 == name).map(|row| row.1);
         findings.extend(judge(name, &circles(imports), allowed));
     }
@@ -42,7 +45,8 @@ pub(crate) fn check(findings: &mut Vec<String>) -> Result<()> {
 
 /// Prints all circles of three files or more, each with its imports.
 pub(crate) fn print() -> Result<()> {
-    for (name, imports) in crates()? {
+    for (name, roots) in crates()? {
+        let imports = roots.iter().flat_map(Modules::imports).collect();
         for circle in circles(&imports).iter().filter(|circle| circle.len() > 2) {
             println!("{name}: {} files in one circle", circle.len());
             show(&imports, circle);
@@ -91,23 +95,23 @@ fn judge(name: &str, circles: &[BTreeSet<String>], allowed: Option<usize>) -> Op
     }
 }
 
-/// The imports of every crate, by its name.
-fn crates() -> Result<Vec<(String, Imports)>> {
+/// The modules of the library and the program of every crate, by its name.
+fn crates() -> Result<Vec<(String, Vec<Modules>)>> {
     let folder = root().join("crates");
     let mut found = Vec::new();
     for entry in fs::read_dir(&folder).with_context(|| format!("list {folder:?}"))? {
         let entry = entry?;
         let sources = entry.path().join("src");
-        let mut imports = Imports::new();
+        let mut roots = Vec::new();
         for start in ["lib.rs", "main.rs"] {
             if sources.join(start).exists() {
                 let read = |file: &str| fs::read_to_string(sources.join(file)).ok();
-                imports.extend(Modules::read(start, &read)?.imports());
+                roots.push(Modules::read(start, &read)?);
             }
         }
-        found.push((entry.file_name().to_string_lossy().into_owned(), imports));
+        found.push((entry.file_name().to_string_lossy().into_owned(), roots));
     }
-    found.sort();
+    found.sort_by(|a, b| a.0.cmp(&b.0));
     Ok(found)
 }
 

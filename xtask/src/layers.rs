@@ -26,7 +26,7 @@ pub(crate) const LAYERS: &[&[&str]] = &[
         "front",
     ],
     &["driver", "sh"],
-    &["server", "ctl", "ctlv2", "explore", "utl", "proxy"],
+    &["server", "ctl", "ctlv2", "explore", "utl", "proxy", "v2http"],
     &["oxetcd", "bench", "sim", "conformance", "cluster", "fuzzed", "xtask"],
 ];
 
@@ -55,6 +55,7 @@ pub(crate) const SIDEWAYS: &[(&str, &str)] = &[
     ("transport", "tls"),
     ("client", "http-limits"),
     ("client", "tls"),
+    ("server", "v2http"),
     ("ctl", "ctlv2"),
     ("ctl", "explore"),
     ("ctl", "utl"),
@@ -70,7 +71,20 @@ pub(crate) const SIDEWAYS: &[(&str, &str)] = &[
 pub(crate) const RESERVED: &[(&str, &[&str])] = &[
     ("raft", &["replica"]),
     ("heed", &["storage"]),
-    ("tonic", &["api", "front", "driver", "server", "client", "proxy", "conformance", "cluster"]),
+    (
+        "tonic",
+        &[
+            "api",
+            "front",
+            "driver",
+            "server",
+            "v2http",
+            "client",
+            "proxy",
+            "conformance",
+            "cluster",
+        ],
+    ),
     (
         "tokio",
         &[
@@ -87,6 +101,7 @@ pub(crate) const RESERVED: &[(&str, &[&str])] = &[
             "transport",
             "client",
             "server",
+            "v2http",
             "ctl",
             "ctlv2",
             "explore",
@@ -110,6 +125,7 @@ pub(crate) const RESERVED: &[(&str, &[&str])] = &[
             "client",
             "driver",
             "server",
+            "v2http",
             "proxy",
             "ctlv2",
             "utl",
@@ -129,6 +145,7 @@ pub(crate) const RESERVED: &[(&str, &[&str])] = &[
             "transport",
             "driver",
             "server",
+            "v2http",
             "client",
             "ctl",
             "utl",

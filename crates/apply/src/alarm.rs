@@ -65,7 +65,7 @@ pub(crate) fn alarm(
     traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let alarm = AlarmMember { member_id: request.member_id, alarm: request.alarm };
-    let mut alarms = shared.alarms.write();
+    let mut alarms = shared.alarms_mut();
     let affected = match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Get) => alarms.list(request.alarm).collect(),
         Ok(AlarmAction::Activate) if request.alarm == AlarmType::None as i32 => Vec::new(),
@@ -79,14 +79,14 @@ pub(crate) fn alarm(
         }
         Err(_) => return Err(unknown_action(request.action)),
     };
-    let header = header(shared.store.revision());
+    let header = header(shared.store().revision());
     Ok(Response::Alarm(AlarmResponse { header, alarms: affected }))
 }
 
 /// etcd's members crash on this one.
 fn unknown_action(action: i32) -> ApplyError {
     let message = format!("etcdserver: unknown alarm action {action}").into();
-    ApplyError { code: Code::InvalidArgument, message }
+    ApplyError::new(Code::InvalidArgument, message)
 }
 
 fn text(alarm: &AlarmMember) -> String {

@@ -38,11 +38,11 @@ pub(crate) fn auth(
         return Some(authenticate(shared, login, at));
     }
     let changed = change(shared, request, at, traces);
-    let header = header(shared.store.revision());
+    let header = header(shared.store().revision());
     if let Some(changed) = changed {
         return Some(changed.map(|()| Response::AuthChange(header)).map_err(Into::into));
     }
-    let auth = shared.auth.read();
+    let auth = shared.auth();
     let answer = if request.auth_status.is_some() {
         let (enabled, auth_revision) = (auth.is_enabled(), auth.revision());
         Ok(Response::AuthStatus(AuthStatusResponse { header, enabled, auth_revision }))
@@ -71,7 +71,7 @@ fn authenticate(
     login: &InternalAuthenticateRequest,
     at: At,
 ) -> Result<Response, ApplyError> {
-    let auth = shared.auth.read();
+    let auth = shared.auth();
     if !auth.is_enabled() {
         return Err(Error::AuthNotEnabled.into());
     }
@@ -81,9 +81,9 @@ fn authenticate(
     let mut token = String::new();
     if !login.simple_token.is_empty() {
         token = format!("{}.{}", login.simple_token, at.index.0.saturating_sub(1));
-        shared.tokens.lock().assign(&login.name, token.clone(), at.now_ms);
+        shared.tokens().assign(&login.name, token.clone(), at.now_ms);
     }
-    let header = header(shared.store.revision());
+    let header = header(shared.store().revision());
     let revision = auth.revision();
     Ok(Response::Authenticate { response: AuthenticateResponse { header, token }, revision })
 }
@@ -99,22 +99,22 @@ fn change(
         return None;
     }
     // Tokens follow while nobody can look at either: no request sees a token of a user that is gone.
-    let mut store = shared.auth.write();
+    let mut store = shared.auth_mut();
     let (auth, ops) = (&mut *store, &mut traces.ops);
     Some(if request.auth_enable.is_some() {
-        auth.enable(ops).inspect(|()| shared.tokens.lock().enable())
+        auth.enable(ops).inspect(|()| shared.tokens().enable())
     } else if request.auth_disable.is_some() {
         auth.disable(ops);
-        shared.tokens.lock().disable();
+        shared.tokens().disable();
         Ok(())
     } else if let Some(add) = &request.auth_user_add {
         auth.user_add(add, at.index, ops)
     } else if let Some(delete) = &request.auth_user_delete {
         let deleted = auth.user_delete(&delete.name, ops);
-        deleted.inspect(|()| shared.tokens.lock().invalidate_user(&delete.name))
+        deleted.inspect(|()| shared.tokens().invalidate_user(&delete.name))
     } else if let Some(password) = &request.auth_user_change_password {
         let changed = auth.user_change_password(password, at.index, ops);
-        changed.inspect(|()| shared.tokens.lock().invalidate_user(&password.name))
+        changed.inspect(|()| shared.tokens().invalidate_user(&password.name))
     } else if let Some(grant) = &request.auth_user_grant_role {
         auth.user_grant_role(&grant.user, &grant.role, ops)
     } else if let Some(revoke) = &request.auth_user_revoke_role {
@@ -152,8 +152,8 @@ impl Shared {
     /// that this member knows stay good, but for users that are gone or have another password: the
     /// entries that would have said so are skipped.
     pub(crate) fn replace_auth(&self, loaded: AuthStore) {
-        let mut auth = self.auth.write();
-        let mut tokens = self.tokens.lock();
+        let mut auth = self.auth_mut();
+        let mut tokens = self.tokens();
         match loaded.is_enabled() {
             true => tokens.enable(),
             false => tokens.disable(),

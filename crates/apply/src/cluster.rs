@@ -24,7 +24,7 @@ pub(crate) fn set_version(
     let version = Version::parse(&request.ver)
         .unwrap_or_else(|| panic!("apply: cluster version {:?} is not a version", request.ver));
     assert_not_older_than(version);
-    let mut membership = shared.membership.write();
+    let mut membership = shared.membership_mut();
     let last = membership.cluster_version();
     membership.set_version(version, &mut traces.ops);
     v2::cluster_changed(shared, "/0/version", traces);
@@ -52,7 +52,7 @@ pub(crate) fn set_attributes(
 ) -> Response {
     let attributes = request.member_attributes.unwrap_or_default();
     let id = MemberId(request.member_id);
-    let mut membership = shared.membership.write();
+    let mut membership = shared.membership_mut();
     let outcome =
         membership.set_attributes(id, &attributes.name, &attributes.client_urls, &mut traces.ops);
     if outcome == AttributesOutcome::Updated {
@@ -71,7 +71,7 @@ pub(crate) fn set_downgrade(
         true => Downgrade { enabled: true, target_version: request.ver },
         false => Downgrade::default(),
     };
-    shared.membership.write().set_downgrade(downgrade, &mut traces.ops);
+    shared.membership_mut().set_downgrade(downgrade, &mut traces.ops);
     Response::Empty
 }
 

@@ -13,9 +13,9 @@ pub(crate) fn compact(
     request: &CompactionRequest,
     traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    shared.store.compact(request.revision, &mut traces.ops)?;
+    shared.store().compact(request.revision, &mut traces.ops)?;
     let (revision, physical) = (request.revision, request.physical);
     traces.effects.push(Effect::Compact { revision, physical });
-    let header = header(shared.store.revision());
+    let header = header(shared.store().revision());
     Ok(Response::Compaction(CompactionResponse { header }))
 }

@@ -20,7 +20,7 @@ pub(crate) fn conf_change(
     let change = ConfChange::decode(data)
         .unwrap_or_else(|error| panic!("apply: entry {index} is no conf change: {error}"));
     let id = change.id;
-    let mut membership = shared.membership.write();
+    let mut membership = shared.membership_mut();
     match membership.validate(&change) {
         Ok(valid) => {
             membership.apply(&valid, &mut traces.ops);
@@ -48,7 +48,7 @@ pub(crate) fn conf_change(
 /// Says what is wrong with a conf change that no member proposes.
 pub(crate) fn check(shared: &Shared, data: &[u8]) -> Result<(), String> {
     let change = ConfChange::decode(data).map_err(|error| format!("no conf change: {error}"))?;
-    match shared.membership.read().validate(&change) {
+    match shared.membership().validate(&change) {
         Err(Invalid::Malformed(reason)) => Err(format!("a malformed conf change: {reason}")),
         Ok(_) | Err(Invalid::Refused(_)) => Ok(()),
     }

@@ -65,7 +65,7 @@ impl Member {
         let applied = self.machine.apply(entry, self.context);
         if RaftIndex(entry.index) == self.machine.applied() {
             let at = (RaftIndex(entry.index), Term(entry.term));
-            self.window.append(applied.ops.clone(), at, self.shared.store.revision());
+            self.window.append(applied.ops.clone(), at, self.shared.store().revision());
         }
         applied
     }
@@ -87,7 +87,7 @@ impl Member {
 
     /// The answer to one operation, as text.
     pub(crate) fn run(&mut self, op: RequestOp) -> String {
-        self.result(op).map_or_else(|error| error.message.into_owned(), |response| show(&response))
+        self.result(op).map_or_else(|error| error.message().to_owned(), |response| show(&response))
     }
 
     pub(crate) fn result(&mut self, op: RequestOp) -> Result<Response, ApplyError> {
@@ -114,7 +114,7 @@ impl Member {
 
     pub(crate) fn hash_kv(&self) -> u32 {
         self.flush();
-        self.shared.store.hash_kv(0).unwrap().hash
+        self.shared.store().hash_kv(0).unwrap().hash
     }
 
     /// What a crash right now leaves, opened again; nothing is replayed yet.

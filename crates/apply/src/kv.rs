@@ -30,7 +30,7 @@ const NO_LEASE: LeaseId = LeaseId(0);
 
 /// Answers a range that came through raft.
 pub(crate) fn range(shared: &Shared, request: &RangeRequest) -> Result<Response, ApplyError> {
-    let answer = shared.store.range(&RangeQuery::from(request))?;
+    let answer = shared.store().range(&RangeQuery::from(request))?;
     Ok(Response::Range(range_response(answer)))
 }
 
@@ -40,12 +40,12 @@ pub(crate) fn put(
     request: &PutRequest,
     traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    check_lease(&shared.lessor, request)?;
-    let mut txn = shared.store.write(&mut traces.ops);
+    check_lease(shared.lessor(), request)?;
+    let mut txn = shared.store().write(&mut traces.ops);
     if needs_previous(request) && txn.key_meta(&request.key).is_none() {
         return Err(Error::KeyNotFound.into());
     }
-    let response = put_in(&mut txn, &shared.lessor, request);
+    let response = put_in(&mut txn, shared.lessor(), request);
     traces.changes = txn.end();
     Ok(Response::Put(response?))
 }
@@ -56,8 +56,8 @@ pub(crate) fn delete_range(
     request: &DeleteRangeRequest,
     traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    let mut txn = shared.store.write(&mut traces.ops);
-    let response = delete_in(&mut txn, &shared.lessor, request);
+    let mut txn = shared.store().write(&mut traces.ops);
+    let response = delete_in(&mut txn, shared.lessor(), request);
     traces.changes = txn.end();
     Ok(Response::DeleteRange(response?))
 }

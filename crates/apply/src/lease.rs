@@ -26,8 +26,8 @@ pub(crate) fn grant(
     traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let id = LeaseId(request.id);
-    let ttl = shared.lessor.lock().grant(id, request.ttl, now_ms, &mut traces.ops)?;
-    let header = header(shared.store.revision());
+    let ttl = shared.lessor().lock().grant(id, request.ttl, now_ms, &mut traces.ops)?;
+    let header = header(shared.store().revision());
     let error = String::new();
     Ok(Response::LeaseGrant(LeaseGrantResponse { header, id: request.id, ttl, error }))
 }
@@ -39,15 +39,15 @@ pub(crate) fn revoke(
     request: &LeaseRevokeRequest,
     traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    let keys = shared.lessor.lock().revoke(LeaseId(request.id), &mut traces.ops)?;
+    let keys = shared.lessor().lock().revoke(LeaseId(request.id), &mut traces.ops)?;
     if !keys.is_empty() {
-        let mut txn = shared.store.write(&mut traces.ops);
+        let mut txn = shared.store().write(&mut traces.ops);
         for key in keys {
             txn.delete_range(&KeyRange::Single(key));
         }
         traces.changes = txn.end();
     }
-    let header = header(shared.store.revision());
+    let header = header(shared.store().revision());
     Ok(Response::LeaseRevoke(LeaseRevokeResponse { header }))
 }
 
@@ -58,13 +58,13 @@ pub(crate) fn checkpoint(
     store_always: bool,
     traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    let version = shared.membership.read().cluster_version();
+    let version = shared.membership().cluster_version();
     let persist = store_always || version >= Some(CHECKPOINTS_STORED_FROM);
-    let mut lessor = shared.lessor.lock();
+    let mut lessor = shared.lessor().lock();
     for checkpoint in &request.checkpoints {
         let (id, remaining) = (LeaseId(checkpoint.id), checkpoint.remaining_ttl);
         lessor.checkpoint(id, remaining, persist, &mut traces.ops);
     }
-    let header = header(shared.store.revision());
+    let header = header(shared.store().revision());
     Ok(Response::LeaseCheckpoint(LeaseCheckpointResponse { header }))
 }

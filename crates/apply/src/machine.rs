@@ -150,7 +150,7 @@ impl StateMachine {
         self.applied = index;
         let mut applied = self.apply_next(entry, context);
         if !std::mem::replace(&mut self.auth_revision_saved, true) {
-            self.shared.auth.write().save_first_revision(&mut applied.ops);
+            self.shared.auth_mut().save_first_revision(&mut applied.ops);
         }
         applied
     }
@@ -261,7 +261,7 @@ impl StateMachine {
         } else if let Some(checkpoint) = &request.lease_checkpoint {
             lease::checkpoint(shared, checkpoint, self.config.store_checkpoints, traces)
         } else if let Some(set) = request.set_autopilot.take() {
-            shared.membership.write().set_autopilot(set, &mut traces.ops);
+            shared.membership_mut().set_autopilot(set, &mut traces.ops);
             Ok(Response::Empty)
         } else if let Some(alarm) = &request.alarm {
             alarm::alarm(shared, alarm, traces)
@@ -276,15 +276,15 @@ impl StateMachine {
 
 /// Refuses a request that the raised alarms or the rights of its sender do not let through.
 fn admit(request: &InternalRaftRequest, shared: &Shared) -> Result<(), ApplyError> {
-    check_alarms(request, &shared.alarms.read())?;
-    let auth = shared.auth.read();
+    check_alarms(request, &shared.alarms())?;
+    let auth = shared.auth();
     if auth.is_enabled() {
         let header = request.header.as_ref();
         let who = header.map_or_else(Identity::nobody, |header| Identity {
             user: header.username.clone(),
             revision: header.auth_revision,
         });
-        Permit { auth: &auth, lessor: &shared.lessor, who: &who }.check(request)?;
+        Permit { auth: &auth, lessor: shared.lessor(), who: &who }.check(request)?;
     }
     Ok(())
 }

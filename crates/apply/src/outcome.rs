@@ -119,10 +119,30 @@ pub enum Effect {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ApplyError {
+    code: Code,
+    message: Cow<'static, str>,
+}
+
+impl ApplyError {
+    /// A failure that is not in etcd's table of errors.
+    pub const fn new(code: Code, message: Cow<'static, str>) -> ApplyError {
+        ApplyError { code, message }
+    }
+
+    /// Gives up the text without a copy.
+    pub fn into_message(self) -> Cow<'static, str> {
+        self.message
+    }
+
     /// The gRPC code.
-    pub code: Code,
+    pub fn code(&self) -> Code {
+        self.code
+    }
+
     /// The text.
-    pub message: Cow<'static, str>,
+    pub fn message(&self) -> &str {
+        &self.message
+    }
 }
 
 impl From<Error> for ApplyError {

@@ -148,7 +148,7 @@ pub(crate) fn apply(
         None => {
             // A request without a time has no answer here, but watchers may be told of it.
             let now = if request.time != 0 { request.time } else { context.unix_ns };
-            let mut store = shared.v2.write();
+            let mut store = shared.v2_mut();
             match run(&mut store, request, &path, &value, now) {
                 Some(result) => {
                     store.take_ops(&mut traces.ops);
@@ -208,7 +208,7 @@ fn run(
 
 /// Counts a change of the members.
 pub(crate) fn conf_changed(shared: &Shared, change: &Change, traces: &mut Effects) {
-    let mut store = shared.v2.write();
+    let mut store = shared.v2_mut();
     match change {
         Change::Add(new) => added(&mut store, new.id),
         Change::Update { id, .. } | Change::Promote(id) => updated(&mut store, *id),
@@ -219,7 +219,7 @@ pub(crate) fn conf_changed(shared: &Shared, change: &Change, traces: &mut Effect
 
 /// Counts a member that the other records have already.
 pub(crate) fn member_added(shared: &Shared, id: MemberId, traces: &mut Effects) {
-    let mut store = shared.v2.write();
+    let mut store = shared.v2_mut();
     added(&mut store, id);
     store.take_ops(&mut traces.ops);
 }
@@ -239,7 +239,7 @@ fn removed(store: &mut Store, id: MemberId) {
 
 /// Counts a change of what is set of a member or the cluster.
 pub(crate) fn cluster_changed(shared: &Shared, key: &str, traces: &mut Effects) {
-    let mut store = shared.v2.write();
+    let mut store = shared.v2_mut();
     store.outside(Action::Set, key);
     store.take_ops(&mut traces.ops);
 }
@@ -250,7 +250,7 @@ impl StateMachine {
     /// Returns the rows, which must be stored before anything else is applied.
     pub fn seed_v2(&mut self, saved: Option<Store>, entries: &[Entry]) -> Vec<Op> {
         let shared = self.shared();
-        let mut store = shared.v2.write();
+        let mut store = shared.v2_mut();
         let mut ops = Vec::new();
         if store.is_stored() {
             return ops;
@@ -331,11 +331,11 @@ mod tests {
         let mut member = Member::new();
         let normal = EntryType::EntryNormal;
         member.entry(normal, request("PUT", "/1/saved").to_entry());
-        let saved = member.shared.v2.read().save("{}");
+        let saved = member.shared.v2().save("{}");
         member.entry(normal, request("PUT", "/0/version").to_entry());
         member.entry(normal, request("POST", "/1/q").to_entry());
         member.entry(normal, request("DELETE", "/1/saved").to_entry());
-        let whole = member.shared.v2.read().save("{}");
+        let whole = member.shared.v2().save("{}");
         let later = Entry {
             index: 99,
             data: request("PUT", "/1/later").to_entry().into(),
@@ -343,14 +343,14 @@ mod tests {
         };
         let since: Vec<Entry> = member.log[1..].iter().cloned().chain([later]).collect();
 
-        *member.shared.v2.write() = Store::new();
+        *member.shared.v2_mut() = Store::new();
         let saved = Store::recover(saved.as_bytes()).unwrap();
         let ops = member.machine.seed_v2(Some(saved), &since);
         assert!(ops.len() > 3);
-        assert_eq!(member.shared.v2.read().save("{}"), whole);
+        assert_eq!(member.shared.v2().save("{}"), whole);
         // Once is enough.
         assert!(member.machine.seed_v2(None, &since).is_empty());
-        assert_eq!(member.shared.v2.read().save("{}"), whole);
+        assert_eq!(member.shared.v2().save("{}"), whole);
     }
 
     /// Bytes that etcd's own encoder makes of a request.

@@ -36,7 +36,7 @@ pub fn check_range_stream(request: &RangeRequest) -> Result<(), ApplyError> {
     check_range(request)?;
     let unsupported = |what: &str| {
         let message = format!("RangeStream does not support {what}").into();
-        Err(ApplyError { code: Code::Unimplemented, message })
+        Err(ApplyError::new(Code::Unimplemented, message))
     };
     let by_key = request.sort_target() == SortTarget::Key;
     let as_stored = match request.sort_order() {

@@ -177,9 +177,9 @@ impl Replay {
         }
         let shared = machine.shared();
         // They would read all values for hashes that nobody asks for here.
-        shared.store.hash_compactions(false);
+        shared.store().hash_compactions(false);
         let (index, term) = (base.index, base.term);
-        let revision = shared.store.revision();
+        let revision = shared.store().revision();
         let progress = Progress {
             index,
             term,
@@ -260,7 +260,7 @@ impl Replay {
 
     fn hash_at(&self, revision: i64) -> Result<HashKv, ReplayError> {
         let index = self.at.index;
-        self.shared.store.hash_kv(revision).map_err(|error| match error {
+        self.shared.store().hash_kv(revision).map_err(|error| match error {
             mvcc::ReadError::Storage(error) => ReplayError::Storage(error),
             other => ReplayError::Entry { index, what: other.to_string() },
         })
@@ -280,7 +280,7 @@ impl Replay {
         // Clocks decide nothing that is stored; leases have all of their time after a restore.
         let context = Context { now_ms: 0, has_waiter: false, size_in_use: 0, unix_ns };
         let applied = self.machine.apply(entry, context);
-        let revision = self.shared.store.revision();
+        let revision = self.shared.store().revision();
         self.window.append(applied.ops, (index, joint.term), revision);
         self.at = joint;
         let Progress { entries, .. } = self.progress;
@@ -296,7 +296,7 @@ impl Replay {
 
     /// Removes what compactions drop, all of it.
     fn compact(&mut self) -> Result<(), ReplayError> {
-        while self.shared.store.compacting().is_some() {
+        while self.shared.store().compacting().is_some() {
             // The first step waits for the mark of the compaction to be in the store.
             self.parts().flush()?;
             self.parts().compact(COMPACTION_BATCH)?;
@@ -317,7 +317,7 @@ impl Replay {
     fn compare(&mut self, expected: HashKv) -> Result<(), ReplayError> {
         let index = self.at.index;
         let kept =
-            self.shared.store.compact_revision().max(0).saturating_add(1)..self.progress.revision;
+            self.shared.store().compact_revision().max(0).saturating_add(1)..self.progress.revision;
         let found = match expected.revision {
             revision if revision == self.progress.revision => self.hash()?,
             revision if kept.contains(&revision) => self.hash_at(revision)?,
@@ -334,7 +334,7 @@ impl Replay {
     }
 
     fn parts(&self) -> Parts<'_> {
-        Parts { store: &self.shared.store, window: &self.window, backend: &*self.backend }
+        Parts { store: self.shared.store(), window: &self.window, backend: &*self.backend }
     }
 }
 

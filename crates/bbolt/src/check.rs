@@ -17,12 +17,12 @@ impl<S: Source> Db<S> {
     /// Reads every page and reports what is wrong, in the words of bbolt where it has them. Only a
     /// failure to read the source ends it early.
     pub fn check(&self, report: &mut dyn FnMut(String)) -> Result<(), Error> {
-        let pages = self.meta.high_water;
+        let pages = self.meta().high_water;
         let mut walk = Walk { db: self, reached: Pages::new(pages), freed: None, report };
         walk.reached.insert(0);
         walk.reached.insert(1);
         walk.freelist()?;
-        walk.tree(self.meta.root, 0)?;
+        walk.tree(self.meta().root, 0)?;
         let Walk { reached, freed, report, .. } = walk;
         // Without a freelist in the file, what is not reachable is free.
         let Some(freed) = freed else { return Ok(()) };
@@ -69,14 +69,14 @@ struct Walk<'d, S> {
 impl<S: Source> Walk<'_, S> {
     /// Reads the freelist in pieces: it may have as many ids as the file has pages.
     fn freelist(&mut self) -> Result<(), Error> {
-        let meta = &self.db.meta;
+        let meta = self.db.meta();
         if meta.freelist == NO_FREELIST {
             return Ok(());
         }
         let id = meta.freelist;
         let page_size = u64::from(meta.page_size);
         let mut bytes = [0; HEADER_BYTES + 8];
-        self.db.source.read_at(id * page_size, &mut bytes)?;
+        self.db.source().read_at(id * page_size, &mut bytes)?;
         let header = Header::decode(&bytes);
         let mut freed = Pages::new(meta.high_water);
         let pages = u64::from(header.overflow) + 1;
@@ -101,7 +101,7 @@ impl<S: Source> Walk<'_, S> {
         for start in (0..count).step_by(piece.len() / 8) {
             let some = (count - start).min(piece.len() as u64 / 8) as usize * 8;
             let at = id * page_size + first + start * 8;
-            self.db.source.read_at(at, &mut piece[..some])?;
+            self.db.source().read_at(at, &mut piece[..some])?;
             for free in piece[..some].chunks_exact(8).map(|bytes| u64_at(bytes, 0)) {
                 if free < 2 || free >= meta.high_water {
                     (self.report)(format!("page {free}: free page is out of bounds"));

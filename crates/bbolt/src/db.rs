@@ -13,8 +13,8 @@ const PAGE_SIZES: std::ops::RangeInclusive<u32> = 1 << 10..=1 << 24;
 /// A file that is open for reading. Nothing of it is kept in memory but the meta record.
 #[derive(Debug)]
 pub struct Db<S> {
-    pub(crate) source: S,
-    pub(crate) meta: Meta,
+    source: S,
+    meta: Meta,
 }
 
 impl<S: Source> Db<S> {
@@ -37,6 +37,11 @@ impl<S: Source> Db<S> {
     /// The meta record that counts.
     pub fn meta(&self) -> &Meta {
         &self.meta
+    }
+
+    /// The bytes of the file.
+    pub(crate) fn source(&self) -> &S {
+        &self.source
     }
 
     /// Bytes of all pages: what a copy of the file has.

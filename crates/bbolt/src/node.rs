@@ -27,14 +27,14 @@ pub(crate) struct Node {
 impl Node {
     /// Reads page `id` into the memory of `spare`.
     pub(crate) fn read<S: Source>(db: &Db<S>, id: u64, spare: Node) -> Result<Node, Error> {
-        let meta = &db.meta;
+        let meta = db.meta();
         let page_size = u64::from(meta.page_size);
         if id < 2 || id >= meta.high_water {
             return Err(corrupt(id, "out of bounds"));
         }
         let mut bytes = spare.bytes;
         bytes.resize(page_size as usize, 0);
-        db.source.read_at(id * page_size, &mut bytes)?;
+        db.source().read_at(id * page_size, &mut bytes)?;
         let header = Header::decode(&bytes);
         if header.id != id {
             return Err(corrupt(id, "the page has the id of another"));
@@ -49,7 +49,7 @@ impl Node {
                 return Err(corrupt(id, "the page is too large"));
             }
             bytes.resize(len as usize, 0);
-            db.source.read_at((id + 1) * page_size, &mut bytes[page_size as usize..])?;
+            db.source().read_at((id + 1) * page_size, &mut bytes[page_size as usize..])?;
         }
         Node::check(header, bytes)
     }

@@ -26,10 +26,8 @@ pub enum Code {
 /// Why a command failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The exit code.
-    pub code: u8,
-    /// What follows `Error: `; empty when all was said.
-    pub message: String,
+    code: u8,
+    message: String,
 }
 
 impl Failure {
@@ -64,6 +62,21 @@ impl Failure {
             eprintln!("Error: {self}");
         }
         ExitCode::from(self.code)
+    }
+
+    /// The failure with another exit code.
+    pub fn with_code(self, code: u8) -> Failure {
+        Failure { code, ..self }
+    }
+
+    /// The exit code.
+    pub fn code(&self) -> u8 {
+        self.code
+    }
+
+    /// The text after `Error: `; empty when all was said.
+    pub fn message(&self) -> &str {
+        &self.message
     }
 }
 

@@ -29,23 +29,15 @@ pub enum Kind {
 /// One flag.
 #[derive(Debug)]
 pub struct Flag {
-    /// Without dashes.
-    pub name: &'static str,
-    /// One letter, when there is one.
-    pub short: Option<char>,
-    /// The type of its value.
-    pub kind: Kind,
-    /// The default as it would be typed; empty for the zero value.
-    pub default: &'static str,
-    /// For the help.
-    pub help: &'static str,
-    /// Values to offer where the shell completes; any are allowed.
-    pub hints: &'static [&'static str],
+    name: &'static str,
+    short: Option<char>,
+    kind: Kind,
+    default: &'static str,
+    help: &'static str,
+    hints: &'static [&'static str],
     /// The value of the flag alone, when it may stand without one; a value then follows `=`.
-    pub alone: Option<&'static str>,
-    /// Other names. Help shows them where Go's own dialect is spoken; for cobra they are those of other
-    /// tools and releases, which are understood and not shown.
-    pub others: &'static [&'static str],
+    alone: Option<&'static str>,
+    others: &'static [&'static str],
 }
 
 impl Flag {
@@ -136,6 +128,42 @@ impl Flag {
             Some(short) => format!("-{short}, --{}", self.name),
             None => format!("--{}", self.name),
         }
+    }
+
+    /// Without dashes.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// One letter, when there is one.
+    pub(crate) fn letter(&self) -> Option<char> {
+        self.short
+    }
+
+    /// The type of its value.
+    pub fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// The default as it would be typed; empty for the zero value.
+    pub fn default_text(&self) -> &'static str {
+        self.default
+    }
+
+    /// For the help.
+    pub fn help(&self) -> &'static str {
+        self.help
+    }
+
+    /// Values to offer where the shell completes; any are allowed.
+    pub fn offered(&self) -> &'static [&'static str] {
+        self.hints
+    }
+
+    /// Other names. Help shows them where Go's own dialect is spoken; for cobra they are those of other
+    /// tools and releases, which are understood and not shown.
+    pub fn other_names(&self) -> &'static [&'static str] {
+        self.others
     }
 }
 

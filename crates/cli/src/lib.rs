@@ -78,30 +78,21 @@ pub type Forward = fn(Vec<Vec<u8>>) -> ExitCode;
 
 /// One command. [`Command::BASE`] has the rest of what most leave alone.
 pub struct Command<R: 'static = Outcome> {
-    /// Name and arguments: `get [options] <key> [range_end]`.
-    pub usage: &'static str,
-    /// One line for lists of commands.
-    pub short: &'static str,
-    /// For the command's own help; empty when `short` will do.
-    pub long: &'static str,
+    usage: &'static str,
+    short: &'static str,
+    long: &'static str,
     /// Examples for the help.
-    pub example: &'static str,
-    /// The heading at the root.
-    pub group: Option<Group>,
-    /// Flags of this command.
-    pub flags: &'static [Flag],
-    /// Flags of this command and all below it.
-    pub persistent: &'static [Flag],
-    /// Commands below it.
-    pub children: &'static [&'static Command<R>],
-    /// What it does; none when it only has children.
-    pub run: Option<fn(&Invocation<R>) -> R>,
-    /// What takes all its words as they stand, flags included, instead of `run`.
-    pub forward: Option<Forward>,
+    example: &'static str,
+    group: Option<Group>,
+    flags: &'static [Flag],
+    persistent: &'static [Flag],
+    children: &'static [&'static Command<R>],
+    run: Option<fn(&Invocation<R>) -> R>,
+    forward: Option<Forward>,
     /// The only words that its single argument may be; empty for any arguments.
-    pub choices: &'static [&'static str],
+    choices: &'static [&'static str],
     /// Whether the flags of this command stay out of the help: another command lists them.
-    pub flags_apart: bool,
+    flags_apart: bool,
 }
 
 impl<R> Command<R> {
@@ -120,6 +111,11 @@ impl<R> Command<R> {
         choices: &[],
         flags_apart: false,
     };
+
+    /// A command that has only its texts so far.
+    pub const fn named(usage: &'static str, short: &'static str) -> Command<R> {
+        Command { usage, short, ..Command::BASE }
+    }
 
     /// A command that does something.
     pub const fn new(
@@ -173,18 +169,74 @@ impl<R> Command<R> {
     pub fn name(&self) -> &'static str {
         self.usage.split(' ').next().unwrap_or(self.usage)
     }
+
+    /// The command with its function.
+    pub const fn runs(self, run: fn(&Invocation<R>) -> R) -> Command<R> {
+        Command { run: Some(run), ..self }
+    }
+
+    /// The command with its words passed on to another tool.
+    pub const fn forwards(self, forward: Forward) -> Command<R> {
+        Command { forward: Some(forward), ..self }
+    }
+
+    /// The command with its flags left out of the help.
+    pub const fn flags_apart(self) -> Command<R> {
+        Command { flags_apart: true, ..self }
+    }
+
+    /// Name and arguments: `get [options] <key> [range_end]`.
+    pub fn usage(&self) -> &'static str {
+        self.usage
+    }
+
+    /// One line for lists of commands.
+    pub fn short(&self) -> &'static str {
+        self.short
+    }
+
+    /// For the command's own help; empty when `short` will do.
+    pub fn long_text(&self) -> &'static str {
+        self.long
+    }
+
+    /// The heading at the root.
+    pub fn heading(&self) -> Option<Group> {
+        self.group
+    }
+
+    /// Flags of this command.
+    pub fn own_flags(&self) -> &'static [Flag] {
+        self.flags
+    }
+
+    /// Flags of this command and all below it.
+    pub fn persistent_flags(&self) -> &'static [Flag] {
+        self.persistent
+    }
+
+    /// Commands below it.
+    pub fn children(&self) -> &'static [&'static Command<R>] {
+        self.children
+    }
+
+    /// Its function; none when it only has children.
+    pub fn run(&self) -> Option<fn(&Invocation<R>) -> R> {
+        self.run
+    }
+
+    /// The function that takes all its words as they stand, flags included, instead of `run`.
+    pub fn forward(&self) -> Option<Forward> {
+        self.forward
+    }
 }
 
 /// A command line that was understood.
 pub struct Invocation<R: 'static = Outcome> {
-    /// From the root to the command.
-    pub path: Vec<&'static Command<R>>,
-    /// Values of the flags, the root's included.
-    pub flags: Flags,
-    /// Arguments without flags.
-    pub args: Vec<Vec<u8>>,
-    /// How many of the arguments stood before `--`, if it was given.
-    pub before_dash: Option<usize>,
+    path: Vec<&'static Command<R>>,
+    flags: Flags,
+    args: Vec<Vec<u8>>,
+    before_dash: Option<usize>,
 }
 
 impl<R> Invocation<R> {
@@ -196,6 +248,32 @@ impl<R> Invocation<R> {
     /// An argument as text.
     pub fn arg(&self, at: usize) -> String {
         String::from_utf8_lossy(&self.args[at]).into_owned()
+    }
+
+    /// Joins a line in Go's own dialect with the flags that stood before its command.
+    pub fn of_go(path: Vec<&'static Command<R>>, mut flags: Flags, parsed: go::Parsed) -> Self {
+        flags.join(parsed.flags);
+        Invocation { path, flags, args: parsed.args, before_dash: parsed.before_dash }
+    }
+
+    /// From the root to the command.
+    pub fn path(&self) -> &[&'static Command<R>] {
+        &self.path
+    }
+
+    /// Values of the flags, the root's included.
+    pub fn flags(&self) -> &Flags {
+        &self.flags
+    }
+
+    /// Arguments without flags.
+    pub fn args(&self) -> &[Vec<u8>] {
+        &self.args
+    }
+
+    /// How many of the arguments stood before `--`, if it was given.
+    pub fn before_dash(&self) -> Option<usize> {
+        self.before_dash
     }
 }
 
@@ -230,5 +308,5 @@ pub fn flag_without_dashes<R>(invocation: &Invocation<R>) -> Option<String> {
     let name = text.split('=').next().unwrap_or(&text);
     let flag = invocation.flags.find(name)?;
     Some(format!("{:?} is ignored: did you mean --{text}?", words.join(" ")))
-        .filter(|_| flag.name != "help")
+        .filter(|_| flag.name() != "help")
 }

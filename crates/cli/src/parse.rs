@@ -86,7 +86,8 @@ fn set_long(
 }
 
 fn unknown(name: &str, flags: &Flags) -> String {
-    let meant = flags.similar(name).map(|flag: &Flag| format!(" (did you mean --{}?)", flag.name));
+    let meant =
+        flags.similar(name).map(|flag: &Flag| format!(" (did you mean --{}?)", flag.name()));
     format!("unknown flag: --{name}{}", meant.unwrap_or_default())
 }
 /// One or more one-letter flags in one word; the last may have its value in it.

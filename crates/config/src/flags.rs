@@ -57,6 +57,13 @@ pub(crate) fn is_certificate(flag: &Flag) -> bool {
     tables.into_iter().flatten().any(|row| row.name == flag.name)
 }
 
+impl Config {
+    /// Sets one flag, named without dashes. The whole is not checked again.
+    pub fn set(&mut self, flag: &str, value: impl ToString) -> Result<(), String> {
+        find(flag).ok_or_else(|| format!("no flag --{flag}"))?.set(self, &value.to_string())
+    }
+}
+
 impl Flag {
     /// Whether the flag may stand alone, meaning `true`.
     pub(crate) fn is_bool(&self) -> bool {

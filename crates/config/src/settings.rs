@@ -4,8 +4,11 @@
 //! `Config::default()` is the server without any flag. A field holds what was asked for; where etcd
 //! reads zero as "the usual value", a method gives the value meant.
 
+mod sections;
+
 use gotext::duration::GoDuration;
 
+pub use self::sections::{DiscoveryConfig, LogConfig, TlsConfig, TracingConfig};
 use crate::gates::FeatureGates;
 use crate::url::Url;
 use crate::urls::UrlList;
@@ -23,432 +26,204 @@ pub(crate) const DEFAULT_ROTATION: &str = "{\"maxsize\": 100, \"maxage\": 0, \"m
 pub(crate) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 pub(crate) const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";
 
-/// The configuration of one server.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Config {
+/// Makes [`Config`] of rows `access name: type = default;`. Only this crate fills the fields. Others get a
+/// method that returns the value (`copy`) or a reference (`lend`), or none (`keep`).
+macro_rules! settings {
+    (@keep $($row:tt)*) => {};
+    (@copy $(#[$doc:meta])* $name:ident $type:ty) => {
+        $(#[$doc])* pub fn $name(&self) -> $type { self.$name }
+    };
+    (@lend $(#[$doc:meta])* $name:ident $type:ty) => {
+        $(#[$doc])* pub fn $name(&self) -> &$type { &self.$name }
+    };
+    ($($(#[$doc:meta])* $access:ident $name:ident: $type:ty = $default:expr;)*) => {
+        /// The configuration of one server.
+        #[derive(Clone, Debug, PartialEq)]
+        pub struct Config { $(pub(crate) $name: $type,)* }
+
+        impl Default for Config {
+            fn default() -> Config { Config { $($name: $default,)* } }
+        }
+
+        impl Config { $(settings!(@$access $(#[$doc])* $name $type);)* }
+    };
+}
+
+settings! {
     /// `--name`: the member's name.
-    pub name: String,
+    lend name: String = DEFAULT_NAME.into();
     /// `--data-dir`. Never empty once [`crate::parse`] has returned: `${name}.etcd` by default.
-    pub data_dir: String,
+    lend data_dir: String = String::new();
     /// `--wal-dir`: another directory for the raft log; empty for `<data-dir>/member/wal`.
-    pub wal_dir: String,
+    lend wal_dir: String = String::new();
     /// `--snapshot-count`: applied entries between snapshots.
-    pub snapshot_count: u64,
+    copy snapshot_count: u64 = 10_000;
     /// `--snapshot-catchup-entries`: log entries kept for slow followers.
-    pub snapshot_catchup_entries: u64,
+    copy snapshot_catchup_entries: u64 = 5_000;
     /// `--max-snapshots`: snapshot files kept.
-    pub max_snapshots: u64,
+    copy max_snapshots: u64 = 5;
     /// `--max-wals`: segment files kept.
-    pub max_wals: u64,
+    copy max_wals: u64 = 5;
     /// `--heartbeat-interval`: milliseconds of a raft tick.
-    pub heartbeat_interval_ms: u64,
+    copy heartbeat_interval_ms: u64 = 100;
     /// `--election-timeout`: milliseconds without a leader until an election.
-    pub election_timeout_ms: u64,
+    copy election_timeout_ms: u64 = 1_000;
     /// `--initial-election-tick-advance`.
-    pub initial_election_tick_advance: bool,
+    copy initial_election_tick_advance: bool = true;
     /// `--listen-peer-urls`.
-    pub listen_peer_urls: UrlList,
+    lend listen_peer_urls: UrlList = one_url(DEFAULT_PEER_URL);
     /// `--listen-client-urls`.
-    pub listen_client_urls: UrlList,
+    lend listen_client_urls: UrlList = one_url(DEFAULT_CLIENT_URL);
     /// `--listen-client-http-urls`: when not empty, the client URLs serve gRPC only.
-    pub listen_client_http_urls: UrlList,
+    lend listen_client_http_urls: UrlList = UrlList::default();
     /// `--listen-metrics-urls`: further listeners for metrics and health.
-    pub listen_metrics_urls: UrlList,
+    lend listen_metrics_urls: UrlList = UrlList::default();
     /// `--initial-advertise-peer-urls`.
-    pub initial_advertise_peer_urls: UrlList,
+    lend initial_advertise_peer_urls: UrlList = one_url(DEFAULT_PEER_URL);
     /// `--advertise-client-urls`.
-    pub advertise_client_urls: UrlList,
+    lend advertise_client_urls: UrlList = one_url(DEFAULT_CLIENT_URL);
     /// `--memory-mlock`.
-    pub memory_mlock: bool,
+    copy memory_mlock: bool = false;
     /// `--quota-backend-bytes` as given; [`Config::quota_bytes`] is its meaning.
-    pub quota_backend_bytes: i64,
+    copy quota_backend_bytes: i64 = 0;
     /// `--backend-bbolt-freelist-type`.
-    pub backend_freelist_type: String,
+    lend backend_freelist_type: String = String::new();
     /// `--backend-batch-interval` as given.
-    pub backend_batch_interval: GoDuration,
+    copy backend_batch_interval: GoDuration = GoDuration::ZERO;
     /// `--backend-batch-limit` as given.
-    pub backend_batch_limit: i64,
+    copy backend_batch_limit: i64 = 0;
     /// `--max-txn-ops`: operations in each list of a transaction.
-    pub max_txn_ops: u64,
+    copy max_txn_ops: u64 = 128;
     /// `--max-request-bytes`: the largest proposal.
-    pub max_request_bytes: u64,
+    copy max_request_bytes: u64 = 1_572_864;
     /// `--max-concurrent-streams` of one client connection.
-    pub max_concurrent_streams: u32,
+    copy max_concurrent_streams: u32 = u32::MAX;
     /// `--grpc-keepalive-min-time` between pings of a client.
-    pub grpc_keepalive_min_time: GoDuration,
+    copy grpc_keepalive_min_time: GoDuration = GoDuration::from_secs(5);
     /// `--grpc-keepalive-interval` of the server's pings; zero is off.
-    pub grpc_keepalive_interval: GoDuration,
+    copy grpc_keepalive_interval: GoDuration = GoDuration::from_secs(2 * 60 * 60);
     /// `--grpc-keepalive-timeout` for the answer to a ping; zero is off.
-    pub grpc_keepalive_timeout: GoDuration,
+    copy grpc_keepalive_timeout: GoDuration = GoDuration::from_secs(20);
     /// `--socket-reuse-port`: SO_REUSEPORT on listeners.
-    pub socket_reuse_port: bool,
+    copy socket_reuse_port: bool = false;
     /// `--socket-reuse-address`: SO_REUSEADDR on listeners.
-    pub socket_reuse_address: bool,
+    copy socket_reuse_address: bool = false;
     /// `--raft-read-timeout` of a peer connection; at least 5 s.
-    pub raft_read_timeout: GoDuration,
+    copy raft_read_timeout: GoDuration = GoDuration::from_secs(5);
     /// `--raft-write-timeout` of a peer connection; at least 5 s.
-    pub raft_write_timeout: GoDuration,
+    copy raft_write_timeout: GoDuration = GoDuration::from_secs(5);
     /// `--enable-grpc-gateway`: the JSON gateway below `/v3/`.
-    pub enable_grpc_gateway: bool,
+    copy enable_grpc_gateway: bool = true;
     /// `--feature-gates`.
-    pub feature_gates: FeatureGates,
+    lend feature_gates: FeatureGates = FeatureGates::default();
     /// `--initial-cluster` as given; see [`Config::initial_members`].
-    pub initial_cluster: String,
+    lend initial_cluster: String = format!("{DEFAULT_NAME}={DEFAULT_PEER_URL}");
     /// `--initial-cluster-state`: `new` or `existing`.
-    pub initial_cluster_state: String,
+    lend initial_cluster_state: String = "new".into();
     /// `--initial-cluster-token`.
-    pub initial_cluster_token: String,
+    lend initial_cluster_token: String = "etcd-cluster".into();
     /// The `--discovery-*` flags.
-    pub discovery: DiscoveryConfig,
+    lend discovery: DiscoveryConfig = DiscoveryConfig::default();
     /// `--enable-v2`.
-    pub enable_v2: bool,
+    copy enable_v2: bool = false;
     /// `--strict-reconfig-check`.
-    pub strict_reconfig_check: bool,
+    copy strict_reconfig_check: bool = true;
     /// `--pre-vote`.
-    pub pre_vote: bool,
+    copy pre_vote: bool = true;
     /// `--auto-compaction-mode`: `periodic` or `revision`.
-    pub auto_compaction_mode: String,
+    lend auto_compaction_mode: String = "periodic".into();
     /// `--auto-compaction-retention` as given; see [`Config::auto_compaction_retention`].
-    pub auto_compaction_retention: String,
+    keep auto_compaction_retention: String = "0".into();
     /// `--max-learners`.
-    pub max_learners: i64,
+    copy max_learners: i64 = 1;
     /// `--autopilot`.
-    pub autopilot: bool,
+    copy autopilot: bool = false;
     /// `--autopilot-dead-after`.
-    pub autopilot_dead_after: GoDuration,
+    copy autopilot_dead_after: GoDuration = GoDuration::from_secs(5 * 60);
     /// `--autopilot-start-within`.
-    pub autopilot_start_within: GoDuration,
+    copy autopilot_start_within: GoDuration = GoDuration::from_secs(10 * 60);
     /// `--autopilot-permanent-learners`.
-    pub autopilot_permanent_learners: Vec<String>,
+    lend autopilot_permanent_learners: Vec<String> = Vec::new();
     /// TLS of the client listeners.
-    pub client_tls: TlsConfig,
+    lend client_tls: TlsConfig = TlsConfig::default();
     /// TLS between members.
-    pub peer_tls: TlsConfig,
+    lend peer_tls: TlsConfig = TlsConfig::default();
     /// `--self-signed-cert-validity` in years.
-    pub self_signed_cert_validity: u64,
+    copy self_signed_cert_validity: u64 = 1;
     /// `--cipher-suites`.
-    pub cipher_suites: Vec<String>,
+    lend cipher_suites: Vec<String> = Vec::new();
     /// `--tls-min-version`.
-    pub tls_min_version: String,
+    lend tls_min_version: String = "TLS1.2".into();
     /// `--tls-max-version`.
-    pub tls_max_version: String,
+    lend tls_max_version: String = String::new();
     /// `--cors`: origins allowed; `*` for all.
-    pub cors: UrlList,
+    lend cors: UrlList = UrlList::of_value("*");
     /// `--host-whitelist`: values of the Host header allowed; `*` for all.
-    pub host_whitelist: Vec<String>,
+    lend host_whitelist: Vec<String> = vec!["*".into()];
     /// `--auth-token`.
-    pub auth_token: String,
+    lend auth_token: String = "simple".into();
     /// `--bcrypt-cost`.
-    pub bcrypt_cost: u64,
+    copy bcrypt_cost: u64 = 10;
     /// `--auth-token-ttl` in seconds.
-    pub auth_token_ttl: u64,
+    copy auth_token_ttl: u64 = 300;
     /// `--watch-needs-right`.
-    pub watch_needs_right: bool,
+    copy watch_needs_right: bool = false;
     /// `--enable-pprof`.
-    pub enable_pprof: bool,
+    copy enable_pprof: bool = false;
     /// `--metrics`: `basic` or `extensive`.
-    pub metrics: String,
+    lend metrics: String = "basic".into();
     /// Everything about the log.
-    pub log: LogConfig,
+    lend log: LogConfig = LogConfig::default();
     /// `--warning-unary-request-duration`: a slower request is logged.
-    pub warning_unary_request_duration: GoDuration,
+    copy warning_unary_request_duration: GoDuration = GoDuration::from_millis(300);
     /// `--warning-apply-duration`: a slower apply is logged.
-    pub warning_apply_duration: GoDuration,
+    copy warning_apply_duration: GoDuration = GoDuration::from_millis(100);
     /// The `--distributed-tracing-*` flags.
-    pub tracing: TracingConfig,
+    lend tracing: TracingConfig = TracingConfig::default();
     /// `--corrupt-check-time`; zero is off.
-    pub corrupt_check_time: GoDuration,
+    copy corrupt_check_time: GoDuration = GoDuration::ZERO;
     /// `--compact-hash-check-time`.
-    pub compact_hash_check_time: GoDuration,
+    copy compact_hash_check_time: GoDuration = GoDuration::from_secs(60);
     /// `--self-heal`.
-    pub self_heal: bool,
+    copy self_heal: bool = false;
     /// `--scrub-interval`; zero is off.
-    pub scrub_interval: GoDuration,
+    copy scrub_interval: GoDuration = GoDuration::from_secs(24 * 3600);
     /// `--backup-url`; empty for no backup.
-    pub backup_url: String,
+    lend backup_url: String = String::new();
     /// `--backup-encryption-key`; empty for none.
-    pub backup_encryption_key: String,
+    lend backup_encryption_key: String = String::new();
     /// `--backup-log-limit` in bytes.
-    pub backup_log_limit: u64,
+    copy backup_log_limit: u64 = 4 << 30;
     /// `--backup-keep`.
-    pub backup_keep: GoDuration,
+    copy backup_keep: GoDuration = GoDuration::from_secs(7 * 24 * 3600);
     /// `--backup-keep-daily` in days.
-    pub backup_keep_daily: u64,
+    copy backup_keep_daily: u64 = 30;
     /// `--backup-verify-interval`.
-    pub backup_verify_interval: GoDuration,
+    copy backup_verify_interval: GoDuration = GoDuration::from_secs(24 * 3600);
     /// `--compaction-batch-limit` as given.
-    pub compaction_batch_limit: i64,
+    copy compaction_batch_limit: i64 = 0;
     /// `--compaction-sleep-interval` as given.
-    pub compaction_sleep_interval: GoDuration,
+    copy compaction_sleep_interval: GoDuration = GoDuration::ZERO;
     /// `--watch-progress-notify-interval` as given.
-    pub watch_progress_notify_interval: GoDuration,
+    copy watch_progress_notify_interval: GoDuration = GoDuration::ZERO;
     /// `--downgrade-check-time`.
-    pub downgrade_check_time: GoDuration,
+    copy downgrade_check_time: GoDuration = GoDuration::from_secs(5);
     /// `--bootstrap-defrag-threshold-megabytes`.
-    pub bootstrap_defrag_threshold_megabytes: u64,
+    copy bootstrap_defrag_threshold_megabytes: u64 = 0;
     /// `--auto-defrag-percent`; zero is off.
-    pub auto_defrag_percent: u64,
+    copy auto_defrag_percent: u64 = 50;
     /// `--auto-defrag-delay`.
-    pub auto_defrag_delay: GoDuration,
+    copy auto_defrag_delay: GoDuration = GoDuration::from_secs(600);
     /// `--disk-stall-timeout`; zero is off.
-    pub disk_stall_timeout: GoDuration,
+    copy disk_stall_timeout: GoDuration = GoDuration::ZERO;
     /// `--force-new-cluster`.
-    pub force_new_cluster: bool,
+    copy force_new_cluster: bool = false;
     /// `--unsafe-no-fsync`.
-    pub unsafe_no_fsync: bool,
-    pub(crate) discovery_fallback: String,
-    pub(crate) v2_deprecation: Vec<String>,
-    pub(crate) config_file: String,
-    pub(crate) print_version: bool,
-}
-
-/// The `--discovery-*` flags and `discovery-config` of the file.
-#[derive(Clone, Debug, PartialEq)]
-pub struct DiscoveryConfig {
-    /// `--discovery-token`.
-    pub token: String,
-    /// `--discovery-endpoints`.
-    pub endpoints: Vec<String>,
-    /// `--discovery-dial-timeout`.
-    pub dial_timeout: GoDuration,
-    /// `--discovery-request-timeout`.
-    pub request_timeout: GoDuration,
-    /// `--discovery-keepalive-time`.
-    pub keepalive_time: GoDuration,
-    /// `--discovery-keepalive-timeout`.
-    pub keepalive_timeout: GoDuration,
-    /// `--discovery-insecure-transport`.
-    pub insecure_transport: bool,
-    /// `--discovery-insecure-skip-tls-verify`.
-    pub insecure_skip_tls_verify: bool,
-    /// `--discovery-cert`.
-    pub cert: String,
-    /// `--discovery-key`.
-    pub key: String,
-    /// `--discovery-cacert`.
-    pub cacert: String,
-    /// `--discovery-user`.
-    pub user: String,
-    /// `--discovery-password`.
-    pub password: String,
-    /// `--discovery-srv`: a DNS domain.
-    pub srv: String,
-    /// `--discovery-srv-name`: a suffix of the service's name.
-    pub srv_name: String,
-    /// `discovery-config.client.max-request-bytes` of the file.
-    pub max_request_bytes: i64,
-    /// `discovery-config.client.max-recv-bytes` of the file.
-    pub max_recv_bytes: i64,
-    /// `discovery-config.client.secure.server-name` of the file.
-    pub server_name: String,
-    /// `discovery-config.client.auth.token` of the file.
-    pub auth_token: String,
-}
-
-/// Certificates of one side: clients or peers.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct TlsConfig {
-    /// The server's certificate.
-    pub cert_file: String,
-    /// Its key.
-    pub key_file: String,
-    /// The certificate for connections that this server opens.
-    pub client_cert_file: String,
-    /// Its key.
-    pub client_key_file: String,
-    /// Whether a client must show a certificate.
-    pub client_cert_auth: bool,
-    /// The authority that signs the other side's certificates.
-    pub trusted_ca_file: String,
-    /// The list of revoked certificates.
-    pub crl_file: String,
-    /// The common names allowed.
-    pub allowed_cn: Vec<String>,
-    /// The host names allowed.
-    pub allowed_hostname: Vec<String>,
-    /// Whether to make a certificate at start.
-    pub auto_tls: bool,
-    /// Whether to accept a client certificate from another address than it names.
-    pub skip_client_san_verification: bool,
-}
-
-/// The `--log-*` flags.
-#[derive(Clone, Debug, PartialEq)]
-pub struct LogConfig {
-    /// `--logger`: only `zap`.
-    pub logger: String,
-    /// `--log-level`.
-    pub level: String,
-    /// `--log-format`: `json` or `console`.
-    pub format: String,
-    /// `--log-outputs`.
-    pub outputs: Vec<String>,
-    /// `--enable-log-rotation`.
-    pub rotation: bool,
-    /// `--log-rotation-config-json`.
-    pub rotation_json: String,
-}
-
-/// The `--distributed-tracing-*` flags.
-#[derive(Clone, Debug, PartialEq)]
-pub struct TracingConfig {
-    /// `--enable-distributed-tracing`.
-    pub enabled: bool,
-    /// `--distributed-tracing-address`.
-    pub address: String,
-    /// `--distributed-tracing-service-name`.
-    pub service_name: String,
-    /// `--distributed-tracing-instance-id`.
-    pub instance_id: String,
-    /// `--distributed-tracing-sampling-rate` per million.
-    pub sampling_rate: i64,
-}
-
-impl Default for Config {
-    fn default() -> Config {
-        Config {
-            name: DEFAULT_NAME.into(),
-            data_dir: String::new(),
-            wal_dir: String::new(),
-            snapshot_count: 10_000,
-            snapshot_catchup_entries: 5_000,
-            max_snapshots: 5,
-            max_wals: 5,
-            heartbeat_interval_ms: 100,
-            election_timeout_ms: 1_000,
-            initial_election_tick_advance: true,
-            listen_peer_urls: one_url(DEFAULT_PEER_URL),
-            listen_client_urls: one_url(DEFAULT_CLIENT_URL),
-            listen_client_http_urls: UrlList::default(),
-            listen_metrics_urls: UrlList::default(),
-            initial_advertise_peer_urls: one_url(DEFAULT_PEER_URL),
-            advertise_client_urls: one_url(DEFAULT_CLIENT_URL),
-            memory_mlock: false,
-            quota_backend_bytes: 0,
-            backend_freelist_type: String::new(),
-            backend_batch_interval: GoDuration::ZERO,
-            backend_batch_limit: 0,
-            max_txn_ops: 128,
-            max_request_bytes: 1_572_864,
-            max_concurrent_streams: u32::MAX,
-            grpc_keepalive_min_time: GoDuration::from_secs(5),
-            grpc_keepalive_interval: GoDuration::from_secs(2 * 60 * 60),
-            grpc_keepalive_timeout: GoDuration::from_secs(20),
-            socket_reuse_port: false,
-            socket_reuse_address: false,
-            raft_read_timeout: GoDuration::from_secs(5),
-            raft_write_timeout: GoDuration::from_secs(5),
-            enable_grpc_gateway: true,
-            feature_gates: FeatureGates::default(),
-            initial_cluster: format!("{DEFAULT_NAME}={DEFAULT_PEER_URL}"),
-            initial_cluster_state: "new".into(),
-            initial_cluster_token: "etcd-cluster".into(),
-            discovery: DiscoveryConfig::default(),
-            enable_v2: false,
-            strict_reconfig_check: true,
-            pre_vote: true,
-            auto_compaction_mode: "periodic".into(),
-            auto_compaction_retention: "0".into(),
-            max_learners: 1,
-            autopilot: false,
-            autopilot_dead_after: GoDuration::from_secs(5 * 60),
-            autopilot_start_within: GoDuration::from_secs(10 * 60),
-            autopilot_permanent_learners: Vec::new(),
-            client_tls: TlsConfig::default(),
-            peer_tls: TlsConfig::default(),
-            self_signed_cert_validity: 1,
-            cipher_suites: Vec::new(),
-            tls_min_version: "TLS1.2".into(),
-            tls_max_version: String::new(),
-            cors: UrlList::of_value("*"),
-            host_whitelist: vec!["*".into()],
-            auth_token: "simple".into(),
-            bcrypt_cost: 10,
-            auth_token_ttl: 300,
-            watch_needs_right: false,
-            enable_pprof: false,
-            metrics: "basic".into(),
-            log: LogConfig::default(),
-            warning_unary_request_duration: GoDuration::from_millis(300),
-            warning_apply_duration: GoDuration::from_millis(100),
-            tracing: TracingConfig::default(),
-            corrupt_check_time: GoDuration::ZERO,
-            compact_hash_check_time: GoDuration::from_secs(60),
-            self_heal: false,
-            scrub_interval: GoDuration::from_secs(24 * 3600),
-            backup_url: String::new(),
-            backup_encryption_key: String::new(),
-            backup_log_limit: 4 << 30,
-            backup_keep: GoDuration::from_secs(7 * 24 * 3600),
-            backup_keep_daily: 30,
-            backup_verify_interval: GoDuration::from_secs(24 * 3600),
-            compaction_batch_limit: 0,
-            compaction_sleep_interval: GoDuration::ZERO,
-            watch_progress_notify_interval: GoDuration::ZERO,
-            downgrade_check_time: GoDuration::from_secs(5),
-            bootstrap_defrag_threshold_megabytes: 0,
-            auto_defrag_percent: 50,
-            auto_defrag_delay: GoDuration::from_secs(600),
-            disk_stall_timeout: GoDuration::ZERO,
-            force_new_cluster: false,
-            unsafe_no_fsync: false,
-            discovery_fallback: "exit".into(),
-            v2_deprecation: Vec::new(),
-            config_file: String::new(),
-            print_version: false,
-        }
-    }
-}
-
-impl Default for DiscoveryConfig {
-    fn default() -> DiscoveryConfig {
-        DiscoveryConfig {
-            token: String::new(),
-            endpoints: Vec::new(),
-            dial_timeout: GoDuration::from_secs(2),
-            request_timeout: GoDuration::from_secs(5),
-            keepalive_time: GoDuration::from_secs(2),
-            keepalive_timeout: GoDuration::from_secs(6),
-            insecure_transport: true,
-            insecure_skip_tls_verify: false,
-            cert: String::new(),
-            key: String::new(),
-            cacert: String::new(),
-            user: String::new(),
-            password: String::new(),
-            srv: String::new(),
-            srv_name: String::new(),
-            max_request_bytes: 0,
-            max_recv_bytes: 0,
-            server_name: String::new(),
-            auth_token: String::new(),
-        }
-    }
-}
-
-impl Default for LogConfig {
-    fn default() -> LogConfig {
-        LogConfig {
-            logger: "zap".into(),
-            level: "info".into(),
-            format: "json".into(),
-            outputs: vec!["default".into()],
-            rotation: false,
-            rotation_json: DEFAULT_ROTATION.into(),
-        }
-    }
-}
-
-impl Default for TracingConfig {
-    fn default() -> TracingConfig {
-        TracingConfig {
-            enabled: false,
-            address: "localhost:4317".into(),
-            service_name: "etcd".into(),
-            instance_id: String::new(),
-            sampling_rate: 0,
-        }
-    }
+    copy unsafe_no_fsync: bool = false;
+    keep discovery_fallback: String = "exit".into();
+    keep v2_deprecation: Vec<String> = Vec::new();
+    keep config_file: String = String::new();
+    keep print_version: bool = false;
 }
 
 impl Config {

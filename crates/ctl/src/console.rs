@@ -45,11 +45,11 @@ fn connect(runtime: &Runtime, sh: &sh::Shell) -> Result<(View, Rc<dyn Etcdctl>),
     variables.retain(|(_, value)| !value.is_empty());
     variables.extend(of_kubeadm(&variables, Path::new(KUBEADM_FOLDER)).unwrap_or_default());
     let words = variables.iter().filter_map(|(name, value)| {
-        let flag = FLAGS.iter().find(|flag| variable(flag.name) == *name)?;
-        Some(format!("--{}={value}", flag.name).into_bytes())
+        let flag = FLAGS.iter().find(|flag| variable(flag.name()) == *name)?;
+        Some(format!("--{}={value}", flag.name()).into_bytes())
     });
     let words: Vec<_> = words.collect();
-    let flags = cli::parse(vec![&ROOT], &words).map_err(Failure::bad_args)?.flags;
+    let flags = cli::parse(vec![&ROOT], &words).map_err(Failure::bad_args)?.flags().clone();
     let client = runtime.block_on(Client::new(Spec::from_flags(&flags)?.config()?))?;
     let keys = Keyspace { client, timeout: flags.duration("command-timeout"), revision: 0 };
     let view = View { keys, look: Look { screen: Screen::stdout(), json: false } };

@@ -21,12 +21,9 @@ use crate::{
 
 /// One command at work.
 pub(crate) struct Session {
-    /// The flags, with those that the environment sets.
-    pub(crate) flags: Flags,
-    /// What the flags say of the cluster.
-    pub(crate) spec: Spec,
-    /// The output format.
-    pub(crate) format: Format,
+    flags: Flags,
+    spec: Spec,
+    format: Format,
     runtime: Runtime,
 }
 
@@ -43,12 +40,12 @@ impl Session {
     }
 
     fn open_on(invocation: &Invocation, runtime: &mut Builder) -> Result<Session, Failure> {
-        let mut flags = invocation.flags.clone();
+        let mut flags = invocation.flags().clone();
         global::apply_environment(&mut flags, invocation.command().name() == "watch")?;
         let debug = flags.bool("debug");
         if debug {
             for (flag, _) in flags.inherited() {
-                eprintln!("{}={}", global::variable(flag.name), flags.shown(flag.name));
+                eprintln!("{}={}", global::variable(flag.name()), flags.shown(flag.name()));
             }
         }
         log::install(debug);
@@ -110,6 +107,21 @@ impl Session {
     /// Prints that something was done: `text` for people, the header of the answer for programs.
     pub(crate) fn done(&self, header: Option<ResponseHeader>, text: impl Into<Vec<u8>>) -> Outcome {
         self.print(&Answer::Done { text: text.into(), header })
+    }
+
+    /// The flags, with those that the environment sets.
+    pub(crate) fn flags(&self) -> &Flags {
+        &self.flags
+    }
+
+    /// The cluster, as the flags describe it.
+    pub(crate) fn spec(&self) -> &Spec {
+        &self.spec
+    }
+
+    /// The output format.
+    pub(crate) fn format(&self) -> Format {
+        self.format
     }
 }
 

@@ -17,8 +17,8 @@ fn parse(line: &str) -> Result<Invocation, String> {
 #[track_caller]
 fn check(line: &str, path: &str, args: &[&str]) -> Invocation {
     let parsed = parse(line).unwrap();
-    assert_eq!(cli::path_text(&parsed.path), path, "{line}");
-    let found: Vec<_> = parsed.args.iter().map(|arg| String::from_utf8_lossy(arg)).collect();
+    assert_eq!(cli::path_text(parsed.path()), path, "{line}");
+    let found: Vec<_> = parsed.args().iter().map(|arg| String::from_utf8_lossy(arg)).collect();
     assert_eq!(found, args, "{line}");
     parsed
 }
@@ -27,18 +27,18 @@ fn check(line: &str, path: &str, args: &[&str]) -> Invocation {
 fn flags_stand_anywhere() {
     let parsed =
         check("--endpoints a:1,b:2 get k --prefix=true -wjson e", "etcdctl get", &["k", "e"]);
-    assert_eq!(parsed.flags.list("endpoints"), ["a:1", "b:2"]);
-    assert_eq!(parsed.flags.text("write-out"), "json");
-    assert!(parsed.flags.bool("prefix") && !parsed.flags.bool("keys-only"));
+    assert_eq!(parsed.flags().list("endpoints"), ["a:1", "b:2"]);
+    assert_eq!(parsed.flags().text("write-out"), "json");
+    assert!(parsed.flags().bool("prefix") && !parsed.flags().bool("keys-only"));
     let parsed = check("member list --hex -w=table", "etcdctl member list", &[]);
-    assert!(parsed.flags.bool("hex"));
+    assert!(parsed.flags().bool("hex"));
     let parsed = check("watch -i --rev 5", "etcdctl watch", &[]);
-    assert!(parsed.flags.bool("interactive"));
-    assert_eq!(parsed.flags.int("rev"), 5);
+    assert!(parsed.flags().bool("interactive"));
+    assert_eq!(parsed.flags().int("rev"), 5);
     let parsed = check("--endpoints a --endpoints b,c get k", "etcdctl get", &["k"]);
-    assert_eq!(parsed.flags.list("endpoints"), ["a", "b", "c"]);
+    assert_eq!(parsed.flags().list("endpoints"), ["a", "b", "c"]);
     let parsed = check("put k -- -v --x", "etcdctl put", &["k", "-v", "--x"]);
-    assert_eq!(parsed.before_dash, Some(1));
+    assert_eq!(parsed.before_dash(), Some(1));
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn what_is_refused_is_refused_in_cobras_words() {
 
 #[test]
 fn failures_have_etcdctls_codes() {
-    let code = |line: &str| run(&ROOT, &words(line)).err().map(|failure| failure.code);
+    let code = |line: &str| run(&ROOT, &words(line)).err().map(|failure| failure.code());
     for (line, expected) in [
         ("nope", 1),
         ("get --nope", 1),
@@ -117,7 +117,7 @@ fn failures_have_etcdctls_codes() {
 
 #[test]
 fn help_has_cobras_shape() {
-    let path = parse("endpoint hashkv").unwrap().path;
+    let path = parse("endpoint hashkv").unwrap().path().to_vec();
     let expected = "Shows a hash over the keys of members\n\n\
         Usage:\n  etcdctl endpoint hashkv [flags]\n\n\
         Flags:\n  -h, --help      help for hashkv\n      --rev int   last revision to hash (0: all)\n\n\
@@ -132,15 +132,15 @@ fn every_command_is_whole() {
     fn walk(command: &'static Command, above: &[&'static Command]) {
         let path = [above, &[command]].concat();
         let text = cli::path_text(&path);
-        assert!(!command.short.is_empty(), "{text} has no description");
-        let does_something = command.run.is_some() || command.forward.is_some();
-        assert_eq!(does_something, command.children.is_empty(), "{text}");
-        assert_eq!(command.group.is_some(), path.len() == 2, "{text} and its heading");
+        assert!(!command.short().is_empty(), "{text} has no description");
+        let does_something = command.run().is_some() || command.forward().is_some();
+        assert_eq!(does_something, command.children().is_empty(), "{text}");
+        assert_eq!(command.heading().is_some(), path.len() == 2, "{text} and its heading");
         // Defaults are read when a command is.
         let parsed = cli::parse(path.clone(), &[]).unwrap();
-        assert!(!parsed.flags.bool("help"));
+        assert!(!parsed.flags().bool("help"));
         usage::help(&path);
-        command.children.iter().for_each(|child| walk(child, &path));
+        command.children().iter().for_each(|child| walk(child, &path));
     }
     walk(&ROOT, &[]);
 }

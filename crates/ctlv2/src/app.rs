@@ -15,20 +15,19 @@ use crate::{
 };
 
 /// The command that shows pages of help; each group has it, too.
-static HELP: Command =
-    Command { usage: "help [command]", short: "Lists commands, or tells of one", ..Command::BASE };
+static HELP: Command = Command::named("help [command]", "Lists commands, or tells of one");
 
 /// A command of the root or of a group.
 fn find(group: &'static Command, name: &[u8]) -> Result<&'static Command, Ended> {
     let name = String::from_utf8_lossy(name);
-    let mut commands = group.children.iter().copied().chain([&HELP]);
+    let mut commands = group.children().iter().copied().chain([&HELP]);
     let found = commands.find(|command| help::names(command).any(|own| own == name));
-    found.ok_or_else(|| Ended { code: 3, message: format!("No help topic for '{name}'\n") })
+    found.ok_or_else(|| Ended::new(3, format!("No help topic for '{name}'\n")))
 }
 
 /// Runs the words behind the program's name.
 pub(crate) fn run(words: &[Vec<u8>]) -> Outcome {
-    let known = Flags::of(&[ROOT.persistent, &[HELP_FLAG, VERSION_FLAG]]);
+    let known = Flags::of(&[ROOT.persistent_flags(), &[HELP_FLAG, VERSION_FLAG]]);
     let Parsed { flags, args, error, twice, .. } = go::parse(known, words);
     let page = || help::root(&HELP);
     if let Some(twice) = twice {
@@ -48,7 +47,7 @@ pub(crate) fn run(words: &[Vec<u8>]) -> Outcome {
     }
     let Some((name, rest)) = args.split_first() else { return print(page().as_bytes()) };
     match find(&ROOT, name)? {
-        group if !group.children.is_empty() => of_group(group, flags, rest),
+        group if !group.children().is_empty() => of_group(group, flags, rest),
         command => one(&ROOT, command, flags, rest),
     }
 }
@@ -75,22 +74,20 @@ fn of_group(group: &'static Command, global: Flags, words: &[Vec<u8>]) -> Outcom
 fn one(
     group: &'static Command,
     command: &'static Command,
-    mut flags: Flags,
+    flags: Flags,
     words: &[Vec<u8>],
 ) -> Outcome {
-    let parsed = go::parse_reordered(Flags::of(&[command.flags, &[HELP_FLAG]]), words);
+    let parsed = go::parse_reordered(Flags::of(&[command.own_flags(), &[HELP_FLAG]]), words);
     let page = |command| help::command(group, command);
-    if let Some(error) = parsed.error.or(parsed.twice) {
+    if let Some(error) = parsed.error.as_ref().or(parsed.twice.as_ref()) {
         print(format!("Incorrect Usage: {error}\n\n{}", page(command)).as_bytes())?;
         return Err(Ended::line(error));
     }
     if parsed.flags.bool("help") {
         return print(page(command).as_bytes());
     }
-    if let Some(run) = command.run {
-        flags.join(parsed.flags);
-        let Parsed { args, before_dash, .. } = parsed;
-        return run(&Invocation { path: vec![group, command], flags, args, before_dash });
+    if let Some(run) = command.run() {
+        return run(&Invocation::of_go(vec![group, command], flags, parsed));
     }
     let page = match parsed.args.first() {
         Some(name) => page(find(group, name)?),

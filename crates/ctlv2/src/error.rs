@@ -1,5 +1,7 @@
 //! What can go wrong, in the words of 3.4's client, and how commands end by it.
 
+use std::{io::Write, process::ExitCode};
+
 /// How a command ended.
 pub(crate) type Outcome = Result<(), Ended>;
 
@@ -7,9 +9,9 @@ pub(crate) type Outcome = Result<(), Ended>;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Ended {
     /// The exit code.
-    pub(crate) code: u8,
+    code: u8,
     /// What goes to standard error, line ends included.
-    pub(crate) message: String,
+    message: String,
 }
 
 /// Exit codes with a meaning of their own.
@@ -27,6 +29,18 @@ pub(crate) enum Code {
 }
 
 impl Ended {
+    /// Says `message` as it stands.
+    pub(crate) fn new(code: u8, message: String) -> Ended {
+        Ended { code, message }
+    }
+
+    /// Writes the message; returns the exit code of the process.
+    pub(crate) fn exit(self) -> ExitCode {
+        // Without standard error there is nobody to tell.
+        let _ = std::io::stderr().write_all(self.message.as_bytes());
+        ExitCode::from(self.code)
+    }
+
     /// Says `Error:  why`, and what each member answered.
     pub(crate) fn error(code: Code, why: &Error) -> Ended {
         let mut message = format!("Error:  {why}\n");

@@ -21,19 +21,12 @@ mod tables;
 mod transport;
 mod url;
 
-use std::{ffi::OsString, io::Write, os::unix::ffi::OsStringExt, process::ExitCode};
+use std::{ffi::OsString, os::unix::ffi::OsStringExt, process::ExitCode};
 
 use error::Ended;
 
 /// Runs the command line; the first of `args` is the program's name.
 pub fn main(args: Vec<OsString>) -> ExitCode {
     let words: Vec<_> = args.into_iter().skip(1).map(OsString::into_vec).collect();
-    match app::run(&words) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(Ended { code, message }) => {
-            // Without standard error there is nobody to tell.
-            let _ = std::io::stderr().write_all(message.as_bytes());
-            ExitCode::from(code)
-        }
-    }
+    app::run(&words).map_or_else(Ended::exit, |()| ExitCode::SUCCESS)
 }

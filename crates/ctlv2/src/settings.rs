@@ -25,7 +25,7 @@ fn variable(name: &str) -> String {
 
 /// A flag, or else a variable.
 fn flag_or(context: &Context, flag: &str, name: &str) -> String {
-    match context.flags.text(flag) {
+    match context.flags().text(flag) {
         "" => variable(name),
         text => text.to_owned(),
     }
@@ -34,8 +34,8 @@ fn flag_or(context: &Context, flag: &str, name: &str) -> String {
 /// The client, with the endpoints that the members tell unless `--no-sync` is given.
 pub(crate) fn cluster(context: &Context) -> Result<Cluster, Ended> {
     let cluster = cluster_as_given(context, transport(context).map_err(Ended::line)?)?;
-    let debug = context.flags.bool("debug");
-    if !context.flags.bool("no-sync") {
+    let debug = context.flags().bool("debug");
+    if !context.flags().bool("no-sync") {
         let before = cluster.endpoints();
         if debug {
             eprintln!("start to sync cluster using endpoints({})", before.join(","));
@@ -69,9 +69,9 @@ pub(crate) fn cluster(context: &Context) -> Result<Cluster, Ended> {
 pub(crate) fn cluster_as_given(context: &Context, transport: Transport) -> Result<Cluster, Ended> {
     let endpoints = endpoints(context).map_err(Ended::line)?;
     let options = Options {
-        debug: context.flags.bool("debug"),
-        header_timeout: Some(context.flags.duration("timeout")).filter(|time| !time.is_zero()),
-        total_timeout: context.flags.duration("total-timeout"),
+        debug: context.flags().bool("debug"),
+        header_timeout: Some(context.flags().duration("timeout")).filter(|time| !time.is_zero()),
+        total_timeout: context.flags().duration("total-timeout"),
         credentials: credentials(context)?,
     };
     Ok(Cluster::new(transport, options, endpoints))
@@ -88,7 +88,7 @@ fn credentials(context: &Context) -> Result<Option<(String, String)>, Ended> {
 
 /// The domain of `--discovery-srv`, and whether members without TLS are fine.
 fn discovery_domain(context: &Context) -> (String, bool) {
-    let insecure = context.flags.bool("insecure-discovery")
+    let insecure = context.flags().bool("insecure-discovery")
         || !variable("ETCDCTL_INSECURE_DISCOVERY").is_empty();
     (flag_or(context, "discovery-srv", "ETCDCTL_DISCOVERY_SRV"), insecure)
 }
@@ -149,7 +149,7 @@ pub(crate) fn transport(context: &Context) -> Result<Transport, String> {
         }
     };
     let (domain, insecure) = discovery_domain(context);
-    let total = context.flags.duration("total-timeout");
+    let total = context.flags().duration("total-timeout");
     let dial_timeout = if total.is_zero() { DIAL_TIMEOUT } else { DIAL_TIMEOUT.min(total) };
     Transport::new(tls::ClientOptions {
         trusted_ca_file: ca_file,

@@ -58,25 +58,13 @@ const fn command(
     flags: &'static [Flag],
     run: fn(&Context) -> Outcome,
 ) -> Command {
-    Command { usage, short, flags, run: Some(run), ..Command::BASE }
-}
-
-const fn group(
-    usage: &'static str,
-    short: &'static str,
-    children: &'static [&'static Command],
-) -> Command {
-    Command { usage, short, children, ..Command::BASE }
+    Command::new(usage, short, run).flags(flags)
 }
 
 /// The tool itself; `help` is added where commands are looked for.
-pub(crate) static ROOT: Command = Command {
-    usage: "etcdctl",
-    short: "A command line for the v2 store of etcd.",
-    persistent: GLOBAL_FLAGS,
-    children: COMMANDS,
-    ..Command::BASE
-};
+pub(crate) static ROOT: Command =
+    Command::parent("etcdctl", "A command line for the v2 store of etcd.", COMMANDS)
+        .persistent(GLOBAL_FLAGS);
 
 static COMMANDS: &[&Command] = &[
     &command(
@@ -128,20 +116,20 @@ static COMMANDS: &[&Command] = &[
         ],
         keys::ls,
     ),
-    &Command {
-        long: "A <value> that begins with a dash is taken for a flag, unless -- stands before:\n\n   \
+    &command(
+        "set <key> <value>",
+        "set a key",
+        &[
+            TTL,
+            text("swap-with-value", "only if this is its value"),
+            number("swap-with-index", "only if this is its index"),
+        ],
+        keys::set,
+    )
+    .long(
+        "A <value> that begins with a dash is taken for a flag, unless -- stands before:\n\n   \
                       $ set -- <key> <value>",
-        ..command(
-            "set <key> <value>",
-            "set a key",
-            &[
-                TTL,
-                text("swap-with-value", "only if this is its value"),
-                number("swap-with-index", "only if this is its index"),
-            ],
-            keys::set,
-        )
-    },
+    ),
     &command("setdir <key>", "make a directory, or set its time to live", &[TTL], keys::setdir),
     &command("update <key> <value>", "set a key that must be there", &[TTL], keys::update),
     &command(
@@ -166,10 +154,10 @@ static COMMANDS: &[&Command] = &[
         &[AFTER_INDEX, switch("recursive", "of keys below it too").others(&["r"])],
         watch::exec_watch,
     ),
-    &group("member [arguments...]", "show and change the members", MEMBER),
-    &group("user [arguments...]", "show and change users", USER),
-    &group("role [arguments...]", "show and change roles", ROLE),
-    &group("auth [arguments...]", "switch authentication", AUTH),
+    &Command::parent("member [arguments...]", "show and change the members", MEMBER),
+    &Command::parent("user [arguments...]", "show and change users", USER),
+    &Command::parent("role [arguments...]", "show and change roles", ROLE),
+    &Command::parent("auth [arguments...]", "switch authentication", AUTH),
 ];
 
 static MEMBER: &[&Command] = &[

@@ -22,12 +22,12 @@ pub struct Found {
 
 /// Finds the cluster of a member with these URLs for its peers, if the flags ask for that.
 pub async fn discover(config: &Config, peer_urls: &[String]) -> Result<Option<Found>> {
-    if !config.discovery.endpoints.is_empty() {
+    if !config.discovery().endpoints.is_empty() {
         if !config.is_new_cluster() {
             return Ok(None); // Refused by the check of joining.
         }
         discover_by_registry(config, peer_urls).await.map(Some)
-    } else if !config.discovery.srv.is_empty() {
+    } else if !config.discovery().srv.is_empty() {
         discover_by_dns(config, peer_urls).await.map(Some)
     } else {
         Ok(None)
@@ -36,7 +36,7 @@ pub async fn discover(config: &Config, peer_urls: &[String]) -> Result<Option<Fo
 
 /// Members that come to the same token become one cluster.
 async fn discover_by_registry(config: &Config, peer_urls: &[String]) -> Result<Found> {
-    let Config { discovery, name, .. } = config;
+    let (discovery, name) = (config.discovery(), config.name());
     tracing::info!("Bootstrapping cluster using v3 discovery.");
     let id = membership::member_id(peer_urls, &discovery.token, None);
     let own: Vec<String> = peer_urls.iter().map(|url| format!("{name}={url}")).collect();
@@ -53,7 +53,7 @@ async fn discover_by_registry(config: &Config, peer_urls: &[String]) -> Result<F
 }
 
 async fn discover_by_dns(config: &Config, peer_urls: &[String]) -> Result<Found> {
-    let Config { discovery, name, .. } = config;
+    let (discovery, name) = (config.discovery(), config.name());
     let resolver =
         client::dns::Resolver::of_system().context("failed to read the DNS configuration")?;
     let found = srv::members(&resolver, &discovery.srv, &discovery.srv_name, name, peer_urls).await;
@@ -72,7 +72,7 @@ async fn discover_by_dns(config: &Config, peer_urls: &[String]) -> Result<Found>
         by_name.0.contains_key(name),
         "error setting up initial cluster: cannot find local etcd member {name:?} in SRV records"
     );
-    let has_authority = !config.peer_tls.trusted_ca_file.is_empty();
+    let has_authority = !config.peer_tls().trusted_ca_file.is_empty();
     // Certificates by a public authority name the domain, not each member.
     let is_public = cluster.contains("https://") && !has_authority;
     let server_name = is_public.then(|| discovery.srv.clone());

@@ -360,7 +360,7 @@ mod tests {
 
     #[test]
     fn certificates_come_in_pairs() {
-        let mut config = config::Config::default().discovery;
+        let mut config = config::DiscoveryConfig::default();
         assert!(client_tls(&config).unwrap().is_none());
         config.cert = "a.crt".into();
         let text = client_tls(&config).err();

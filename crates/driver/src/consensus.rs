@@ -78,7 +78,7 @@ impl Proposer {
         let arrived = self.status().progress().wait_leader(|leader| leader == target);
         if timeout(limit, arrived).await.is_err() {
             let message = "etcdserver: request timed out, leader transfer took too long".into();
-            return Err(Failure { code: Code::Unknown, message });
+            return Err(Failure::new(Code::Unknown, message));
         }
         tracing::info!(
             "local-member-id" = %self.status().member(),
@@ -96,7 +96,7 @@ impl Proposer {
             return;
         }
         let voters: Vec<MemberId> =
-            self.status().shared().membership.read().voters().map(|member| member.id).collect();
+            self.status().shared().membership().voters().map(|member| member.id).collect();
         if voters.len() <= 1 {
             return;
         }
@@ -114,14 +114,14 @@ impl Proposer {
                 sleep(self.status().limits().heartbeat).await;
             }
             let message = Error::UnhealthyCluster.message().into();
-            Err(Failure { code: Code::Unavailable, message })
+            Err(Failure::new(Code::Unavailable, message))
         };
         let transferred = tokio::select! {
             transferred = self.transfer_leader(heir, limit) => transferred,
             gone = gone => gone,
         };
         if let Err(failure) = transferred {
-            let error = &failure.message;
+            let error = failure.message();
             tracing::warn!("local-member-id" = %self.status().member(), %error, "leadership transfer failed");
         }
     }

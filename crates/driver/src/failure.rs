@@ -12,9 +12,8 @@ use crate::fatal::fatal;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// The gRPC code.
-    pub code: Code,
-    /// The exact text.
-    pub message: Cow<'static, str>,
+    code: Code,
+    message: Cow<'static, str>,
 }
 
 impl Failure {
@@ -27,6 +26,16 @@ impl Failure {
     /// Whether this is `error`. Clients and other members know errors by their text, too.
     pub fn is(&self, error: Error) -> bool {
         self.message == error.message()
+    }
+
+    /// A failure that is not in etcd's table of errors.
+    pub const fn new(code: Code, message: Cow<'static, str>) -> Failure {
+        Failure { code, message }
+    }
+
+    /// The exact text.
+    pub fn message(&self) -> &str {
+        &self.message
     }
 }
 
@@ -59,7 +68,7 @@ impl From<storage::Error> for Failure {
 
 impl From<ApplyError> for Failure {
     fn from(error: ApplyError) -> Failure {
-        Failure { code: error.code, message: error.message }
+        Failure { code: error.code(), message: error.into_message() }
     }
 }
 

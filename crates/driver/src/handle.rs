@@ -1,7 +1,8 @@
-//! The ports of a running member and the parts of its store, held together.
+//! The ports of a running member, held together.
 //!
 //! Code that needs one or two ports takes those: [`MemberStatus`], [`Proposer`], [`Reader`],
-//! [`Authenticator`], [`Observers`]. No port knows the handle.
+//! [`Authenticator`], [`Observers`], [`StoreHandle`]. None of them knows the handle. Services and
+//! handlers declare theirs with [`ports!`](crate::ports).
 
 use std::{
     path::{Path, PathBuf},
@@ -10,7 +11,6 @@ use std::{
 
 use member::renewals::Renewals;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 use crate::{
     auth::Authenticator,
@@ -23,11 +23,11 @@ use crate::{
     peer_client::PeerClient,
     proposal::Proposer,
     reader::Reader,
-    room::Room,
-    threads::{WatchCommand, backlog::Backlog, compaction::CompactionProgress},
+    store_handle::StoreHandle,
+    threads::{WatchCommand, backlog::Backlog},
 };
 
-/// Hands out the parts of a running member; cheap to clone. Dereferences to its [`MemberStatus`].
+/// Hands out the parts of a running member; cheap to clone. Dereferences to its [`StoreHandle`].
 #[derive(Clone)]
 pub struct Handle {
     inner: Arc<Inner>,
@@ -36,35 +36,28 @@ pub struct Handle {
 /// The parts that a handle is made of.
 pub(crate) struct Inner {
     pub(crate) status: Arc<MemberStatus>,
-    pub(crate) observers: Arc<Observers>,
     pub(crate) proposer: Arc<Proposer>,
+    pub(crate) store: StoreHandle,
     pub(crate) reader: Arc<Reader>,
-    pub(crate) renewals: Renewals,
-    pub(crate) forwards: Waiting,
+    pub(crate) renewals: Arc<Renewals>,
+    pub(crate) forwards: Arc<Waiting>,
     pub(crate) watch: Arc<Inbox<WatchCommand>>,
-    pub(crate) compactions: CompactionProgress,
-    pub(crate) damaged: crate::damaged::Damaged,
-    pub(crate) oversight: crate::oversight::Oversight,
-    pub(crate) room: Room,
-    pub(crate) lists: Lists,
-    pub(crate) auth: Authenticator,
-    pub(crate) window: Arc<storage::Window>,
-    pub(crate) backend: Arc<dyn storage::Backend>,
+    pub(crate) oversight: Arc<crate::oversight::Oversight>,
+    pub(crate) lists: Arc<Lists>,
+    pub(crate) auth: Arc<Authenticator>,
     pub(crate) watch_backlog: Backlog,
-    pub(crate) watch_stats: Mutex<Option<watch::hub::Stats>>,
-    pub(crate) peers: PeerClient,
-    pub(crate) snapshots: Arc<Semaphore>,
+    pub(crate) watch_stats: Arc<Mutex<Option<watch::hub::Stats>>>,
+    pub(crate) peers: Arc<PeerClient>,
     pub(crate) snap_dir: PathBuf,
     pub(crate) fs: Arc<dyn vfs::Fs>,
-    pub(crate) tasks: tokio::runtime::Handle,
-    pub(crate) backup: OnceLock<Backup>,
+    pub(crate) backup: Arc<OnceLock<Backup>>,
 }
 
 impl std::ops::Deref for Handle {
-    type Target = MemberStatus;
+    type Target = StoreHandle;
 
-    fn deref(&self) -> &MemberStatus {
-        &self.inner.status
+    fn deref(&self) -> &StoreHandle {
+        &self.inner.store
     }
 }
 
@@ -79,11 +72,6 @@ impl Handle {
         &self.inner.status
     }
 
-    /// The port of metrics and spans.
-    pub fn observers(&self) -> &Arc<Observers> {
-        &self.inner.observers
-    }
-
     /// The port that takes requests through raft.
     pub fn proposer(&self) -> &Arc<Proposer> {
         &self.inner.proposer
@@ -92,26 +80,6 @@ impl Handle {
     /// The port that makes reads linearizable.
     pub fn reader(&self) -> &Arc<Reader> {
         &self.inner.reader
-    }
-
-    /// The leader's rules for renewing leases.
-    pub(crate) fn renewals(&self) -> &Renewals {
-        &self.inner.renewals
-    }
-
-    /// Renewals of leases on their way to the leader.
-    pub(crate) fn forwards(&self) -> &Waiting {
-        &self.inner.forwards
-    }
-
-    /// The revision up to which history is removed.
-    pub(crate) fn compactions(&self) -> &CompactionProgress {
-        &self.inner.compactions
-    }
-
-    /// The state of the disk under the store.
-    pub(crate) fn room(&self) -> &Room {
-        &self.inner.room
     }
 
     /// Changes that wait for the watch thread.
@@ -144,24 +112,9 @@ impl Handle {
         &self.inner.peers
     }
 
-    /// The store on the disk.
-    pub fn backend(&self) -> &Arc<dyn storage::Backend> {
-        &self.inner.backend
-    }
-
-    /// Damaged rows that were found.
-    pub fn damaged(&self) -> &crate::damaged::Damaged {
-        &self.inner.damaged
-    }
-
     /// Findings about members, disk and certificates.
     pub fn oversight(&self) -> &crate::oversight::Oversight {
         &self.inner.oversight
-    }
-
-    /// Snapshots of the store that may be sent to clients at once.
-    pub fn snapshots(&self) -> &Arc<Semaphore> {
-        &self.inner.snapshots
     }
 
     /// The folder of snapshots of the log.
@@ -169,19 +122,9 @@ impl Handle {
         &self.inner.snap_dir
     }
 
-    /// Runs what outlives a connection.
-    pub fn tasks(&self) -> &tokio::runtime::Handle {
-        &self.inner.tasks
-    }
-
     /// The backup, if this member has one.
     pub fn backup(&self) -> Option<&Backup> {
         self.inner.backup.get()
-    }
-
-    /// Changes of the store that are not on the disk yet.
-    pub fn window(&self) -> &storage::Window {
-        &self.inner.window
     }
 
     /// The port that identifies and judges callers.
@@ -189,13 +132,76 @@ impl Handle {
         &self.inner.auth
     }
 
-    /// Returns once history is removed up to `revision`.
-    pub async fn wait_compacted(&self, revision: i64) {
-        self.inner.compactions.wait(revision).await;
-    }
-
     /// Tells the watch thread something.
     pub fn watch(&self) -> &Inbox<WatchCommand> {
         &self.inner.watch
     }
+}
+
+/// Lets each of these types be taken from a handle.
+macro_rules! hands_out {
+    ($handle:ident; $($port:ty = $place:expr,)*) => {$(
+        impl From<&Handle> for $port {
+            fn from($handle: &Handle) -> $port {
+                $place.clone()
+            }
+        }
+    )*};
+}
+
+hands_out! {
+    handle;
+    Arc<Authenticator> = handle.inner.auth,
+    Arc<Inbox<WatchCommand>> = handle.inner.watch,
+    Arc<Lists> = handle.inner.lists,
+    Arc<Mutex<Option<watch::hub::Stats>>> = handle.inner.watch_stats,
+    Arc<Observers> = handle.observers(),
+    Arc<OnceLock<Backup>> = handle.inner.backup,
+    Arc<crate::oversight::Oversight> = handle.inner.oversight,
+    Arc<PeerClient> = handle.inner.peers,
+    Arc<Proposer> = handle.inner.proposer,
+    Arc<Reader> = handle.inner.reader,
+    Arc<Renewals> = handle.inner.renewals,
+    Arc<Waiting> = handle.inner.forwards,
+    StoreHandle = handle.inner.store,
+    tokio::runtime::Handle = handle.tasks(),
+}
+
+/// Declares a type that holds the listed ports of a member and can reach no others; one in a module.
+///
+/// It is made `from` a [`Handle`], so it may be listed in another one. Its module gets a method for each
+/// port. It dereferences to the [`MemberStatus`], and a clone counts one reference.
+#[macro_export]
+macro_rules! ports {
+    ($(#[$doc:meta])* $vis:vis struct $name:ident { $($port:ident: $type:ty,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone)]
+        $vis struct $name(std::sync::Arc<HeldPorts>);
+
+        struct HeldPorts {
+            status: std::sync::Arc<$crate::member_status::MemberStatus>,
+            $($port: $type,)*
+        }
+
+        impl From<&$crate::handle::Handle> for $name {
+            fn from(handle: &$crate::handle::Handle) -> $name {
+                let status = handle.status().clone();
+                $name(HeldPorts { status, $($port: handle.into(),)* }.into())
+            }
+        }
+
+        impl std::ops::Deref for $name {
+            type Target = $crate::member_status::MemberStatus;
+
+            fn deref(&self) -> &Self::Target {
+                &self.0.status
+            }
+        }
+
+        impl $name {
+            $(fn $port(&self) -> &$type {
+                &self.0.$port
+            })*
+        }
+    };
 }

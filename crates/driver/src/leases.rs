@@ -10,14 +10,14 @@ mod queue;
 mod renew;
 pub mod waiting;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use api::{
     error::{Code, Error},
     etcdserverpb::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse},
     ids::LeaseId,
 };
-use member::renewals::NotPrimary;
+use member::renewals::{NotPrimary, Renewals};
 use tokio::time::{Instant, sleep};
 
 pub use member::renewals::Renewed;
@@ -25,8 +25,26 @@ pub use queue::Queue;
 pub use renew::{renew, renew_at_once, renew_here, renew_one_here};
 
 use crate::{
-    failure::Failure, handle::Handle, leadership::time_left, peer_client::lease::LeaseError,
+    failure::Failure,
+    leadership::time_left,
+    observers::Observers,
+    peer_client::{PeerClient, lease::LeaseError},
+    proposal::Proposer,
+    reader::Reader,
 };
+
+crate::ports! {
+    /// The port that renews leases and tells their times.
+    pub struct Leases {
+        forwards: Arc<waiting::Waiting>,
+        observers: Arc<Observers>,
+        peers: Arc<PeerClient>,
+        proposer: Arc<Proposer>,
+        reader: Arc<Reader>,
+        renewals: Arc<Renewals>,
+        tasks: tokio::runtime::Handle,
+    }
+}
 
 /// Pause between two tries to reach the leader.
 const RETRY: Duration = Duration::from_millis(50);
@@ -56,18 +74,18 @@ impl From<Failure> for Unanswered {
 
 /// This member does not lead, or does not know that it does: the client has to ask again.
 pub fn not_primary() -> Failure {
-    Failure { code: Code::Unknown, message: "not a primary lessor".into() }
+    Failure::new(Code::Unknown, "not a primary lessor".into())
 }
 
 /// What a lease has left, without a header; time to live -1 for one that is not there.
 pub async fn time_to_live(
-    handle: &Handle,
+    ports: &Leases,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Failure> {
     let unknown = LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
-    if handle.leads() {
-        handle.catch_up().await?;
-        return match time_to_live_here(handle, request).await {
+    if ports.leads() {
+        ports.catch_up().await?;
+        return match time_to_live_here(ports, request).await {
             Ok(found) => Ok(found),
             Err(Unanswered::NotFound) => Ok(unknown),
             // Another member leads by now. That the client can act upon.
@@ -75,18 +93,18 @@ pub async fn time_to_live(
             Err(Unanswered::Failed(failure)) => Err(failure),
         };
     }
-    let deadline = Instant::now() + handle.limits().request_timeout;
+    let deadline = Instant::now() + ports.limits().request_timeout;
     while Instant::now() < deadline {
-        let leader = handle.wait_leader(deadline).await?;
-        if leader.id == handle.member() {
-            match time_to_live_here(handle, request).await {
+        let leader = ports.wait_leader(deadline).await?;
+        if leader.id == ports.member() {
+            match time_to_live_here(ports, request).await {
                 Ok(found) => return Ok(found),
                 Err(Unanswered::NotFound) => return Ok(unknown),
                 Err(Unanswered::NotPrimary | Unanswered::Failed(_)) => {}
             }
         } else {
             for url in &leader.peer_urls {
-                match handle.peers().time_to_live(url, request, time_left(deadline)).await {
+                match ports.peers().time_to_live(url, request, time_left(deadline)).await {
                     Ok(found) => return Ok(found),
                     Err(LeaseError::NotFound) => return Ok(unknown),
                     Err(LeaseError::Retry(error)) => {
@@ -103,12 +121,12 @@ pub async fn time_to_live(
 /// What a lease has left by this member's clock, if it is the primary. That there is no such lease is
 /// said only by a member that a quorum takes for the leader.
 pub async fn time_to_live_here(
-    handle: &Handle,
+    ports: &Leases,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Unanswered> {
-    match time_left_of(handle, request) {
-        Err(Unanswered::NotFound) if handle.reader().is_confirmed_leader().await => {
-            time_left_of(handle, request)
+    match time_left_of(ports, request) {
+        Err(Unanswered::NotFound) if ports.reader().is_confirmed_leader().await => {
+            time_left_of(ports, request)
         }
         Err(Unanswered::NotFound) => Err(Unanswered::NotPrimary),
         known => known,
@@ -116,12 +134,12 @@ pub async fn time_to_live_here(
 }
 
 fn time_left_of(
-    handle: &Handle,
+    ports: &Leases,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Unanswered> {
     let id = LeaseId(request.id);
-    let now = handle.clock().now_ms();
-    let lessor = handle.shared().lessor.lock();
+    let now = ports.clock().now_ms();
+    let lessor = ports.shared().lessor().lock();
     let found = lessor.time_to_live(id, now).ok_or(Unanswered::NotFound)?;
     let ttl = found.remaining_ttl.ok_or(Unanswered::NotPrimary)?;
     let keys = if request.keys { lessor.keys(id).unwrap_or_default() } else { Vec::new() };

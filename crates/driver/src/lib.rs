@@ -1,7 +1,7 @@
 //! A running member: its threads, and what may be asked of it.
 //!
 //! The rules of a member are pure and lie below (`member`, `replica`, `apply`). Here they meet clocks,
-//! disks and other threads. The services above ask through five ports, which a [`handle::Handle`] hands out.
+//! disks and other threads. The services above ask through ports, which a [`handle::Handle`] hands out.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
@@ -20,6 +20,7 @@ pub mod leases;
 pub mod limits;
 pub mod lists;
 pub mod member_status;
+pub mod members;
 pub mod metrics;
 pub mod observers;
 pub mod oversight;
@@ -34,6 +35,7 @@ pub mod room;
 pub mod running;
 pub mod signals;
 pub mod slow;
+pub mod store_handle;
 pub mod threads;
 pub mod v2;
 pub mod v2_stats;

@@ -117,24 +117,24 @@ impl Limits {
     /// The limits that the flags give, and the fixed ones.
     pub fn new(config: &Config) -> Limits {
         let defaults = Config::default();
-        let election_timeout = Duration::from_millis(config.election_timeout_ms);
-        let request_bytes_max = usize::try_from(config.max_request_bytes).unwrap_or(usize::MAX);
+        let election_timeout = Duration::from_millis(config.election_timeout_ms());
+        let request_bytes_max = usize::try_from(config.max_request_bytes()).unwrap_or(usize::MAX);
         Limits {
-            quota: apply::Quota::new(config.quota_backend_bytes),
-            quota_bytes: match config.quota_backend_bytes {
+            quota: apply::Quota::new(config.quota_backend_bytes()),
+            quota_bytes: match config.quota_backend_bytes() {
                 0 => config::DEFAULT_QUOTA_BYTES as i64,
                 bytes => bytes,
             },
             request_bytes_max,
-            txn_ops_max: usize::try_from(config.max_txn_ops).unwrap_or(usize::MAX),
+            txn_ops_max: usize::try_from(config.max_txn_ops()).unwrap_or(usize::MAX),
             request_timeout: Duration::from_secs(5) + 2 * election_timeout,
             election_timeout,
-            heartbeat: Duration::from_millis(config.heartbeat_interval_ms),
-            strict_reconfig: config.strict_reconfig_check,
-            slow_apply: config.warning_apply_duration.to_std(),
-            slow_request: config.warning_unary_request_duration.to_std(),
-            slow_keep_alive: !config.feature_gates.enabled("FastLeaseKeepAlive"),
-            priority_requests: config.feature_gates.enabled("PriorityRequest"),
+            heartbeat: Duration::from_millis(config.heartbeat_interval_ms()),
+            strict_reconfig: config.strict_reconfig_check(),
+            slow_apply: config.warning_apply_duration().to_std(),
+            slow_request: config.warning_unary_request_duration().to_std(),
+            slow_keep_alive: !config.feature_gates().enabled("FastLeaseKeepAlive"),
+            priority_requests: config.feature_gates().enabled("PriorityRequest"),
             apply_gap_max: 5000,
             node_inbox_max: 65_536,
             batch_pending_min: 128,
@@ -154,14 +154,14 @@ impl Limits {
             grpc_bytes_max: request_bytes_max.saturating_add(GRPC_OVERHEAD_BYTES),
             compaction_batch: usize::try_from(config.compaction_batch_revisions()).unwrap_or(1000),
             compaction_pause: config.compaction_pause().to_std(),
-            snapshot_count: if_zero(config.snapshot_count, defaults.snapshot_count),
+            snapshot_count: if_zero(config.snapshot_count(), defaults.snapshot_count()),
             catchup_entries: if_zero(
-                config.snapshot_catchup_entries,
-                defaults.snapshot_catchup_entries,
+                config.snapshot_catchup_entries(),
+                defaults.snapshot_catchup_entries(),
             ),
             memory_snapshot_count: 100,
-            snapshots_max: usize::try_from(config.max_snapshots).unwrap_or(usize::MAX),
-            wals_max: usize::try_from(config.max_wals).unwrap_or(usize::MAX),
+            snapshots_max: usize::try_from(config.max_snapshots()).unwrap_or(usize::MAX),
+            wals_max: usize::try_from(config.max_wals()).unwrap_or(usize::MAX),
             snapshot_streams_max: 8,
             lease_revokes_max: 16,
             watch_progress_interval: config.progress_notify_interval().to_std(),

@@ -98,7 +98,7 @@ impl MemberStatus {
 
     /// Whether this member has no vote.
     pub fn is_learner(&self) -> bool {
-        let membership = self.shared.membership.read();
+        let membership = self.shared.membership();
         membership.member(self.member).is_some_and(|member| member.is_learner)
     }
 
@@ -107,7 +107,7 @@ impl MemberStatus {
         let mut leader = self.progress.watch_leader();
         loop {
             let id = MemberId(*leader.borrow_and_update());
-            if let Some(member) = self.shared.membership.read().member(id) {
+            if let Some(member) = self.shared.membership().member(id) {
                 return match member.peer_urls.is_empty() {
                     true => Err(Error::NoLeader.into()),
                     false => Ok(member.clone()),
@@ -139,7 +139,7 @@ impl MemberStatus {
         let active_since = |id| self.active_since(id);
         if self.leads() {
             let links = Links { own: self.member, now, active_since: &active_since };
-            return !links.has_quorum_since(&self.shared.membership.read(), since);
+            return !links.has_quorum_since(&self.shared.membership(), since);
         }
         active_since(self.progress.leader()).is_none_or(|active| active >= since)
     }
@@ -159,7 +159,7 @@ impl MemberStatus {
 
     /// The response header at revision `revision`; 0 leaves the store's current one.
     pub fn header(&self, revision: i64) -> ResponseHeader {
-        let revision = if revision == 0 { self.shared.store.revision() } else { revision };
+        let revision = if revision == 0 { self.shared.store().revision() } else { revision };
         ResponseHeader { revision, ..self.header_without_revision() }
     }
 

@@ -167,7 +167,7 @@ fn state(registry: &Registry, config: &Config) -> State {
             Stage::Alpha => "ALPHA",
             Stage::Beta => "BETA",
         };
-        let on = config.feature_gates.enabled(gate.name);
+        let on = config.feature_gates().enabled(gate.name);
         state.features.with_label_values(&[gate.name, stage]).set(i64::from(on));
     }
     state
@@ -178,7 +178,7 @@ impl Metrics {
     pub fn new(config: &Config) -> Metrics {
         let r = Registry::new();
         Metrics {
-            grpc: GrpcMetrics::new(&r, config.metrics == "extensive"),
+            grpc: GrpcMetrics::new(&r, config.metrics() == "extensive"),
             leases: Leases::new(&r),
             compactions: Compactions::new(&r),
             sends: Sends::new(&r),
@@ -191,7 +191,7 @@ impl Metrics {
             state: state(&r, config),
             _absent: Absent::new(&r),
             v2: V2Store::new(&r),
-            backup: (!config.backup_url.is_empty()).then(|| backup::Backup::new(&r)),
+            backup: (!config.backup_url().is_empty()).then(|| backup::Backup::new(&r)),
             alarms_shown: Mutex::default(),
             scrapes: scrapes(&r),
             scraping: gauge(&r, "promhttp_metric_handler_requests_in_flight", "Scrapes."),

@@ -21,8 +21,8 @@ impl Observers {
     pub(crate) fn start(name: &str, config: &Config, slow_apply: Duration) -> Observers {
         Observers {
             metrics: Metrics::new(config),
-            tracer: Tracer::start(&config.tracing),
-            v2_stats: V2Stats::new(name, config.enable_v2),
+            tracer: Tracer::start(config.tracing()),
+            v2_stats: V2Stats::new(name, config.enable_v2()),
             slow_apply,
         }
     }

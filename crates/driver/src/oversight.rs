@@ -26,10 +26,10 @@ pub struct Oversight {
 impl Oversight {
     pub(crate) fn new(config: &Config) -> Oversight {
         let flags = Policy {
-            enabled: config.autopilot,
-            dead_after_ms: config.autopilot_dead_after.to_std().as_millis() as u64,
-            start_within_ms: config.autopilot_start_within.to_std().as_millis() as u64,
-            permanent_learners: config.autopilot_permanent_learners.join(","),
+            enabled: config.autopilot(),
+            dead_after_ms: config.autopilot_dead_after().to_std().as_millis() as u64,
+            start_within_ms: config.autopilot_start_within().to_std().as_millis() as u64,
+            permanent_learners: config.autopilot_permanent_learners().join(","),
         };
         Oversight { flags, findings: Mutex::default() }
     }

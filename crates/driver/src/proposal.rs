@@ -278,7 +278,7 @@ impl Proposer {
             Ended::Expired => {
                 self.observers.metrics().proposals_failed.inc();
                 let failure = self.timed_out(sent.began_ms, sent.had_leader);
-                telemetry::failed(&failure.message);
+                telemetry::failed(failure.message());
                 Err(failure)
             }
         }

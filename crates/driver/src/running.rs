@@ -2,7 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock, mpsc},
+    sync::{Arc, mpsc},
     thread::JoinHandle,
     time::Duration,
 };
@@ -29,7 +29,6 @@ use crate::{
     auth, backup, damaged,
     handle::{Handle, Inner},
     inbox::Inbox,
-    leases::waiting::Waiting,
     limits::Limits,
     lists::Lists,
     member_status::MemberStatus,
@@ -40,6 +39,7 @@ use crate::{
     proposal::Proposer,
     reader::Reader,
     room::{Room, stalls},
+    store_handle::{StoreHandle, StoreParts},
     threads::{
         NodeEvent, WatchCommand,
         apply_loop::{self, ApplyLoop, Outlets},
@@ -109,7 +109,7 @@ fn election_ticks(options: &Options) -> usize {
 
 /// A folder on the disk of the log.
 fn log_disk(options: &Options) -> &Path {
-    match options.config.wal_dir.as_str() {
+    match options.config.wal_dir().as_str() {
         "" => &options.snap_dir,
         dir => Path::new(dir),
     }
@@ -150,7 +150,7 @@ impl Threads {
         let node_loop = node_loop(options, (member, members), recovered, Hands { log, apply })?;
         let inbox = storage.clone();
         let (running, ended) = mpsc::channel();
-        let stall_limit = options.config.disk_stall_timeout.to_std();
+        let stall_limit = options.config.disk_stall_timeout().to_std();
         let started = Threads {
             running,
             disks: spawn("disks", handle, move |handle| stalls::run(handle, stall_limit, &ended))?,
@@ -162,7 +162,7 @@ impl Threads {
             node: spawn("node", handle, |handle| node_loop.run(handle))?,
             handle: handle.clone(),
         };
-        if members > 1 && options.config.initial_election_tick_advance {
+        if members > 1 && options.config.initial_election_tick_advance() {
             handle.tasks().spawn(advance_ticks(handle.clone(), election_ticks(options)));
         }
         Ok(started)
@@ -210,8 +210,8 @@ fn spawn(
 pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Handle> {
     let Parts { member, cluster, machine, recovered, .. } = parts;
     let shared = machine.shared().clone();
-    let unfinished = shared.store.compacting().is_some();
-    let compacted = shared.store.compact_revision();
+    let unfinished = shared.store().compacting().is_some();
+    let compacted = shared.store().compact_revision();
     let finished = if unfinished { compacted - 1 } else { compacted };
     let term = api::ids::Term(recovered.hard_state.term);
     let progress = Progress::new(recovered.applied, term);
@@ -222,29 +222,33 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
     let proposer = Arc::new(Proposer::new(status.clone(), observers.clone(), window.clone()));
     let reader = Arc::new(Reader::new(proposer.clone(), observers.clone()));
     Ok(Handle::new(Inner {
-        auth: auth::Authenticator::new(config, proposer.clone(), reader.clone())?,
+        auth: Arc::new(auth::Authenticator::new(config, proposer.clone(), reader.clone())?),
+        store: StoreHandle::new(StoreParts {
+            status: status.clone(),
+            proposer: proposer.clone(),
+            observers,
+            compactions: CompactionProgress::new(finished),
+            damaged: damaged::Damaged::default(),
+            room: Room::new(&options.snap_dir, log_disk(options)),
+            window,
+            backend: parts.backend.clone(),
+            snapshots: Arc::new(Semaphore::new(options.limits.snapshot_streams_max)),
+            tasks: tokio::runtime::Handle::current(),
+        }),
         status,
-        observers,
         proposer,
         reader,
-        renewals: Renewals::new(options.limits.election_timeout.as_millis() as u64),
-        forwards: Waiting::default(),
+        renewals: Arc::new(Renewals::new(options.limits.election_timeout.as_millis() as u64)),
+        forwards: Arc::default(),
         watch: Arc::new(Inbox::new(usize::MAX)),
-        compactions: CompactionProgress::new(finished),
-        oversight: crate::oversight::Oversight::new(&options.config),
-        damaged: damaged::Damaged::default(),
-        room: Room::new(&options.snap_dir, log_disk(options)),
-        window,
-        backend: parts.backend.clone(),
+        oversight: Arc::new(crate::oversight::Oversight::new(&options.config)),
         watch_backlog: Default::default(),
-        watch_stats: parking_lot::Mutex::default(),
-        peers,
-        snapshots: Arc::new(Semaphore::new(options.limits.snapshot_streams_max)),
+        watch_stats: Arc::default(),
+        peers: Arc::new(peers),
         snap_dir: options.snap_dir.clone(),
         fs: options.fs.clone(),
-        lists: Lists::start().context("start threads that read")?,
-        tasks: tokio::runtime::Handle::current(),
-        backup: OnceLock::new(),
+        lists: Arc::new(Lists::start().context("start threads that read")?),
+        backup: Arc::default(),
     }))
 }
 
@@ -270,7 +274,7 @@ fn start_network(
     for member in remotes.iter().filter(|member| member.id != handle.member()) {
         handle.network().add_remote(member.id, &member.peer_urls);
     }
-    let membership = handle.shared().membership.read().clone();
+    let membership = handle.shared().membership().clone();
     let known = membership.members().chain(founders);
     for member in known.filter(|member| member.id != handle.member()) {
         handle.network().add(member.id, &member.peer_urls);

@@ -9,7 +9,18 @@ use storage::Op;
 use tokio::time::{MissedTickBehavior, interval};
 use v2store::{Code, Event};
 
-use crate::{clock, failure::Failure, handle::Handle};
+use crate::{
+    clock, failure::Failure, observers::Observers, proposal::Proposer, store_handle::StoreHandle,
+};
+
+crate::ports! {
+    /// The port that reads and changes the keys of the v2 API.
+    pub struct V2Keys {
+        observers: Arc<Observers>,
+        proposer: Arc<Proposer>,
+        store: StoreHandle,
+    }
+}
 
 /// How often the leader looks for keys that expire.
 const SYNC: Duration = Duration::from_millis(500);
@@ -39,26 +50,26 @@ impl From<Failure> for V2Failure {
     }
 }
 
-impl Handle {
+impl V2Keys {
     /// Reads from this member's store.
-    pub fn v2_get(&self, path: &str, recursive: bool) -> Result<Arc<Event>, V2Failure> {
-        let found = self.shared().v2.read().get(path, recursive, clock::unix_ns());
+    pub fn get(&self, path: &str, recursive: bool) -> Result<Arc<Event>, V2Failure> {
+        let found = self.shared().v2().get(path, recursive, clock::unix_ns());
         found.map_err(V2Failure::Store)
     }
 
     /// Takes a request through raft.
-    pub async fn v2_propose(&self, request: V2Request) -> Result<Arc<Event>, V2Failure> {
+    pub async fn propose(&self, request: V2Request) -> Result<Arc<Event>, V2Failure> {
         self.proposer().check_pressure()?;
         let grows = matches!(&request.method[..], b"PUT" | b"POST");
         let cost = if grows { request.path.len() + request.val.len() } else { 0 };
-        self.check_quota(cost as u64).await?;
-        match self.v2_through_raft(request).await? {
+        self.store().check_quota(cost as u64).await?;
+        match self.through_raft(request).await? {
             Response::V2(answer) => answer.map_err(V2Failure::Store),
             other => panic!("a request of the v2 API is answered with an event: {other:?}"),
         }
     }
 
-    async fn v2_through_raft(&self, mut request: V2Request) -> Result<Response, Failure> {
+    async fn through_raft(&self, mut request: V2Request) -> Result<Response, Failure> {
         let id = self.proposer().next_id();
         request.id = id;
         if request.time == 0 {
@@ -84,21 +95,21 @@ pub fn rows_of(data: &[u8]) -> Vec<Op> {
 }
 
 /// As the leader, tells the cluster the time while there are keys that expire. Until the member stops.
-pub async fn sync(handle: Handle) {
+pub async fn sync(ports: V2Keys) {
     let mut ticks = interval(SYNC);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
-            () = handle.progress().wait_stopping() => return,
+            () = ports.progress().wait_stopping() => return,
         }
-        handle.observers().v2_stats().saw_leader(handle.progress().leader());
-        let leads = handle.progress().leader() == handle.member();
-        if leads && handle.shared().v2.read().has_ttl() {
+        ports.observers().v2_stats().saw_leader(ports.progress().leader());
+        let leads = ports.progress().leader() == ports.member();
+        if leads && ports.shared().v2().has_ttl() {
             let method = Bytes::from_static(b"SYNC");
             let request = V2Request { method, ..V2Request::default() };
-            if let Err(failure) = handle.v2_through_raft(request).await {
-                tracing::debug!(error = %failure.message, "failed to have keys expire");
+            if let Err(failure) = ports.through_raft(request).await {
+                tracing::debug!(error = %failure.message(), "failed to have keys expire");
             }
         }
     }

@@ -16,7 +16,7 @@ use crate::{
 /// The key or prefix that a command line names; fails when the line can be seen to be wrong.
 pub fn arguments(invocation: &Invocation) -> Result<Option<&[u8]>, Failure> {
     let name = invocation.command().name();
-    let path = match (&invocation.args[..], name) {
+    let path = match (invocation.args(), name) {
         ([path], _) => Some(&path[..]),
         (_, "history") => return Err(Failure::bad_args("history takes one key")),
         ([], "diff") => Some(&[][..]),
@@ -24,7 +24,7 @@ pub fn arguments(invocation: &Invocation) -> Result<Option<&[u8]>, Failure> {
         _ => return Err(Failure::bad_args(format!("{name} takes one prefix at most"))),
     };
     if name == "diff" {
-        diff::span(&invocation.flags, 0)?;
+        diff::span(invocation.flags(), 0)?;
     }
     Ok(path)
 }

@@ -70,7 +70,7 @@ impl Renewals {
         all: &mut Vec<Renewed>,
     ) -> Result<Vec<LeaseId>, NotPrimary> {
         let mut checkpointed = Vec::new();
-        let mut lessor = shared.lessor.lock();
+        let mut lessor = shared.lessor().lock();
         for (at, id) in ids.iter().enumerate() {
             give_way(&mut lessor, at);
             all.push(match lessor.renew(*id, now_ms) {
@@ -96,7 +96,7 @@ impl Renewals {
         let gone = renewed.contains(&Renewed::Gone);
         let trusted = !gone && now_ms < self.trusted_until_ms.load(Ordering::Acquire);
         let unconfirmed = if gone { Mutant::GoneUnconfirmed } else { Mutant::RenewalUnconfirmed };
-        match trusted || is_on(unconfirmed) || shared.membership.read().is_only(own) {
+        match trusted || is_on(unconfirmed) || shared.membership().is_only(own) {
             true => Proof::Given,
             false => Proof::Quorum,
         }
@@ -113,7 +113,7 @@ impl Renewals {
         all: &mut [Renewed],
     ) {
         self.trusted_until_ms.fetch_max(asked_ms + self.trust_ms, Ordering::AcqRel);
-        let mut lessor = shared.lessor.lock();
+        let mut lessor = shared.lessor().lock();
         for (at, (id, renewed)) in ids.iter().zip(all).enumerate() {
             give_way(&mut lessor, at);
             *renewed = match (&renewed, lessor.time_to_live(*id, now_ms)) {

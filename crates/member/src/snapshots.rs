@@ -67,9 +67,9 @@ impl Cuts {
 /// Makes the snapshot of the log after the entry `at`, which is the last one that is applied: the
 /// members, and the keys of the v2 API for older releases.
 pub fn cut(shared: &apply::Shared, at: (RaftIndex, Term)) -> Box<Snapshot> {
-    let membership = shared.membership.read();
+    let membership = shared.membership();
     let conf_state = Some(membership.conf_state());
-    let data = shared.v2.read().save(&membership.to_v2_node()).into();
+    let data = shared.v2().save(&membership.to_v2_node()).into();
     let metadata = SnapshotMetadata { conf_state, index: at.0.0, term: at.1.0 };
     Box::new(Snapshot { data, metadata: Some(metadata) })
 }

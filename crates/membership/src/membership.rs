@@ -1,5 +1,11 @@
 //! The members of the cluster and its version, in memory and as ops for the backend.
 
+mod autopilot;
+pub(super) mod change;
+pub(super) mod initial;
+pub(super) mod load;
+pub(super) mod v2store;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
@@ -36,11 +42,11 @@ pub enum AttributesOutcome {
 pub struct Membership {
     cluster_id: ClusterId,
     max_learners: usize,
-    pub(crate) members: BTreeMap<MemberId, Member>,
-    pub(crate) removed: BTreeSet<MemberId>,
-    pub(crate) version: Option<Version>,
-    pub(crate) downgrade: Downgrade,
-    pub(crate) autopilot: AutopilotSettings,
+    members: BTreeMap<MemberId, Member>,
+    removed: BTreeSet<MemberId>,
+    version: Option<Version>,
+    downgrade: Downgrade,
+    autopilot: AutopilotSettings,
 }
 
 impl Membership {

@@ -27,8 +27,17 @@ pub fn encode(schema: &Message, message: &[u8]) -> Result<String, Error> {
     Ok(out)
 }
 
-pub(crate) fn broken(error: &DecodeError) -> Error {
-    Error(format!("a message is not well-formed: {error}"))
+/// Reads a message's values in the order of its fields; also returns the depth that is left.
+pub(crate) fn enter<'a>(
+    schema: &Message,
+    bytes: &'a [u8],
+    depth: u32,
+) -> Result<(Vec<(usize, Raw<'a>)>, u32), Error> {
+    let depth = depth.checked_sub(1).ok_or_else(|| Error("a message is too deep".to_owned()))?;
+    let mut values = read_fields(schema, bytes)
+        .map_err(|error| Error(format!("a message is not well-formed: {error}")))?;
+    values.sort_by_key(|(index, _)| *index);
+    Ok((values, depth))
 }
 
 fn write_message(
@@ -37,9 +46,7 @@ fn write_message(
     out: &mut String,
     depth: u32,
 ) -> Result<(), Error> {
-    let depth = depth.checked_sub(1).ok_or_else(|| Error("a message is too deep".to_owned()))?;
-    let mut values = read_fields(schema, bytes).map_err(|error| broken(&error))?;
-    values.sort_by_key(|(index, _)| *index);
+    let (values, depth) = enter(schema, bytes, depth)?;
     out.push('{');
     let mut empty = true;
     for same in values.chunk_by(|(a, _), (b, _)| a == b) {
@@ -70,7 +77,7 @@ fn write_message(
 
 /// The known fields of a message, each with its place in the table. Of several values of a field that
 /// has one, or of the fields of a oneof, it gives the last.
-pub(crate) fn read_fields<'a>(
+fn read_fields<'a>(
     schema: &Message,
     mut bytes: &'a [u8],
 ) -> Result<Vec<(usize, Raw<'a>)>, DecodeError> {

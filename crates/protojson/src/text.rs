@@ -2,7 +2,7 @@
 
 use crate::{
     Error, Field, Kind, Message,
-    encode::{DEPTH_MAX, Raw, broken, is_default, read_fields},
+    encode::{DEPTH_MAX, Raw, enter, is_default},
 };
 
 /// Writes an encoded `message` as text: `name:value name:{name:value}`.
@@ -18,9 +18,7 @@ fn write_message(
     out: &mut String,
     depth: u32,
 ) -> Result<(), Error> {
-    let depth = depth.checked_sub(1).ok_or_else(|| Error("a message is too deep".to_owned()))?;
-    let mut values = read_fields(schema, bytes).map_err(|error| broken(&error))?;
-    values.sort_by_key(|(index, _)| *index);
+    let (values, depth) = enter(schema, bytes, depth)?;
     let mut first = true;
     for (index, value) in values {
         let field = &schema.fields[index];

@@ -17,9 +17,9 @@ const HELP: Flag = Flag::new("help", Kind::Bool, "this page").short('h');
 fn read(flag: &Flag, written: &str) -> Result<String, String> {
     let refused = flag.check(written);
     let text = meant::bare(written);
-    let meant = match flag.kind {
+    let meant = match flag.kind() {
         // Keys may begin and end as they like.
-        Kind::Text if flag.name == "namespace" || flag.name.ends_with("-prefix") => None,
+        Kind::Text if flag.name() == "namespace" || flag.name().ends_with("-prefix") => None,
         Kind::Text => Some(meant::path(written).to_owned()),
         Kind::List | Kind::Texts => {
             let items = text.split(',').map(meant::bare).filter(|item| !item.is_empty());
@@ -86,7 +86,7 @@ pub(crate) fn parse(flags: &'static [Flag], args: &[String]) -> Result<Asked, St
         };
         let value = match value {
             Some(value) => value,
-            None if flag.kind == Kind::Bool => {
+            None if flag.kind() == Kind::Bool => {
                 // etcd takes the word for an argument, and the flag for on.
                 if args.clone().next().is_some_and(|word| word.eq_ignore_ascii_case("false")) {
                     let text = "a word behind a switch is ignored: write =false, without a blank";
@@ -137,7 +137,7 @@ impl Values {
 
     /// A number; one that does not fit becomes the nearest that does.
     pub(crate) fn number(&self, name: &str) -> i64 {
-        match self.flags.find(name).map(|flag| flag.kind) {
+        match self.flags.find(name).map(|flag| flag.kind()) {
             Some(Kind::Int) => self.flags.int(name),
             _ => i64::try_from(self.flags.uint(name)).unwrap_or(i64::MAX),
         }

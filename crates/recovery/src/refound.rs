@@ -70,14 +70,14 @@ pub fn refound(order: &Order, old: &Log, copy: Arc<dyn Backend>, new: NewLog) ->
     let config = apply::Config::new(MemberId(order.survivor.id), ClusterId(order.cluster));
     let (mut machine, (applied, _)) = StateMachine::open(copy.clone(), config)?;
     let (shared, window) = (machine.shared(), Window::new());
-    let parts = Parts { store: &shared.store, window: &window, backend: &*copy };
+    let parts = Parts { store: shared.store(), window: &window, backend: &*copy };
     let end = if is_on(Mutant::RecoveryDropsTail) { old.commit } else { old.last.index };
     for entry in old.entries.iter().filter(|entry| applied.0 < entry.index && entry.index <= end) {
         machine.check(entry).map_err(|what| Error::Entry(entry.index, what))?;
         // Clocks decide nothing that is stored; the new leader gives leases all of their time.
         let context = Context { now_ms: 0, has_waiter: false, size_in_use: 0, unix_ns: 0 };
         let ops = machine.apply(entry, context).ops;
-        window.append(ops, (RaftIndex(entry.index), Term(entry.term)), shared.store.revision());
+        window.append(ops, (RaftIndex(entry.index), Term(entry.term)), shared.store().revision());
         if window.pending_bytes() >= BATCH_BYTES {
             parts.flush()?;
         }
@@ -89,7 +89,7 @@ pub fn refound(order: &Order, old: &Log, copy: Arc<dyn Backend>, new: NewLog) ->
     // Alarms name members, and none of those is left. A store that is still full raises its alarm again.
     ops.extend(schema::alarm::all(&*copy.read()?)?.iter().map(schema::alarm::delete));
     if order.bump_revision > 0 {
-        let revision = shared.store.revision().saturating_add(order.bump_revision.into());
+        let revision = shared.store().revision().saturating_add(order.bump_revision.into());
         ops.push(schema::meta::put_scheduled_compact(revision));
     }
     ops.extend(schema::meta::put_consistent(at.0, at.1));
@@ -122,7 +122,7 @@ pub fn record(
 }
 
 fn replace_members(order: &Order, shared: &Shared) -> Vec<Op> {
-    let (mut members, mut ops) = (shared.membership.write(), Vec::new());
+    let (mut members, mut ops) = (shared.membership_mut(), Vec::new());
     let old: Vec<MemberId> = members.members().map(|member| member.id).collect();
     for id in old.into_iter().chain([MemberId(order.cluster)]) {
         members.apply(&Change::Remove(id), &mut ops);

@@ -202,13 +202,12 @@ impl Standing {
     /// Adds the replicated state, which has the entries up to `applied`.
     pub fn read_state(&mut self, shared: &Shared, applied: u64) {
         (self.applied, self.commit) = (applied, self.commit.max(applied));
-        self.revision = shared.store.revision();
+        self.revision = shared.store().revision();
         let own = self.member;
-        if shared.alarms.read().list(AlarmType::Corrupt as i32).any(|alarm| alarm.member_id == own)
-        {
+        if shared.alarms().list(AlarmType::Corrupt as i32).any(|alarm| alarm.member_id == own) {
             self.note(Fault::Alarm);
         }
-        let members = shared.membership.read();
+        let members = shared.membership();
         self.members = members.members().map(Peer::from).collect();
         self.removed = members.removed().map(|id| id.0).collect();
     }

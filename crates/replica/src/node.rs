@@ -7,6 +7,7 @@
 mod guard;
 mod leading;
 mod ready;
+mod recover;
 mod status;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -72,7 +73,7 @@ pub struct Node {
 impl Node {
     /// A member that continues from what it had saved.
     pub fn new(config: Config, recovered: Recovered) -> Result<Node, Error> {
-        let (log, applied) = recover(recovered, Pace::new(config.catch_up_rate))?;
+        let (log, applied) = recover::recover(recovered, Pace::new(config.catch_up_rate))?;
         let raft_config = RaftConfig {
             id: config.id.0,
             election_tick: config.election_tick,
@@ -409,45 +410,4 @@ impl Node {
         let index = index.0.max(enough).min(needed).min(applied);
         self.raw.mut_store().compact(index);
     }
-}
-
-/// Checks what was saved and makes the log of it; also returns the applied index.
-fn recover(recovered: Recovered, pace: Pace) -> Result<(Log, u64), Error> {
-    let Recovered { snapshot: (start, start_term, conf_state), hard_state, entries, applied } =
-        recovered;
-    let found = |found| RaftIndex(found);
-    for (i, entry) in entries.iter().enumerate() {
-        let expected = RaftIndex(start.0 + 1 + i as u64);
-        if entry.index != expected.0 {
-            return Err(Error::Gap { expected, found: found(entry.index) });
-        }
-    }
-    let last = RaftIndex(start.0 + entries.len() as u64);
-    if applied < start {
-        return Err(Error::AppliedBeforeLog { applied, start });
-    }
-    if last < applied {
-        return Err(Error::AppliedBeyondLog { applied, last });
-    }
-    if last.0 < hard_state.commit {
-        return Err(Error::CommitBeyondLog { commit: RaftIndex(hard_state.commit), last });
-    }
-    if !convert::conf_state_is_sound(&conf_state) {
-        return Err(Error::ConfState("a member stands twice, is 0, or the set is joint"));
-    }
-    let last_term = entries.last().map_or(start_term.0, |e| e.term);
-    let mut hard_state = hard_state;
-    // The commit index is saved without a sync and the store with one: it may know better.
-    hard_state.commit = hard_state.commit.max(applied.0);
-    // Entries of a term whose own record was torn off.
-    if hard_state.term < last_term {
-        hard_state.term = last_term;
-        hard_state.vote = 0;
-    }
-    let entries: Option<Vec<_>> = entries.into_iter().map(convert::entry_in).collect();
-    let entries = entries.ok_or_else(|| Error::Config("an entry has an unknown type".into()))?;
-    let hard_state = convert::hard_state_in(hard_state);
-    let conf_state = convert::conf_state_in(conf_state);
-    let start = (start.0, start_term.0);
-    Ok((Log::new(start, entries, hard_state, conf_state, applied.0, pace), applied.0))
 }

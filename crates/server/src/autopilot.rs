@@ -37,8 +37,7 @@ pub(crate) async fn run(handle: Handle) {
         }
         let Some(seen) = handle.proposer().inspect().await else { return };
         let (view, policy) = {
-            let (members, now_ms) =
-                (handle.shared().membership.read(), began.elapsed().as_millis());
+            let (members, now_ms) = (handle.shared().membership(), began.elapsed().as_millis());
             let view = lookout.look(&seen.status, &seen.peers, &members, now_ms as u64);
             (view, handle.oversight().policy(&members))
         };
@@ -79,7 +78,7 @@ async fn take(handle: Handle, step: Step, standing: Standing, seen: replica::Sta
         // Dropped: another change came first, and the next look decides anew.
         Err(failure) if failure == Error::TooManyRequests.into() => {}
         Err(failure) => {
-            let error = &failure.message;
+            let error = failure.message();
             tracing::warn!("member-id" = %step.member(), action, %error, "autopilot failed to change members");
         }
     }

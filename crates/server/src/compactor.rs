@@ -132,7 +132,7 @@ pub(crate) async fn run(proposer: Arc<Proposer>, mut compactor: Compactor) {
     let began = Instant::now();
     let now_ms = || began.elapsed().as_millis() as u64;
     loop {
-        let wait = compactor.begin_wait(proposer.status().shared().store.revision());
+        let wait = compactor.begin_wait(proposer.status().shared().store().revision());
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
             () = proposer.status().progress().wait_stopping() => return,
@@ -140,7 +140,7 @@ pub(crate) async fn run(proposer: Arc<Proposer>, mut compactor: Compactor) {
         if proposer.status().progress().leader() != proposer.status().member() {
             continue;
         }
-        let Some(revision) = compactor.due(proposer.status().shared().store.revision(), now_ms())
+        let Some(revision) = compactor.due(proposer.status().shared().store().revision(), now_ms())
         else {
             continue;
         };
@@ -162,7 +162,7 @@ async fn compact(proposer: &Proposer, revision: i64) -> Result<(), String> {
     match proposer.propose(InternalRaftRequest { compaction, ..Default::default() }).await {
         Ok(_) => Ok(()),
         Err(failure) if failure.is(Error::Compacted) => Ok(()),
-        Err(failure) => Err(failure.message.into_owned()),
+        Err(failure) => Err(failure.message().to_owned()),
     }
 }
 

@@ -21,7 +21,9 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep},
 };
 
-use driver::{failure::Failure, handle::Handle, peer_client::hash_kv::PeerHash};
+use driver::{
+    failure::Failure, handle::Handle, member_status::MemberStatus, peer_client::hash_kv::PeerHash,
+};
 use judge::{Compared, Own};
 
 /// Compares this member with its peers before it serves anybody (gate InitialCorruptCheck). Peers
@@ -34,7 +36,7 @@ pub(crate) async fn check_initially(handle: &Handle) -> anyhow::Result<()> {
     );
     let hash = match own_hash(handle, 0).await {
         Ok(hash) => hash,
-        Err(failure) => anyhow::bail!("{own} failed to fetch hash ({})", failure.message),
+        Err(failure) => anyhow::bail!("{own} failed to fetch hash ({})", failure.message()),
     };
     let peers = peer_hashes(handle, hash.revision).await;
     let different = judge::different(hash, &peers);
@@ -72,7 +74,7 @@ pub(crate) async fn check_periodically(handle: Handle, period: Duration) {
             continue;
         }
         if let Err(failure) = check_now(&handle).await {
-            tracing::warn!(error = %failure.message, "failed to check hash KV");
+            tracing::warn!(error = %failure.message(), "failed to check hash KV");
         }
     }
 }
@@ -83,7 +85,7 @@ async fn check_now(handle: &Handle) -> Result<(), Failure> {
     let peers = peer_hashes(handle, first.revision).await;
     handle.reader().linearizable().await?;
     let second = own_hash(handle, 0).await?;
-    let revision = handle.shared().store.revision();
+    let revision = handle.shared().store().revision();
     let own = Own { id: handle.member(), first, second, revision };
     if let Some(corrupt) = judge::now(&own, &peers) {
         tracing::warn!("member-id" = %corrupt, "found hash mismatch");
@@ -112,7 +114,7 @@ pub(crate) async fn check_compactions(handle: Handle, period: Duration) {
 
 /// Newest first, until one revision is settled: all members are equal there, or somebody is not.
 async fn check_compaction_hashes(handle: &Handle, checked: &mut i64) {
-    let mut hashes = handle.shared().store.compaction_hashes();
+    let mut hashes = handle.shared().store().compaction_hashes();
     hashes.sort_by_key(|hash| std::cmp::Reverse(hash.revision));
     hashes.retain(|hash| hash.revision > *checked);
     let mut count = 0;
@@ -152,8 +154,8 @@ async fn own_hash(handle: &Handle, revision: i64) -> Result<HashKv, Failure> {
 }
 
 /// This member's hash, off the threads that serve connections: it may read everything.
-pub(crate) async fn hash(handle: &Handle, revision: i64) -> Result<HashKv, ReadError> {
-    let store = handle.shared().store.clone();
+pub(crate) async fn hash(status: &MemberStatus, revision: i64) -> Result<HashKv, ReadError> {
+    let store = status.shared().store().clone();
     let hashed = cores::blocking(move || store.hash_kv(revision)).await;
     hashed.expect("hashing does not panic")
 }
@@ -161,7 +163,7 @@ pub(crate) async fn hash(handle: &Handle, revision: i64) -> Result<HashKv, ReadE
 /// The hashes of all other members, in the order of their ids.
 async fn peer_hashes(handle: &Handle, revision: i64) -> Vec<PeerHash> {
     let others: Vec<Member> = {
-        let membership = handle.shared().membership.read();
+        let membership = handle.shared().membership();
         let others = membership.members().filter(|member| member.id != handle.member());
         others.filter(|member| !member.peer_urls.is_empty()).cloned().collect()
     };
@@ -190,7 +192,7 @@ fn raise(handle: &Handle, member: MemberId) {
         });
         let request = InternalRaftRequest { alarm, ..Default::default() };
         if let Err(failure) = handle.proposer().propose(request).await {
-            tracing::warn!(error = %failure.message, "failed to raise the CORRUPT alarm");
+            tracing::warn!(error = %failure.message(), "failed to raise the CORRUPT alarm");
         }
     });
 }

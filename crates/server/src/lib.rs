@@ -16,7 +16,6 @@ mod damage;
 mod http;
 mod listen;
 mod member;
-mod members;
 mod mending;
 mod monitors;
 mod peer_http;
@@ -111,7 +110,7 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     member.serve(&settings, listeners, stop).await;
     tracing::info!(
         name = %settings.name,
-        "data-dir" = config.data_dir,
+        "data-dir" = config.data_dir(),
         "advertise-peer-urls" = %config::log::strings(&settings.peer_urls),
         "advertise-client-urls" = %config::log::strings(&settings.client_urls),
         "closed etcd server"
@@ -121,7 +120,7 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
 
 /// Ends the process where the data dir is something that cannot be one.
 fn check_data_dir(config: &Config) {
-    let dir = &config.data_dir;
+    let dir = config.data_dir();
     if let Err(error) = std::fs::read_dir(dir)
         && error.kind() != std::io::ErrorKind::NotFound
     {

@@ -75,10 +75,10 @@ impl Listener {
 /// Binds the client URLs, those for HTTP alone if there are any, and the metrics URLs.
 pub(crate) async fn bind_clients(config: &Config, security: &Security) -> Result<Vec<Bound>> {
     let connections_max = connections_max()?;
-    let http_urls = &config.listen_client_http_urls;
+    let http_urls = config.listen_client_http_urls();
     let surface = if http_urls.is_empty() { Surface::Client } else { Surface::Grpc };
     let mut wanted = Vec::new();
-    for url in config.listen_client_urls.iter() {
+    for url in config.listen_client_urls().iter() {
         want(&mut wanted, url, security.client_acceptor(url), surface);
     }
     for url in http_urls.iter() {
@@ -93,7 +93,7 @@ pub(crate) async fn bind_clients(config: &Config, security: &Security) -> Result
     }
     let mut bound = bind_wanted(wanted, config, connections_max).await?;
     let mut wanted = Vec::new();
-    for url in config.listen_metrics_urls.iter() {
+    for url in config.listen_metrics_urls().iter() {
         want(&mut wanted, url, security.metrics_acceptor(url), Surface::Metrics);
     }
     bound.extend(bind_wanted(wanted, config, connections_max).await?);
@@ -106,7 +106,7 @@ pub(crate) async fn bind_peers(
     security: &Security,
 ) -> Result<Vec<(Listener, Acceptor)>> {
     let mut listeners = Vec::new();
-    for url in config.listen_peer_urls.iter() {
+    for url in config.listen_peer_urls().iter() {
         listeners.push((bind_url(url, config).await?, security.peer_acceptor(url)));
     }
     Ok(listeners)
@@ -122,7 +122,7 @@ async fn bind_url(url: &Url, config: &Config) -> Result<Listener> {
         return Ok(Listener::Unix(socket));
     }
     let options = tls::ListenOptions {
-        reuse_port: config.socket_reuse_port,
+        reuse_port: config.socket_reuse_port(),
         ipv4_alone: ipv6_is_listed(config, url),
     };
     Ok(Listener::Tcp(tls::listen(url.host(), options).await?))
@@ -183,10 +183,10 @@ fn bind_unix(path: &str) -> io::Result<UnixSocket> {
 /// not take it then.
 fn ipv6_is_listed(config: &Config, url: &Url) -> bool {
     let lists = [
-        &config.listen_client_urls,
-        &config.listen_client_http_urls,
-        &config.listen_metrics_urls,
-        &config.listen_peer_urls,
+        config.listen_client_urls(),
+        config.listen_client_http_urls(),
+        config.listen_metrics_urls(),
+        config.listen_peer_urls(),
     ];
     let mut others = lists.into_iter().flat_map(|list| list.iter());
     others.any(|other| {
@@ -245,7 +245,7 @@ mod tests {
     fn an_address_of_ipv6_on_the_same_port_keeps_it_from_0_0_0_0() {
         let listed = |urls: &str| {
             let mut config = Config::default();
-            config.listen_client_urls.set(urls, "").unwrap();
+            config.set("listen-client-urls", urls).unwrap();
             ipv6_is_listed(&config, &Url::parse("http://0.0.0.0:1").unwrap())
         };
         assert!(listed("http://0.0.0.0:1,http://[::1]:1"));

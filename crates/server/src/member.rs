@@ -78,9 +78,9 @@ impl Member {
             peer_tasks.spawn(peer_listener::serve(
                 listener,
                 acceptor,
-                handle.clone(),
+                (&handle).into(),
                 settings.peer_stalled,
-                settings.config.self_heal,
+                settings.config.self_heal(),
             ));
         }
         // Those that stop may wait, too.
@@ -97,7 +97,7 @@ impl Member {
             ));
         }
         tasks.spawn(lease_loop::run(handle.clone()));
-        tasks.spawn(driver::v2::sync(handle.clone()));
+        tasks.spawn(driver::v2::sync((&handle).into()));
         tasks.spawn(auth::sweep(handle.status().clone()));
         tasks.spawn(systemd::run(handle.proposer().clone()));
         monitors::spawn(&handle, &settings.monitors, &settings.security, &mut tasks);

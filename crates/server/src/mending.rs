@@ -8,6 +8,6 @@ mod routes;
 mod start;
 mod watch;
 
-pub(crate) use routes::route;
+pub(crate) use routes::{Routes, route};
 pub(crate) use start::{introduce, prepare};
 pub(crate) use watch::Warden;

@@ -3,7 +3,7 @@
 //!
 //! Texts and statuses are etcd's: members of other releases read them.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use api::{
     error::Error,
@@ -22,18 +22,31 @@ use prost::Message;
 use tonic::{body::Body, metadata::MetadataMap};
 
 use driver::{
-    auth::Caller,
-    handle::Handle,
-    leases::{self, Unanswered},
+    auth::{Authenticator, Caller},
+    leases::{self, Leases, Unanswered},
+    members::{self, Members},
     peer_client::{
         CLUSTER_ID,
         hash_kv::{HashAnswer, HashHeader, HashRequest},
         lease::{ManyRenewals, ManyRenewed, RENEWALS},
         promote::NOT_LEARNER,
     },
+    reader::Reader,
+    store_handle::StoreHandle,
 };
 
-use crate::{corruption, http::plain::version_json, members};
+use crate::{corruption, http::plain::version_json};
+
+driver::ports! {
+    /// The ports behind these paths.
+    pub(crate) struct PeerPaths {
+        auth: Arc<Authenticator>,
+        leases: Leases,
+        members: Members,
+        reader: Arc<Reader>,
+        store: StoreHandle,
+    }
+}
 
 const JSON: &str = "application/json";
 const PROTOBUF: &str = "application/protobuf";
@@ -42,25 +55,24 @@ const PROMOTE: &str = "/members/promote/";
 const REQUEST_MAX: usize = 64 * 1024;
 
 /// Answers a request that is not one of raft's.
-pub(crate) async fn route(handle: &Handle, request: Request<Incoming>) -> Response<Body> {
+pub(crate) async fn route(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body> {
     let path = request.uri().path();
     match path {
-        "/members" => get(&request).unwrap_or_else(|| list_members(handle)),
+        "/members" => get(&request).unwrap_or_else(|| list_members(ports)),
         "/members/hashkv" => match get(&request) {
             Some(refusal) => refusal,
-            None => hash_kv(handle, request).await,
+            None => hash_kv(ports, request).await,
         },
-        "/leases" | "/leases/internal" | RENEWALS => lease(handle, request).await,
+        "/leases" | "/leases/internal" | RENEWALS => lease(ports, request).await,
         "/downgrade/enabled" => match get(&request) {
             Some(refusal) => refusal,
-            None => downgrade_enabled(handle).await,
+            None => downgrade_enabled(ports).await,
         },
-        "/version" => {
-            get(&request).unwrap_or_else(|| reply(StatusCode::OK, JSON, version_json(handle)))
-        }
+        "/version" => get(&request)
+            .unwrap_or_else(|| reply(StatusCode::OK, JSON, version_json(ports.store()))),
         _ => match path.strip_prefix(PROMOTE) {
             Some(_) if request.method() != Method::POST => method_not_allowed("POST"),
-            Some(id) => promote(handle, id, request.headers()).await,
+            Some(id) => promote(ports, id, request.headers()).await,
             None => go_error(StatusCode::NOT_FOUND, "404 page not found"),
         },
     }
@@ -72,15 +84,15 @@ fn get(request: &Request<Incoming>) -> Option<Response<Body>> {
 }
 
 /// Names the cluster in an answer.
-fn with_cluster(handle: &Handle, mut response: Response<Body>) -> Response<Body> {
-    let id = HeaderValue::from_str(&handle.cluster().to_string()).expect("hex digits are a value");
+fn with_cluster(ports: &PeerPaths, mut response: Response<Body>) -> Response<Body> {
+    let id = HeaderValue::from_str(&ports.cluster().to_string()).expect("hex digits are a value");
     response.headers_mut().insert(CLUSTER_ID, id);
     response
 }
 
-fn list_members(handle: &Handle) -> Response<Body> {
-    let json = members_json(handle.shared().membership.read().members());
-    with_cluster(handle, reply(StatusCode::OK, JSON, json))
+fn list_members(ports: &PeerPaths) -> Response<Body> {
+    let json = members_json(ports.shared().membership().members());
+    with_cluster(ports, reply(StatusCode::OK, JSON, json))
 }
 
 /// A list of members as Go's encoder writes it, with the line feed at its end.
@@ -90,25 +102,25 @@ fn members_json<'a>(members: impl IntoIterator<Item = &'a membership::Member>) -
     json
 }
 
-async fn promote(handle: &Handle, id: &str, headers: &HeaderMap) -> Response<Body> {
+async fn promote(ports: &PeerPaths, id: &str, headers: &HeaderMap) -> Response<Body> {
     let Ok(id) = id.parse().map(MemberId) else {
         let text = format!("member {id} not found in cluster");
-        return with_cluster(handle, go_error(StatusCode::NOT_FOUND, &text));
+        return with_cluster(ports, go_error(StatusCode::NOT_FOUND, &text));
     };
     let token = headers.get(header::AUTHORIZATION);
     let promoted = async {
-        handle.auth().require_admin(&caller(token)).await?;
-        members::promote(handle, id, token).await
+        ports.auth().require_admin(&caller(token)).await?;
+        members::promote(ports.members(), id, token).await
     };
     let response = match promoted.await {
         Ok(members) => reply(StatusCode::OK, JSON, members_json(&members)),
         Err(failure) => {
-            let error = &failure.message;
+            let error = failure.message();
             tracing::warn!("member-id" = %id, %error, "failed to promote a member");
             refuse_promotion(error)
         }
     };
-    with_cluster(handle, response)
+    with_cluster(ports, response)
 }
 
 /// Who asked the member that passed this on.
@@ -131,9 +143,9 @@ fn refuse_promotion(error: &str) -> Response<Body> {
     }
 }
 
-async fn hash_kv(handle: &Handle, request: Request<Incoming>) -> Response<Body> {
+async fn hash_kv(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body> {
     let cluster = request.headers().get(CLUSTER_ID).map_or(&b""[..], HeaderValue::as_bytes);
-    if !cluster.is_empty() && cluster != handle.cluster().to_string().as_bytes() {
+    if !cluster.is_empty() && cluster != ports.cluster().to_string().as_bytes() {
         return go_error(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch");
     }
     let Ok(body) = read(request).await else {
@@ -142,16 +154,16 @@ async fn hash_kv(handle: &Handle, request: Request<Incoming>) -> Response<Body> 
     let Ok(request) = serde_json::from_slice::<HashRequest>(&body) else {
         return go_error(StatusCode::BAD_REQUEST, "error unmarshalling request");
     };
-    match corruption::hash(handle, request.revision).await {
+    match corruption::hash(ports, request.revision).await {
         Ok(hash) => {
             let answer = HashAnswer {
-                header: HashHeader { revision: handle.shared().store.revision() },
+                header: HashHeader { revision: ports.shared().store().revision() },
                 hash: hash.hash,
                 compact_revision: hash.compact_revision,
                 hash_revision: hash.revision,
             };
             let json = serde_json::to_vec(&answer).expect("numbers are JSON");
-            with_cluster(handle, reply(StatusCode::OK, JSON, json))
+            with_cluster(ports, reply(StatusCode::OK, JSON, json))
         }
         Err(error) => {
             let revision = request.revision;
@@ -173,7 +185,7 @@ async fn hash_kv(handle: &Handle, request: Request<Incoming>) -> Response<Body> 
 }
 
 /// The paths about leases: answered by the primary alone.
-async fn lease(handle: &Handle, request: Request<Incoming>) -> Response<Body> {
+async fn lease(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body> {
     if request.method() != Method::POST {
         return go_error(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
     }
@@ -188,31 +200,31 @@ async fn lease(handle: &Handle, request: Request<Incoming>) -> Response<Body> {
     let unreadable = || go_error(StatusCode::BAD_REQUEST, "error unmarshalling request");
     match &path[..] {
         "/leases" => match LeaseKeepAliveRequest::decode(body) {
-            Ok(request) => renew(handle, request).await,
+            Ok(request) => renew(ports, request).await,
             Err(_) => unreadable(),
         },
         RENEWALS => match ManyRenewals::decode(body) {
-            Ok(request) => renew_all(handle, request).await,
+            Ok(request) => renew_all(ports, request).await,
             Err(_) => unreadable(),
         },
         _ => match LeaseInternalRequest::decode(body) {
-            Ok(request) => time_to_live(handle, request).await,
+            Ok(request) => time_to_live(ports, request).await,
             Err(_) => unreadable(),
         },
     }
 }
 
 /// Waits until this member has applied what is committed; the refusal when that takes too long.
-async fn caught_up(handle: &Handle) -> Result<(), Response<Body>> {
+async fn caught_up(ports: &PeerPaths) -> Result<(), Response<Body>> {
     let text = "waiting for node to catch up its applied index has timed out";
-    handle.catch_up().await.map_err(|_| go_error(StatusCode::REQUEST_TIMEOUT, text))
+    ports.catch_up().await.map_err(|_| go_error(StatusCode::REQUEST_TIMEOUT, text))
 }
 
-async fn renew(handle: &Handle, request: LeaseKeepAliveRequest) -> Response<Body> {
-    if let Err(refusal) = caught_up(handle).await {
+async fn renew(ports: &PeerPaths, request: LeaseKeepAliveRequest) -> Response<Body> {
+    if let Err(refusal) = caught_up(ports).await {
         return refusal;
     }
-    match leases::renew_one_here(handle, LeaseId(request.id)).await {
+    match leases::renew_one_here(ports.leases(), LeaseId(request.id)).await {
         Ok(ttl) => {
             let answer = LeaseKeepAliveResponse { header: None, id: request.id, ttl };
             reply(StatusCode::OK, PROTOBUF, answer.encode_to_vec())
@@ -221,12 +233,12 @@ async fn renew(handle: &Handle, request: LeaseKeepAliveRequest) -> Response<Body
     }
 }
 
-async fn renew_all(handle: &Handle, request: ManyRenewals) -> Response<Body> {
-    if let Err(refusal) = caught_up(handle).await {
+async fn renew_all(ports: &PeerPaths, request: ManyRenewals) -> Response<Body> {
+    if let Err(refusal) = caught_up(ports).await {
         return refusal;
     }
     let ids: Vec<LeaseId> = request.ids.into_iter().map(LeaseId).collect();
-    match leases::renew_here(handle, &ids).await {
+    match leases::renew_here(ports.leases(), &ids).await {
         Ok(renewed) => reply(StatusCode::OK, PROTOBUF, ManyRenewed::new(&renewed).encode_to_vec()),
         Err(unanswered) => not_renewed(unanswered),
     }
@@ -235,17 +247,19 @@ async fn renew_all(handle: &Handle, request: ManyRenewals) -> Response<Body> {
 fn not_renewed(why: Unanswered) -> Response<Body> {
     match why {
         Unanswered::NotFound => go_error(StatusCode::NOT_FOUND, "lease not found"),
-        Unanswered::NotPrimary => go_error(StatusCode::BAD_REQUEST, &leases::not_primary().message),
-        Unanswered::Failed(failure) => go_error(StatusCode::BAD_REQUEST, &failure.message),
+        Unanswered::NotPrimary => {
+            go_error(StatusCode::BAD_REQUEST, leases::not_primary().message())
+        }
+        Unanswered::Failed(failure) => go_error(StatusCode::BAD_REQUEST, failure.message()),
     }
 }
 
-async fn time_to_live(handle: &Handle, request: LeaseInternalRequest) -> Response<Body> {
-    if let Err(refusal) = caught_up(handle).await {
+async fn time_to_live(ports: &PeerPaths, request: LeaseInternalRequest) -> Response<Body> {
+    if let Err(refusal) = caught_up(ports).await {
         return refusal;
     }
     let request = request.lease_time_to_live_request.unwrap_or_default();
-    match leases::time_to_live_here(handle, request).await {
+    match leases::time_to_live_here(ports.leases(), request).await {
         Ok(mut found) => {
             // Empty, but there: old members read it.
             found.header = Some(Default::default());
@@ -254,23 +268,23 @@ async fn time_to_live(handle: &Handle, request: LeaseInternalRequest) -> Respons
         }
         Err(Unanswered::NotFound) => go_error(StatusCode::NOT_FOUND, "lease not found"),
         Err(Unanswered::NotPrimary | Unanswered::Failed(_)) => {
-            go_error(StatusCode::INTERNAL_SERVER_ERROR, &leases::not_primary().message)
+            go_error(StatusCode::INTERNAL_SERVER_ERROR, leases::not_primary().message())
         }
     }
 }
 
-async fn downgrade_enabled(handle: &Handle) -> Response<Body> {
-    let response = match handle.reader().linearizable().await {
+async fn downgrade_enabled(ports: &PeerPaths) -> Response<Body> {
+    let response = match ports.reader().linearizable().await {
         Ok(()) => {
-            let enabled = handle.shared().membership.read().downgrade().enabled;
+            let enabled = ports.shared().membership().downgrade().enabled;
             reply(StatusCode::OK, "text/plain", enabled.to_string())
         }
         Err(failure) => {
-            let text = format!("failed linearized read: {}", failure.message);
+            let text = format!("failed linearized read: {}", failure.message());
             go_error(StatusCode::INTERNAL_SERVER_ERROR, &text)
         }
     };
-    with_cluster(handle, response)
+    with_cluster(ports, response)
 }
 
 /// Why a body was not read.

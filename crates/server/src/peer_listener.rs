@@ -10,9 +10,7 @@ use tls::Acceptor;
 use tokio::task::JoinSet;
 use transport::Served;
 
-use driver::handle::Handle;
-
-use crate::listen::Listener;
+use crate::{listen::Listener, mending::Routes};
 
 /// How long connections may finish their requests once the member stops.
 const DRAIN: Duration = Duration::from_secs(1);
@@ -28,7 +26,7 @@ type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 pub(crate) async fn serve(
     listener: Listener,
     acceptor: Acceptor,
-    handle: Handle,
+    ports: Routes,
     stalled: Duration,
     heals: bool,
 ) {
@@ -36,7 +34,7 @@ pub(crate) async fn serve(
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => accepted,
-            () = handle.progress().wait_peers_stopping() => break,
+            () = ports.progress().wait_peers_stopping() => break,
             Some(_) = connections.join_next() => continue,
         };
         let stream = match accepted {
@@ -50,7 +48,7 @@ pub(crate) async fn serve(
         connections.spawn(serve_connection(
             stream,
             acceptor.clone(),
-            handle.clone(),
+            ports.clone(),
             stalled,
             heals,
         ));
@@ -63,7 +61,7 @@ pub(crate) async fn serve(
 async fn serve_connection(
     stream: tls::Socket,
     acceptor: Acceptor,
-    handle: Handle,
+    ports: Routes,
     stalled: Duration,
     heals: bool,
 ) {
@@ -73,10 +71,10 @@ async fn serve_connection(
         Some(Err(error)) => return crate::tls_setup::log_refusal("peer", remote, &error),
         None => return tracing::debug!(?remote, "peer connection without a request"),
     };
-    let stopping = handle.clone();
+    let stopping = ports.clone();
     let answer = |request| {
-        let handle = handle.clone();
-        async move { route(&handle, heals, request).await }
+        let ports = ports.clone();
+        async move { route(&ports, heals, request).await }
     };
     let shutdown = async move { stopping.progress().wait_peers_stopping().await };
     if let Err(error) = transport::serve_connection(stream, stalled, answer, shutdown).await {
@@ -94,13 +92,13 @@ async fn accept_within(
 }
 
 /// Raft's routes are the transport's; all others are about the cluster.
-async fn route(handle: &Handle, heals: bool, request: Request<Incoming>) -> Response<Body> {
-    let Some(transport) = handle.network().transport() else {
+async fn route(ports: &Routes, heals: bool, request: Request<Incoming>) -> Response<Body> {
+    let Some(transport) = ports.network().transport() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "server stopped\n");
     };
     match transport.serve(request).await {
         Served::Answer(response) => response.map(boxed),
-        Served::NotMine(request) => crate::mending::route(handle, heals, request).await.map(boxed),
+        Served::NotMine(request) => crate::mending::route(ports, heals, request).await.map(boxed),
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<
         match attempt(&proposer, request.clone()).await {
             Some(Ok(_)) => break,
             Some(Err(failure)) => {
-                let error = &failure.message;
+                let error = failure.message();
                 tracing::warn!(%error, "failed to publish local member through raft");
                 sleep(RETRY).await;
             }

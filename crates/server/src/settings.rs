@@ -72,32 +72,32 @@ pub(crate) struct Settings {
 impl Settings {
     /// The settings that a checked configuration means.
     pub(crate) fn new(config: &Config) -> anyhow::Result<Settings> {
-        let data_dir = PathBuf::from(&config.data_dir);
-        let wal_dir = match config.wal_dir.as_str() {
+        let data_dir = PathBuf::from(config.data_dir());
+        let wal_dir = match config.wal_dir().as_str() {
             "" => data_dir.join("member/wal"),
             dir => PathBuf::from(dir),
         };
         let backup = backup(config, &wal_dir);
         Ok(Settings {
-            name: config.name.clone(),
+            name: config.name().clone(),
             data_dir,
             wal_dir,
-            initial_cluster: config.initial_cluster.clone(),
-            initial_cluster_token: config.initial_cluster_token.clone(),
-            peer_urls: config.initial_advertise_peer_urls.texts(),
+            initial_cluster: config.initial_cluster().clone(),
+            initial_cluster_token: config.initial_cluster_token().clone(),
+            peer_urls: config.initial_advertise_peer_urls().texts(),
             peer_server_name: None,
-            client_urls: config.advertise_client_urls.texts(),
-            pre_vote: config.pre_vote,
-            fsync: !config.unsafe_no_fsync,
-            learners_max: usize::try_from(config.max_learners).unwrap_or(0),
+            client_urls: config.advertise_client_urls().texts(),
+            pre_vote: config.pre_vote(),
+            fsync: !config.unsafe_no_fsync(),
+            learners_max: usize::try_from(config.max_learners()).unwrap_or(0),
             backup,
-            lease_checkpoint: config.feature_gates.enabled("LeaseCheckpoint"),
-            lease_checkpoint_persist: config.feature_gates.enabled("LeaseCheckpointPersist"),
+            lease_checkpoint: config.feature_gates().enabled("LeaseCheckpoint"),
+            lease_checkpoint_persist: config.feature_gates().enabled("LeaseCheckpointPersist"),
             monitors: monitor_settings(config)?,
-            initial_corrupt_check: config.feature_gates.enabled("InitialCorruptCheck"),
+            initial_corrupt_check: config.feature_gates().enabled("InitialCorruptCheck"),
             http: http_settings(config),
             limits: Limits::new(config),
-            peer_stalled: config.raft_read_timeout.max(config.raft_write_timeout).to_std(),
+            peer_stalled: config.raft_read_timeout().max(config.raft_write_timeout()).to_std(),
             security: Security::open(config)?,
             fs: Arc::new(vfs::os::OsFs),
             config: config.clone(),
@@ -106,48 +106,48 @@ impl Settings {
 }
 
 fn monitor_settings(config: &Config) -> anyhow::Result<MonitorSettings> {
-    let compactions = config.feature_gates.enabled("CompactHashCheck");
+    let compactions = config.feature_gates().enabled("CompactHashCheck");
     Ok(MonitorSettings {
         version_check: Duration::from_secs(4),
-        downgrade_check: config.downgrade_check_time.to_std(),
-        corrupt_check: config.corrupt_check_time.to_std(),
+        downgrade_check: config.downgrade_check_time().to_std(),
+        corrupt_check: config.corrupt_check_time().to_std(),
         defrag: driver::room::defrag::Automatic::new(config),
-        scrub: config.scrub_interval.to_std(),
-        compaction_check: compactions.then(|| config.compact_hash_check_time.to_std()),
+        scrub: config.scrub_interval().to_std(),
+        compaction_check: compactions.then(|| config.compact_hash_check_time().to_std()),
         retention: config.auto_compaction_retention().map_err(anyhow::Error::msg)?,
     })
 }
 
 /// The backup that the flags ask for.
 fn backup(config: &Config, wal_dir: &Path) -> Option<driver::backup::Options> {
-    let key_file = &config.backup_encryption_key;
-    (!config.backup_url.is_empty()).then(|| driver::backup::Options {
-        url: config.backup_url.clone(),
+    let key_file = config.backup_encryption_key();
+    (!config.backup_url().is_empty()).then(|| driver::backup::Options {
+        url: config.backup_url().clone(),
         key_file: (!key_file.is_empty()).then(|| key_file.into()),
-        log_bytes_max: config.backup_log_limit,
-        verify_every: config.backup_verify_interval.to_std(),
+        log_bytes_max: config.backup_log_limit(),
+        verify_every: config.backup_verify_interval().to_std(),
         keep: Keep {
-            moments_ms: config.backup_keep.to_std().as_millis() as u64,
-            days: config.backup_keep_daily,
+            moments_ms: config.backup_keep().to_std().as_millis() as u64,
+            days: config.backup_keep_daily(),
         },
         wal_dir: wal_dir.to_owned(),
-        max_learners: usize::try_from(config.max_learners).unwrap_or(0),
-        store_checkpoints: config.feature_gates.enabled("LeaseCheckpointPersist"),
+        max_learners: usize::try_from(config.max_learners()).unwrap_or(0),
+        store_checkpoints: config.feature_gates().enabled("LeaseCheckpointPersist"),
     })
 }
 
 fn http_settings(config: &Config) -> HttpSettings {
-    let interval = config.grpc_keepalive_interval;
-    let timeout = config.grpc_keepalive_timeout;
+    let interval = config.grpc_keepalive_interval();
+    let timeout = config.grpc_keepalive_timeout();
     let on = !interval.is_zero() && !timeout.is_zero();
-    let ping_min = match config.grpc_keepalive_min_time.to_std() {
+    let ping_min = match config.grpc_keepalive_min_time().to_std() {
         // Not set at all, for gRPC: its own default.
         Duration::ZERO => Duration::from_secs(5 * 60),
         time => time,
     };
     let connections = front::Settings {
         versions: Versions::All,
-        concurrent_streams_max: config.max_concurrent_streams,
+        concurrent_streams_max: config.max_concurrent_streams(),
         ping_interval: on.then(|| interval.to_std()),
         ping_timeout: timeout.to_std(),
         ping_min: Some(ping_min),

@@ -7,18 +7,18 @@ use driver::member_status::MemberStatus;
 
 /// Says what a member is about to start with.
 pub(crate) fn announce(config: &Config, initialized: bool) {
-    let discovery = &config.discovery;
+    let discovery = config.discovery();
     let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let milliseconds = |count: u64| GoDuration::from(std::time::Duration::from_millis(count));
     // Of a member with data only that data says who belongs to its cluster.
-    let founds = !initialized || config.force_new_cluster;
-    let cluster = UrlsMap::parse(&config.initial_cluster).map(|cluster| cluster.joined());
+    let founds = !initialized || config.force_new_cluster();
+    let cluster = UrlsMap::parse(config.initial_cluster()).map(|cluster| cluster.joined());
     let cluster = cluster.ok().filter(|_| founds).unwrap_or_default();
-    let token = if founds { config.initial_cluster_token.as_str() } else { "" };
-    let cors = config.cors.joined();
+    let token = if founds { config.initial_cluster_token().as_str() } else { "" };
+    let cors = config.cors().joined();
     let mut cors: Vec<&str> = cors.split(',').collect();
     cors.sort_unstable();
-    let mut hosts = config.host_whitelist.clone();
+    let mut hosts = config.host_whitelist().clone();
     hosts.sort();
     let kept = kept(config);
     tracing::info!(
@@ -30,41 +30,41 @@ pub(crate) fn announce(config: &Config, initialized: bool) {
         "max-cpu-set" = cpus,
         "max-cpu-available" = cpus,
         "member-initialized" = initialized,
-        name = config.name,
-        "data-dir" = config.data_dir,
-        "wal-dir" = config.wal_dir,
-        "wal-dir-dedicated" = config.wal_dir,
-        "member-dir" = format!("{}/member", config.data_dir.trim_end_matches('/')),
-        "force-new-cluster" = config.force_new_cluster,
-        "heartbeat-interval" = %milliseconds(config.heartbeat_interval_ms),
-        "election-timeout" = %milliseconds(config.election_timeout_ms),
-        "initial-election-tick-advance" = config.initial_election_tick_advance,
-        "snapshot-count" = config.snapshot_count,
-        "max-wals" = config.max_wals,
-        "max-snapshots" = config.max_snapshots,
-        "snapshot-catchup-entries" = config.snapshot_catchup_entries,
-        "initial-advertise-peer-urls" = %strings(&config.initial_advertise_peer_urls.texts()),
-        "listen-peer-urls" = %strings(&config.listen_peer_urls.texts()),
-        "advertise-client-urls" = %strings(&config.advertise_client_urls.texts()),
-        "listen-client-urls" = %strings(&config.listen_client_urls.texts()),
-        "listen-metrics-urls" = %strings(&config.listen_metrics_urls.texts()),
+        name = config.name(),
+        "data-dir" = config.data_dir(),
+        "wal-dir" = config.wal_dir(),
+        "wal-dir-dedicated" = config.wal_dir(),
+        "member-dir" = format!("{}/member", config.data_dir().trim_end_matches('/')),
+        "force-new-cluster" = config.force_new_cluster(),
+        "heartbeat-interval" = %milliseconds(config.heartbeat_interval_ms()),
+        "election-timeout" = %milliseconds(config.election_timeout_ms()),
+        "initial-election-tick-advance" = config.initial_election_tick_advance(),
+        "snapshot-count" = config.snapshot_count(),
+        "max-wals" = config.max_wals(),
+        "max-snapshots" = config.max_snapshots(),
+        "snapshot-catchup-entries" = config.snapshot_catchup_entries(),
+        "initial-advertise-peer-urls" = %strings(&config.initial_advertise_peer_urls().texts()),
+        "listen-peer-urls" = %strings(&config.listen_peer_urls().texts()),
+        "advertise-client-urls" = %strings(&config.advertise_client_urls().texts()),
+        "listen-client-urls" = %strings(&config.listen_client_urls().texts()),
+        "listen-metrics-urls" = %strings(&config.listen_metrics_urls().texts()),
         "local-address" = "",
         cors = %strings(&cors),
         "host-whitelist" = %strings(&hosts),
         "initial-cluster" = cluster,
-        "initial-cluster-state" = config.initial_cluster_state,
+        "initial-cluster-state" = config.initial_cluster_state(),
         "initial-cluster-token" = token,
-        "quota-backend-bytes" = config.quota_bytes().map_or(config.quota_backend_bytes, |bytes| {
+        "quota-backend-bytes" = config.quota_bytes().map_or(config.quota_backend_bytes(), |bytes| {
             i64::try_from(bytes).unwrap_or(i64::MAX)
         }),
-        "max-request-bytes" = config.max_request_bytes,
-        "max-concurrent-streams" = config.max_concurrent_streams,
-        "pre-vote" = config.pre_vote,
-        "feature-gates" = config.feature_gates.joined(),
-        "initial-corrupt-check" = config.feature_gates.enabled("InitialCorruptCheck"),
-        "corrupt-check-time-interval" = %config.corrupt_check_time,
-        "compact-check-time-interval" = %config.compact_hash_check_time,
-        "auto-compaction-mode" = config.auto_compaction_mode,
+        "max-request-bytes" = config.max_request_bytes(),
+        "max-concurrent-streams" = config.max_concurrent_streams(),
+        "pre-vote" = config.pre_vote(),
+        "feature-gates" = config.feature_gates().joined(),
+        "initial-corrupt-check" = config.feature_gates().enabled("InitialCorruptCheck"),
+        "corrupt-check-time-interval" = %config.corrupt_check_time(),
+        "compact-check-time-interval" = %config.compact_hash_check_time(),
+        "auto-compaction-mode" = config.auto_compaction_mode(),
         "auto-compaction-retention" = kept,
         "auto-compaction-interval" = kept,
         "discovery-token" = discovery.token,
@@ -79,8 +79,8 @@ pub(crate) fn announce(config: &Config, initialized: bool) {
         "discovery-key" = discovery.key,
         "discovery-cacert" = discovery.cacert,
         "discovery-user" = discovery.user,
-        "downgrade-check-interval" = %config.downgrade_check_time,
-        "max-learners" = config.max_learners,
+        "downgrade-check-interval" = %config.downgrade_check_time(),
+        "max-learners" = config.max_learners(),
         "v2-deprecation" = "write-only",
         "starting an etcd server"
     );
@@ -99,11 +99,11 @@ fn kept(config: &Config) -> String {
 pub(crate) fn serving(config: &Config, status: &MemberStatus) {
     tracing::info!(
         "local-member-id" = %status.member(),
-        "initial-advertise-peer-urls" = %strings(&config.initial_advertise_peer_urls.texts()),
-        "listen-peer-urls" = %strings(&config.listen_peer_urls.texts()),
-        "advertise-client-urls" = %strings(&config.advertise_client_urls.texts()),
-        "listen-client-urls" = %strings(&config.listen_client_urls.texts()),
-        "listen-metrics-urls" = %strings(&config.listen_metrics_urls.texts()),
+        "initial-advertise-peer-urls" = %strings(&config.initial_advertise_peer_urls().texts()),
+        "listen-peer-urls" = %strings(&config.listen_peer_urls().texts()),
+        "advertise-client-urls" = %strings(&config.advertise_client_urls().texts()),
+        "listen-client-urls" = %strings(&config.listen_client_urls().texts()),
+        "listen-metrics-urls" = %strings(&config.listen_metrics_urls().texts()),
         "now serving peer/client/metrics"
     );
 }

@@ -41,19 +41,25 @@ struct SelfSigned {
 impl Security {
     /// Reads the files that the configuration names, and makes the certificates that it asks for.
     pub(crate) fn open(config: &Config) -> Result<Security> {
-        let policy =
-            Policy::new(&config.cipher_suites, &config.tls_min_version, &config.tls_max_version)?;
+        let policy = Policy::new(
+            config.cipher_suites(),
+            config.tls_min_version(),
+            config.tls_max_version(),
+        )?;
         let peer = Side::peer(config)?;
         peer.announce("starting with peer TLS", config);
-        let peer_urls: Vec<&Url> = config.listen_peer_urls.iter().collect();
+        let peer_urls: Vec<&Url> = config.listen_peer_urls().iter().collect();
         peer.warn_of_ignored(&peer_urls);
         let peer_acceptor =
             peer.acceptor(&peer_urls, &policy, !peer.tls.skip_client_san_verification);
 
         let client = Side::client(config)?;
-        let client_urls: Vec<&Url> =
-            config.listen_client_urls.iter().chain(config.listen_client_http_urls.iter()).collect();
-        let metrics_urls: Vec<&Url> = config.listen_metrics_urls.iter().collect();
+        let client_urls: Vec<&Url> = config
+            .listen_client_urls()
+            .iter()
+            .chain(config.listen_client_http_urls().iter())
+            .collect();
+        let metrics_urls: Vec<&Url> = config.listen_metrics_urls().iter().collect();
         client.warn_of_ignored(&client_urls);
         client.check_urls(&client_urls, &metrics_urls)?;
         client.announce("starting with client TLS", config);
@@ -125,10 +131,10 @@ fn choose(acceptor: Option<&Acceptor>, url: &Url) -> Acceptor {
 /// The address that connections to other members come from, if the gate SetMemberLocalAddr asks for
 /// one: the first that is advertised to them and is not the loopback's.
 fn local_address(config: &Config) -> Option<IpAddr> {
-    if !config.feature_gates.enabled("SetMemberLocalAddr") {
+    if !config.feature_gates().enabled("SetMemberLocalAddr") {
         return None;
     }
-    let urls = &config.initial_advertise_peer_urls;
+    let urls = config.initial_advertise_peer_urls();
     let listed = config::log::strings(&urls.texts());
     tracing::info!(
         "advertise-peer-urls" = %listed,
@@ -182,15 +188,16 @@ struct Side {
 
 impl Side {
     fn peer(config: &Config) -> Result<Side> {
-        let hosts = config.listen_peer_urls.iter().map(own_host).collect();
-        let side = Side { tls: config.peer_tls.clone(), is_peer: true, self_signed: None };
+        let hosts = config.listen_peer_urls().iter().map(own_host).collect();
+        let side = Side { tls: config.peer_tls().clone(), is_peer: true, self_signed: None };
         side.with_made(config, "peer", hosts)
     }
 
     fn client(config: &Config) -> Result<Side> {
-        let urls = config.listen_client_urls.iter().chain(config.listen_client_http_urls.iter());
+        let urls =
+            config.listen_client_urls().iter().chain(config.listen_client_http_urls().iter());
         let hosts = urls.map(own_host).collect();
-        let side = Side { tls: config.client_tls.clone(), is_peer: false, self_signed: None };
+        let side = Side { tls: config.client_tls().clone(), is_peer: false, self_signed: None };
         side.with_made(config, "client", hosts)
     }
 
@@ -207,8 +214,8 @@ impl Side {
         if asks || !self.tls.crl_file.is_empty() {
             tracing::warn!("ignoring {name} certificate authentication: auto TLS is without it");
         }
-        let folder = PathBuf::from(&config.data_dir).join("fixtures").join(name);
-        let files = self_signed::open(&folder, &hosts, config.self_signed_cert_validity)
+        let folder = PathBuf::from(config.data_dir()).join("fixtures").join(name);
+        let files = self_signed::open(&folder, &hosts, config.self_signed_cert_validity())
             .with_context(|| format!("failed to get {name} self-signed certs"))?;
         let text = |path: &PathBuf| path.to_string_lossy().into_owned();
         let (cert, key) = (text(&files.cert), text(&files.key));
@@ -219,7 +226,7 @@ impl Side {
             client_key_file: key,
             ..TlsConfig::default()
         };
-        let made = SelfSigned { files, hosts, years: config.self_signed_cert_validity };
+        let made = SelfSigned { files, hosts, years: config.self_signed_cert_validity() };
         Ok(Side { tls, self_signed: Some(made), ..self })
     }
 
@@ -244,7 +251,7 @@ impl Side {
             t.client_cert_auth,
             t.crl_file
         );
-        let suites = &config.cipher_suites;
+        let suites = config.cipher_suites();
         tracing::info!("tls-info" = %info, "cipher-suites" = %strings(suites), "{message}");
     }
 
@@ -327,7 +334,7 @@ impl Side {
             trusted_ca_file: path(&t.trusted_ca_file),
             insecure_skip_verify: self.self_signed.is_some(),
             // As etcd's: a second, and as long as an election takes.
-            dial_timeout: Duration::from_millis(1_000 + config.election_timeout_ms),
+            dial_timeout: Duration::from_millis(1_000 + config.election_timeout_ms()),
             local_address: local_address(config),
             ..ClientOptions::default()
         };

@@ -25,8 +25,8 @@ pub(crate) static GREP: Command =
     ]);
 
 fn grep(invocation: &Invocation) -> Outcome {
-    let on = |name| invocation.flags.bool(name);
-    let Some((pattern, file @ ([] | [_]))) = invocation.args.split_first() else {
+    let on = |name| invocation.flags().bool(name);
+    let Some((pattern, file @ ([] | [_]))) = invocation.args().split_first() else {
         return Err(Failure::error("takes a pattern and at most one file"));
     };
     let mut pattern = match on("fixed-strings") {

@@ -58,7 +58,7 @@ pub(crate) fn named(name: &[u8]) -> Option<&'static Command> {
 pub(crate) fn run(name: &[u8], words: &[Vec<u8>]) -> ExitCode {
     match outcome(name, words) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failure) if failure.message.is_empty() => failure.code.into(),
+        Err(failure) if failure.message().is_empty() => failure.code().into(),
         Err(failure) => {
             eprintln!("{}: {failure}", shown(name));
             TROUBLE.into()
@@ -72,20 +72,20 @@ fn outcome(name: &[u8], words: &[Vec<u8>]) -> Outcome {
     if name == b"echo" {
         words.insert(0, b"--".to_vec());
     } else if words == [b"--help"] {
-        return Ok(writeln!(stdout(), "Usage: {}", tool.usage)?);
+        return Ok(writeln!(stdout(), "Usage: {}", tool.usage())?);
     }
     let invocation = cli::parse(vec![tool], &words)
-        .map_err(|why| Failure::error(format!("{why}; the sh of oxetcd has {}", tool.usage)))?;
-    tool.run.expect("every tool does something")(&invocation)?;
+        .map_err(|why| Failure::error(format!("{why}; the sh of oxetcd has {}", tool.usage())))?;
+    tool.run().expect("every tool does something")(&invocation)?;
     Ok(stdout().flush()?)
 }
 
 fn cat(invocation: &Invocation) -> Outcome {
-    each_line(&invocation.args, |line| stdout().write_all(line).map(|()| true))
+    each_line(invocation.args(), |line| stdout().write_all(line).map(|()| true))
 }
 
 fn echo(invocation: &Invocation) -> Outcome {
-    let (words, end) = match &invocation.args[..] {
+    let (words, end) = match invocation.args() {
         [first, ..] if first == b"-e" => return Err(Failure::error("-e is missing in this sh")),
         [first, rest @ ..] if first == b"-n" => (rest, ""),
         all => (all, "\n"),
@@ -94,7 +94,7 @@ fn echo(invocation: &Invocation) -> Outcome {
 }
 
 fn env(invocation: &Invocation) -> Outcome {
-    if !invocation.args.is_empty() {
+    if !invocation.args().is_empty() {
         return Err(Failure::error("write NAME=value before the program instead"));
     }
     for (name, value) in std::env::vars_os() {
@@ -109,7 +109,7 @@ fn pwd(_: &Invocation) -> Outcome {
 }
 
 fn sleep(invocation: &Invocation) -> Outcome {
-    let text = shown(&invocation.args.join(&b' ')).into_owned();
+    let text = shown(&invocation.args().join(&b' ')).into_owned();
     match text.strip_suffix('s').unwrap_or(&text).parse::<f64>() {
         Ok(seconds @ 0.0..) => {
             std::thread::sleep(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX));
@@ -121,9 +121,9 @@ fn sleep(invocation: &Invocation) -> Outcome {
 
 /// Reads the number of `-n 5` or `-5`, and the files.
 fn line_count(invocation: &Invocation) -> Result<(usize, &[Vec<u8>]), Failure> {
-    let (count, files) = match &invocation.args[..] {
+    let (count, files) = match invocation.args() {
         [first, rest @ ..] if matches!(first[..], [b'-', _, ..]) => (shown(&first[1..]), rest),
-        all => (invocation.flags.text("lines").into(), all),
+        all => (invocation.flags().text("lines").into(), all),
     };
     let wrong = |_| Failure::error(format!("{count:?} is no number of lines"));
     Ok((count.parse().map_err(wrong)?, one_file(files)?))
@@ -146,7 +146,7 @@ fn head(invocation: &Invocation) -> Outcome {
 
 fn tail(invocation: &Invocation) -> Outcome {
     let (count, file) = line_count(invocation)?;
-    let from_start = invocation.flags.text("lines").starts_with('+');
+    let from_start = invocation.flags().text("lines").starts_with('+');
     let (mut last, mut number) = (VecDeque::new(), 0);
     each_line(file, |line| {
         number += 1;
@@ -163,22 +163,22 @@ fn tail(invocation: &Invocation) -> Outcome {
 
 fn wc(invocation: &Invocation) -> Outcome {
     let mut counts = [0; 3];
-    each_line(one_file(&invocation.args)?, |line| {
+    each_line(one_file(invocation.args())?, |line| {
         counts[0] += usize::from(line.ends_with(b"\n"));
         counts[1] += line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).count();
         counts[2] += line.len();
         Ok(true)
     })?;
-    let asked = ["lines", "words", "bytes"].map(|name| invocation.flags.bool(name));
+    let asked = ["lines", "words", "bytes"].map(|name| invocation.flags().bool(name));
     let columns = (0..3).filter(|at| asked[*at] || asked == [false; 3]);
     let mut columns: Vec<_> = columns.map(|at| counts[at].to_string()).collect();
-    columns.extend(invocation.args.iter().map(|file| shown(file).into_owned()));
+    columns.extend(invocation.args().iter().map(|file| shown(file).into_owned()));
     Ok(writeln!(stdout(), "{}", columns.join(" "))?)
 }
 
 fn ls(invocation: &Invocation) -> Outcome {
     let here = [b".".to_vec()];
-    for word in if invocation.args.is_empty() { &here } else { &invocation.args[..] } {
+    for word in if invocation.args().is_empty() { &here } else { invocation.args() } {
         let lines = listing(Path::new(os(word)), invocation).map_err(|error| failed(word, &error));
         lines?.iter().try_for_each(|line| writeln!(stdout(), "{line}"))?;
     }
@@ -193,13 +193,13 @@ fn listing(path: &Path, invocation: &Invocation) -> io::Result<Vec<String>> {
             let entry = entry?;
             files.push((entry.file_name().display().to_string(), entry.metadata()?));
         }
-        files.retain(|(name, _)| invocation.flags.bool("all") || !name.starts_with('.'));
+        files.retain(|(name, _)| invocation.flags().bool("all") || !name.starts_with('.'));
         files.sort_by(|left, right| left.0.cmp(&right.0));
     } else {
         files.push((path.display().to_string(), path.symlink_metadata()?));
     }
     let line = |(name, file): (String, fs::Metadata)| {
-        if !invocation.flags.bool("long") {
+        if !invocation.flags().bool("long") {
             return name;
         }
         let (mode, slash) = (file.mode() & 0o7777, if file.is_dir() { "/" } else { "" });

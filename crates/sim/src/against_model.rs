@@ -104,7 +104,8 @@ fn compare_changes(model: &Model, changes: Option<&Changes>) -> Result<(), Strin
 
 /// Reads at a random revision, leases, history and, now and then, everything.
 fn compare_reads(rng: &mut StdRng, model: &Model, member: &Member) -> Result<(), String> {
-    let store = &member.shared().store;
+    let shared = member.shared();
+    let store = shared.store();
     if store.revision() != model.keys().revision()
         || store.compact_revision() != model.keys().compacted()
     {
@@ -127,7 +128,7 @@ fn compare_reads(rng: &mut StdRng, model: &Model, member: &Member) -> Result<(),
 
 fn compare_leases(model: &Model, member: &Member) -> Result<(), String> {
     let shared = member.shared();
-    let lessor = shared.lessor.lock();
+    let lessor = shared.lessor().lock();
     let mut ids: Vec<i64> = lessor.leases().iter().map(|id| id.0).collect();
     ids.sort_unstable();
     if ids != model.leases().ids() {
@@ -146,7 +147,8 @@ fn compare_leases(model: &Model, member: &Member) -> Result<(), String> {
 
 /// The history that is still there, as a watcher would replay it.
 fn compare_history(model: &Model, member: &Member) -> Result<(), String> {
-    let store = &member.shared().store;
+    let shared = member.shared();
+    let store = shared.store();
     let mut next = model.keys().compacted().max(2);
     let walk = |next: &mut i64| -> Result<ControlFlow<()>, String> {
         let events = store.events(*next, 7, usize::MAX);

@@ -25,34 +25,23 @@ mod db_file;
 mod db_sum;
 mod defragment;
 mod error;
-mod fetch;
-mod file;
-mod format;
 mod freed;
 mod layout;
 mod limits;
-mod lock;
-mod long;
-mod map;
 mod pages;
-mod pieces;
-mod replace;
 mod seal;
 mod signals;
-mod space;
 mod store;
-mod view;
-mod write;
 
 pub use adopt::{ADOPTED_NAME, Adopted, DB_NAME, STORE_NAME, adopt};
 pub use backend::{LmdbBackend, hold};
 pub use compact::compact;
 pub use db_file::{DbFile, Share, open_db};
 pub use db_sum::{DbSum, SUM_SUFFIX};
-pub use file::{DATA_NAME, LmdbOptions};
 pub use pages::check_pages;
 pub use signals::explain_signals;
-pub use space::disk_room;
+pub use store::file::{DATA_NAME, LmdbOptions};
+pub use store::space::disk_room;
 
 #[cfg(test)]
 mod tests;

@@ -107,16 +107,16 @@ type Work = fn(&File, &Invocation, &mut dyn Write) -> Result<(), Failure>;
 
 /// Opens the file that the first argument names. What goes wrong is told with the usage, as bbolt does.
 fn run(invocation: &Invocation, least: usize, work: Work) -> Result<String, Ended> {
-    let told = |failure: Failure| wrong(&invocation.path, failure.message);
-    let count = invocation.args.len();
+    let told = |failure: Failure| wrong(invocation.path(), failure.to_string());
+    let count = invocation.args().len();
     if least == 1 && count != 1 {
-        return Err(wrong(&invocation.path, format!("accepts 1 arg(s), received {count}")));
+        return Err(wrong(invocation.path(), format!("accepts 1 arg(s), received {count}")));
     }
     if count < least {
         let why = format!("requires at least {least} arg(s), only received {count}");
-        return Err(wrong(&invocation.path, why));
+        return Err(wrong(invocation.path(), why));
     }
-    let file = open_file(&path(&invocation.args[0])).map_err(told)?;
+    let file = open_file(&path(&invocation.args()[0])).map_err(told)?;
     let mut out = BufWriter::new(std::io::stdout().lock());
     work(&file, invocation, &mut out).map_err(told)?;
     out.flush().map_err(printed).map_err(told)?;
@@ -156,7 +156,7 @@ fn check(file: &File, _: &Invocation, out: &mut dyn Write) -> Result<(), Failure
 }
 
 fn compact(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<(), Failure> {
-    let target = invocation.flags.text("output");
+    let target = invocation.flags().text("output");
     if target.is_empty() {
         return Err(Failure::error("required flag(s) \"output\" not set"));
     }
@@ -168,10 +168,10 @@ fn compact(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<
 }
 
 fn get(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<(), Failure> {
-    let [_, buckets @ .., key] = &invocation.args[..] else {
+    let [_, buckets @ .., key] = invocation.args() else {
         return Err(Failure::error("key is required"));
     };
-    let key = match invocation.flags.text("parse-format") {
+    let key = match invocation.flags().text("parse-format") {
         "ascii-encoded" => key.clone(),
         "hex" => from_hex(key).ok_or_else(|| Failure::error("the key is not written in hex"))?,
         other => return Err(Failure::error(format!("parseBytes: unsupported format: {other}"))),
@@ -181,13 +181,13 @@ fn get(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<(), 
         let hex = hex::encode(&key);
         Failure::error(format!("Error key not found for key: {} hex: \"{hex}\"", quote(&key)))
     };
-    let text = shown(&value.ok_or_else(missing)?, invocation.flags.text("format"))?;
+    let text = shown(&value.ok_or_else(missing)?, invocation.flags().text("format"))?;
     out.write_all(&text).and_then(|()| out.write_all(b"\n")).map_err(printed)
 }
 
 fn keys(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<(), Failure> {
-    let format = invocation.flags.text("format");
-    each(&bucket_at(file, &invocation.args[1..])?, &mut |key, _| {
+    let format = invocation.flags().text("format");
+    each(&bucket_at(file, &invocation.args()[1..])?, &mut |key, _| {
         let text = shown(key, format)?;
         out.write_all(&text).and_then(|()| out.write_all(b"\n")).map_err(printed)
     })
@@ -272,9 +272,10 @@ mod tests {
     fn output(work: Work, command: &'static Command, words: &[&str]) -> Result<String, String> {
         let words: Vec<_> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
         let invocation = ::cli::parse(vec![command], &words).unwrap();
-        let file = open_file(&path(&invocation.args[0])).map_err(|failure| failure.message)?;
+        let file =
+            open_file(&path(&invocation.args()[0])).map_err(|failure| failure.to_string())?;
         let mut out = Vec::new();
-        work(&file, &invocation, &mut out).map_err(|failure| failure.message)?;
+        work(&file, &invocation, &mut out).map_err(|failure| failure.to_string())?;
         Ok(String::from_utf8(out).unwrap())
     }
 

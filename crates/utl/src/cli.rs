@@ -145,7 +145,7 @@ static COMPLETION: Command = Command::new(
     "completion [bash|zsh|fish|powershell]",
     "Generate completion script",
     |invocation| {
-        let script = completion::script(&ROOT, &argument(&invocation.args[0]));
+        let script = completion::script(&ROOT, &argument(&invocation.args()[0]));
         Ok(String::from_utf8_lossy(&script).into_owned())
     },
 )
@@ -169,7 +169,7 @@ static EXPORT: Command = Command::new(
     "Makes the data dir of a member that does not run one that etcd starts from",
     |invocation| {
         require(invocation, &["data-dir"])?;
-        Ok(way_back::run(&invocation.flags, timeout(invocation))?)
+        Ok(way_back::run(invocation.flags(), timeout(invocation))?)
     },
 )
 .flags(&[way_back::ALL_STOPPED, MEMBER_DIR, way_back::TARGET, WAL_DIR]);
@@ -178,7 +178,7 @@ static HASHKV: Command =
     Command::new("hashkv <filename>", "Prints the KV history hash of a given file", |invocation| {
         let file = only_file(invocation)?;
         format(invocation)?;
-        let hash = hashkv::hash(&file, invocation.flags.int("rev"), timeout(invocation))?;
+        let hash = hashkv::hash(&file, invocation.flags().int("rev"), timeout(invocation))?;
         show(invocation, &hashkv::columns(&hash))
     })
     .flags(&[Flag::new(
@@ -188,10 +188,10 @@ static HASHKV: Command =
     )]);
 
 static HELP: Command = Command::new("help [command]", "Help about any command", |invocation| {
-    match usage::topic(&ROOT, &invocation.args) {
+    match usage::topic(&ROOT, invocation.args()) {
         Some(path) => Ok(usage::usage(&path)),
         None => {
-            let topic = argument(&invocation.args[0]);
+            let topic = argument(&invocation.args()[0]);
             eprint!("Unknown help topic [`{topic}`]\n{}", usage::usage(&[&ROOT]));
             Ok(String::new())
         }
@@ -203,8 +203,8 @@ static MIGRATE: Command = Command::new(
     "Migrates schema of etcd data dir files to make them compatible with different etcd version",
     |invocation| {
         require(invocation, &["data-dir", "target-version"])?;
-        let target = migrate::parse_target(invocation.flags.text("target-version"))?;
-        let force = invocation.flags.bool("force");
+        let target = migrate::parse_target(invocation.flags().text("target-version"))?;
+        let force = invocation.flags().bool("force");
         migrate::migrate(&path_of(invocation, "data-dir"), target, force, timeout(invocation))?;
         Ok(String::new())
     },
@@ -289,7 +289,7 @@ static STATUS: Command = Command::new(
     "status <filename>",
     "Gets backend snapshot status of a given file",
     |invocation| {
-        let [file] = &invocation.args[..] else {
+        let [file] = invocation.args() else {
             let message = "snapshot status requires exactly one argument";
             return Err(Failure::bad_args(message).into());
         };
@@ -307,11 +307,11 @@ static VERSION: Command = Command::new("version", "Prints the version of etcdutl
 });
 
 fn restore_snapshot(invocation: &Invocation) -> Result<String, Ended> {
-    let [snapshot] = &invocation.args[..] else {
+    let [snapshot] = invocation.args() else {
         let message = "snapshot restore requires exactly one argument";
         return Err(Failure::bad_args(message).into());
     };
-    let flags = &invocation.flags;
+    let flags = invocation.flags();
     snapshot::restore(&snapshot::Restore {
         snapshot: path(snapshot),
         skip_hash_check: flags.bool("skip-hash-check"),
@@ -325,7 +325,7 @@ fn restore_snapshot(invocation: &Invocation) -> Result<String, Ended> {
 
 /// The member that a restore makes.
 fn new_member(invocation: &Invocation) -> snapshot::Restore {
-    let flags = &invocation.flags;
+    let flags = invocation.flags();
     let name = flags.text("name").to_owned();
     snapshot::Restore {
         data_dir: some_path(invocation, "data-dir")
@@ -341,7 +341,7 @@ fn new_member(invocation: &Invocation) -> snapshot::Restore {
 
 fn from_backup(invocation: &Invocation) -> Result<String, Ended> {
     require(invocation, &["from"])?;
-    let flags = &invocation.flags;
+    let flags = invocation.flags();
     let revision = flags.changed("revision").then(|| flags.int("revision"));
     let history = Some(flags.text("history").to_owned()).filter(|name| !name.is_empty());
     Ok(restore::restore(&restore::FromBackup {
@@ -363,7 +363,7 @@ pub(crate) fn path(word: &[u8]) -> PathBuf {
 }
 
 fn path_of(invocation: &Invocation, flag: &str) -> PathBuf {
-    invocation.flags.text(flag).into()
+    invocation.flags().text(flag).into()
 }
 
 fn some_path(invocation: &Invocation, flag: &str) -> Option<PathBuf> {
@@ -372,11 +372,11 @@ fn some_path(invocation: &Invocation, flag: &str) -> Option<PathBuf> {
 
 /// How long to wait for a lock: zero is for ever.
 fn timeout(invocation: &Invocation) -> Timeout {
-    Some(invocation.flags.duration("timeout")).filter(|timeout| !timeout.is_zero())
+    Some(invocation.flags().duration("timeout")).filter(|timeout| !timeout.is_zero())
 }
 
 fn format(invocation: &Invocation) -> Result<Format, Failure> {
-    Format::named(invocation.flags.text("write-out"))
+    Format::named(invocation.flags().text("write-out"))
 }
 
 fn show(invocation: &Invocation, columns: &[Column]) -> Result<String, Ended> {
@@ -385,20 +385,20 @@ fn show(invocation: &Invocation, columns: &[Column]) -> Result<String, Ended> {
 
 /// The only argument of a command that cobra lets have one.
 fn only_file(invocation: &Invocation) -> Result<PathBuf, Ended> {
-    match &invocation.args[..] {
+    match invocation.args() {
         [file] => Ok(path(file)),
         args => {
             let why = format!("accepts 1 arg(s), received {}", args.len());
-            Err(wrong(&invocation.path, why))
+            Err(wrong(invocation.path(), why))
         }
     }
 }
 
 fn require(invocation: &Invocation, names: &[&str]) -> Result<(), Ended> {
-    let missing = names.iter().filter(|name| !invocation.flags.changed(name));
+    let missing = names.iter().filter(|name| !invocation.flags().changed(name));
     let missing: Vec<String> = missing.map(|name| format!("{name:?}")).collect();
     if missing.is_empty() {
         return Ok(());
     }
-    Err(wrong(&invocation.path, format!("required flag(s) {} not set", missing.join(", "))))
+    Err(wrong(invocation.path(), format!("required flag(s) {} not set", missing.join(", "))))
 }

@@ -279,8 +279,8 @@ mod tests {
         assert_eq!(parse_target("3.6").unwrap(), version(6));
         let text = |target: &str| {
             let failure = parse_target(target).unwrap_err();
-            assert_eq!(failure.code, 128);
-            failure.message
+            assert_eq!(failure.code(), 128);
+            failure.to_string()
         };
         assert_eq!(text("3"), "wrong target version format, expected \"X.Y\", got \"3\"");
         assert_eq!(text("3.6.0"), "wrong target version format, expected \"X.Y\", got \"3.6.0\"");
@@ -297,7 +297,7 @@ mod tests {
             |from, to, needed: Option<u64>| steps(version(from), version(to), needed.map(version));
         assert_eq!(found(5, 7, None).unwrap(), [version(6), version(7)]);
         assert_eq!(found(7, 5, Some(5)).unwrap(), [version(6), version(5)]);
-        let text = |from, to, needed| found(from, to, needed).unwrap_err().message;
+        let text = |from, to, needed| found(from, to, needed).unwrap_err().to_string();
         assert_eq!(
             text(7, 8, None),
             "cannot create migration plan: version \"3.8.0\" is not supported"
@@ -315,7 +315,7 @@ mod tests {
         assert!(found(5, 6, Some(7)).is_ok());
         let major = steps(version(6), Version { major: 4, minor: 0, patch: 0 }, None);
         assert_eq!(
-            major.unwrap_err().message,
+            major.unwrap_err().to_string(),
             "cannot create migration plan: changing major storage version is not supported"
         );
     }

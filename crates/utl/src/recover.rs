@@ -55,7 +55,8 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
         return Ok(done);
     }
     let wishes = Wishes { from: found.named(&config.from)?, ..config.wishes };
-    let salt = crate::backup::random_id().map_err(|failure| anyhow::anyhow!(failure.message))?;
+    let salt =
+        crate::backup::random_id().map_err(|failure| anyhow::anyhow!(failure.to_string()))?;
     let plan = plan::plan(&found.standings, wishes, salt)?;
     print!("{}", tell::plan(&found, &plan));
     if config.dry_run {

@@ -146,7 +146,7 @@ mod tests {
         fs::create_dir(dir.path().join("member")).unwrap();
         fs::write(dir.path().join(Superseded::PATH), r#"{"by":1}"#).unwrap();
         let words = [format!("--data-dir={}", dir.path().display()).into_bytes()];
-        let refused = run(&cli::parse(vec![&COMMAND], &words).unwrap().flags, None).unwrap_err();
-        assert!(refused.message.contains("recovered without this member"), "{refused}");
+        let refused = run(cli::parse(vec![&COMMAND], &words).unwrap().flags(), None).unwrap_err();
+        assert!(refused.message().contains("recovered without this member"), "{refused}");
     }
 }

@@ -1,13 +1,16 @@
 //! The operations on the tree, with etcd's rules, errors and counts.
 
+pub(super) mod rows;
+pub(super) mod save;
+
 use std::{collections::BTreeMap, sync::Arc};
 
+use self::rows::Stored;
 use crate::{
     Action, Code, Counts, Error, Event, NodeView, Sink, Stats, WatcherId,
     history::History,
     hub::Hub,
     path,
-    rows::Stored,
     stats::Gets,
     tree::{Content, NodeId, Tree},
 };
@@ -41,13 +44,13 @@ pub struct Compare<'a> {
 /// The store of one member. See the crate.
 #[derive(Debug)]
 pub struct Store {
-    pub(crate) tree: Tree,
-    pub(crate) index: u64,
-    pub(crate) history: History,
-    pub(crate) hub: Hub,
-    pub(crate) stats: Stats,
-    pub(crate) gets: Gets,
-    pub(crate) stored: Stored,
+    tree: Tree,
+    index: u64,
+    history: History,
+    hub: Hub,
+    stats: Stats,
+    gets: Gets,
+    stored: Stored,
 }
 
 type Answer = Result<Arc<Event>, Error>;

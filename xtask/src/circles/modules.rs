@@ -24,6 +24,8 @@ struct Module {
     file: String,
     /// What it defines itself.
     items: BTreeSet<String>,
+    /// Its structs with a field that is not private.
+    open: Vec<String>,
     uses: Vec<Use>,
     /// Paths and single names in its code.
     named: BTreeSet<Path>,
@@ -88,6 +90,29 @@ impl Modules {
             }
         }
         imports
+    }
+
+    /// Lists the structs with a field that is not private.
+    pub(super) fn open_structs(&self) -> impl Iterator<Item = &String> {
+        self.0.values().flat_map(|module| &module.open)
+    }
+
+    /// Lists each file with the names that it takes from other files, as `crate::Name`. This crate is `own`.
+    pub(super) fn taken(&self, own: &str) -> BTreeSet<(&str, String)> {
+        let mut taken = BTreeSet::new();
+        for (path, module) in &self.0 {
+            let used = module.uses.iter().filter(|one| !one.public).map(|one| &one.path);
+            for names in used.chain(&module.named) {
+                let from = match self.resolve(path, names, HOPS) {
+                    Some(target) if self.0[&target].file == module.file => continue,
+                    Some(_) => own,
+                    None => &names[0],
+                };
+                let name = names.iter().find(|name| name.starts_with(char::is_uppercase));
+                taken.extend(name.map(|name| (&*module.file, format!("{from}::{name}"))));
+            }
+        }
+        taken
     }
 
     /// The module that defines what `names` mean in the module `from`.
@@ -193,6 +218,9 @@ fn scan(
                 {
                     if top {
                         module.items.insert(name.to_string());
+                        if word == "struct" && has_open_field(&trees[at..]) {
+                            module.open.push(name.to_string());
+                        }
                     }
                     at += 1;
                 }
@@ -273,6 +301,15 @@ fn is_test(trees: &[TokenTree]) -> bool {
     let Some(TokenTree::Group(group)) = trees.first() else { return false };
     let text = group.stream().to_string().replace(char::is_whitespace, "");
     text == "test" || text == "cfg(test)" || text.starts_with("cfg(all(test,")
+}
+
+/// Whether `pub` stands among the fields of the struct that `item` begins with.
+fn has_open_field(item: &[TokenTree]) -> bool {
+    let fields = item[..length(item, ';')].iter().find_map(|tree| match tree {
+        TokenTree::Group(fields) => Some(fields.stream()),
+        _ => None,
+    });
+    fields.into_iter().flatten().any(|tree| is_word(Some(&tree), "pub"))
 }
 
 /// Whether `pub` or `pub(..)` comes last.

@@ -118,7 +118,7 @@ impl Guarded {
     }
 
     fn auth_revision(&self) -> u64 {
-        self.member.shared.auth.read().revision()
+        self.member.shared.auth().revision()
     }
 
     /// Applies a request as one of a user whose identity is of auth revision `revision`.
@@ -129,7 +129,7 @@ impl Guarded {
         if applied.result.is_err() {
             assert!(applied.changes.is_none(), "a refused request changed something");
         }
-        applied.result.map_or_else(|error| error.message.into_owned(), |answer| show(&answer))
+        applied.result.map_or_else(|error| error.message().to_owned(), |answer| show(&answer))
     }
 
     fn by(&mut self, user: &str, request: InternalRaftRequest) -> String {
@@ -213,9 +213,9 @@ fn read_only_transactions_are_judged_alike() {
     let guarded = Guarded::new();
     let revision = guarded.auth_revision();
     let shared = &guarded.member.shared;
-    let auth = shared.auth.read();
+    let auth = shared.auth();
     let who = auth::Identity { user: "alice".into(), revision };
-    let permit = crate::Permit { auth: &auth, lessor: &shared.lessor, who: &who };
+    let permit = crate::Permit { auth: &auth, lessor: shared.lessor(), who: &who };
     permit.txn(&txn_request(txn(vec![exists("r")], vec![get("b", "")], vec![]))).unwrap();
     let other = txn_request(txn(vec![], vec![], vec![get("w", "")]));
     assert!(permit.txn(&other).unwrap_err().is(Error::PermissionDenied));
@@ -246,7 +246,7 @@ fn members_revoke_what_expired_as_root() {
     let mut guarded = Guarded::new();
     guarded.do_as_root(lease_grant(7));
     guarded.check("root", put_lease("secret", 7), "put");
-    let identity = guarded.member.shared.auth.read().root();
+    let identity = guarded.member.shared.auth().root();
     // The identity may have aged on its way: for root that does not count.
     guarded.do_as_root(user_add("late"));
     let answer = guarded.at(&identity.user, identity.revision, lease_revoke(7));
@@ -332,12 +332,12 @@ fn a_login_gives_every_member_the_token() {
     assert_eq!(response.token, format!("abcdefghijklmnop.{}", index - 1), "as real etcd counts");
     assert_eq!(revision, guarded.auth_revision());
     let user_of = |guarded: &Guarded, now| {
-        let mut tokens = guarded.member.shared.tokens.lock();
+        let mut tokens = guarded.member.shared.tokens();
         tokens.user_of(&response.token, now).map(str::to_owned)
     };
     assert_eq!(user_of(&guarded, 2000).as_deref(), Some("alice"));
     let unknown = guarded.member.request(login("ghost", "abcdefghijklmnop")).result.unwrap_err();
-    assert_eq!(unknown.message, Error::AuthFailed.message());
+    assert_eq!(unknown.message(), Error::AuthFailed.message());
     let change = pb::AuthUserChangePasswordRequest { name: "alice".into(), ..Default::default() };
     guarded.do_as_root(InternalRaftRequest {
         auth_user_change_password: Some(change),
@@ -352,7 +352,7 @@ fn signed_tokens_are_not_remembered() {
     let answer = guarded.member.request(login("alice", "")).result.unwrap();
     let Response::Authenticate { response, .. } = answer else { panic!("{answer:?}") };
     assert_eq!(response.token, "");
-    assert!(guarded.member.shared.tokens.lock().is_empty());
+    assert!(guarded.member.shared.tokens().is_empty());
 }
 
 #[test]
@@ -360,13 +360,13 @@ fn tokens_end_with_their_user_and_with_authentication() {
     let mut guarded = Guarded::new();
     guarded.member.request(login("alice", "a")).result.unwrap();
     guarded.member.request(login("root", "r")).result.unwrap();
-    assert_eq!(guarded.member.shared.tokens.lock().len(), 2);
+    assert_eq!(guarded.member.shared.tokens().len(), 2);
     guarded.do_as_root(user_delete("alice"));
-    assert_eq!(guarded.member.shared.tokens.lock().len(), 1);
+    assert_eq!(guarded.member.shared.tokens().len(), 1);
     guarded.do_as_root(disable());
-    assert!(guarded.member.shared.tokens.lock().is_empty());
+    assert!(guarded.member.shared.tokens().is_empty());
     let off = guarded.member.request(login("root", "r")).result.unwrap_err();
-    assert_eq!(off.message, Error::AuthNotEnabled.message());
+    assert_eq!(off.message(), Error::AuthNotEnabled.message());
 }
 
 #[test]
@@ -386,7 +386,7 @@ fn a_crash_loses_no_user() {
     let revision = guarded.auth_revision();
     let mut again = guarded.member.crash();
     again.replay_log();
-    assert_eq!(*again.shared.auth.read(), *guarded.member.shared.auth.read());
+    assert_eq!(*again.shared.auth(), *guarded.member.shared.auth());
     again.flush();
     guarded.member.flush();
     let hash = |member: &Member| {
@@ -394,12 +394,12 @@ fn a_crash_loses_no_user() {
     };
     assert_eq!(hash(&again), hash(&guarded.member));
     let third = again.crash();
-    assert!(third.shared.auth.read().is_enabled());
-    assert_eq!(third.shared.auth.read().revision(), revision);
+    assert!(third.shared.auth().is_enabled());
+    assert_eq!(third.shared.auth().revision(), revision);
     // Enabled at start: tokens are taken at once.
     let mut third = Guarded { member: third };
     third.member.request(login("late", "t")).result.unwrap();
-    assert_eq!(third.member.shared.tokens.lock().len(), 1);
+    assert_eq!(third.member.shared.tokens().len(), 1);
 }
 
 #[test]
@@ -409,7 +409,7 @@ fn a_snapshot_brings_its_users() {
     let other = Member::new();
     let view = storage::Backend::read(&guarded.member.backend).unwrap();
     other.shared.replace_auth(auth::AuthStore::load(&*view).unwrap());
-    let (mine, theirs) = (other.shared.auth.read(), guarded.member.shared.auth.read());
+    let (mine, theirs) = (other.shared.auth(), guarded.member.shared.auth());
     assert_eq!(*mine, *theirs);
     let who = auth::Identity { user: "alice".into(), revision: mine.revision() };
     mine.check_read(&who, &KeyRange::Single("r1".into())).unwrap();
@@ -421,11 +421,11 @@ fn a_snapshot_voids_tokens_of_users_that_changed() {
     for name in ["gone", "changed", "same"] {
         guarded.do_as_root(user_add(name));
     }
-    let before = guarded.member.shared.auth.read().clone();
+    let before = guarded.member.shared.auth().clone();
     for name in ["alice", "gone", "changed", "same"] {
         guarded.member.request(login(name, name)).result.unwrap();
     }
-    let tokens = |guarded: &Guarded| guarded.member.shared.tokens.lock().len();
+    let tokens = |guarded: &Guarded| guarded.member.shared.tokens().len();
     assert_eq!(tokens(&guarded), 4);
     let mut after = before.clone();
     let change = pb::AuthUserChangePasswordRequest {

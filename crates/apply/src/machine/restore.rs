@@ -6,7 +6,6 @@ use std::sync::Arc;
 use api::ids::{LeaseId, RaftIndex};
 use bytes::Bytes;
 use membership::Membership;
-use parking_lot::{Mutex, RwLock};
 use storage::{Backend, ReadTx, schema};
 
 use super::{Config, OpenError, StateMachine};
@@ -49,15 +48,8 @@ pub(super) fn open(backend: &Arc<dyn Backend>, config: &Config) -> Result<Shared
     if loaded.auth.is_enabled() {
         tokens.enable();
     }
-    Ok(Shared {
-        store: Arc::new(opened.store),
-        lessor: Arc::new(Mutex::new(loaded.lessor)),
-        alarms: Arc::new(RwLock::new(loaded.alarms)),
-        membership: Arc::new(RwLock::new(loaded.membership)),
-        auth: Arc::new(RwLock::new(loaded.auth)),
-        tokens: Arc::new(Mutex::new(tokens)),
-        v2: Arc::new(RwLock::new(loaded.v2)),
-    })
+    let Loaded { membership, lessor, alarms, auth, v2 } = loaded;
+    Ok(Shared::new(opened.store, lessor, alarms, membership, auth, tokens, v2))
 }
 
 impl StateMachine {
@@ -72,13 +64,13 @@ impl StateMachine {
     ) -> Result<(), OpenError> {
         let view = backend.read()?;
         let mut loaded = Loaded::read(&*view, &self.config, attachments)?;
-        *self.shared.membership.write() = loaded.membership;
-        *self.shared.lessor.lock() = loaded.lessor;
-        *self.shared.alarms.write() = loaded.alarms;
+        *self.shared.membership_mut() = loaded.membership;
+        *self.shared.lessor().lock() = loaded.lessor;
+        *self.shared.alarms_mut() = loaded.alarms;
         if !mutants::is_on(mutants::Mutant::AuthNotReloaded) {
             self.shared.replace_auth(loaded.auth);
         }
-        let mut v2 = self.shared.v2.write();
+        let mut v2 = self.shared.v2_mut();
         loaded.v2.adopt_watchers(&mut v2);
         *v2 = loaded.v2;
         drop(v2);

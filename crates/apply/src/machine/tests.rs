@@ -70,7 +70,7 @@ fn disarm(member: &mut Member, kind: i32) {
 }
 
 fn error(applied: Applied) -> String {
-    applied.result.unwrap_err().message.into_owned()
+    applied.result.unwrap_err().message().to_owned()
 }
 
 fn stored_leases(member: &Member) -> Vec<leasepb::Lease> {
@@ -79,7 +79,7 @@ fn stored_leases(member: &Member) -> Vec<leasepb::Lease> {
 }
 
 fn keys_of(member: &Member, lease: i64) -> Vec<Bytes> {
-    member.shared.lessor.lock().keys(LeaseId(lease)).unwrap()
+    member.shared.lessor().lock().keys(LeaseId(lease)).unwrap()
 }
 
 /// A request of the former v2 API as a member of etcd 3.5 writes it.
@@ -105,7 +105,7 @@ fn older_members_publish_themselves_by_v2_requests() {
     assert!(!applied.ops.is_empty() && applied.effects.is_empty());
     let applied = member.entry(EntryType::EntryNormal, v2_put("/0/version", "3.5.0"));
     assert!(matches!(applied.effects[..], [Effect::ClusterVersion { last: None, .. }]));
-    let membership = member.shared.membership.read().clone();
+    let membership = member.shared.membership().clone();
     assert_eq!(membership.member(MemberId(1)).map(|one| one.name.as_str()), Some("m1"));
     assert_eq!(membership.cluster_version(), Version::parse("3.5.0"));
     // Members are told of in no other way.
@@ -142,7 +142,7 @@ fn revoking_deletes_the_keys_in_order_at_one_revision() {
     member.request(grant(6, 60)).result.unwrap();
     let applied = member.request(revoke(6));
     assert!(applied.changes.is_none());
-    assert_eq!(member.shared.store.revision(), 6);
+    assert_eq!(member.shared.store().revision(), 6);
 }
 
 #[test]
@@ -220,23 +220,23 @@ fn alarms_are_listed_raised_and_disarmed() {
     assert_eq!(alarm(&mut member, get, 0, 0), [of(1, NOSPACE), of(2, CORRUPT), of(0, 7)]);
     assert_eq!(alarm(&mut member, get, 99, CORRUPT), [of(2, CORRUPT)]);
     let texts = ["memberID:1 alarm:NOSPACE", "memberID:2 alarm:CORRUPT", "alarm:7"];
-    assert_eq!(member.shared.alarms.read().texts(), texts);
+    assert_eq!(member.shared.alarms().texts(), texts);
 
     member.flush();
     let restored = member.crash();
-    assert_eq!(*restored.shared.alarms.read(), *member.shared.alarms.read());
+    assert_eq!(*restored.shared.alarms(), *member.shared.alarms());
 
     assert_eq!(alarm(&mut member, deactivate, 1, CORRUPT), []);
     assert_eq!(alarm(&mut member, deactivate, 2, CORRUPT), [of(2, CORRUPT)]);
     assert_eq!(alarm(&mut member, deactivate, 2, CORRUPT), []);
-    assert!(!member.shared.alarms.read().has(AlarmType::Corrupt));
-    assert!(member.shared.alarms.read().has(AlarmType::Nospace));
+    assert!(!member.shared.alarms().has(AlarmType::Corrupt));
+    assert!(member.shared.alarms().has(AlarmType::Nospace));
 
     let unknown = Some(AlarmRequest { action: 9, member_id: 1, alarm: NOSPACE });
     let applied = member.request(InternalRaftRequest { alarm: unknown, ..Default::default() });
     let failure = applied.result.unwrap_err();
-    assert_eq!(failure.code, Code::InvalidArgument);
-    assert_eq!(failure.message, "etcdserver: unknown alarm action 9");
+    assert_eq!(failure.code(), Code::InvalidArgument);
+    assert_eq!(failure.message(), "etcdserver: unknown alarm action 9");
     assert!(applied.ops.is_empty());
 }
 
@@ -420,7 +420,7 @@ fn conf_changes_reach_raft_whether_they_are_carried_out_or_not() {
     assert_eq!(applied.effects[1..], [Effect::RemovePeer(MemberId(2))]);
     let applied = member.conf_change(&remove_member(1));
     assert_eq!(applied.effects[1..], [Effect::RemovedSelf]);
-    assert!(member.shared.membership.read().is_removed(MemberId(1)));
+    assert!(member.shared.membership().is_removed(MemberId(1)));
 }
 
 #[test]
@@ -446,7 +446,7 @@ fn members_publish_themselves_and_agree_on_a_version() {
 
     member.flush();
     let restored = member.crash();
-    let membership = restored.shared.membership.read();
+    let membership = restored.shared.membership();
     assert_eq!(membership.cluster_version(), Some(version));
     let target = Downgrade { enabled: true, target_version: "3.6.0".into() };
     assert_eq!(*membership.downgrade(), target);

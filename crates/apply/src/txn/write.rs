@@ -28,12 +28,12 @@ pub(crate) fn write(
     has_waiter: bool,
     traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    let mut txn = shared.store.write(&mut traces.ops);
+    let mut txn = shared.store().write(&mut traces.ops);
     let unchecked = is_on(Mutant::TxnCheckedWhereAwaited) && !has_waiter;
     let before = Unchanged(&txn, unchecked);
     let plan = Plan::choose(request, &before)?;
-    plan.check(&before, &|put| kv::check_lease(&shared.lessor, put))?;
-    let mut run = Run { txn: &mut txn, lessor: &shared.lessor, has_waiter, unread: None };
+    plan.check(&before, &|put| kv::check_lease(shared.lessor(), put))?;
+    let mut run = Run { txn: &mut txn, lessor: shared.lessor(), has_waiter, unread: None };
     let mut response = run.execute(&plan);
     let unread = run.unread;
     response.header = header(txn.revision());

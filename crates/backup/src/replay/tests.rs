@@ -42,7 +42,8 @@ impl Original {
         let entry = Entry { term: 1 + index / 9, index, r#type: 0, data };
         let context = Context { now_ms: 5, has_waiter: true, size_in_use: 0, unix_ns: 0 };
         let applied = self.machine.apply(&entry, context);
-        let store = &self.machine.shared().store;
+        let shared = self.machine.shared();
+        let store = shared.store();
         self.window.append(applied.ops, (RaftIndex(index), Term(entry.term)), store.revision());
         let parts = Parts { store, window: &self.window, backend: &self.backend };
         parts.flush().unwrap();
@@ -174,7 +175,7 @@ proptest! {
 #[test]
 fn hashes_on_the_way_are_compared() {
     let original = ten_puts();
-    let noted = original.machine.shared().store.hash_kv(0).unwrap();
+    let noted = original.machine.shared().store().hash_kv(0).unwrap();
     let with = |hash: HashKv| {
         let mut writer = Writer::new(CLUSTER, Joint::default());
         original.entries.iter().for_each(|entry| writer.entry(entry));
@@ -183,7 +184,7 @@ fn hashes_on_the_way_are_compared() {
         restored(&original, 0, Target::Latest, &[segment]).map(|(_, progress)| progress.hashes)
     };
     assert_eq!(with(noted).unwrap(), 1);
-    assert_eq!(with(original.machine.shared().store.hash_kv(3).unwrap()).unwrap(), 1);
+    assert_eq!(with(original.machine.shared().store().hash_kv(3).unwrap()).unwrap(), 1);
     assert!(with(HashKv { revision: 3, ..noted }).is_err());
     // Of another state: it says nothing about this one.
     assert_eq!(with(HashKv { revision: 99, ..noted }).unwrap(), 0);

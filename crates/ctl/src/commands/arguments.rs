@@ -5,7 +5,7 @@ use gotext::number;
 
 /// The only argument; fails with `usage` if there are none or several.
 pub(super) fn only(invocation: &Invocation, usage: &str) -> Result<String, Failure> {
-    match invocation.args.len() {
+    match invocation.args().len() {
         1 => Ok(invocation.arg(0)),
         _ => Err(Failure::bad_args(usage)),
     }
@@ -13,7 +13,7 @@ pub(super) fn only(invocation: &Invocation, usage: &str) -> Result<String, Failu
 
 /// Fails with `usage` if there are arguments.
 pub(super) fn none(invocation: &Invocation, usage: &str) -> Result<(), Failure> {
-    if invocation.args.is_empty() { Ok(()) } else { Err(Failure::bad_args(usage)) }
+    if invocation.args().is_empty() { Ok(()) } else { Err(Failure::bad_args(usage)) }
 }
 
 /// A lease in hex; the error is that of `strconv`.

@@ -41,7 +41,7 @@ const SETTINGS: &[Flag] = &[
 ];
 
 fn open(invocation: &Invocation) -> Result<Session, Failure> {
-    match invocation.args.is_empty() {
+    match invocation.args().is_empty() {
         true => Session::open(invocation),
         false => Err(Failure::bad_args("autopilot commands take flags, and no arguments")),
     }
@@ -53,7 +53,7 @@ fn status(invocation: &Invocation) -> Outcome {
 }
 
 fn enable(invocation: &Invocation) -> Outcome {
-    let flags = &invocation.flags;
+    let flags = invocation.flags();
     let ms = |name| flags.changed(name).then(|| flags.duration(name).as_millis() as u64);
     let names = |name| flags.changed(name).then(|| flags.list(name).join(","));
     let settings = AutopilotSettings {
@@ -97,5 +97,5 @@ fn print(session: &Session, settings: &AutopilotSettings) -> Outcome {
     let text = format!(
         "Autopilot is {state}: dead after {dead}, start within {start}, permanent learners: {permanent}\n"
     );
-    Records::One(&Record { columns, details: Vec::new() }, &text).print(session.format)
+    Records::One(&Record { columns, details: Vec::new() }, &text).print(session.format())
 }

@@ -26,14 +26,14 @@ pub(crate) static COMMAND: Command =
         .group(Group::Own);
 
 fn run(invocation: &Invocation) -> Outcome {
-    if !invocation.args.is_empty() {
+    if !invocation.args().is_empty() {
         return Err(Failure::bad_args("doctor takes no arguments; name members with --endpoints"));
     }
     let session = Session::open(invocation)?;
     let findings = diagnose(&Visits::make(&session)?);
     let records: Vec<_> = findings.iter().map(Finding::record).collect();
     let text: String = findings.iter().map(Finding::line).collect();
-    Records::Told(&records, &text).print(session.format)?;
+    Records::Told(&records, &text).print(session.format())?;
     match findings.first().map_or(0, |worst| worst.level.exit_code()) {
         0 => Ok(()),
         code => Err(Failure::silent(code)),

@@ -47,7 +47,7 @@ fn act(invocation: &Invocation, action: DowngradeAction, version: String) -> Out
 
 /// The only argument.
 fn version(invocation: &Invocation) -> Result<String, Failure> {
-    match &invocation.args[..] {
+    match invocation.args() {
         [] => Err(Failure::bad_args("TARGET_VERSION not provided")),
         [version] if version.is_empty() => Err(Failure::bad_args("target version not provided")),
         [version] => Ok(String::from_utf8_lossy(version).into_owned()),

@@ -23,9 +23,9 @@ pub(crate) static COMMAND: Command =
         .flags(&[Flag::new("listen", Kind::Bool, "only watch who leads").short('l')]);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let listen = invocation.flags.bool("listen");
+    let listen = invocation.flags().bool("listen");
     let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
-    match (&invocation.args[..], listen) {
+    match (invocation.args(), listen) {
         ([name], true) => {
             let session = Session::open(invocation)?;
             let client = session.client()?;

@@ -47,7 +47,7 @@ fn health(invocation: &Invocation) -> Outcome {
     let endpoints = endpoints(&session)?;
     let mut configs = Vec::new();
     for endpoint in &endpoints {
-        let mut spec = session.spec.clone();
+        let mut spec = session.spec().clone();
         spec.endpoints = vec![endpoint.clone()];
         configs.push(spec.config()?);
     }
@@ -128,7 +128,7 @@ fn status(invocation: &Invocation) -> Outcome {
             }
         }
     }
-    match session.flags.bool("replication") {
+    match session.flags().bool("replication") {
         true => replication::of_endpoints(&session, &list)?,
         false => session.print(&Answer::EndpointStatus(&list))?,
     }
@@ -137,7 +137,7 @@ fn status(invocation: &Invocation) -> Outcome {
 
 fn hash_kv(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let revision = session.flags.int("rev");
+    let revision = session.flags().int("rev");
     let mut list = Vec::new();
     let mut failure = None;
     for endpoint in endpoints(&session)? {
@@ -157,13 +157,13 @@ fn hash_kv(invocation: &Invocation) -> Outcome {
 /// The endpoints to go to one by one: the configured ones, or those that the cluster's members
 /// advertise.
 pub(super) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
-    if !session.flags.bool("cluster") {
-        return Ok(global::given_endpoints(&session.flags));
+    if !session.flags().bool("cluster") {
+        return Ok(global::given_endpoints(session.flags()));
     }
-    let mut spec = session.spec.clone();
+    let mut spec = session.spec().clone();
     (spec.max_request_bytes, spec.max_recv_bytes) = (0, 0);
     let failed = |error: String| Failure::error(error);
-    let client = session.client_of(&spec).map_err(|failure| Failure { code: 1, ..failure })?;
+    let client = session.client_of(&spec).map_err(|failure| failure.with_code(1))?;
     let client = client.with_timeout(session.timeout());
     let request = MemberListRequest { linearizable: true };
     let answer = session.run(client.member_list(request)).map_err(|error| {

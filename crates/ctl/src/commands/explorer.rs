@@ -28,26 +28,26 @@ use crate::{
 
 /// A command of the explorer that can be run.
 pub(crate) const fn runs(command: Command) -> Command {
-    Command { run: Some(run), ..command }
+    command.runs(run)
 }
 
 fn run(invocation: &Invocation) -> Outcome {
     let name = invocation.command().name();
     let path = explore::arguments(invocation)?;
     let session = Session::open(invocation)?;
-    let json = match session.format {
+    let json = match session.format() {
         Format::Simple => false,
         Format::Json if name != "tree" => true,
-        _ => return Err(Format::unsupported(session.flags.text("write-out"))),
+        _ => return Err(Format::unsupported(session.flags().text("write-out"))),
     };
     let keys = Keyspace { client: session.client()?, timeout: session.timeout(), revision: 0 };
     let view = View { keys, look: Look { screen: Screen::stdout(), json } };
     if name == "shell" {
         let shell = Rc::new(Shell::new(invocation, &session));
-        return explore::shell(session.runtime(), view, shell, &session.flags, path);
+        return explore::shell(session.runtime(), view, shell, session.flags(), path);
     }
     let mut out = BufWriter::new(stdout().lock());
-    let outcome = session.run(explore::read(name, &view, &session.flags, path, &mut out));
+    let outcome = session.run(explore::read(name, &view, session.flags(), path, &mut out));
     out.flush()?;
     outcome
 }
@@ -66,17 +66,17 @@ struct Shell {
 impl Shell {
     /// With what the shell was called with.
     fn new(invocation: &Invocation, session: &Session) -> Shell {
-        let given = invocation.flags.inherited().into_iter().filter(|(_, given)| *given);
+        let given = invocation.flags().inherited().into_iter().filter(|(_, given)| *given);
         let flags = given.map(|(flag, _)| {
-            let value = match flag.kind {
-                Kind::List => invocation.flags.list(flag.name).join(","),
-                _ => invocation.flags.shown(flag.name),
+            let value = match flag.kind() {
+                Kind::List => invocation.flags().list(flag.name()).join(","),
+                _ => invocation.flags().shown(flag.name()),
             };
-            format!("--{}={value}", flag.name).into()
+            format!("--{}={value}", flag.name()).into()
         });
-        let asked =
-            session.flags.text("password").is_empty() && !session.flags.text("user").contains(':');
-        let password = match &session.spec.credentials {
+        let asked = session.flags().text("password").is_empty()
+            && !session.flags().text("user").contains(':');
+        let password = match &session.spec().credentials {
             Some(Credentials::Password { password, .. }) if asked => Some(password.clone()),
             _ => None,
         };

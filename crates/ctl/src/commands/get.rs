@@ -63,21 +63,21 @@ pub(crate) const CONSISTENCY: Flag =
         .hints(&["l", "s"]);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let request = request(&invocation.flags, &invocation.args)?;
+    let request = request(invocation.flags(), invocation.args())?;
     let session = Session::open(invocation)?;
-    if revisions::is_asked(&session.flags) {
+    if revisions::is_asked(session.flags()) {
         return revisions::run(&session, request);
     }
     let client = session.timed_client()?;
-    let answer = match session.flags.bool("stream") {
+    let answer = match session.flags().bool("stream") {
         true => session.run(client.range_collected(request))?,
         false => session.run(client.range(request))?,
     };
-    if session.flags.bool("count-only") && session.format != Format::Fields {
+    if session.flags().bool("count-only") && session.format() != Format::Fields {
         return Err(Failure::bad_args("--count-only is only for `--write-out=fields`"));
     }
-    let value_only = session.flags.bool("print-value-only");
-    if value_only && session.format != Format::Simple {
+    let value_only = session.flags().bool("print-value-only");
+    if value_only && session.format() != Format::Simple {
         return Err(Failure::bad_args("print-value-only is only for `--write-out=simple`"));
     }
     let display = Display { value_only, ..session.display() };

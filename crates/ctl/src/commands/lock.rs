@@ -22,14 +22,14 @@ pub(crate) static COMMAND: Command =
             .default("10")]);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let [name, command @ ..] = &invocation.args[..] else {
+    let [name, command @ ..] = invocation.args() else {
         let text = "lock takes a lock name argument and an optional command to execute";
         return Err(Failure::bad_args(text));
     };
     let name = String::from_utf8_lossy(name);
     let session = Session::open(invocation)?;
     let client = session.client()?;
-    let ttl = session.flags.int("ttl");
+    let ttl = session.flags().int("ttl");
     session.run(hold(&session, &client, &name, ttl, command))
 }
 
@@ -70,7 +70,7 @@ async fn hold(
         let ended = process::run(command, &environment).await;
         let unlocked = mutex.unlock().await;
         if let Err(failed) = ended {
-            return Err(Failure { code: failed.code(), message: failed.to_string() });
+            return Err(Failure::error(&failed).with_code(failed.code()));
         }
         return Ok(unlocked?);
     }

@@ -63,11 +63,11 @@ pub(crate) static COMMAND: Command = Command::new(
 ]);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let [destination] = &invocation.args[..] else {
+    let [destination] = invocation.args() else {
         return Err(Failure::bad_args("make-mirror takes one destination argument"));
     };
     let destination = String::from_utf8_lossy(destination).into_owned();
-    let flags = &invocation.flags;
+    let flags = invocation.flags();
     let credentials = global::password(
         flags.text("dest-user"),
         flags.text("dest-password"),
@@ -84,7 +84,7 @@ fn run(invocation: &Invocation) -> Outcome {
             ..Secure::default()
         },
         credentials,
-        ..session.spec.clone()
+        ..session.spec().clone()
     };
     let to = session.client_of(&spec)?;
     let from = session.client()?;

@@ -30,7 +30,7 @@ pub(crate) static COMMAND: Command = Command::parent("member <subcommand>", "Man
            client\naddresses, is learner.").flags(&[CONSISTENCY, replication::FLAG]), &Command::new("promote <memberID>", "Makes a learner a voting member", promote)]).long("Manages the members of the cluster").group(Group::Maintenance);
 
 fn add(invocation: &Invocation) -> Outcome {
-    let name = match &invocation.args[..] {
+    let name = match invocation.args() {
         [] => return Err(Failure::bad_args("member name not provided")),
         [name] => String::from_utf8_lossy(name),
         names => {
@@ -43,17 +43,17 @@ fn add(invocation: &Invocation) -> Outcome {
             return Err(Failure::bad_args(text));
         }
     };
-    let urls = invocation.flags.text("peer-urls");
+    let urls = invocation.flags().text("peer-urls");
     if urls.is_empty() {
         return Err(Failure::bad_args("member peer urls not provided"));
     }
     let session = Session::open(invocation)?;
     let client = session.timed_client()?;
-    let is_learner = session.flags.bool("learner");
+    let is_learner = session.flags().bool("learner");
     let request = MemberAddRequest { peer_urls: peer_urls::parse(urls)?, is_learner };
     let answer = session.run(client.member_add(request))?;
     session.print(&Answer::MemberAdd(&answer))?;
-    if session.format != Format::Simple {
+    if session.format() != Format::Simple {
         return Ok(());
     }
     let added = answer.member.unwrap_or_default().id;
@@ -77,7 +77,7 @@ fn remove(invocation: &Invocation) -> Outcome {
 
 fn update(invocation: &Invocation) -> Outcome {
     let id = id(invocation)?;
-    let urls = invocation.flags.text("peer-urls");
+    let urls = invocation.flags().text("peer-urls");
     if urls.is_empty() {
         return Err(Failure::bad_args("member peer urls not provided"));
     }
@@ -89,9 +89,9 @@ fn update(invocation: &Invocation) -> Outcome {
 }
 
 fn list(invocation: &Invocation) -> Outcome {
-    let linearizable = !serializable(&invocation.flags)?;
+    let linearizable = !serializable(invocation.flags())?;
     let session = Session::open(invocation)?;
-    if session.flags.bool("replication") {
+    if session.flags().bool("replication") {
         return replication::of_members(&session);
     }
     let request = MemberListRequest { linearizable };

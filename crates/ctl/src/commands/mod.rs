@@ -40,12 +40,10 @@ use explorer::runs;
 use crate::global;
 
 /// The tool itself.
-pub(crate) static ROOT: Command = Command {
-    usage: "etcdctl",
-    short: "A command line client for etcd and oxetcd.",
-    persistent: global::FLAGS,
-    flags_apart: true,
-    children: &[
+pub(crate) static ROOT: Command = Command::parent(
+    "etcdctl",
+    "A command line client for etcd and oxetcd.",
+    &[
         &get::COMMAND,
         &put::COMMAND,
         &del::COMMAND,
@@ -81,5 +79,6 @@ pub(crate) static ROOT: Command = Command {
         &doctor::COMMAND,
         &autopilot::COMMAND,
     ],
-    ..Command::BASE
-};
+)
+.persistent(global::FLAGS)
+.flags_apart();

@@ -9,6 +9,6 @@ pub(crate) static COMMAND: Command =
     Command::new("options", "Lists the flags of every command", run).group(Group::Utility);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let flags = usage::global_flags(invocation.path[0]);
+    let flags = usage::global_flags(invocation.path()[0]);
     say(format_args!("The following options can be passed to any command:\n\n{}", flags.trim_end()))
 }

@@ -51,19 +51,13 @@ pub(crate) static COMMAND: Command = Command::parent(
 )
 .group(Group::Maintenance);
 
-static STATUS: Command = Command {
-    usage: "status <filename>",
-    short: "[deprecated] Runs etcdutl snapshot status",
-    forward: Some(status),
-    ..Command::BASE
-};
+static STATUS: Command =
+    Command::named("status <filename>", "[deprecated] Runs etcdutl snapshot status")
+        .forwards(status);
 
-static RESTORE: Command = Command {
-    usage: "restore <filename>",
-    short: "[deprecated] Runs etcdutl snapshot restore",
-    forward: Some(restore),
-    ..Command::BASE
-};
+static RESTORE: Command =
+    Command::named("restore <filename>", "[deprecated] Runs etcdutl snapshot restore")
+        .forwards(restore);
 
 fn status(words: Vec<Vec<u8>>) -> ExitCode {
     offline("status", words)
@@ -88,10 +82,11 @@ fn without_cluster_flags(words: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     while let Some(word) = words.next() {
         let text = String::from_utf8_lossy(&word).into_owned();
         let name = text.strip_prefix("--").map(|name| name.split('=').next().unwrap_or(name));
-        let known = FLAGS.iter().find(|flag| Some(flag.name) == name && flag.name != "write-out");
+        let known =
+            FLAGS.iter().find(|flag| Some(flag.name()) == name && flag.name() != "write-out");
         match known {
             None => kept.push(word),
-            Some(flag) if flag.kind != Kind::Bool && !text.contains('=') => drop(words.next()),
+            Some(flag) if flag.kind() != Kind::Bool && !text.contains('=') => drop(words.next()),
             Some(_) => {}
         }
     }
@@ -99,22 +94,22 @@ fn without_cluster_flags(words: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
 }
 
 fn save(invocation: &Invocation) -> Outcome {
-    let [path] = &invocation.args[..] else {
+    let [path] = invocation.args() else {
         return Err(Failure::bad_args("snapshot save expects one argument <filename>"));
     };
     let path = PathBuf::from(OsStr::from_bytes(path));
     let session = Session::open(invocation)?;
     let failed = |text: String| Failure::new(Code::Interrupted, text);
-    let endpoint = match &session.spec.endpoints[..] {
+    let endpoint = match &session.spec().endpoints[..] {
         [endpoint] => endpoint.clone(),
         all => {
             let text = "snapshot must be requested to one selected node, not multiple";
             return Err(failed(format!("{text} [{}]", all.join(" "))));
         }
     };
-    let client = session.client().map_err(|failure| Failure { code: 5, ..failure })?;
+    let client = session.client().map_err(|failure| failure.with_code(5))?;
     // Without the flag a snapshot takes as long as it takes.
-    let client = match session.flags.changed("command-timeout") {
+    let client = match session.flags().changed("command-timeout") {
         true => client.with_timeout(session.timeout()),
         false => client,
     };

@@ -35,12 +35,12 @@ pub(crate) static COMMAND: Command =
         .flags(&[Flag::new("interactive", Kind::Bool, "say what to type").short('i')]);
 
 fn run(invocation: &Invocation) -> Outcome {
-    if !invocation.args.is_empty() {
+    if !invocation.args().is_empty() {
         return Err(Failure::bad_args("txn command does not accept argument"));
     }
     let session = Session::open(invocation)?;
     let client = session.client()?;
-    let interactive = session.flags.bool("interactive");
+    let interactive = session.flags().bool("interactive");
     let prompt = |text: &str| -> Outcome {
         if interactive {
             writeln!(std::io::stdout(), "{text}")?;

@@ -86,7 +86,7 @@ fn run(invocation: &Invocation) -> Outcome {
             "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END={end}"
         )));
     }
-    if invocation.flags.bool("interactive") {
+    if invocation.flags().bool("interactive") {
         let session = Session::open(invocation)?;
         let client = session.client()?.require_leader();
         return session.run(interactive(session.display(), &client, &environment));
@@ -94,7 +94,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let arguments = arguments(invocation, &environment).map_err(Failure::bad_args)?;
     let session = Session::open(invocation)?;
     let client = session.client()?.require_leader();
-    let plan = plan(&session.flags, arguments).map_err(Failure::bad_args)?;
+    let plan = plan(session.flags(), arguments).map_err(Failure::bad_args)?;
     session.run(async {
         let watcher = client.watch(plan.request).await;
         follow(session.display(), watcher, &plan.command).await
@@ -107,9 +107,9 @@ fn arguments(
     invocation: &Invocation,
     environment: &Environment,
 ) -> Result<Arguments, &'static str> {
-    let count = invocation.before_dash.unwrap_or(invocation.args.len());
-    let (keys, command) = invocation.args.split_at(count);
-    if invocation.before_dash.is_some() && command.is_empty() {
+    let count = invocation.before_dash().unwrap_or(invocation.args().len());
+    let (keys, command) = invocation.args().split_at(count);
+    if invocation.before_dash().is_some() && command.is_empty() {
         return Err(BAD_SEPARATOR);
     }
     if environment.key.is_empty() {
@@ -245,7 +245,7 @@ fn read_watch(
 ) -> Result<Result<Plan, &'static str>, Failure> {
     let parsed = cli::parse(vec![&COMMAND], words).map_err(Failure::bad_args)?;
     let arguments = arguments(&parsed, environment).map_err(Failure::bad_args)?;
-    Ok(plan(&parsed.flags, arguments))
+    Ok(plan(parsed.flags(), arguments))
 }
 
 fn spawn(display: Display, watcher: Watcher, command: Vec<Vec<u8>>, failed: mpsc::Sender<Failure>) {
@@ -284,7 +284,7 @@ mod tests {
         let environment = Environment { key: key.into(), range_end: Vec::new() };
         match read_watch(&words, &environment) {
             Ok(plan) => plan.map_err(str::to_owned),
-            Err(failure) => Err(failure.message),
+            Err(failure) => Err(failure.to_string()),
         }
     }
 

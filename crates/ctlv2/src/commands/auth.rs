@@ -30,7 +30,7 @@ fn switch(context: &Context, on: bool) -> Outcome {
 /// The client.
 pub(super) fn cluster(context: &Context) -> Result<Cluster, Ended> {
     let cluster = settings::cluster(context)?;
-    if context.flags.bool("debug") {
+    if context.flags().bool("debug") {
         eprintln!("Cluster-Endpoints: {}", cluster.endpoints().join(", "));
     }
     Ok(cluster)
@@ -38,7 +38,7 @@ pub(super) fn cluster(context: &Context) -> Result<Cluster, Ended> {
 
 /// The client and the one argument, a name.
 pub(super) fn cluster_and_name(context: &Context, what: &str) -> Result<(Cluster, String), Ended> {
-    if context.args.len() != 1 {
+    if context.args().len() != 1 {
         return Err(Ended::line(format_args!("Please provide a {what}")));
     }
     Ok((cluster(context)?, context.arg(0)))

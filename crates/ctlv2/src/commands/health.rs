@@ -23,7 +23,7 @@ pub(crate) fn cluster_health(context: &Context) -> Outcome {
     let transport =
         transport(context).map_err(|why| Ended::error(Code::Server, &Error::Other(why)))?;
     let cluster = cluster_as_given(context, transport)?;
-    let forever = context.flags.bool("forever");
+    let forever = context.flags().bool("forever");
     if forever {
         cluster.transport().spawn(async {
             if let Ok(mut interrupt) = signal(SignalKind::interrupt()) {
@@ -32,7 +32,7 @@ pub(crate) fn cluster_health(context: &Context) -> Outcome {
             }
         });
     }
-    if context.flags.bool("debug") {
+    if context.flags().bool("debug") {
         eprintln!("Cluster-Endpoints: {}", cluster.endpoints().join(", "));
     }
     let members = match members::list(&cluster, None) {
@@ -54,7 +54,7 @@ pub(crate) fn cluster_health(context: &Context) -> Outcome {
             _ => "cluster is degraded",
         })?;
         if !forever {
-            let failed = Ended { code: Code::NotHealthy as u8, message: String::new() };
+            let failed = Ended::new(Code::NotHealthy as u8, String::new());
             return if all { Ok(()) } else { Err(failed) };
         }
         say("\nnext check after 10 second...\n")?;

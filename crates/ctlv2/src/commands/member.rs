@@ -35,7 +35,7 @@ pub(crate) fn list(context: &Context) -> Outcome {
 
 /// `member add`.
 pub(crate) fn add(context: &Context) -> Outcome {
-    if context.args.len() != 2 {
+    if context.args().len() != 2 {
         return Err(Ended::line("Provide a name and a single member peerURL"));
     }
     let cluster = cluster(context)?;
@@ -56,7 +56,7 @@ pub(crate) fn add(context: &Context) -> Outcome {
 
 /// `member remove`.
 pub(crate) fn remove(context: &Context) -> Outcome {
-    if context.args.len() != 1 {
+    if context.args().len() != 1 {
         return Err(Ended::line("Provide a single member ID"));
     }
     let id = context.arg(0);
@@ -80,16 +80,15 @@ pub(crate) fn remove(context: &Context) -> Outcome {
         let text = format!("Couldn't find a member in the cluster with an ID of {id}.");
         return Err(Ended::line(text));
     }
-    members::remove(&cluster, &id, deadline).map_err(|error| Ended {
-        code: 1,
-        message: format!("Received an error trying to remove member {id}: {error}"),
+    members::remove(&cluster, &id, deadline).map_err(|error| {
+        Ended::new(1, format!("Received an error trying to remove member {id}: {error}"))
     })?;
     say(format!("Removed member {id} from cluster"))
 }
 
 /// `member update`.
 pub(crate) fn update(context: &Context) -> Outcome {
-    if context.args.len() != 2 {
+    if context.args().len() != 2 {
         return Err(Ended::line(
             "Provide an ID and a list of comma separated peerURL (0xabcd \
              http://example.com,http://example1.com)",

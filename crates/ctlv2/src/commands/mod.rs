@@ -23,7 +23,7 @@ fn plain(error: Error) -> Ended {
 
 /// Fails when there are arguments.
 fn no_arguments(context: &Context) -> Outcome {
-    match context.args.is_empty() {
+    match context.args().is_empty() {
         true => Ok(()),
         false => Err(Ended::line("No arguments accepted")),
     }
@@ -34,7 +34,7 @@ fn show(context: &Context, response: &Response) -> Outcome {
     let node = response.node();
     let previous = response.prev_node.as_ref().map(|node| node.value());
     let deleted = response.action() == "delete";
-    match context.flags.text("output") {
+    match context.flags().text("output") {
         "simple" if deleted => say(format!("PrevNode.Value: {}", previous.unwrap_or_default())),
         "simple" => say(node.value()),
         "extended" => {

@@ -62,7 +62,7 @@ pub(crate) fn revoke(context: &Context) -> Outcome {
 }
 
 fn change(context: &Context, grant: bool) -> Outcome {
-    let path = context.flags.text("path");
+    let path = context.flags().text("path");
     if path.is_empty() {
         return Err(Ended::line("No path specified; please use `--path`"));
     }
@@ -72,7 +72,7 @@ fn change(context: &Context, grant: bool) -> Outcome {
             "Not canonical path; please use `--path={canonical}`"
         )));
     }
-    let wanted = ["read", "write", "readwrite"].map(|name| context.flags.bool(name));
+    let wanted = ["read", "write", "readwrite"].map(|name| context.flags().bool(name));
     if wanted.iter().filter(|wanted| **wanted).count() != 1 {
         let text = "Please specify exactly one of --read, --write or --readwrite";
         return Err(Ended::line(text));

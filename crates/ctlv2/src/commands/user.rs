@@ -72,7 +72,7 @@ pub(crate) fn revoke(context: &Context) -> Outcome {
 }
 
 fn change(context: &Context, grant: bool) -> Outcome {
-    let roles = context.flags.list("roles");
+    let roles = context.flags().list("roles");
     if roles.is_empty() {
         return Err(Ended::line("No roles specified; please use `--roles`"));
     }

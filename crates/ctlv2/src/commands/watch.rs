@@ -32,9 +32,9 @@ fn end_when_interrupted(cluster: &Cluster) {
 /// `watch`.
 pub(crate) fn watch(context: &Context) -> Outcome {
     let cluster = cluster(context)?;
-    let Some(key) = context.args.first() else { return Err(Ended::missing("key required")) };
-    let recursive = context.flags.bool("recursive");
-    let after = context.flags.int("after-index").cast_unsigned();
+    let Some(key) = context.args().first() else { return Err(Ended::missing("key required")) };
+    let recursive = context.flags().bool("recursive");
+    let after = context.flags().int("after-index").cast_unsigned();
     let mut watcher = Watcher::new(&cluster, key, after, recursive);
     end_when_interrupted(&cluster);
     loop {
@@ -46,7 +46,7 @@ pub(crate) fn watch(context: &Context) -> Outcome {
             say(format!("[{}] {}", response.action(), response.node().key()))?;
         }
         show(context, &response)?;
-        if !context.flags.bool("forever") {
+        if !context.flags().bool("forever") {
             return Ok(());
         }
     }
@@ -55,17 +55,17 @@ pub(crate) fn watch(context: &Context) -> Outcome {
 /// `exec-watch`.
 pub(crate) fn exec_watch(context: &Context) -> Outcome {
     let cluster = cluster(context)?;
-    let args = &context.args;
+    let args = context.args();
     if args.len() < 2 {
         return Err(Ended::missing("key and command to exec required"));
     }
     // `KEY -- COMMAND` is what the manual says. Without the dashes the key comes last.
-    let (key, command) = match context.before_dash {
+    let (key, command) = match context.before_dash() {
         Some(1) => (&args[0], &args[1..]),
         _ => args.split_last().expect("there are two arguments"),
     };
-    let after = context.flags.int("after-index").cast_unsigned();
-    let mut watcher = Watcher::new(&cluster, key, after, context.flags.bool("recursive"));
+    let after = context.flags().int("after-index").cast_unsigned();
+    let mut watcher = Watcher::new(&cluster, key, after, context.flags().bool("recursive"));
     end_when_interrupted(&cluster);
     loop {
         let response = watcher.next().map_err(|error| Ended::error(Code::Server, &error))?;
@@ -94,6 +94,6 @@ fn start(words: &[Vec<u8>], response: &Response) -> Outcome {
             std::thread::spawn(move || child.wait());
             Ok(())
         }
-        Err(error) => Err(Ended { code: 1, message: gotext::error::start(program, &error) }),
+        Err(error) => Err(Ended::new(1, gotext::error::start(program, &error))),
     }
 }

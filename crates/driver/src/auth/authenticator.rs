@@ -7,26 +7,8 @@ use config::Config;
 use tokens::Provider;
 use tokio::sync::Semaphore;
 
-use super::login::Passwords;
-use crate::{
-    limits::LOGINS_AT_ONCE_MAX, member_status::MemberStatus, proposal::Proposer, reader::Reader,
-};
-
-/// The port that identifies callers, judges their rights and proposes in their name.
-pub struct Authenticator {
-    pub(super) status: Arc<MemberStatus>,
-    pub(super) proposer: Arc<Proposer>,
-    pub(super) reader: Arc<Reader>,
-    pub(super) provider: Provider,
-    pub(super) passwords: Passwords,
-    /// One permit for each login that may be on its way through the cluster: thousands at once would
-    /// all be in front of the writes that come after them.
-    pub logins: Semaphore,
-    /// `--client-cert-auth`: certificates name users.
-    pub(super) trusts_certificates: bool,
-    /// `--watch-needs-right`.
-    pub ends_watches: bool,
-}
+use super::{Authenticator, login::Passwords};
+use crate::{limits::LOGINS_AT_ONCE_MAX, proposal::Proposer, reader::Reader};
 
 impl Authenticator {
     /// The port that the flags describe.
@@ -35,16 +17,16 @@ impl Authenticator {
         proposer: Arc<Proposer>,
         reader: Arc<Reader>,
     ) -> anyhow::Result<Authenticator> {
-        let provider = Provider::new(&config.auth_token).inspect_err(|error| {
+        let provider = Provider::new(config.auth_token()).inspect_err(|error| {
             tracing::warn!(%error, "failed to create token provider");
         })?;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         // Half of the cores at most: writes go on while users log in.
-        let passwords = Passwords::new(checked_cost(config.bcrypt_cost), (cores / 2).max(1))
+        let passwords = Passwords::new(checked_cost(config.bcrypt_cost()), (cores / 2).max(1))
             .context("start the threads that compare passwords")?;
-        let trusts_certificates = config.client_tls.client_cert_auth;
+        let trusts_certificates = config.client_tls().client_cert_auth;
         let logins = Semaphore::new(LOGINS_AT_ONCE_MAX);
-        let ends_watches = config.watch_needs_right;
+        let ends_watches = config.watch_needs_right();
         Ok(Authenticator {
             status: proposer.status().clone(),
             proposer,

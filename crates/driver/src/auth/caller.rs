@@ -13,11 +13,8 @@ pub struct CommonName(pub Arc<str>);
 /// The credentials of one call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
-    /// The token, good or not.
-    pub(super) token: Option<String>,
-    /// The name in the client's certificate. Not that of the gateway: it calls for others. The empty
-    /// name is a user without any rights, who may do what asks only for somebody.
-    pub(super) common_name: Option<Arc<str>>,
+    token: Option<String>,
+    common_name: Option<Arc<str>>,
 }
 
 impl Caller {
@@ -37,6 +34,17 @@ impl Caller {
         let through_gateway = metadata.contains_key("grpcgateway-accept");
         let named = extensions.get::<CommonName>().filter(|_| !through_gateway);
         Caller { token, common_name: named.map(|CommonName(name)| name.clone()) }
+    }
+
+    /// The token, good or not.
+    pub(super) fn token(&self) -> Option<&str> {
+        self.token.as_deref()
+    }
+
+    /// The name in the client's certificate. Not that of the gateway: it calls for others. The empty
+    /// name is a user without any rights, who may do what asks only for somebody.
+    pub(super) fn common_name(&self) -> Option<&str> {
+        self.common_name.as_deref()
     }
 }
 

@@ -157,7 +157,7 @@ impl Passwords {
     pub(super) async fn hash(&self, password: String) -> Result<String, Failure> {
         if password.len() > password::BYTES_MAX {
             let message = "bcrypt: password length exceeds 72 bytes".into();
-            return Err(Failure { code: Code::Unknown, message });
+            return Err(Failure::new(Code::Unknown, message));
         }
         let place = self.inner.places.try_acquire();
         let _place = place.map_err(|_| Failure::from(Error::TooManyRequests))?;
@@ -246,7 +246,7 @@ mod tests {
             guesses.spawn(guess);
         }
         let refused = guesses.join_next().await.unwrap().unwrap().unwrap_err();
-        assert_eq!(refused.message, Error::TooManyRequests.message());
+        assert_eq!(refused.message(), Error::TooManyRequests.message());
         let (others, theirs) = (passwords.clone(), stored.clone());
         let bob = tokio::spawn(async move { others.matches("bob", theirs, "secret".into()).await });
         drop(turn);
@@ -287,7 +287,7 @@ mod tests {
         let one = passwords.hash("secret".into()).await.unwrap();
         assert_ne!(one, passwords.hash("secret".into()).await.unwrap(), "salted");
         let long = passwords.hash("p".repeat(73)).await.unwrap_err();
-        assert_eq!(long.message, "bcrypt: password length exceeds 72 bytes");
+        assert_eq!(long.message(), "bcrypt: password length exceeds 72 bytes");
     }
 
     #[tokio::test]

@@ -27,15 +27,18 @@ use auth::Identity;
 use rand::Rng;
 use ring::digest;
 use tokens::Provider;
-use tokio::{sync::SemaphorePermit, time::timeout};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::timeout,
+};
 
-pub use authenticator::Authenticator;
 pub use caller::{Caller, CommonName};
 
 use crate::{
     failure::Failure,
     member_status::MemberStatus,
-    proposal::{Outcome, Proposal},
+    proposal::{Outcome, Proposal, Proposer},
+    reader::Reader,
 };
 
 /// How often tokens that ended are dropped.
@@ -43,14 +46,38 @@ const SWEEP: Duration = Duration::from_secs(1);
 /// Letters in a simple token before the index.
 const TOKEN_LETTERS: usize = 16;
 
+/// The port that identifies callers, judges their rights and proposes in their name.
+pub struct Authenticator {
+    status: Arc<MemberStatus>,
+    proposer: Arc<Proposer>,
+    reader: Arc<Reader>,
+    provider: Provider,
+    passwords: login::Passwords,
+    logins: Semaphore,
+    /// `--client-cert-auth`: certificates name users.
+    trusts_certificates: bool,
+    ends_watches: bool,
+}
+
 impl Authenticator {
-    /// Who sends a call: the user of its token, else of its certificate; `None` when it does not
+    /// One permit for each login that may be on its way through the cluster: thousands at once would
+    /// all be in front of the writes that come after them.
+    pub fn logins(&self) -> &Semaphore {
+        &self.logins
+    }
+
+    /// `--watch-needs-right`.
+    pub fn ends_watches(&self) -> bool {
+        self.ends_watches
+    }
+
+    /// The sender of a call: the user of its token, else of its certificate; `None` when it does not
     /// say, or while authentication is off. A token that is not good is refused.
     pub async fn identify(&self, caller: &Caller) -> Result<Option<Identity>, Failure> {
-        if !self.status.shared().auth.read().is_enabled() {
+        if !self.status.shared().auth().is_enabled() {
             return Ok(None);
         }
-        if let Some(token) = &caller.token {
+        if let Some(token) = caller.token() {
             let who = match &self.provider {
                 // In a box: it is not to make the futures of those without a token larger.
                 Provider::Simple => Box::pin(self.of_simple_token(token)).await,
@@ -65,8 +92,8 @@ impl Authenticator {
         if !self.trusts_certificates {
             return Ok(None);
         }
-        let revision = self.status.shared().auth.read().revision();
-        let named = caller.common_name.as_ref();
+        let revision = self.status.shared().auth().revision();
+        let named = caller.common_name();
         Ok(named.map(|name| Identity { user: name.to_string(), revision }))
     }
 
@@ -78,8 +105,8 @@ impl Authenticator {
         let known = self.status.progress().wait_applied(RaftIndex(made));
         timeout(self.status.limits().request_timeout, known).await.ok()?;
         // The revision of the moment at which the token was found good.
-        let auth = self.status.shared().auth.read();
-        let mut tokens = self.status.shared().tokens.lock();
+        let auth = self.status.shared().auth();
+        let mut tokens = self.status.shared().tokens();
         let user = tokens.user_of(token, self.status.clock().now_ms())?.to_owned();
         Some(Identity { user, revision: auth.revision() })
     }
@@ -87,7 +114,7 @@ impl Authenticator {
     /// Refuses a call of nobody; any user will do.
     pub async fn require_user(&self, caller: &Caller) -> Result<(), Failure> {
         let who = self.identify(caller).await?;
-        if who.is_none() && self.status.shared().auth.read().is_enabled() {
+        if who.is_none() && self.status.shared().auth().is_enabled() {
             return Err(Error::UserEmpty.into());
         }
         Ok(())
@@ -96,7 +123,7 @@ impl Authenticator {
     /// Refuses a call of anyone but an administrator.
     pub async fn require_admin(&self, caller: &Caller) -> Result<(), Failure> {
         let who = self.identify(caller).await?.unwrap_or_default();
-        Ok(self.status.shared().auth.read().check_admin(&who)?)
+        Ok(self.status.shared().auth().check_admin(&who)?)
     }
 
     /// Judges a call that is answered from the state here. What it returns is to be shown to
@@ -107,16 +134,16 @@ impl Authenticator {
         check: impl FnOnce(&Permit<'_>) -> Result<(), auth::Error>,
     ) -> Result<Identity, Failure> {
         let who = self.identify(caller).await?.unwrap_or_default();
-        let auth = self.status.shared().auth.read();
+        let auth = self.status.shared().auth();
         if auth.is_enabled() {
-            check(&Permit { auth: &auth, lessor: &self.status.shared().lessor, who: &who })?;
+            check(&Permit { auth: &auth, lessor: self.status.shared().lessor(), who: &who })?;
         }
         Ok(who)
     }
 
     /// Refuses an answer when users or roles have changed since its caller was judged.
     pub fn still_permitted(&self, who: &Identity) -> Result<(), Failure> {
-        Ok(self.status.shared().auth.read().check_current(who)?)
+        Ok(self.status.shared().auth().check_current(who)?)
     }
 
     /// Takes a caller's request through raft; see [`crate::proposal::Proposer::propose`]. Apply judges it by the name
@@ -143,7 +170,7 @@ impl Authenticator {
         term: Term,
     ) -> Outcome {
         let who = {
-            let auth = self.status.shared().auth.read();
+            let auth = self.status.shared().auth();
             if auth.is_enabled() { auth.root() } else { Identity::nobody() }
         };
         let proposal = Proposal::from(request);
@@ -183,7 +210,7 @@ impl Authenticator {
                 let _turn = self.login_turn().await?;
                 self.propose_login(&request.name).await?
             };
-            if revision != self.status.shared().auth.read().revision() {
+            if revision != self.status.shared().auth().revision() {
                 tracing::info!("revision when password checked became stale; retrying");
                 continue;
             }
@@ -204,7 +231,7 @@ impl Authenticator {
     /// The auth revision at which a name and a password were found to belong together.
     async fn compare_password(&self, request: &AuthenticateRequest) -> Result<u64, Failure> {
         let (hash, revision) = {
-            let auth = self.status.shared().auth.read();
+            let auth = self.status.shared().auth();
             if !auth.is_enabled() {
                 return Err(Error::AuthNotEnabled.into());
             }
@@ -247,10 +274,10 @@ impl Authenticator {
 }
 
 /// What etcd says when it has a public key only.
-const VERIFY_ONLY: Failure = Failure {
-    code: api::error::Code::Unknown,
-    message: std::borrow::Cow::Borrowed("auth: token signing attempted with verify-only key"),
-};
+const VERIFY_ONLY: Failure = Failure::new(
+    api::error::Code::Unknown,
+    std::borrow::Cow::Borrowed("auth: token signing attempted with verify-only key"),
+);
 
 /// What the log may show of a token.
 fn fingerprint(token: &str) -> String {
@@ -273,7 +300,7 @@ pub async fn sweep(status: Arc<MemberStatus>) {
     let mut ticks = tokio::time::interval(SWEEP);
     loop {
         tokio::select! {
-            _ = ticks.tick() => status.shared().tokens.lock().sweep(status.clock().now_ms()),
+            _ = ticks.tick() => status.shared().tokens().sweep(status.clock().now_ms()),
             () = status.progress().wait_stopping() => return,
         }
     }
@@ -281,6 +308,6 @@ pub async fn sweep(status: Arc<MemberStatus>) {
 
 impl From<auth::Error> for Failure {
     fn from(error: auth::Error) -> Failure {
-        Failure { code: error.code, message: error.message.into() }
+        Failure::new(error.code, error.message.into())
     }
 }

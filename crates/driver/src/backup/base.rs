@@ -61,7 +61,7 @@ pub(super) fn make(
     let written = objects.wait(target.into_inner().finish())?;
     ensure!(written == Put::Created, "another base has the name {name}");
 
-    let members = handle.shared().membership.read().members().map(member).collect();
+    let members = handle.shared().membership().members().map(member).collect();
     let info = Info {
         index: base.index.0,
         term: base.term.0,
@@ -99,14 +99,14 @@ pub(super) fn read_back(objects: &Objects, image: Object, info: &Info) -> Result
 /// A view of the store with everything that is applied, where it ends, and its hash.
 fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, Base, HashKv)> {
     for _ in 0..ATTEMPTS {
-        let near = handle.shared().store.revision();
+        let near = handle.shared().store().revision();
         storage_loop::flush(handle);
         let time_ms = unix_ms();
         let view = handle.backend().read()?;
         let (index, term) = schema::read_consistent(&*view)?.context("the store is empty")?;
         let revision = mvcc::revision_of(&*view, near)?;
         let compacted = schema::meta::read_scheduled_compact(&*view)?.unwrap_or(-1);
-        match handle.shared().store.hash_kv(revision) {
+        match handle.shared().store().hash_kv(revision) {
             Ok(hash) if hash.compact_revision == compacted => {
                 return Ok((view, Base { index, term, revision, time_ms }, hash));
             }

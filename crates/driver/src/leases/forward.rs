@@ -9,8 +9,8 @@ use member::renewals::Renewed;
 use membership::Member;
 use tokio::time::Instant;
 
+use super::Leases;
 use crate::{
-    handle::Handle,
     leadership::time_left,
     peer_client::lease::{LeaseError, RENEWALS_MAX},
 };
@@ -22,24 +22,24 @@ const TRIES: u32 = 3;
 
 /// Has the leader renew leases. Returns what became of the first ones, as many as go together; `None` when it
 /// must be tried again, perhaps elsewhere.
-pub(super) async fn renew(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
+pub(super) async fn renew(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     let ids = ids[..ids.len().min(RENEWALS_MAX)].to_vec();
-    let (answered, must_send) = handle.forwards().add(ids);
+    let (answered, must_send) = ports.forwards().add(ids);
     if must_send {
-        handle.tasks().spawn(run(handle.clone()));
+        ports.tasks().spawn(run(ports.clone()));
     }
     answered.await.ok().flatten()
 }
 
 /// Sends what waits until nothing does.
-async fn run(handle: Handle) {
+async fn run(ports: Leases) {
     loop {
-        let parts = handle.forwards().take();
+        let parts = ports.forwards().take();
         if parts.is_empty() {
             return;
         }
         let all: Vec<LeaseId> = parts.iter().flat_map(|part| &part.ids).copied().collect();
-        let renewed = ask(&handle, &all).await.filter(|renewed| renewed.len() == all.len());
+        let renewed = ask(&ports, &all).await.filter(|renewed| renewed.len() == all.len());
         let mut rest = renewed.as_deref();
         let mut batch = JobBatch::default();
         for part in parts {
@@ -57,27 +57,27 @@ async fn run(handle: Handle) {
 }
 
 /// Asks the present leader, for as long as it is that.
-async fn ask(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let mut leaders = handle.progress().watch_leader();
+async fn ask(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
+    let mut leaders = ports.progress().watch_leader();
     let leader = MemberId(*leaders.borrow_and_update());
-    let leader = handle.shared().membership.read().member(leader).cloned()?;
-    if leader.id == handle.member() {
+    let leader = ports.shared().membership().member(leader).cloned()?;
+    if leader.id == ports.member() {
         return None;
     }
     tokio::select! {
-        renewed = ask_member(handle, &leader, ids) => renewed,
+        renewed = ask_member(ports, &leader, ids) => renewed,
         _another = leaders.changed() => None,
-        () = handle.progress().wait_stopping() => None,
+        () = ports.progress().wait_stopping() => None,
     }
 }
 
-async fn ask_member(handle: &Handle, leader: &Member, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let limit = handle.limits().request_timeout / TRIES;
+async fn ask_member(ports: &Leases, leader: &Member, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
+    let limit = ports.limits().request_timeout / TRIES;
     let deadline = Instant::now() + limit;
-    let (forwards, term) = (handle.forwards(), handle.progress().term());
+    let (forwards, term) = (ports.forwards(), ports.progress().term());
     for url in &leader.peer_urls {
         if ids.len() > 1 && !forwards.is_single(leader.id, term) {
-            match handle.peers().renew_all(url, ids, limit).await {
+            match ports.peers().renew_all(url, ids, limit).await {
                 Ok(Some(renewed)) => return Some(renewed),
                 Ok(None) => forwards.set_single(leader.id, term),
                 Err(error) => {
@@ -87,7 +87,7 @@ async fn ask_member(handle: &Handle, leader: &Member, ids: &[LeaseId]) -> Option
             }
         }
         let each = stream::iter(ids.to_vec()).map(|id| async move {
-            match handle.peers().renew(url, id.0, time_left(deadline)).await {
+            match ports.peers().renew(url, id.0, time_left(deadline)).await {
                 Ok(ttl) => Some(Renewed::Alive(ttl)),
                 Err(LeaseError::NotFound) => Some(Renewed::Gone),
                 Err(LeaseError::Retry(error)) => {

@@ -9,8 +9,8 @@ use api::{
 use member::renewals::Proof;
 use tokio::time::{Instant, sleep};
 
-use super::{RETRY, Renewed, Unanswered, forward, not_primary};
-use crate::{failure::Failure, handle::Handle};
+use super::{Leases, RETRY, Renewed, Unanswered, forward, not_primary};
+use crate::failure::Failure;
 
 /// Leases that are renewed before other tasks have their turn at the thread.
 const STEP: usize = 1024;
@@ -18,41 +18,41 @@ const STEP: usize = 1024;
 /// Renews leases, in this member's memory or the leader's. Returns what became of some of them, the
 /// first ones, at least of one. `permit` is asked before each try.
 pub async fn renew(
-    handle: &Handle,
+    ports: &Leases,
     ids: &[LeaseId],
     permit: impl Fn(LeaseId) -> Result<(), Failure>,
 ) -> Result<Vec<Renewed>, Failure> {
-    if handle.leads() {
-        if !handle.reader().ensure_leadership().await {
+    if ports.leads() {
+        if !ports.reader().ensure_leadership().await {
             return Err(not_primary());
         }
         // A grant may be committed and not applied yet, or a revocation.
-        let caught_up = handle.catch_up().await;
-        if handle.limits().slow_keep_alive {
+        let caught_up = ports.catch_up().await;
+        if ports.limits().slow_keep_alive {
             caught_up?;
         }
-        match renew_here(handle, permitted(ids, &permit)?).await {
+        match renew_here(ports, permitted(ids, &permit)?).await {
             Ok(renewed) => return Ok(renewed),
             Err(Unanswered::Failed(failure)) => return Err(failure),
             Err(Unanswered::NotPrimary | Unanswered::NotFound) => {}
         }
     }
-    let deadline = Instant::now() + handle.limits().request_timeout;
+    let deadline = Instant::now() + ports.limits().request_timeout;
     while Instant::now() < deadline {
-        let leader = handle.wait_leader(deadline).await?;
+        let leader = ports.wait_leader(deadline).await?;
         let permitted = permitted(ids, &permit)?;
-        let renewed = if leader.id == handle.member() {
-            let _too_much_to_do = handle.catch_up().await;
-            renew_here(handle, permitted).await.ok()
+        let renewed = if leader.id == ports.member() {
+            let _too_much_to_do = ports.catch_up().await;
+            renew_here(ports, permitted).await.ok()
         } else {
-            forward::renew(handle, permitted).await
+            forward::renew(ports, permitted).await
         };
         if let Some(renewed) = renewed {
             return Ok(renewed);
         }
         tokio::select! {
             () = sleep(RETRY) => {}
-            () = handle.progress().wait_stopping() => return Err(Error::Stopped.into()),
+            () = ports.progress().wait_stopping() => return Err(Error::Stopped.into()),
         }
     }
     Err(Error::Timeout.into())
@@ -60,40 +60,40 @@ pub async fn renew(
 
 /// Renews leases if nothing has to be waited for: this member leads, has applied everything and needs no
 /// quorum, and callers need not say who they are. Most renewals are such.
-pub fn renew_at_once(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let (progress, now_ms) = (handle.progress(), handle.clock().now_ms());
-    let is_ready = handle.leads()
-        && !handle.signals().is_tick_late(now_ms)
+pub fn renew_at_once(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
+    let (progress, now_ms) = (ports.progress(), ports.clock().now_ms());
+    let is_ready = ports.leads()
+        && !ports.signals().is_tick_late(now_ms)
         && progress.applied() >= progress.committed()
-        && !handle.shared().auth.read().is_enabled();
+        && !ports.shared().auth().is_enabled();
     if !is_ready || ids.len() > STEP {
         return None;
     }
     let mut all = Vec::with_capacity(ids.len());
-    let checkpointed = handle.renewals().renew(handle.shared(), ids, now_ms, &mut all).ok()?;
-    let proof = handle.renewals().proof(handle.member(), handle.shared(), &all, now_ms);
+    let checkpointed = ports.renewals().renew(ports.shared(), ids, now_ms, &mut all).ok()?;
+    let proof = ports.renewals().proof(ports.member(), ports.shared(), &all, now_ms);
     (checkpointed.is_empty() && proof == Proof::Given).then(|| {
-        count(handle, &all);
+        count(ports, &all);
         all
     })
 }
 
-fn count(handle: &Handle, renewed: &[Renewed]) {
+fn count(ports: &Leases, renewed: &[Renewed]) {
     let alive = renewed.iter().filter(|renewed| matches!(renewed, Renewed::Alive(_))).count();
-    handle.observers().metrics().leases.renewed.inc_by(alive as u64);
+    ports.observers().metrics().leases.renewed.inc_by(alive as u64);
 }
 
 /// Renews one lease in this member's memory, if it is the primary; returns its time to live.
-pub async fn renew_one_here(handle: &Handle, id: LeaseId) -> Result<i64, Unanswered> {
+pub async fn renew_one_here(ports: &Leases, id: LeaseId) -> Result<i64, Unanswered> {
     loop {
-        match renew_here(handle, &[id]).await?[..] {
+        match renew_here(ports, &[id]).await?[..] {
             [Renewed::Alive(ttl)] => return Ok(ttl),
             [Renewed::Gone] => return Err(Unanswered::NotFound),
             _ => {}
         }
         tokio::select! {
             () = sleep(RETRY) => {}
-            () = handle.progress().wait_stopping() => return Err(Unanswered::NotPrimary),
+            () = ports.progress().wait_stopping() => return Err(Unanswered::NotPrimary),
         }
     }
 }
@@ -115,8 +115,8 @@ fn permitted(
 
 /// Renews leases in this member's memory, if it is the primary and has applied what is committed. Returns
 /// what became of each.
-pub async fn renew_here(handle: &Handle, ids: &[LeaseId]) -> Result<Vec<Renewed>, Unanswered> {
-    let (renewals, shared, clock) = (handle.renewals(), handle.shared(), &handle.clock());
+pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>, Unanswered> {
+    let (renewals, shared, clock) = (ports.renewals(), ports.shared(), &ports.clock());
     let mut all = Vec::with_capacity(ids.len());
     for step in ids.chunks(STEP) {
         if !all.is_empty() {
@@ -126,27 +126,27 @@ pub async fn renew_here(handle: &Handle, ids: &[LeaseId]) -> Result<Vec<Renewed>
         let checkpointed = renewals.renew(shared, step, clock.now_ms(), &mut all)?;
         if !checkpointed.is_empty() {
             // Rare: it is not to make the futures of all renewals larger.
-            Box::pin(clear_checkpoints(handle, &checkpointed)).await?;
+            Box::pin(clear_checkpoints(ports, &checkpointed)).await?;
             all.truncate(begun);
             renewals.renew(shared, step, clock.now_ms(), &mut all)?;
         }
     }
     let asked_ms = clock.now_ms();
-    if renewals.proof(handle.member(), shared, &all, asked_ms) == Proof::Quorum {
-        if !handle.reader().is_confirmed_leader().await {
+    if renewals.proof(ports.member(), shared, &all, asked_ms) == Proof::Quorum {
+        if !ports.reader().is_confirmed_leader().await {
             return Err(Unanswered::NotPrimary);
         }
         renewals.confirm(shared, ids, (asked_ms, clock.now_ms()), &mut all);
     }
-    count(handle, &all);
+    count(ports, &all);
     Ok(all)
 }
 
 /// A recorded remaining time would count after a change of leader: takes it off the record first.
-async fn clear_checkpoints(handle: &Handle, ids: &[LeaseId]) -> Result<(), Failure> {
+async fn clear_checkpoints(ports: &Leases, ids: &[LeaseId]) -> Result<(), Failure> {
     let cleared = ids.iter().map(|id| LeaseCheckpoint { id: id.0, remaining_ttl: 0 });
     let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints: cleared.collect() });
-    handle
+    ports
         .proposer()
         .propose(InternalRaftRequest { lease_checkpoint, ..Default::default() })
         .await?;

@@ -52,7 +52,7 @@ async fn the_steps_are_what_one_read_answers() {
     }
     let future = RangeQuery { revision: revision + 1, ..all() };
     let failure = lists.range(&store, future).await.err().unwrap();
-    assert_eq!(failure.message, Error::FutureRev.message());
+    assert_eq!(failure.message(), Error::FutureRev.message());
 }
 
 #[tokio::test]
@@ -129,5 +129,5 @@ async fn a_read_that_a_compaction_overtakes_is_taken_again() {
     let (answer, _) = now.await.unwrap();
     assert_eq!((answer.revision, answer.kvs.len()), (began + 1, 2000));
     assert!(answer == store.range(&all()).unwrap());
-    assert_eq!(then.await.err().unwrap().message, Error::Compacted.message());
+    assert_eq!(then.await.err().unwrap().message(), Error::Compacted.message());
 }

@@ -93,7 +93,7 @@ mod tests {
         };
         assert_eq!(members[0].id, MemberId(7));
         let refusal = |status, body: &str| match read_text(status, body) {
-            Promotion::Refused(failure) => failure.message.into_owned(),
+            Promotion::Refused(failure) => failure.message().to_owned(),
             other => panic!("{other:?}"),
         };
         assert_eq!(refusal(404, ""), Error::MemberNotFound.message());

@@ -90,13 +90,13 @@ impl Sink for MemberSink {
     }
 
     fn is_founding(&self) -> bool {
-        let (progress, members) = (self.0.progress(), self.0.shared().membership.read());
+        let (progress, members) = (self.0.progress(), self.0.shared().membership());
         // The first entries of a log name the founders, one each.
         progress.leader().0 == 0 && progress.applied().0 <= members.members().count() as u64
     }
 
     fn is_removed(&self, id: MemberId) -> bool {
-        self.0.shared().membership.read().is_removed(id)
+        self.0.shared().membership().is_removed(id)
     }
 
     fn receive_snapshot(

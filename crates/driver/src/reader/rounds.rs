@@ -43,7 +43,7 @@ impl Reader {
             return true;
         }
         if let Err(failure) = self.linearizable().await {
-            tracing::warn!(error = %failure.message, "failed to check the own leadership");
+            tracing::warn!(error = %failure.message(), "failed to check the own leadership");
             return false;
         }
         self.status.leads()
@@ -53,7 +53,7 @@ impl Reader {
     /// been replaced without knowing; its clock does not tell. Also, what had been answered before
     /// this call is applied here after it: a learner can have applied more than its leader.
     pub(crate) async fn is_confirmed_leader(self: &Arc<Self>) -> bool {
-        let alone = self.status.shared().membership.read().is_only(self.status.member());
+        let alone = self.status.shared().membership().is_only(self.status.member());
         let term = self.status.progress().term();
         alone
             || (self.linearizable().await.is_ok()

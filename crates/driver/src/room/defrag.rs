@@ -14,7 +14,7 @@ use storage::{Defragmented, Size};
 use tokio::sync::oneshot;
 
 use super::{COMMIT_BYTES, keeper};
-use crate::{failure::Failure, handle::Handle, threads::storage_loop};
+use crate::{failure::Failure, handle::Handle, store_handle::StoreHandle, threads::storage_loop};
 
 /// Between two looks at the size of the file.
 const LOOK: Duration = Duration::from_secs(1);
@@ -36,20 +36,20 @@ impl Automatic {
     /// Reads the flags.
     pub fn new(config: &Config) -> Automatic {
         Automatic {
-            percent: config.auto_defrag_percent,
-            delay: config.auto_defrag_delay.to_std(),
-            at_start_bytes: config.bootstrap_defrag_threshold_megabytes.saturating_mul(1 << 20),
+            percent: config.auto_defrag_percent(),
+            delay: config.auto_defrag_delay().to_std(),
+            at_start_bytes: config.bootstrap_defrag_threshold_megabytes().saturating_mul(1 << 20),
         }
     }
 }
 
 /// Has the store defragmented, and waits for that or for `patience`: the work goes on without the caller.
-pub async fn request(handle: &Handle, patience: Duration) -> Result<(), Failure> {
+pub async fn request(handle: &StoreHandle, patience: Duration) -> Result<(), Failure> {
     let (sender, answer) = oneshot::channel();
     {
         let mut requests = handle.room().requests.lock();
         requests.retain(|(_, waiting)| !waiting.is_closed());
-        requests.push((handle.shared().store.compact_revision(), sender));
+        requests.push((handle.shared().store().compact_revision(), sender));
     }
     handle.room().requested.notify_one();
     tokio::select! {
@@ -91,7 +91,7 @@ pub async fn run(handle: Handle, automatic: Automatic) {
 /// Defragments once, and leaves `spare` bytes of the disk free meanwhile.
 async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
     // Revisions that are about to be removed are not copied.
-    let compacted = handle.shared().store.compact_revision();
+    let compacted = handle.shared().store().compact_revision();
     while tokio::time::timeout(LOOK, handle.compactions().wait(compacted)).await.is_err() {
         if handle.room().is_disk_full() || handle.progress().stopping() {
             break;
@@ -121,7 +121,7 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
                 "finished defragmenting directory"
             );
         }
-        Err(failure) => tracing::warn!(error = %failure.message, "failed to defragment"),
+        Err(failure) => tracing::warn!(error = %failure.message(), "failed to defragment"),
     }
     // A request that came after a further compaction needs a further copy.
     let mut requests = handle.room().requests.lock();
@@ -184,9 +184,9 @@ fn check_room(handle: &Handle, needed: u64) -> Result<(), Failure> {
         size::bytes(needed),
         size::bytes(free)
     );
-    Err(Failure { code: Code::ResourceExhausted, message: message.into() })
+    Err(Failure::new(Code::ResourceExhausted, message.into()))
 }
 
 fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure { code: Code::Unknown, message: error.to_string().into() }
+    Failure::new(Code::Unknown, error.to_string().into())
 }

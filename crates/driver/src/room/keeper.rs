@@ -13,7 +13,7 @@ use api::{
 use storage::ReadTx;
 
 use super::{Short, Space};
-use crate::{failure::Failure, handle::Handle, threads::storage_loop};
+use crate::{failure::Failure, store_handle::StoreHandle, threads::storage_loop};
 
 /// How long a write that finds no room waits for a compaction that is making some.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -26,7 +26,7 @@ const FULL: &str = "no space left on device, or no address space: writes are ref
                     reads and deletes go on; make room on the disk, or delete keys, then run `etcdctl \
                     compact` and `etcdctl defrag`";
 
-fn space(handle: &Handle) -> Space {
+fn space(handle: &StoreHandle) -> Space {
     let (allocated, in_use) = handle.progress().db_size();
     Space {
         quota: handle.limits().quota,
@@ -38,7 +38,7 @@ fn space(handle: &Handle) -> Space {
     }
 }
 
-impl Handle {
+impl StoreHandle {
     /// Refuses a write for which there is no room, as etcd does before it looks at anything else in the
     /// request. That of the quota raises the alarm for it; a full disk is this member's own matter, and
     /// over once there is room.
@@ -51,9 +51,9 @@ impl Handle {
     }
 }
 
-async fn look_again(handle: &Handle, cost: u64) -> Result<(), Failure> {
+async fn look_again(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
     // With the alarm on, the write is refused in any case.
-    if !handle.shared().alarms.read().has(AlarmType::Nospace) {
+    if !handle.shared().alarms().has(AlarmType::Nospace) {
         count(handle, || space(handle).lacks(cost).is_none()).await;
     }
     match space(handle).lacks(cost) {
@@ -66,12 +66,12 @@ async fn look_again(handle: &Handle, cost: u64) -> Result<(), Failure> {
 
 /// Counts what deletes and compactions have given back by now, unless that is `known` by the time that
 /// it is this one's turn.
-pub async fn count(handle: &Handle, known: impl Fn() -> bool) {
+pub async fn count(handle: &StoreHandle, known: impl Fn() -> bool) {
     let _one_counts = handle.room().counting.lock().await;
     if known() {
         return;
     }
-    if let Some(revision) = handle.shared().store.compacting() {
+    if let Some(revision) = handle.shared().store().compacting() {
         let _in_time = tokio::time::timeout(PATIENCE, handle.compactions().wait(revision)).await;
     }
     let counting = handle.clone();
@@ -86,7 +86,7 @@ pub async fn count(handle: &Handle, known: impl Fn() -> bool) {
 /// Makes a commit, again and again while the disk is full: writes are refused meanwhile, reads go on, and
 /// somebody may make room. What is not committed is in the log; there is a limit to what may wait.
 pub(crate) fn while_full<T>(
-    handle: &Handle,
+    handle: &StoreHandle,
     commit: impl Fn() -> Result<T, storage::Error>,
 ) -> Result<T, storage::Error> {
     loop {
@@ -105,7 +105,7 @@ pub(crate) fn while_full<T>(
 }
 
 /// Measures the store and its disks.
-pub(crate) fn measure(handle: &Handle) -> Result<(), storage::Error> {
+pub(crate) fn measure(handle: &StoreHandle) -> Result<(), storage::Error> {
     // Held throughout: an older measurement must not take the place of a newer one.
     let mut volumes = handle.room().volumes.lock();
     let (store, log) = volumes.look(handle.room().is_disk_full());
@@ -121,12 +121,12 @@ pub(crate) fn measure(handle: &Handle) -> Result<(), storage::Error> {
 }
 
 /// Describes a disk that is too full for a request of the largest size.
-pub fn trouble(handle: &Handle) -> Option<String> {
+pub fn trouble(handle: &StoreHandle) -> Option<String> {
     let is_short = space(handle).lacks_disk(handle.limits().request_bytes_max as u64);
     (is_short || handle.room().is_disk_full()).then(|| FULL.to_owned())
 }
 
-fn warn(handle: &Handle) {
+fn warn(handle: &StoreHandle) {
     let mut warned = handle.room().warned.lock();
     if warned.is_none_or(|last| last.elapsed() > WARNING_PAUSE) {
         *warned = Some(Instant::now());
@@ -142,12 +142,12 @@ fn warn(handle: &Handle) {
 }
 
 /// Whether a view keeps so much freed space from being used again that it must be given up.
-pub fn pins_too_much(handle: &Handle, view: &dyn ReadTx) -> bool {
+pub fn pins_too_much(handle: &StoreHandle, view: &dyn ReadTx) -> bool {
     space(handle).pins_too_much(view.pinned_bytes())
 }
 
 /// Proposes the NOSPACE alarm of this member.
-pub(crate) async fn raise_no_space(handle: &Handle) {
+pub(crate) async fn raise_no_space(handle: &StoreHandle) {
     let alarm = Some(AlarmRequest {
         action: AlarmAction::Activate as i32,
         member_id: handle.member().0,
@@ -155,6 +155,6 @@ pub(crate) async fn raise_no_space(handle: &Handle) {
     });
     let request = InternalRaftRequest { alarm, ..Default::default() };
     if let Err(failure) = handle.proposer().propose(request).await {
-        tracing::warn!(error = %failure.message, "failed to raise the NOSPACE alarm");
+        tracing::warn!(error = %failure.message(), "failed to raise the NOSPACE alarm");
     }
 }

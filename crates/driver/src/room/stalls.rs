@@ -8,7 +8,7 @@ use std::{
 
 use member::stall::{Finding, HANGS_AFTER, Stall};
 
-use crate::{fatal::fatal, handle::Handle};
+use crate::{fatal::fatal, handle::Handle, store_handle::StoreHandle};
 
 /// Values of the label `of`.
 const LOG: &str = "log";
@@ -57,7 +57,7 @@ fn text(of: &str, seconds: u64) -> String {
 }
 
 /// Describes the disks that hang now.
-pub fn troubles(handle: &Handle) -> impl Iterator<Item = String> {
+pub fn troubles(handle: &StoreHandle) -> impl Iterator<Item = String> {
     [LOG, STORE].into_iter().filter_map(|of| {
         let seconds =
             handle.observers().metrics().store.stalled.with_label_values(&[of]).get() as u64;

@@ -156,7 +156,7 @@ impl Around for Rest<'_> {
     /// Tells the storage thread where it needs to know.
     fn store(&mut self, ops: Vec<Op>, at: At) {
         let (handle, limits) = (self.handle, self.handle.limits());
-        handle.window().append(ops, at, handle.shared().store.revision());
+        handle.window().append(ops, at, handle.shared().store().revision());
         let full = handle.window().pending_bytes() > limits.window_bytes_flush
             || handle.window().pending_ops() > limits.window_ops_flush;
         if full {
@@ -202,7 +202,7 @@ impl Around for Rest<'_> {
     }
 
     fn members_replaced(&mut self) {
-        let membership = self.handle.shared().membership.read().clone();
+        let membership = self.handle.shared().membership().clone();
         self.handle.network().replace_all(self.handle.member(), membership.members());
     }
 
@@ -301,7 +301,7 @@ fn warn(handle: &Handle, entry: &Entry, applied: &Applied, took: Duration) {
     if entry.r#type != EntryType::EntryNormal as i32 || entry.data.is_empty() {
         return;
     }
-    let error = applied.result.as_ref().err().map(|error| &*error.message);
+    let error = applied.result.as_ref().err().map(|error| error.message());
     slow::warn_of_apply(handle.observers().slow_apply(), "", took, error, || {
         (describe::entry(&entry.data), size_text(&applied.result))
     });
@@ -352,7 +352,7 @@ fn promote(handle: &Handle, term: Term) {
     let now = handle.clock().now_ms();
     // Looked at under the lock: who loses leadership says so first and takes the lock then. The term
     // last: it is told before the leader.
-    let mut lessor = handle.shared().lessor.lock();
+    let mut lessor = handle.shared().lessor().lock();
     if handle.progress().leader() == handle.member() && handle.progress().term() == term {
         lessor.promote(term, extend, now);
     }

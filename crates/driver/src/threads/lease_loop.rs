@@ -39,7 +39,7 @@ pub async fn run(handle: Handle) {
                     let (tasks, handle) = (handle.tasks().clone(), handle.clone());
                     tasks.spawn(async move {
                         if let Err(failure) = handle.auth().propose_as_leader(request, term).await {
-                            tracing::warn!(error = %failure.message, "failed to checkpoint leases");
+                            tracing::warn!(error = %failure.message(), "failed to checkpoint leases");
                         }
                     });
                 }
@@ -50,7 +50,7 @@ pub async fn run(handle: Handle) {
 
 /// What the lessor wants done, and the term in which it is the primary.
 fn tick(handle: &Handle, now: u64, actions: &mut Vec<LeaseAction>) -> Option<Term> {
-    let mut lessor = handle.shared().lessor.lock();
+    let mut lessor = handle.shared().lessor().lock();
     let term = lessor.primary_term()?;
     lessor.handle_tick(now, actions);
     Some(term)
@@ -86,7 +86,7 @@ async fn revoke(handle: &Handle, id: LeaseId, term: Term) {
         Ok(_) => handle.observers().metrics().lease_expired.inc(),
         Err(failure) if failure.is(Error::LeaseNotFound) => {}
         Err(failure) => {
-            tracing::warn!(lease = %id, error = %failure.message, "failed to revoke lease");
+            tracing::warn!(lease = %id, error = %failure.message(), "failed to revoke lease");
         }
     }
 }

@@ -293,7 +293,7 @@ fn leader_changed(handle: &Handle, leader: MemberId) {
     }
     say_who_leads(handle, before, leader);
     if !leads {
-        handle.shared().lessor.lock().demote();
+        handle.shared().lessor().lock().demote();
     }
 }
 

@@ -14,7 +14,7 @@ use storage::{Op, engine::DbSum};
 use super::{NodeEvent, snapshots, spread::Spread};
 use crate::{
     fatal::fatal, handle::Handle, inbox::Inbox, metrics::Compactions,
-    peers::receive::received_path, room,
+    peers::receive::received_path, room, store_handle::StoreHandle,
 };
 
 /// Between two looks at the disks while nothing is committed: others fill them too.
@@ -102,7 +102,7 @@ fn earliest(a: Option<Instant>, b: Option<Instant>) -> Option<Instant> {
 
 /// When to take the next step of a compaction, if one is under way.
 fn next_step(handle: &Handle) -> Option<Instant> {
-    let compacting = handle.shared().store.compacting().is_some();
+    let compacting = handle.shared().store().compacting().is_some();
     compacting.then(|| Instant::now() + handle.limits().compaction_pause)
 }
 
@@ -131,8 +131,8 @@ fn compaction_step(handle: &Handle) {
     }
 }
 
-fn parts(handle: &Handle) -> Parts<'_> {
-    Parts { store: &handle.shared().store, window: handle.window(), backend: &**handle.backend() }
+fn parts(handle: &StoreHandle) -> Parts<'_> {
+    Parts { store: handle.shared().store(), window: handle.window(), backend: &**handle.backend() }
 }
 
 fn count_step(compactions: &Compactions, began: Instant, removed: usize) {
@@ -144,7 +144,7 @@ fn count_step(compactions: &Compactions, began: Instant, removed: usize) {
 
 /// Commits the window. Also called by those who must see the backend up to date (hashes, physical
 /// compactions).
-pub fn flush(handle: &Handle) {
+pub fn flush(handle: &StoreHandle) {
     handle.progress().disarm_flush();
     let (began, bytes) = (Instant::now(), handle.window().pending_bytes());
     match room::keeper::while_full(handle, || parts(handle).flush()) {
@@ -187,7 +187,7 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
         handle.room().store_pulse().beat();
         spread.pass(handle.progress().stopping(), op.as_ref().map_or(0, Op::bytes));
     });
-    let store = &handle.shared().store;
+    let store = handle.shared().store();
     // What a planned flush was for is dropped with the window: the next changes need one of their own.
     handle.progress().disarm_flush();
     let replaced = parts(handle).install(at, imported, v2);
@@ -205,7 +205,7 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
 }
 
 /// Reads the size of the store, for quota, status and metrics.
-pub(crate) fn refresh_size(handle: &Handle) {
+pub(crate) fn refresh_size(handle: &StoreHandle) {
     if let Err(error) = room::keeper::measure(handle) {
         fatal("failed to read the size of the store", &error);
     }

@@ -31,7 +31,7 @@ impl Sink for Outlets {
 
 /// The store as the hub reads it.
 fn history(handle: &Handle) -> StoreHistory<'_> {
-    StoreHistory::new(&handle.shared().store, |error| {
+    StoreHistory::new(handle.shared().store(), |error| {
         fatal("failed to read a replaced value for watchers", error)
     })
 }
@@ -53,7 +53,7 @@ struct WatchLoop<'a> {
 
 /// Runs until [`WatchCommand::Stop`].
 pub fn run(handle: &Handle) {
-    let hub = WatchHub::new(handle.shared().store.revision(), Budget::ETCD);
+    let hub = WatchHub::new(handle.shared().store().revision(), Budget::ETCD);
     let (outlets, ticks, tick_of) = (Outlets::default(), BTreeSet::new(), BTreeMap::new());
     let mut watch = WatchLoop { handle, hub, outlets, ticks, tick_of };
     let mut batch = Vec::new();

@@ -24,14 +24,17 @@ pub const MANAGED_FIELDS: Flag =
 impl Show {
     /// What the flags ask for.
     pub fn from_flags(flags: &Flags) -> Show {
-        Show { secrets: flags.bool(REVEAL.name), managed_fields: flags.bool(MANAGED_FIELDS.name) }
+        Show {
+            secrets: flags.bool(REVEAL.name()),
+            managed_fields: flags.bool(MANAGED_FIELDS.name()),
+        }
     }
 }
 
 /// The style that `--decode` asks for, if it was given.
 pub fn style(flags: &Flags) -> Result<Option<Style>, Failure> {
-    match flags.changed(DECODE.name) {
-        true => Style::named(flags.text(DECODE.name)).map(Some),
+    match flags.changed(DECODE.name()) {
+        true => Style::named(flags.text(DECODE.name())).map(Some),
         false => Ok(None),
     }
 }

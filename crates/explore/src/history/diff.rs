@@ -30,23 +30,24 @@ use crate::{
 const PAGE: i64 = 1000;
 
 /// `diff`.
-pub(crate) const COMMAND: Command = Command {
-    usage: "diff [options] [prefix]",
-    short: "Shows what changed between two revisions",
-    long: "Shows which of the keys that begin with the prefix were added (+), removed (-) and \
+pub(crate) const COMMAND: Command =
+    Command::named("diff [options] [prefix]", "Shows what changed between two revisions")
+        .long(
+            "Shows which of the keys that begin with the prefix were added (+), removed (-) and \
            changed (~) between two revisions, and how the values changed.",
-    example: "  etcdctl diff --rev 100 --rev 120 /registry/pods/\n  \
+        )
+        .example(
+            "  etcdctl diff --rev 100 --rev 120 /registry/pods/\n  \
               etcdctl diff --rev 100 /registry/   # until now",
-    group: Some(Group::Own),
-    flags: &[
-        Flag::new("rev", Kind::List, "the two revisions; the second is now, if not given")
-            .short('r'),
-        Flag::new("brief", Kind::Bool, "show keys only").short('b'),
-        REVEAL,
-        MANAGED_FIELDS,
-    ],
-    ..Command::BASE
-};
+        )
+        .group(Group::Own)
+        .flags(&[
+            Flag::new("rev", Kind::List, "the two revisions; the second is now, if not given")
+                .short('r'),
+            Flag::new("brief", Kind::Bool, "show keys only").short('b'),
+            REVEAL,
+            MANAGED_FIELDS,
+        ]);
 
 /// The revisions that `--rev` names, the second 0 for now. Without any, what changed since `past`.
 pub(crate) fn span(flags: &Flags, past: i64) -> Result<(i64, i64), Failure> {

@@ -26,15 +26,14 @@ use crate::{
 };
 
 /// `history`.
-pub(crate) const COMMAND: Command = Command {
-    usage: "history [options] <key>",
-    short: "Shows every version of a key that is still there",
-    long: "Shows every version of a key that is still there, oldest first, with what each \
+pub(crate) const COMMAND: Command =
+    Command::named("history [options] <key>", "Shows every version of a key that is still there")
+        .long(
+            "Shows every version of a key that is still there, oldest first, with what each \
            changed. Compaction is what removes versions; the one it kept comes first.",
-    group: Some(Group::Own),
-    flags: FLAGS,
-    ..Command::BASE
-};
+        )
+        .group(Group::Own)
+        .flags(FLAGS);
 
 const FLAGS: &[Flag] = &[
     Flag::new("limit", Kind::Uint, "show the newest versions only").short('n'),

@@ -56,7 +56,7 @@ impl Read for Log {
 
 fn flags(words: &str) -> Flags {
     let words: Vec<_> = words.split_whitespace().map(|word| word.as_bytes().to_vec()).collect();
-    cli::parse(vec![&COMMAND], &words).unwrap().flags
+    cli::parse(vec![&COMMAND], &words).unwrap().flags().clone()
 }
 
 #[track_caller]

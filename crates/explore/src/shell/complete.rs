@@ -90,7 +90,7 @@ impl Unfinished {
     /// Names that may stand here; `None` where keys may.
     fn names(&self, root: &'static Command) -> Option<Vec<String>> {
         let children = |command: &'static Command| {
-            command.children.iter().map(|child| child.name().to_owned()).collect::<Vec<_>>()
+            command.children().iter().map(|child| child.name().to_owned()).collect::<Vec<_>>()
         };
         let verbs = verbs(root);
         let names = || verbs.iter().map(|verb| verb.name().to_owned());
@@ -109,10 +109,10 @@ impl Unfinished {
         let verb = verbs.iter().copied().find(|verb| verb.name().as_bytes() == name);
         let command = verb.unwrap_or_else(|| self.command(root, rest));
         if self.word.first() == Some(&b'-') {
-            let flags = command.flags.iter().chain(command.persistent);
-            return Some(flags.map(|flag| format!("--{}", flag.name)).collect());
+            let flags = command.own_flags().iter().chain(command.persistent_flags());
+            return Some(flags.map(|flag| format!("--{}", flag.name())).collect());
         }
-        (verb.is_none() && !command.children.is_empty()).then(|| children(command))
+        (verb.is_none() && !command.children().is_empty()).then(|| children(command))
     }
 
     /// The command of etcdctl that the words name.
@@ -175,23 +175,20 @@ mod tests {
     }
 
     /// A small etcdctl.
-    static ROOT: Command = Command {
-        children: &[
-            &Command { usage: "get <key>", ..Command::BASE },
-            &Command { usage: "put <key> <value>", ..Command::BASE },
-            &Command { usage: "del <key>", ..Command::BASE },
-            &Command {
-                usage: "member <subcommand>",
-                children: &[&Command {
-                    usage: "add <name>",
-                    flags: &[Flag::new("learner", Kind::Bool, "")],
-                    ..Command::BASE
-                }],
-                ..Command::BASE
-            },
+    static ROOT: Command = Command::parent(
+        "",
+        "",
+        &[
+            &Command::named("get <key>", ""),
+            &Command::named("put <key> <value>", ""),
+            &Command::named("del <key>", ""),
+            &Command::parent(
+                "member <subcommand>",
+                "",
+                &[&Command::named("add <name>", "").flags(&[Flag::new("learner", Kind::Bool, "")])],
+            ),
         ],
-        ..Command::BASE
-    };
+    );
 
     #[test]
     fn names_by_place() {

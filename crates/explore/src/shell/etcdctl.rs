@@ -32,5 +32,5 @@ pub trait Etcdctl {
 
 /// The command of a table.
 pub(super) fn child(command: &'static Command, name: &[u8]) -> Option<&'static Command> {
-    command.children.iter().copied().find(|child| child.name().as_bytes() == name)
+    command.children().iter().copied().find(|child| child.name().as_bytes() == name)
 }

@@ -18,16 +18,16 @@ pub(super) fn help(verbs: &[&'static Command], about: &[Vec<u8>], out: &mut dyn 
     let Some(verb) = verbs.iter().find(|verb| verb.name().as_bytes() == name) else {
         return Err(Failure::bad_args(format!("no verb {}", quote(name))));
     };
-    let text = if verb.long.is_empty() { verb.short } else { verb.long };
-    let mut flags: Vec<_> = verb.flags.iter().collect();
+    let text = if verb.long_text().is_empty() { verb.short() } else { verb.long_text() };
+    let mut flags: Vec<_> = verb.own_flags().iter().collect();
     flags.push(&HELP);
-    write!(out, "{}\n\n{text}\n\n{}", verb.usage, flag_usages(&flags, verb.name()))?;
+    write!(out, "{}\n\n{text}\n\n{}", verb.usage(), flag_usages(&flags, verb.name()))?;
     Ok(())
 }
 
 fn all(verbs: &[&'static Command], out: &mut dyn Write) -> Outcome {
     for verb in verbs {
-        writeln!(out, "  {:10} {}", verb.name(), verb.short)?;
+        writeln!(out, "  {:10} {}", verb.name(), verb.short())?;
     }
     for (name, command) in ALIASES {
         let command = command.iter().filter(|word| !word.starts_with('-'));

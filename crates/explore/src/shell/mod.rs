@@ -51,24 +51,26 @@ pub use etcdctl::Etcdctl;
 const SIGNAL_PASSES: Duration = Duration::from_millis(1);
 
 /// `shell`.
-pub(crate) const COMMAND: Command = Command {
-    usage: "shell [options] [prefix]",
-    short: "Walks around in the keys: ls, cd, cat, rm, watch and more",
-    long: "Walks around in the keys: reads commands from the terminal, or from standard input, or \
+pub(crate) const COMMAND: Command = Command::named(
+    "shell [options] [prefix]",
+    "Walks around in the keys: ls, cd, cat, rm, watch and more",
+)
+.long(
+    "Walks around in the keys: reads commands from the terminal, or from standard input, or \
            from -c. `help` lists them.\n\n\
            Keys are paths whose parts '/' separates. Values of Kubernetes and JSON are shown as \
            YAML. `rev N` looks at the keys as they were at a revision.",
-    example: "  etcdctl shell\n  \
+)
+.example(
+    "  etcdctl shell\n  \
               etcdctl shell /registry/pods -c 'ls; cat default/web-1'",
-    group: Some(Group::Own),
-    flags: &[
-        Flag::new("command", Kind::Text, "run these commands, separated by ';', and end")
-            .short('c'),
-        Flag::new("echo", Kind::Bool, "show the prompt and each line before its output"),
-        REV,
-    ],
-    ..Command::BASE
-};
+)
+.group(Group::Own)
+.flags(&[
+    Flag::new("command", Kind::Text, "run these commands, separated by ';', and end").short('c'),
+    Flag::new("echo", Kind::Bool, "show the prompt and each line before its output"),
+    REV,
+]);
 
 /// Runs the shell from the prefix `start` on; without one, from where all keys begin.
 pub fn run(
@@ -158,8 +160,8 @@ impl Shell<'_> {
         match self.lines(line, &mut |question| Ok(editor.confirm(question))) {
             Ok(ends) => return ends,
             // Behind the ^C that the terminal shows.
-            Err(Failure { code, .. }) if code == Code::Interrupted as u8 => println!(),
-            Err(failure) if !failure.message.is_empty() => eprintln!("{failure}"),
+            Err(failure) if failure.code() == Code::Interrupted as u8 => println!(),
+            Err(failure) if !failure.message().is_empty() => eprintln!("{failure}"),
             Err(_) => {}
         }
         false
@@ -189,7 +191,7 @@ impl Shell<'_> {
         let mut output = Output::open(line.pipe.as_deref())?;
         let outcome = self.run(line.words, &mut output, confirm);
         // What a program that reads the output did not want is no failure.
-        let left = line.pipe.is_some() && matches!(&outcome, Err(failure) if failure.code == 141);
+        let left = line.pipe.is_some() && matches!(&outcome, Err(failure) if failure.code() == 141);
         output.close()?;
         if left { Ok(false) } else { outcome }
     }
@@ -222,8 +224,8 @@ impl Shell<'_> {
             return outcome.map(|()| false);
         };
         let invocation = cli::parse(vec![verb], rest).map_err(Failure::bad_args)?;
-        if invocation.flags.bool("help") || name == "help" {
-            let about = if name == "help" { &invocation.args[..] } else { &[name.into_bytes()] };
+        if invocation.flags().bool("help") || name == "help" {
+            let about = if name == "help" { invocation.args() } else { &[name.into_bytes()] };
             help::help(&verbs, about, output)?;
             return Ok(false);
         }

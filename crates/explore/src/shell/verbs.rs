@@ -29,7 +29,7 @@ const RECURSIVE: Flag = Flag::new("recursive", Kind::Bool, "all keys below the p
 macro_rules! verb {
     ($name:ident, $usage:literal, $short:literal $(, $flag:expr)*) => {
         static $name: Command =
-            Command { usage: $usage, short: $short, flags: &[$($flag),*], ..Command::BASE };
+            Command::named($usage, $short).flags(&[$($flag),*]);
     };
 }
 
@@ -148,7 +148,7 @@ pub(super) async fn run(
     invocation: &Invocation,
     out: &mut dyn Write,
 ) -> Result<Step, Failure> {
-    let (flags, args) = (&invocation.flags, &invocation.args[..]);
+    let (flags, args) = (invocation.flags(), invocation.args());
     match invocation.command().name() {
         name @ ("ls" | "tree" | "du" | "diff") => {
             let path = place.argument(args)?;

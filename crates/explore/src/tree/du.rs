@@ -30,19 +30,18 @@ const LAST_PAGE: i64 = 256;
 const PAGE_BYTES: u64 = 4 << 20;
 
 /// `du`.
-pub(crate) const COMMAND: Command = Command {
-    usage: "du [options] [prefix]",
-    short: "Counts the bytes of keys and values by prefix",
-    long: "Counts the bytes of keys and values by prefix, largest first: those of the newest \
+pub(crate) const COMMAND: Command =
+    Command::named("du [options] [prefix]", "Counts the bytes of keys and values by prefix")
+        .long(
+            "Counts the bytes of keys and values by prefix, largest first: those of the newest \
            revision (or of --rev), not what older revisions and the database's pages take.",
-    group: Some(Group::Own),
-    flags: &[
-        Flag::new("depth", Kind::Uint, "levels of prefixes to count").short('L').default("1"),
-        Flag::new("bytes", Kind::Bool, "show sizes in bytes").short('b'),
-        REV,
-    ],
-    ..Command::BASE
-};
+        )
+        .group(Group::Own)
+        .flags(&[
+            Flag::new("depth", Kind::Uint, "levels of prefixes to count").short('L').default("1"),
+            Flag::new("bytes", Kind::Bool, "show sizes in bytes").short('b'),
+            REV,
+        ]);
 
 /// What is shown.
 #[derive(Clone, Copy)]

@@ -22,16 +22,15 @@ use crate::decode::{json, node::Node, text};
 const MEASURED: usize = 16;
 
 /// `ls`.
-pub(crate) const COMMAND: Command = Command {
-    usage: "ls [options] [prefix]",
-    short: "Lists the children of a prefix",
-    long: "Lists the children of a prefix: keys are read as paths whose parts '/' separates.\n\n\
+pub(crate) const COMMAND: Command =
+    Command::named("ls [options] [prefix]", "Lists the children of a prefix")
+        .long(
+            "Lists the children of a prefix: keys are read as paths whose parts '/' separates.\n\n\
            Names that end with '/' have keys below them, which are not read, however many they \
            are. With -l the size of a key is that of its value.",
-    group: Some(Group::Own),
-    flags: &[LONG, REV],
-    ..Command::BASE
-};
+        )
+        .group(Group::Own)
+        .flags(&[LONG, REV]);
 
 /// Revisions, leases and sizes.
 const LONG: Flag =

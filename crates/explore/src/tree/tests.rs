@@ -155,7 +155,7 @@ fn lists() {
     let store = Store::new(SMALL);
     let look = Look { json: false, screen: Screen::PIPE };
     let failure = run(ls(&store, look, b"/none", false, &mut Vec::new())).unwrap_err();
-    assert_eq!(failure.message, "no keys at /none");
+    assert_eq!(failure.to_string(), "no keys at /none");
 }
 
 #[test]

@@ -20,16 +20,15 @@ use crate::decode::paint::Screen;
 const MAX_DEPTH: usize = 64;
 
 /// `tree`.
-pub(crate) const COMMAND: Command = Command {
-    usage: "tree [options] [prefix]",
-    short: "Shows the keys below a prefix as a tree",
-    long: "Shows the keys below a prefix as a tree: keys are read as paths whose parts '/' \
+pub(crate) const COMMAND: Command =
+    Command::named("tree [options] [prefix]", "Shows the keys below a prefix as a tree")
+        .long(
+            "Shows the keys below a prefix as a tree: keys are read as paths whose parts '/' \
            separates. Values are not read.\n\n\
            With --depth, prefixes at that level are shown with the number of keys below them.",
-    group: Some(Group::Own),
-    flags: &[Flag::new("depth", Kind::Uint, "levels to show (0: all)").short('L'), REV],
-    ..Command::BASE
-};
+        )
+        .group(Group::Own)
+        .flags(&[Flag::new("depth", Kind::Uint, "levels to show (0: all)").short('L'), REV]);
 
 /// The meaning of `--depth`.
 pub(crate) fn depth(flag: u64) -> usize {

@@ -17,7 +17,7 @@ const FETCH: Duration = Duration::from_secs(10);
 pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result<Identity> {
     settings.config.verify_join().map_err(|error| anyhow!(error))?;
     ensure!(
-        settings.config.discovery.endpoints.is_empty(),
+        settings.config.discovery().endpoints.is_empty(),
         "discovery URL should not be set when joining existing initial cluster"
     );
     let local = Membership::from_initial_cluster(

@@ -51,7 +51,7 @@ pub(crate) async fn open(settings: &Settings, client: &PeerClient) -> Result<Par
     let backend = open_store(&snap_dir, settings)?;
     let fs = settings.fs.clone();
     if Wal::exists(&*fs, &settings.wal_dir).context("failed to look for the WAL")? {
-        if !settings.config.discovery.endpoints.is_empty() {
+        if !settings.config.discovery().endpoints.is_empty() {
             tracing::warn!(
                 "wal-dir" = %settings.wal_dir.display(),
                 "discovery token is ignored since cluster already initialized; valid logs are found"
@@ -116,7 +116,7 @@ fn open_store(snap_dir: &Path, settings: &Settings) -> Result<Arc<dyn Backend>> 
              limit (`ulimit -v`, LimitAS=)"
         );
     }
-    if settings.config.memory_mlock {
+    if settings.config.memory_mlock() {
         backend.lock_memory().context("failed to open database")?;
     }
     let view = backend.read().context("failed to read the store")?;

@@ -67,12 +67,12 @@ pub(super) fn recover(
     // What the store has applied was committed, even if that word of the log was lost.
     hard_state.commit = hard_state.commit.max(applied.0);
     hard_state.term = hard_state.term.max(applied_term.0);
-    if settings.config.force_new_cluster {
-        let members = machine.shared().membership.read().clone();
+    if settings.config.force_new_cluster() {
+        let members = machine.shared().membership().clone();
         force::make_alone(member, &members, applied, &mut hard_state, &mut entries, &mut wal)?;
     }
     let shared = machine.shared();
-    let membership = shared.membership.read();
+    let membership = shared.membership();
     check_learners(settings, membership.members())?;
     let known = membership.members().count();
     let conf_state = match known {
@@ -125,7 +125,7 @@ fn apply_config(settings: &Settings, member: MemberId, cluster: ClusterId) -> ap
         max_learners: settings.learners_max,
         lease: lease_options(settings),
         store_checkpoints: settings.lease_checkpoint_persist,
-        token_ttl_ms: settings.config.auth_token_ttl.saturating_mul(1000),
+        token_ttl_ms: settings.config.auth_token_ttl().saturating_mul(1000),
     }
 }
 

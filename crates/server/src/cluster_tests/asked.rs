@@ -17,10 +17,11 @@ use http::{HeaderMap, Method};
 use super::*;
 use driver::{
     failure::Failure,
+    members,
     peer_client::{Answer, Ask},
 };
 
-use crate::{bootstrap, cluster_version::storage, members};
+use crate::{bootstrap, cluster_version::storage};
 
 impl Rig {
     pub(super) async fn client(&self, number: usize) -> Client {
@@ -151,7 +152,7 @@ async fn changes_of_members_are_refused_for_etcds_reasons() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_learner_serves_little_and_waits_for_its_vote() {
     let mut rig = Rig::serving(3);
-    rig.config.strict_reconfig_check = false;
+    rig.config.set("strict-reconfig-check", false).unwrap();
     for number in [1, 2] {
         rig.try_start(number, rig.settings_of(number, [1, 2], "new")).await.unwrap();
     }
@@ -162,7 +163,7 @@ async fn a_learner_serves_little_and_waits_for_its_vote() {
     assert_eq!((added.member.unwrap().is_learner, added.members.len()), (true, 3));
     let another = MemberAddRequest { peer_urls: vec!["http://a:1".into()], is_learner: true };
     refused(first.member_add(another).await, Error::TooManyLearners);
-    let learner = rig.handle(1).shared().membership.read().learners().next().unwrap().id;
+    let learner = rig.handle(1).shared().membership().learners().next().unwrap().id;
     for number in [1, 2] {
         let promote = MemberPromoteRequest { id: learner.0 };
         let refusal = rig.client(number).await.member_promote(promote).await;
@@ -250,7 +251,7 @@ async fn a_downgrade_lowers_the_version_until_it_is_taken_back() {
     rig.wait_ready().await;
     let versions = |number: usize| {
         let handle = rig.handle(number);
-        let cluster = handle.shared().membership.read().cluster_version();
+        let cluster = handle.shared().membership().cluster_version();
         let text = |version: Option<::membership::Version>| version.map(|v| v.to_string());
         (
             text(cluster).unwrap_or_default(),
@@ -289,12 +290,12 @@ async fn a_downgrade_lowers_the_version_until_it_is_taken_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn old_history_goes_by_itself() {
     let mut rig = Rig::new(2);
-    rig.config.auto_compaction_retention = "200ms".into();
+    rig.config.set("auto-compaction-retention", "200ms").unwrap();
     rig.start_all().await;
     for value in ["1", "2", "3"] {
         rig.put(1, "a", value).await;
     }
-    let compacted = |number: usize| rig.handle(number).shared().store.compact_revision();
+    let compacted = |number: usize| rig.handle(number).shared().store().compact_revision();
     eventually("both members have forgotten", || compacted(1) == 4 && compacted(2) == 4).await;
     rig.end().await;
 }
@@ -350,8 +351,8 @@ async fn members_that_come_to_one_token_become_a_cluster() {
     let rig = Rig::new(3);
     let settings = |number: usize| {
         let mut settings = rig.settings_of(number, [number], "new");
-        settings.config.discovery.token = "t".into();
-        settings.config.discovery.endpoints = vec![registry.client_url(1)];
+        settings.config.set("discovery-token", "t").unwrap();
+        settings.config.set("discovery-endpoints", registry.client_url(1)).unwrap();
         settings
     };
     let mut nobody = settings(1);
@@ -384,7 +385,8 @@ async fn a_promotion_of_many_tries_ends_in_time() {
     let follower = rig.follower().await;
     rig.isolate(follower);
     eventually("it has no leader", || rig.handle(follower).progress().leader().0 == 0).await;
-    let failure = members::promote(rig.handle(follower), MemberId(9), None).await.unwrap_err();
+    let failure =
+        members::promote(&rig.handle(follower).into(), MemberId(9), None).await.unwrap_err();
     assert_eq!(failure, Error::NoLeader.into());
     rig.end().await;
 }

@@ -46,7 +46,7 @@ impl Rig {
     }
 
     fn corrupt_members(&self, number: usize) -> Vec<u64> {
-        let alarms = self.handle(number).shared().alarms.read();
+        let alarms = self.handle(number).shared().alarms();
         alarms.list(AlarmType::Corrupt as i32).map(|alarm| alarm.member_id).collect()
     }
 }
@@ -54,7 +54,7 @@ impl Rig {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_finds_a_follower_that_differs() {
     let (mut rig, corrupt) = Rig::with_a_corrupt_follower(|config| {
-        config.corrupt_check_time = GoDuration::from_millis(100);
+        config.set("corrupt-check-time", "100ms").unwrap();
     })
     .await;
     let others = rig.numbers();
@@ -75,8 +75,8 @@ async fn the_leader_finds_a_follower_that_differs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn hashes_of_compactions_show_the_minority() {
     let (mut rig, corrupt) = Rig::with_a_corrupt_follower(|config| {
-        config.feature_gates.set("CompactHashCheck=true").unwrap();
-        config.compact_hash_check_time = GoDuration::from_millis(100);
+        config.set("feature-gates", "CompactHashCheck=true").unwrap();
+        config.set("compact-hash-check-time", "100ms").unwrap();
     })
     .await;
     rig.start(corrupt).await;
@@ -95,7 +95,7 @@ async fn hashes_of_compactions_show_the_minority() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_corrupt_member_does_not_start() {
     let (mut rig, corrupt) = Rig::with_a_corrupt_follower(|config| {
-        config.feature_gates.set("InitialCorruptCheck=true").unwrap();
+        config.set("feature-gates", "InitialCorruptCheck=true").unwrap();
     })
     .await;
     let settings = rig.settings(corrupt);

@@ -12,7 +12,7 @@ use tonic::Request;
 use super::*;
 use driver::threads::storage_loop;
 
-use crate::{cluster_version::storage, services::Services};
+use crate::{cluster_version::storage, services::MaintenanceService};
 
 impl Rig {
     /// Turns over a bit behind each place in the store's file where `text` stands.
@@ -43,7 +43,7 @@ async fn a_damaged_row_fails_its_readers_and_not_the_member() {
     storage_loop::flush(&handle);
     rig.damage(1, b"storageVersion");
 
-    let services = Services(handle.clone());
+    let services = MaintenanceService::from(&handle);
     let corrupt = Error::Corrupt.message();
     let hash = services.hash(Request::new(HashRequest {})).await.unwrap_err();
     assert_eq!(hash.message(), corrupt);

@@ -43,7 +43,7 @@ async fn few_logins_are_on_their_way_at_once_and_all_arrive() {
     let rig = with_root().await;
     let logins = u32::try_from(LOGINS_AT_ONCE_MAX).unwrap();
     let handle = rig.handle(1).clone();
-    let turns = handle.auth().logins.acquire_many(logins).await.unwrap();
+    let turns = handle.auth().logins().acquire_many(logins).await.unwrap();
     let mut waiting = tokio::task::JoinSet::new();
     for _ in 0..4 * LOGINS_AT_ONCE_MAX {
         let handle = handle.clone();
@@ -61,7 +61,7 @@ async fn few_logins_are_on_their_way_at_once_and_all_arrive() {
     while let Some(login) = waiting.join_next().await {
         assert!(!login.unwrap().unwrap().token.is_empty());
     }
-    assert_eq!(handle.auth().logins.available_permits(), LOGINS_AT_ONCE_MAX);
+    assert_eq!(handle.auth().logins().available_permits(), LOGINS_AT_ONCE_MAX);
     drop(handle);
     rig.end().await;
 }

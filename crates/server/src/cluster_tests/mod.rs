@@ -20,7 +20,7 @@ use api::{
     ids::MemberId,
     range::KeyRange,
 };
-use config::{Config, GoDuration};
+use config::Config;
 use mvcc::RangeQuery;
 use tokio::{sync::oneshot, task::JoinHandle, time::sleep};
 
@@ -105,11 +105,11 @@ impl Rig {
     /// A rig with room for `size` members, none of them started.
     fn new(size: usize) -> Rig {
         let mut config = Config::default();
-        config.heartbeat_interval_ms = 50;
-        config.election_timeout_ms = 500;
-        config.initial_cluster_token = "rig".into();
-        config.backend_batch_interval = GoDuration::from_millis(10);
-        config.unsafe_no_fsync = true;
+        config.set("heartbeat-interval", 50).unwrap();
+        config.set("election-timeout", 500).unwrap();
+        config.set("initial-cluster-token", "rig").unwrap();
+        config.set("backend-batch-interval", "10ms").unwrap();
+        config.set("unsafe-no-fsync", true).unwrap();
         Rig {
             dir: tempfile::tempdir().unwrap(),
             ports: free_ports(size),
@@ -172,14 +172,14 @@ impl Rig {
         let url = self.peer_url(number);
         let cluster = founders.into_iter().map(|n| format!("m{n}={}", self.peer_url(n)));
         let mut config = self.config.clone();
-        config.name = format!("m{number}");
-        config.data_dir = self.data_dir(number).display().to_string();
-        config.initial_cluster = cluster.collect::<Vec<_>>().join(",");
-        config.initial_cluster_state = state.into();
-        config.listen_peer_urls.set(&url, "").unwrap();
-        config.initial_advertise_peer_urls.set(&url, "").unwrap();
+        config.set("name", format!("m{number}")).unwrap();
+        config.set("data-dir", self.data_dir(number).display()).unwrap();
+        config.set("initial-cluster", cluster.collect::<Vec<_>>().join(",")).unwrap();
+        config.set("initial-cluster-state", state).unwrap();
+        config.set("listen-peer-urls", &url).unwrap();
+        config.set("initial-advertise-peer-urls", &url).unwrap();
         if !self.client_ports.is_empty() {
-            config.listen_client_urls.set(&self.client_url(number), "").unwrap();
+            config.set("listen-client-urls", self.client_url(number)).unwrap();
         }
         Settings::new(&config).unwrap()
     }
@@ -286,7 +286,7 @@ impl Rig {
     fn value(&self, number: usize, key: &str) -> Option<String> {
         let key = bytes::Bytes::copy_from_slice(key.as_bytes());
         let query = RangeQuery::new(KeyRange::Single(key));
-        let answer = self.handle(number).shared().store.range(&query).unwrap();
+        let answer = self.handle(number).shared().store().range(&query).unwrap();
         let kv = answer.kvs.first()?.decode().unwrap();
         Some(String::from_utf8(kv.value.to_vec()).unwrap())
     }
@@ -302,11 +302,11 @@ impl Rig {
         .await;
         let hashes: Vec<_> = numbers
             .iter()
-            .map(|number| self.handle(*number).shared().store.hash_kv(0).unwrap())
+            .map(|number| self.handle(*number).shared().store().hash_kv(0).unwrap())
             .collect();
         assert!(hashes.windows(2).all(|pair| pair[0] == pair[1]), "{hashes:?}");
         let members = |number: usize| -> Vec<_> {
-            self.handle(number).shared().membership.read().members().cloned().collect()
+            self.handle(number).shared().membership().members().cloned().collect()
         };
         assert!(numbers.windows(2).all(|pair| members(pair[0]) == members(pair[1])));
     }

@@ -13,8 +13,8 @@ use driver::peers::received_path;
 /// A rig whose log is cut early.
 fn forgetful() -> Rig {
     let mut rig = Rig::new(3);
-    rig.config.snapshot_count = 200;
-    rig.config.snapshot_catchup_entries = 10;
+    rig.config.set("snapshot-count", 200).unwrap();
+    rig.config.set("snapshot-catchup-entries", 10).unwrap();
     rig
 }
 
@@ -77,7 +77,7 @@ async fn a_running_member_takes_the_store_in_place() {
     let follower = rig.follower().await;
     rig.put(follower, "old", "1").await;
     rig.assert_equal().await;
-    let revision = rig.handle(follower).shared().store.revision();
+    let revision = rig.handle(follower).shared().store().revision();
     rig.isolate(follower);
     let others: Vec<usize> = rig.numbers().into_iter().filter(|n| *n != follower).collect();
     rig.leader_among(&others).await;
@@ -98,7 +98,7 @@ async fn a_running_member_takes_the_store_in_place() {
     })
     .await;
     rig.assert_equal().await;
-    let store = &rig.handle(follower).shared().store;
+    let store = rig.handle(follower).shared().store();
     assert!(store.revision() >= revision + 400);
     assert!(has_snapshot_file(&rig, follower), "it came as a snapshot");
     assert_eq!(rig.value(follower, "k49").as_deref(), Some("399"));
@@ -171,7 +171,7 @@ fn write_image(handle: &Handle, snap_dir: &std::path::Path) -> (RaftIndex, api::
         })
         .unwrap();
     std::fs::write(received_path(snap_dir, index), file).unwrap();
-    (index, handle.shared().membership.read().conf_state())
+    (index, handle.shared().membership().conf_state())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,7 +11,7 @@ async fn three_members_become_one_cluster() {
     rig.assert_equal().await;
     for number in 1..=3 {
         assert_eq!(rig.value(number, "a").as_deref(), Some("1"));
-        let membership = rig.handle(number).shared().membership.read().clone();
+        let membership = rig.handle(number).shared().membership().clone();
         let names: Vec<_> = membership.members().map(|member| member.name.clone()).collect();
         let mut sorted = names.clone();
         sorted.sort();
@@ -19,7 +19,7 @@ async fn three_members_become_one_cluster() {
         assert!(membership.members().all(|member| !member.client_urls.is_empty()));
     }
     persist("read on a follower", || rig.handle(follower).reader().linearizable()).await;
-    let series = String::from_utf8(driver::metrics::exposition::text(rig.handle(follower)));
+    let series = String::from_utf8(driver::metrics::exposition::text(&rig.handle(follower).into()));
     let series = series.unwrap();
     for name in [
         "etcd_server_heartbeat_send_failures_total",
@@ -63,7 +63,7 @@ async fn a_member_that_lost_its_data_must_not_come_back() {
     let mut rig = Rig::started(3).await;
     rig.stop(2).await;
     std::fs::remove_dir_all(rig.data_dir(2)).unwrap();
-    let id = rig.handle(1).shared().membership.read().member_by_name("m2").unwrap().id;
+    let id = rig.handle(1).shared().membership().member_by_name("m2").unwrap().id;
     let error = rig.try_start(2, rig.settings(2)).await.unwrap_err();
     assert_eq!(error.to_string(), format!("member {id} has already been bootstrapped"));
     rig.end().await;
@@ -102,8 +102,8 @@ async fn joining_that_was_cut_off_goes_on() {
     rig.try_start(1, rig.settings_of(1, [1], "new")).await.unwrap();
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
-    let learner = crate::members::new_member(&[rig.peer_url(2)], true).unwrap();
-    crate::members::add(rig.handle(1), &learner).await.unwrap();
+    let learner = driver::members::new_member(&[rig.peer_url(2)], true).unwrap();
+    driver::members::add(&rig.handle(1).into(), &learner).await.unwrap();
     leave_empty_log(&rig, 2, learner.id, rig.handle(1).cluster());
     // Whatever the flags say by now: the log says who this is.
     rig.try_start(2, rig.settings_of(2, [1, 2], "new")).await.unwrap();
@@ -128,7 +128,7 @@ async fn a_stopping_leader_hands_over() {
 #[tokio::test(flavor = "multi_thread")]
 async fn force_means_nothing_to_a_first_start() {
     let mut rig = Rig::serving(1);
-    rig.config.force_new_cluster = true;
+    rig.config.set("force-new-cluster", true).unwrap();
     rig.start_all().await;
     rig.put(1, "a", "1").await;
     rig.end().await;
@@ -143,17 +143,17 @@ async fn a_cluster_goes_on_alone_by_force() {
     for number in 1..=3 {
         rig.stop(number).await;
     }
-    rig.config.force_new_cluster = true;
+    rig.config.set("force-new-cluster", true).unwrap();
     rig.start(2).await;
     rig.wait_ready().await;
     assert_eq!((rig.handle(2).member(), rig.handle(2).cluster()), (id, cluster));
     rig.put(2, "b", "2").await;
     assert_eq!(rig.value(2, "a").as_deref(), Some("1"));
     let members: Vec<_> =
-        rig.handle(2).shared().membership.read().members().map(|member| member.id).collect();
+        rig.handle(2).shared().membership().members().map(|member| member.id).collect();
     assert_eq!(members, [id]);
     rig.stop(2).await;
-    rig.config.force_new_cluster = false;
+    rig.config.set("force-new-cluster", false).unwrap();
     rig.start(2).await;
     rig.wait_ready().await;
     rig.put(2, "c", "3").await;

@@ -30,7 +30,8 @@ async fn call(grpc: &Grpc, path: &str, message: &impl Message, traceparent: Opti
 async fn calls_are_traced_as_etcd_does() {
     let collector = Collector::start().await;
     let mut rig = Rig::new(1);
-    rig.config.tracing = collector.config(0);
+    rig.config.set("enable-distributed-tracing", true).unwrap();
+    rig.config.set("distributed-tracing-address", collector.config(0).address).unwrap();
     rig.start_all().await;
     let grpc = Grpc::new(rig.handle(1));
     let parent = Some("00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01");

@@ -26,7 +26,7 @@ pub(crate) async fn follow(handle: Handle) -> Option<Version> {
 /// Returns the cluster version if it is below this release because of a downgrade: the one under way, or
 /// one that was `seen`.
 fn destination(handle: &Handle, seen: Option<Version>) -> Option<Version> {
-    let membership = handle.shared().membership.read();
+    let membership = handle.shared().membership();
     let cluster = membership.cluster_version()?;
     let is_lowered = membership.downgrade().enabled || seen == Some(cluster);
     let is_older = cluster < decide::server().minor_only();

@@ -1,5 +1,7 @@
 //! `Maintenance.Downgrade`: whether the cluster can go to an older version, beginning that, ending it.
 
+use std::sync::Arc;
+
 use api::{
     error::{Code, Error},
     etcdserverpb::{
@@ -10,68 +12,76 @@ use api::{
 };
 use membership::{Downgrade, Version};
 
-use driver::versions as decide;
-use driver::{failure::Failure, handle::Handle};
+use driver::failure::Failure;
+use driver::{proposal::Proposer, reader::Reader, versions as decide};
+
+driver::ports! {
+    /// The port that validates, begins and ends downgrades.
+    pub(crate) struct Downgrades {
+        proposer: Arc<Proposer>,
+        reader: Arc<Reader>,
+    }
+}
 
 /// Answers a request; the header is filled in.
 pub(crate) async fn downgrade(
-    handle: &Handle,
+    ports: &Downgrades,
     request: DowngradeRequest,
 ) -> Result<DowngradeResponse, Failure> {
     let answered = match DowngradeAction::try_from(request.action) {
-        Ok(DowngradeAction::Validate) => validate(handle, &request.version).await,
-        Ok(DowngradeAction::Enable) => enable(handle, &request.version).await,
-        Ok(DowngradeAction::Cancel) => cancel(handle).await,
+        Ok(DowngradeAction::Validate) => validate(ports, &request.version).await,
+        Ok(DowngradeAction::Enable) => enable(ports, &request.version).await,
+        Ok(DowngradeAction::Cancel) => cancel(ports).await,
         Err(_) => {
             let message = "etcdserver: unknown method".into();
-            return Err(Failure { code: Code::Unknown, message });
+            return Err(Failure::new(Code::Unknown, message));
         }
     };
     let version = decide::shown(answered?);
-    Ok(DowngradeResponse { header: Some(handle.header(0)), version })
+    Ok(DowngradeResponse { header: Some(ports.header(0)), version })
 }
 
 /// Whether the cluster can go to this version; returns the one it has.
-async fn validate(handle: &Handle, target: &str) -> Result<Version, Failure> {
+async fn validate(ports: &Downgrades, target: &str) -> Result<Version, Failure> {
     let target = parse(target)?;
-    let current = cluster_version(handle)?;
-    check(handle, target).await?;
+    let current = cluster_version(ports)?;
+    check(ports, target).await?;
     Ok(current)
 }
 
-async fn enable(handle: &Handle, target: &str) -> Result<Version, Failure> {
+async fn enable(ports: &Downgrades, target: &str) -> Result<Version, Failure> {
     let enabled = async {
         let target = parse(target)?;
-        check(handle, target).await?;
-        set(handle, Some(target)).await
+        check(ports, target).await?;
+        set(ports, Some(target)).await
     };
     if let Err(failure) = enabled.await {
-        tracing::warn!(error = %failure.message, "reject downgrade request");
+        tracing::warn!(error = %failure.message(), "reject downgrade request");
         return Err(failure);
     }
-    cluster_version(handle)
+    cluster_version(ports)
 }
 
 /// Ends a downgrade. That there is none is no failure to the client.
-async fn cancel(handle: &Handle) -> Result<Version, Failure> {
+async fn cancel(ports: &Downgrades) -> Result<Version, Failure> {
     let cancelled = async {
-        handle.reader().linearizable().await?;
-        if !handle.shared().membership.read().downgrade().enabled {
+        ports.reader().linearizable().await?;
+        if !ports.shared().membership().downgrade().enabled {
             return Err(Error::NoInflightDowngrade.into());
         }
-        set(handle, None).await
+        set(ports, None).await
     };
     if let Err(failure) = cancelled.await {
-        tracing::warn!(error = %failure.message, "failed to cancel downgrade");
+        tracing::warn!(error = %failure.message(), "failed to cancel downgrade");
     }
-    cluster_version(handle)
+    cluster_version(ports)
 }
 
 /// Proposes that a downgrade to this version begins, or that the one under way is over.
-pub(crate) async fn set(handle: &Handle, target: Option<Version>) -> Result<(), Failure> {
+pub(crate) async fn set(ports: &Downgrades, target: Option<Version>) -> Result<(), Failure> {
     let ver = target.map(|target| target.to_string()).unwrap_or_default();
     let downgrade_info_set = Some(DowngradeInfoSetRequest { enabled: target.is_some(), ver });
-    handle
+    ports
         .proposer()
         .propose(InternalRaftRequest { downgrade_info_set, ..Default::default() })
         .await?;
@@ -82,16 +92,16 @@ fn parse(target: &str) -> Result<Version, Failure> {
     decide::parse_target(target).ok_or_else(|| Error::WrongDowngradeVersionFormat.into())
 }
 
-fn cluster_version(handle: &Handle) -> Result<Version, Failure> {
-    let version = handle.shared().membership.read().cluster_version();
+fn cluster_version(ports: &Downgrades) -> Result<Version, Failure> {
+    let version = ports.shared().membership().cluster_version();
     version.ok_or_else(|| Error::ClusterVersionUnavailable.into())
 }
 
 /// Judges a target by what the cluster has committed.
-async fn check(handle: &Handle, target: Version) -> Result<(), Failure> {
-    handle.reader().linearizable().await?;
-    let current = cluster_version(handle)?;
-    let under_way = handle.shared().membership.read().downgrade().clone();
+async fn check(ports: &Downgrades, target: Version) -> Result<(), Failure> {
+    ports.reader().linearizable().await?;
+    let current = cluster_version(ports)?;
+    let under_way = ports.shared().membership().downgrade().clone();
     Ok(judge(target, current, &under_way)?)
 }
 

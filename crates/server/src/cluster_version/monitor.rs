@@ -30,7 +30,7 @@ pub(crate) async fn watch_cluster(handle: Handle, interval: Duration) {
 async fn update_cluster(handle: &Handle) {
     let lowest = decide::lowest(servers(handle).await);
     let (current, downgrade) = {
-        let membership = handle.shared().membership.read();
+        let membership = handle.shared().membership();
         (membership.cluster_version(), membership.downgrade().clone())
     };
     match decide::cluster_version(current, lowest, &downgrade) {
@@ -62,7 +62,7 @@ async fn set_cluster(handle: &Handle, current: Option<Version>, version: Version
     match handle.proposer().propose(request).await {
         Ok(_) => tracing::info!("cluster-version" = %shown, "cluster version is updated"),
         Err(failure) => {
-            tracing::warn!(error = %failure.message, "failed to update cluster version");
+            tracing::warn!(error = %failure.message(), "failed to update cluster version");
         }
     }
 }
@@ -70,7 +70,7 @@ async fn set_cluster(handle: &Handle, current: Option<Version>, version: Version
 /// The server versions of all members; `None` for each that did not answer, or with nonsense.
 async fn servers(handle: &Handle) -> Vec<Option<Version>> {
     let others: Vec<Member> = {
-        let membership = handle.shared().membership.read();
+        let membership = handle.shared().membership();
         membership.members().filter(|member| member.id != handle.member()).cloned().collect()
     };
     let mut asked = JoinSet::new();
@@ -104,7 +104,7 @@ pub(crate) async fn watch_downgrade(handle: Handle, interval: Duration) {
             () = sleep(interval) => {}
             () = handle.progress().wait_stopping() => return,
         }
-        let downgrade = handle.shared().membership.read().downgrade().clone();
+        let downgrade = handle.shared().membership().downgrade().clone();
         if !handle.leads() || !downgrade.enabled {
             continue;
         }
@@ -113,8 +113,8 @@ pub(crate) async fn watch_downgrade(handle: Handle, interval: Duration) {
             continue;
         }
         tracing::info!("cluster-version" = %target, "the cluster has been downgraded");
-        if let Err(failure) = downgrade::set(&handle, None).await {
-            tracing::warn!(error = %failure.message, "failed to cancel downgrade");
+        if let Err(failure) = downgrade::set(&(&handle).into(), None).await {
+            tracing::warn!(error = %failure.message(), "failed to cancel downgrade");
         }
     }
 }
@@ -131,7 +131,7 @@ pub(crate) async fn watch_storage(handle: Handle, interval: Duration) {
         let handle = handle.clone();
         let done = cores::blocking(move || storage::follow_cluster(&handle)).await;
         if let Err(failure) = done.expect("it does not panic") {
-            tracing::warn!(error = %failure.message, "failed to update storage version");
+            tracing::warn!(error = %failure.message(), "failed to update storage version");
         }
     }
 }

@@ -7,8 +7,8 @@
 use membership::Version;
 use storage::{Op, schema::meta};
 
-use driver::versions as decide;
-use driver::{failure::Failure, handle::Handle, threads::storage_loop};
+use driver::{failure::Failure, threads::storage_loop};
+use driver::{store_handle::StoreHandle, versions as decide};
 
 /// The version of a store that has none recorded.
 const UNRECORDED: Version = Version { major: 3, minor: 5, patch: 0 };
@@ -16,7 +16,7 @@ const UNRECORDED: Version = Version { major: 3, minor: 5, patch: 0 };
 const RECORDED_FROM: Version = Version { major: 3, minor: 6, patch: 0 };
 
 /// The version of the store; `None` as long as nothing is in it. Fails where its row is damaged.
-pub(crate) fn version(handle: &Handle) -> Result<Option<Version>, Failure> {
+pub(crate) fn version(handle: &StoreHandle) -> Result<Option<Version>, Failure> {
     let view = handle.backend().read()?;
     if let Some(recorded) = meta::read_storage_version(&*view)? {
         return Ok(Version::parse(&recorded));
@@ -26,8 +26,8 @@ pub(crate) fn version(handle: &Handle) -> Result<Option<Version>, Failure> {
 }
 
 /// Takes the store to the version of the cluster. May block for a commit.
-pub(crate) fn follow_cluster(handle: &Handle) -> Result<(), Failure> {
-    let cluster = handle.shared().membership.read().cluster_version();
+pub(crate) fn follow_cluster(handle: &StoreHandle) -> Result<(), Failure> {
+    let cluster = handle.shared().membership().cluster_version();
     let Some(cluster) = cluster.filter(|cluster| *cluster != decide::minimum()) else {
         return Ok(());
     };
@@ -48,14 +48,14 @@ pub(crate) fn follow_cluster(handle: &Handle) -> Result<(), Failure> {
         storage_loop::flush(handle);
         tracing::info!("new-storage-version" = %target, "updated storage version");
     }
-    let downgrade = handle.shared().membership.read().downgrade().clone();
+    let downgrade = handle.shared().membership().downgrade().clone();
     if downgrade.enabled && version(handle)? == Some(target) {
         tracing::info!(
             "target-version" = %target,
             "server-version" = api::version::SERVER,
             "The server is ready to downgrade"
         );
-        if let Err(error) = export::check_v2_keys(&handle.shared().v2.read(), target) {
+        if let Err(error) = export::check_v2_keys(&handle.shared().v2(), target) {
             tracing::warn!(%error, "the data dir cannot be exported for that release as it is");
         }
     }

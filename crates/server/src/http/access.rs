@@ -41,12 +41,12 @@ impl Access {
     /// The rules that flags make.
     pub(crate) fn new(config: &Config) -> Access {
         Access {
-            hosts: listed(config.host_whitelist.iter().cloned()),
-            origins: listed(config.cors.origins().into_iter()),
-            gateway: config.enable_grpc_gateway,
-            pprof: config.enable_pprof || config.log.level == "debug",
-            v2: config.enable_v2,
-            cert_auth: config.client_tls.client_cert_auth,
+            hosts: listed(config.host_whitelist().iter().cloned()),
+            origins: listed(config.cors().origins().into_iter()),
+            gateway: config.enable_grpc_gateway(),
+            pprof: config.enable_pprof() || config.log().level == "debug",
+            v2: config.enable_v2(),
+            cert_auth: config.client_tls().client_cert_auth,
         }
     }
 
@@ -66,7 +66,7 @@ impl Access {
         }
         let named = request.extensions().get::<CommonName>().is_some_and(|name| !name.0.is_empty());
         let through_gateway = self.gateway && request.uri().path().starts_with("/v3/");
-        if named && self.cert_auth && through_gateway && status.shared().auth.read().is_enabled() {
+        if named && self.cert_auth && through_gateway && status.shared().auth().is_enabled() {
             let text = "CommonName of client sending a request against gateway will be ignored and \
                         not used as expected";
             return Some(go_error(StatusCode::BAD_REQUEST, text));

@@ -14,10 +14,10 @@ use super::{
 };
 use driver::{lists::Reservation, slow::Ends};
 
-use crate::services::Services;
+use crate::services::KvService;
 
 /// A method of a service.
-pub(super) type Service<Q, A> = fn(Services, Request<Q>) -> Serving<'static, Response<A>>;
+pub(super) type Service<Q, A> = fn(KvService, Request<Q>) -> Serving<'static, Response<A>>;
 
 /// An answer as it goes out.
 pub(super) enum Answer {
@@ -41,16 +41,16 @@ impl Grpc {
     ) -> impl Future<Output = Answer> + Send + use<Q, A> {
         let run = self.run(path, ends, request, headers, &mut |request, call| {
             if let Some(call) = call {
-                self.handle.observers().metrics().grpc.received(call, bytes);
+                self.observers.metrics().grpc.received(call, bytes);
             }
-            service(self.services.clone(), request)
+            service(self.keys.clone(), request)
         });
         let grpc = self.clone();
         async move {
             let (served, mut call) = run.await;
             let answer = encoded(served);
             if let Some(call) = &mut call {
-                let metrics = &grpc.handle.observers().metrics().grpc;
+                let metrics = &grpc.observers.metrics().grpc;
                 match &answer {
                     Answer::Message(framed, _) => {
                         metrics.answered(call, framed.len() - PREFIX_BYTES);

@@ -25,7 +25,7 @@ pub(crate) async fn serve(bound: Bound, handle: Handle, settings: HttpSettings, 
     let Bound { listener, acceptor, surface, address, connections_max } = bound;
     announce(handle.clone(), surface, &acceptor, address);
     let HttpSettings { connections: settings, access } = settings;
-    let router = Router::new(surface, handle.clone(), access);
+    let router = Router::new(surface, &handle, access);
     let free = Arc::new(Semaphore::new(connections_max));
     // Both ends go with the connections: of the first, nothing is ever sent.
     let (alive, mut all_gone) = mpsc::channel::<()>(1);
@@ -138,7 +138,7 @@ async fn serve_connection(
     router.ends = Ends { remote, local: socket.local_address() };
     let accepted = tokio::select! {
         accepted = tokio::time::timeout(SILENCE, acceptor.accept(socket)) => accepted,
-        () = router.handle.progress().wait_stopping() => return,
+        () = router.ports.progress().wait_stopping() => return,
     };
     let (stream, identity) = match accepted {
         Ok(Ok(accepted)) => accepted,

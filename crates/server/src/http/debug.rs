@@ -11,7 +11,7 @@ use profile::{HeapPart, Memory, Page};
 use serde_json::{Map, Value, json};
 use tonic::body::Body;
 
-use driver::{handle::Handle, metrics::open_files_max};
+use driver::{metrics::open_files_max, store_handle::StoreHandle};
 
 /// Bytes of a request for names.
 const SYMBOLS_BYTES_MAX: usize = 1 << 20;
@@ -20,7 +20,7 @@ const TEXT: &str = "text/plain; charset=utf-8";
 
 /// Answers a path below `/debug/`, profiles only with `pprof`; gives back requests for anything else.
 pub(super) async fn route(
-    handle: &Handle,
+    handle: &StoreHandle,
     pprof: bool,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Request<Incoming>> {
@@ -34,7 +34,11 @@ pub(super) async fn route(
     }
 }
 
-async fn pprof_page(handle: &Handle, name: &str, request: Request<Incoming>) -> Response<Body> {
+async fn pprof_page(
+    handle: &StoreHandle,
+    name: &str,
+    request: Request<Incoming>,
+) -> Response<Body> {
     let query = request.uri().query().unwrap_or_default().to_owned();
     let symbols = match name {
         "symbol" if request.method() == Method::POST => {
@@ -86,7 +90,7 @@ fn attachment(name: &str, bytes: Vec<u8>) -> Response<Body> {
 }
 
 /// The variables as Go's expvar writes them: one a line, by name.
-fn variables(handle: &Handle) -> String {
+fn variables(handle: &StoreHandle) -> String {
     let line: Vec<String> =
         std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()).collect();
     let variables = [
@@ -108,7 +112,7 @@ fn memory() -> Value {
            "HeapSys": private, "Sys": private})
 }
 
-fn raft_status(handle: &Handle) -> Value {
+fn raft_status(handle: &StoreHandle) -> Value {
     let progress = handle.progress();
     let leader = progress.leader();
     let state = match leader {

@@ -3,6 +3,7 @@
 use std::{
     future::{Future, ready},
     pin::Pin,
+    sync::Arc,
 };
 
 use api::{
@@ -27,11 +28,13 @@ use super::leader_bound::LeaderBound;
 use driver::{
     failure::Failure,
     handle::Handle,
+    member_status::MemberStatus,
     metrics::Call,
+    observers::Observers,
     slow::{self, Ends},
 };
 
-use crate::services::{Health, Services};
+use crate::services::{self, Health};
 
 /// The methods that answer with a stream.
 const STREAMS: &[&str] = &[
@@ -59,20 +62,21 @@ pub(super) type Serving<'a, A> = Pin<Box<dyn Future<Output = Result<A, Status>> 
 /// Every service of one member.
 #[derive(Clone)]
 pub(crate) struct Grpc {
-    kv: KvServer<Services>,
-    watch: WatchServer<Services>,
-    lease: LeaseServer<Services>,
-    cluster: ClusterServer<Services>,
-    maintenance: MaintenanceServer<Services>,
-    auth: AuthServer<Services>,
-    lock: LockServer<Services>,
-    election: ElectionServer<Services>,
+    kv: KvServer<services::KvService>,
+    watch: WatchServer<services::WatchService>,
+    lease: LeaseServer<services::LeaseService>,
+    cluster: ClusterServer<services::ClusterService>,
+    maintenance: MaintenanceServer<services::MaintenanceService>,
+    auth: AuthServer<services::AuthService>,
+    lock: LockServer<services::Sessions>,
+    election: ElectionServer<services::Sessions>,
     health: HealthServer<Health>,
-    backup: BackupServer<Services>,
-    operations: OperationsServer<Services>,
-    pub(super) services: Services,
+    backup: BackupServer<services::BackupService>,
+    operations: OperationsServer<services::OperationsService>,
+    pub(super) keys: services::KvService,
     receive_max: usize,
-    pub(super) handle: Handle,
+    status: Arc<MemberStatus>,
+    pub(super) observers: Arc<Observers>,
 }
 
 /// Builds a generated server with etcd's message limits.
@@ -90,22 +94,22 @@ impl Grpc {
     /// The services over `handle`.
     pub(crate) fn new(handle: &Handle) -> Grpc {
         let limit = handle.limits().grpc_bytes_max;
-        let services = Services(handle.clone());
         Grpc {
-            kv: server!(KvServer, services.clone(), limit),
-            watch: server!(WatchServer, services.clone(), limit),
-            lease: server!(LeaseServer, services.clone(), limit),
-            cluster: server!(ClusterServer, services.clone(), limit),
-            maintenance: server!(MaintenanceServer, services.clone(), limit),
-            auth: server!(AuthServer, services.clone(), limit),
-            lock: server!(LockServer, services.clone(), limit),
-            election: server!(ElectionServer, services.clone(), limit),
+            kv: server!(KvServer, handle.into(), limit),
+            watch: server!(WatchServer, handle.into(), limit),
+            lease: server!(LeaseServer, handle.into(), limit),
+            cluster: server!(ClusterServer, handle.into(), limit),
+            maintenance: server!(MaintenanceServer, handle.into(), limit),
+            auth: server!(AuthServer, handle.into(), limit),
+            lock: server!(LockServer, handle.into(), limit),
+            election: server!(ElectionServer, handle.into(), limit),
             health: server!(HealthServer, Health(handle.status().clone()), limit),
-            backup: server!(BackupServer, services.clone(), limit),
-            operations: server!(OperationsServer, services.clone(), limit),
-            services,
+            backup: server!(BackupServer, handle.into(), limit),
+            operations: server!(OperationsServer, handle.into(), limit),
+            keys: handle.into(),
             receive_max: limit,
-            handle: handle.clone(),
+            status: handle.status().clone(),
+            observers: handle.into(),
         }
     }
 
@@ -115,7 +119,7 @@ impl Grpc {
         let path = request.uri().path().to_owned();
         let encoding = request.headers().get(ENCODING).cloned();
         let bound = STREAMS.contains(&path.as_str()) && asks_for_leader(request.headers());
-        let (metrics, path) = (&self.handle.observers().metrics().grpc, path.as_str());
+        let (metrics, path) = (&self.observers.metrics().grpc, path.as_str());
         let mut work = |request, call: Option<&Call>| -> Serving<'_, _> {
             let request = metrics.requests(call, request);
             Box::pin(async move { Ok(self.dispatch(path, request).await) })
@@ -124,7 +128,7 @@ impl Grpc {
         let response = match served {
             Ok(mut response) => {
                 translate(path, encoding.as_ref(), self.receive_max, &mut response);
-                let bind = |stream| Body::new(LeaderBound::new(&self.handle, stream));
+                let bind = |stream| Body::new(LeaderBound::new(&self.status, stream));
                 if bound { response.map(bind) } else { response }
             }
             Err(status) => status.into_http(),
@@ -144,11 +148,11 @@ impl Grpc {
         headers: fn(&Q) -> &HeaderMap,
         work: &mut dyn FnMut(Q, Option<&Call>) -> Serving<'a, A>,
     ) -> impl Future<Output = (Result<A, Status>, Option<Call>)> + Send + use<'a, Q, A> {
-        let metrics = &self.handle.observers().metrics().grpc;
-        let slow = self.handle.limits().slow_request;
+        let metrics = &self.observers.metrics().grpc;
+        let slow = self.status.limits().slow_request;
         let mut call = metrics.start(path);
         let span = call.as_mut().and_then(|call| {
-            let span = self.handle.observers().tracer().call(path, headers(&request))?;
+            let span = self.observers.tracer().call(path, headers(&request))?;
             call.begin_span(span, ends.local)
         });
         let timeout = deadline(headers(&request));
@@ -184,12 +188,12 @@ impl Grpc {
     /// What is checked before a call reaches its service, in etcd's order; the version that the
     /// client says it has.
     fn admit<'a>(&self, path: &str, headers: &'a HeaderMap) -> Result<&'a str, Error> {
-        if self.handle.is_learner() && !OF_LEARNERS.contains(&path) {
+        if self.status.is_learner() && !OF_LEARNERS.contains(&path) {
             return Err(Error::NotSupportedForLearner);
         }
         let version = headers.get("client-api-version").map_or(&b""[..], HeaderValue::as_bytes);
         let version = std::str::from_utf8(version).map_err(|_| Error::InvalidClientApiVersion)?;
-        if asks_for_leader(headers) && self.handle.progress().leader() == MemberId(0) {
+        if asks_for_leader(headers) && self.status.progress().leader() == MemberId(0) {
             return Err(Error::NoLeader);
         }
         Ok(version)

@@ -1,6 +1,6 @@
 //! `/health`, `/livez` and `/readyz` (`docs/spec/http.md`, sections 1.1 and 1.2).
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use api::{
     etcdserverpb::{AlarmType, RangeRequest},
@@ -12,8 +12,17 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use mvcc::RangeQuery;
 use tonic::body::Body;
 
-use super::v2::form::Form;
-use driver::{failure::Failure, handle::Handle};
+use driver::{failure::Failure, observers::Observers, reader::Reader, store_handle::StoreHandle};
+use v2http::Form;
+
+driver::ports! {
+    /// The ports that checks of health ask.
+    pub(crate) struct Probes {
+        observers: Arc<Observers>,
+        reader: Arc<Reader>,
+        store: StoreHandle,
+    }
+}
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
@@ -46,25 +55,25 @@ impl Check {
     }
 
     /// Runs the check; the reason when it fails.
-    async fn run(self, handle: &Handle) -> Result<(), String> {
+    async fn run(self, ports: &Probes) -> Result<(), String> {
         match self {
             Check::DataCorruption => {
-                let corrupt = handle.shared().alarms.read().has(AlarmType::Corrupt);
+                let corrupt = ports.shared().alarms().has(AlarmType::Corrupt);
                 if corrupt {
                     return Err("alarm activated: CORRUPT".to_owned());
                 }
-                handle.damaged().reason().map_or(Ok(()), Err)
+                ports.store().damaged().reason().map_or(Ok(()), Err)
             }
-            Check::SerializableRead => probe(handle, true).await,
-            Check::LinearizableRead => probe(handle, false).await,
-            Check::NonLearner if handle.is_learner() => Err("not supported for learner".to_owned()),
+            Check::SerializableRead => probe(ports, true).await,
+            Check::LinearizableRead => probe(ports, false).await,
+            Check::NonLearner if ports.is_learner() => Err("not supported for learner".to_owned()),
             Check::NonLearner => Ok(()),
         }
     }
 }
 
 /// Answers the health paths; `None` for every other path.
-pub(crate) async fn route<B>(handle: &Handle, request: &Request<B>) -> Option<Response<Body>> {
+pub(crate) async fn route<B>(ports: &Probes, request: &Request<B>) -> Option<Response<Body>> {
     let path = request.uri().path();
     let query = Form::of_query(request.uri().query().unwrap_or_default());
     let refuse = request.method() != Method::GET;
@@ -73,7 +82,7 @@ pub(crate) async fn route<B>(handle: &Handle, request: &Request<B>) -> Option<Re
             tracing::warn!("status-code" = 405, "/health error");
             return Some(method_not_allowed("GET"));
         }
-        return Some(health(handle, &query).await);
+        return Some(health(ports, &query).await);
     }
     let (kind, checks) = checks_of(path)?;
     if refuse {
@@ -82,7 +91,7 @@ pub(crate) async fn route<B>(handle: &Handle, request: &Request<B>) -> Option<Re
     }
     let is_root = path.len() == kind.len() + 1;
     let checks = if is_root { without_excluded(checks, &query) } else { checks };
-    let (lines, failed) = run_checks(handle, kind, &checks).await;
+    let (lines, failed) = run_checks(ports, kind, &checks).await;
     if failed {
         tracing::error!(path, reason = lines, "status-code" = 503, "Health check error");
         return Some(go_error(StatusCode::SERVICE_UNAVAILABLE, &lines));
@@ -123,13 +132,13 @@ fn without_excluded(mut checks: Vec<Check>, query: &Form) -> Vec<Check> {
 }
 
 /// A line for each check, and whether one failed.
-async fn run_checks(handle: &Handle, kind: &str, checks: &[Check]) -> (String, bool) {
+async fn run_checks(ports: &Probes, kind: &str, checks: &[Check]) -> (String, bool) {
     let mut lines = String::new();
     let mut failed = false;
     for check in checks {
         let name = check.name();
-        let result = check.run(handle).await;
-        handle.observers().metrics().checks.record(kind, name, result.is_ok());
+        let result = check.run(ports).await;
+        ports.observers().metrics().checks.record(kind, name, result.is_ok());
         match result {
             Ok(()) => lines.push_str(&format!("[+]{name} ok\n")),
             Err(reason) => {
@@ -142,47 +151,47 @@ async fn run_checks(handle: &Handle, kind: &str, checks: &[Check]) -> (String, b
 }
 
 /// `/health`: alarms, then the leader, then a read.
-async fn health(handle: &Handle, query: &Form) -> Response<Body> {
-    let Some(reason) = sickness(handle, query).await else {
-        handle.observers().metrics().health_success.inc();
+async fn health(ports: &Probes, query: &Form) -> Response<Body> {
+    let Some(reason) = sickness(ports, query).await else {
+        ports.observers().metrics().health_success.inc();
         return reply(StatusCode::OK, TEXT, r#"{"health":"true","reason":""}"#);
     };
-    handle.observers().metrics().health_failures.inc();
+    ports.observers().metrics().health_failures.inc();
     let reason = reason.replace('\\', "\\\\").replace('"', "\\\"");
     let body = format!(r#"{{"health":"false","reason":"{reason}"}}"#);
     tracing::warn!(output = body, "status-code" = 503, "/health error");
     go_error(StatusCode::SERVICE_UNAVAILABLE, &body)
 }
 
-async fn sickness(handle: &Handle, query: &Form) -> Option<String> {
+async fn sickness(ports: &Probes, query: &Form) -> Option<String> {
     let serializable = query.get("serializable") == Some(b"true");
     let excluded = |name: &str| query.all("exclude").iter().any(|value| value == name.as_bytes());
     for (alarm, name) in [(AlarmType::Nospace, "NOSPACE"), (AlarmType::Corrupt, "CORRUPT")] {
-        if handle.shared().alarms.read().has(alarm) && !excluded(name) {
+        if ports.shared().alarms().has(alarm) && !excluded(name) {
             tracing::warn!(alarm = name, "serving /health false due to an alarm");
             return Some(format!("ALARM {name}"));
         }
     }
-    if let Some(reason) = handle.damaged().reason()
+    if let Some(reason) = ports.store().damaged().reason()
         && !excluded("CORRUPT")
     {
         tracing::warn!(reason, "serving /health false; the store is damaged");
         return Some(reason);
     }
-    if !serializable && handle.progress().leader() == MemberId(0) {
+    if !serializable && ports.progress().leader() == MemberId(0) {
         tracing::warn!("serving /health false; no leader");
         return Some("RAFT NO LEADER".to_owned());
     }
-    let error = probe(handle, serializable).await.err()?;
+    let error = probe(ports, serializable).await.err()?;
     tracing::warn!(error, "serving /health false; Range fails");
     Some(format!("RANGE ERROR:{error}"))
 }
 
 /// Reads one key, through the read gate unless `serializable`.
-async fn probe(handle: &Handle, serializable: bool) -> Result<(), String> {
+async fn probe(ports: &Probes, serializable: bool) -> Result<(), String> {
     let read = async {
         if !serializable {
-            handle.reader().linearizable().await?;
+            ports.reader().linearizable().await?;
         }
         let request = RangeRequest {
             key: Bytes::from_static(b"\0"),
@@ -190,13 +199,13 @@ async fn probe(handle: &Handle, serializable: bool) -> Result<(), String> {
             keys_only: true,
             ..RangeRequest::default()
         };
-        handle.shared().store.range(&RangeQuery::from(&request))?;
+        ports.shared().store().range(&RangeQuery::from(&request))?;
         Ok::<(), Failure>(())
     };
     let told = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
-    let span = handle.observers().tracer().own("range", telemetry::range(&told));
+    let span = ports.observers().tracer().own("range", telemetry::range(&told));
     let read = telemetry::within(span, read).await;
-    read.map_err(|failure: Failure| failure.message.into_owned())
+    read.map_err(|failure: Failure| failure.message().to_owned())
 }
 
 #[cfg(test)]

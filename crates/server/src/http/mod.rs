@@ -15,4 +15,3 @@ pub(crate) mod plain;
 mod router;
 pub(crate) mod settings;
 mod unary;
-mod v2;

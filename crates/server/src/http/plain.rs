@@ -3,6 +3,7 @@
 use std::io::Write as _;
 
 use api::version;
+use driver::{metrics::exposition::Exposition, store_handle::StoreHandle};
 use flate2::{Compression, write::GzEncoder};
 use front::{
     Incoming,
@@ -12,24 +13,32 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header
 use tonic::body::Body;
 
 use super::health;
-use driver::handle::Handle;
 
 use crate::{cluster_version::storage, listen::Surface};
 
+driver::ports! {
+    /// The ports behind the plain paths.
+    pub(crate) struct Pages {
+        exposition: Exposition,
+        probes: health::Probes,
+        store: StoreHandle,
+    }
+}
+
 /// Answers a plain HTTP request.
 pub(crate) async fn route(
-    handle: &Handle,
+    ports: &Pages,
     surface: Surface,
     request: Request<Incoming>,
 ) -> Response<Body> {
     let path = request.uri().path();
-    if let Some(response) = health::route(handle, &request).await {
+    if let Some(response) = health::route(ports.probes(), &request).await {
         return response;
     }
     match path {
         "/metrics" => {
             let kind = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
-            let text = driver::metrics::exposition::text(handle);
+            let text = driver::metrics::exposition::text(ports.exposition());
             if takes_gzip(request.headers()) {
                 let mut response = reply(StatusCode::OK, kind, gzipped(&text));
                 let gzip = HeaderValue::from_static("gzip");
@@ -42,7 +51,7 @@ pub(crate) async fn route(
             if request.method() != Method::GET {
                 return method_not_allowed("GET");
             }
-            reply(StatusCode::OK, "application/json", version_json(handle))
+            reply(StatusCode::OK, "application/json", version_json(ports.store()))
         }
         _ => go_error(StatusCode::NOT_FOUND, "404 page not found"),
     }
@@ -66,9 +75,8 @@ fn gzipped(text: &[u8]) -> Vec<u8> {
 }
 
 /// The versions of server, cluster and storage.
-pub(crate) fn version_json(handle: &Handle) -> String {
-    let cluster =
-        handle.shared().membership.read().cluster_version().map(|version| version.to_string());
+pub(crate) fn version_json(handle: &StoreHandle) -> String {
+    let cluster = handle.shared().membership().cluster_version().map(|version| version.to_string());
     let cluster = cluster.as_deref().unwrap_or("not_decided");
     // Other members go by the versions of the server and the cluster, also where a row is damaged.
     let storage = storage::version(handle).ok().flatten().map(|version| version.to_string());

@@ -14,20 +14,28 @@ use super::{
     clean, debug,
     gateway::Gateway,
     grpc::{Grpc, INSPECT},
-    plain, unary, v2,
+    plain, unary,
 };
-use driver::{handle::Handle, slow::Ends};
+use driver::{handle::Handle, slow::Ends, store_handle::StoreHandle};
 
 use crate::listen::Surface;
+
+driver::ports! {
+    /// The ports of the paths that belong to no service.
+    pub(super) struct Paths {
+        pages: plain::Pages,
+        store: StoreHandle,
+    }
+}
 
 /// Sends a request to its service.
 #[derive(Clone)]
 pub(super) struct Router {
     pub(super) surface: Surface,
-    pub(super) handle: Handle,
+    pub(super) ports: Paths,
     pub(super) grpc: Arc<Grpc>,
     pub(super) gateway: Option<Gateway>,
-    pub(super) v2: Option<v2::V2>,
+    pub(super) v2: Option<v2http::V2>,
     pub(super) access: Arc<Access>,
     /// Of the connection that this one serves.
     pub(super) ends: Ends,
@@ -35,12 +43,12 @@ pub(super) struct Router {
 
 impl Router {
     /// Of one listener.
-    pub(super) fn new(surface: Surface, handle: Handle, access: Access) -> Router {
-        let grpc = Arc::new(Grpc::new(&handle));
+    pub(super) fn new(surface: Surface, handle: &Handle, access: Access) -> Router {
+        let grpc = Arc::new(Grpc::new(handle));
         let gateway = access.gateway.then(|| Gateway::new(handle.status().clone(), grpc.clone()));
-        let v2 = access.v2.then(|| v2::V2::new(handle.clone(), access.cert_auth));
+        let v2 = access.v2.then(|| v2http::V2::new(handle.into(), access.cert_auth));
         let (access, ends) = (Arc::new(access), Ends::default());
-        Router { surface, handle, grpc, gateway, v2, access, ends }
+        Router { surface, ports: handle.into(), grpc, gateway, v2, access, ends }
     }
 
     /// Answers a request of the client listener that is no gRPC.
@@ -49,7 +57,7 @@ impl Router {
             let path = format!("/v3/{below}");
             *request.uri_mut() = with_path(request.uri(), &path);
         }
-        if let Some(refusal) = self.access.refuse(&self.handle, &request) {
+        if let Some(refusal) = self.access.refuse(&self.ports, &request) {
             return refusal;
         }
         let cors = self.access.cors_headers(request.headers());
@@ -71,7 +79,7 @@ impl Router {
         if let Some(clean) = clean.filter(|_| request.method() != Method::CONNECT) {
             return redirect(&with_path(request.uri(), &clean));
         }
-        let request = match debug::route(&self.handle, self.access.pprof, request).await {
+        let request = match debug::route(self.ports.store(), self.access.pprof, request).await {
             Ok(response) => return response,
             Err(request) => request,
         };
@@ -81,7 +89,7 @@ impl Router {
         }
         match &self.gateway {
             Some(gateway) if path.starts_with("/v3/") => gateway.route(request).await,
-            _ => plain::route(&self.handle, self.surface, request).await,
+            _ => plain::route(self.ports.pages(), self.surface, request).await,
         }
     }
 }
@@ -91,12 +99,12 @@ impl Application for Router {
 
     async fn route(&self, request: Request<Incoming>) -> Response<Body> {
         if self.surface != Surface::Metrics
-            && !self.handle.progress().is_ready()
+            && !self.ports.progress().is_ready()
             && request.uri().path() != INSPECT
         {
             tokio::select! {
-                () = self.handle.progress().wait_ready() => {}
-                () = self.handle.progress().wait_stopping() => {}
+                () = self.ports.progress().wait_ready() => {}
+                () = self.ports.progress().wait_stopping() => {}
             }
         }
         let kind = request.headers().get(http::header::CONTENT_TYPE);
@@ -109,7 +117,7 @@ impl Application for Router {
                 self.grpc.call(request.map(Body::new), self.ends).await
             }
             Surface::Grpc => not_grpc(kind),
-            Surface::Metrics => plain::route(&self.handle, self.surface, request).await,
+            Surface::Metrics => plain::route(self.ports.pages(), self.surface, request).await,
             Surface::Client | Surface::Http => self.http(request).await,
         }
     }
@@ -127,8 +135,8 @@ impl Application for Router {
     }
 
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static {
-        let handle = self.handle.clone();
-        async move { handle.progress().wait_stopping().await }
+        let ports = self.ports.clone();
+        async move { ports.progress().wait_stopping().await }
     }
 }
 

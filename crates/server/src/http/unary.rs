@@ -60,7 +60,7 @@ pub(super) fn method(router: &Router, head: &Parts) -> Option<Method> {
     let kind = head.headers.get(header::CONTENT_TYPE)?.as_bytes();
     let plain = kind == b"application/grpc" || kind == b"application/grpc+proto";
     let usual = plain && head.method == http::Method::POST;
-    (usual && router.handle.progress().is_ready()).then_some(method)
+    (usual && router.ports.progress().is_ready()).then_some(method)
 }
 
 /// Answers a call.

@@ -1,7 +1,12 @@
 //! The answers on the peer port: this member's standing, and a leader's steps of a healing.
 
+use std::sync::Arc;
+
 use api::{error::Error, ids::MemberId};
-use driver::{failure::Failure, handle::Handle};
+use driver::{
+    failure::Failure, peer_client::PeerClient, proposal::Proposer, reader::Reader,
+    store_handle::StoreHandle,
+};
 use front::reply::{go_error, method_not_allowed, reply};
 use futures_util::future::join_all;
 use http::{Method, Response, StatusCode};
@@ -16,21 +21,32 @@ use tonic::body::Body;
 use super::ask::{self, HEAL_PATH, Reply};
 use crate::peer_http;
 
+driver::ports! {
+    /// The ports behind these answers.
+    pub(crate) struct Routes {
+        other_paths: peer_http::PeerPaths,
+        peers: Arc<PeerClient>,
+        proposer: Arc<Proposer>,
+        reader: Arc<Reader>,
+        store: StoreHandle,
+    }
+}
+
 /// Answers a request that is not one of raft's. `heals` is `--self-heal`.
 pub(crate) async fn route(
-    handle: &Handle,
+    ports: &Routes,
     heals: bool,
     request: http::Request<Incoming>,
 ) -> Response<Body> {
     let answered = match (request.uri().path(), request.method()) {
         (standing::PATH, &Method::GET) => {
-            tell(handle, request.uri().query() == Some(standing::QUORUM_QUERY)).await
+            tell(ports, request.uri().query() == Some(standing::QUORUM_QUERY)).await
         }
         (standing::PATH, _) => return method_not_allowed("GET"),
-        (HEAL_PATH, &Method::POST) if heals => heal(handle, request).await,
-        _ => return peer_http::route(handle, request).await,
+        (HEAL_PATH, &Method::POST) if heals => heal(ports, request).await,
+        _ => return peer_http::route(ports.other_paths(), request).await,
     };
-    answered.unwrap_or_else(|failure| go_error(StatusCode::SERVICE_UNAVAILABLE, &failure.message))
+    answered.unwrap_or_else(|failure| go_error(StatusCode::SERVICE_UNAVAILABLE, failure.message()))
 }
 
 fn json(status: StatusCode, value: &impl serde::Serialize) -> Response<Body> {
@@ -41,29 +57,26 @@ fn json(status: StatusCode, value: &impl serde::Serialize) -> Response<Body> {
     )
 }
 
-async fn tell(handle: &Handle, tries_quorum: bool) -> Result<Response<Body>, Failure> {
+async fn tell(ports: &Routes, tries_quorum: bool) -> Result<Response<Body>, Failure> {
     // An election that is under way has ended by then.
-    let patience = 3 * handle.limits().election_timeout;
+    let patience = 3 * ports.limits().election_timeout;
     let serves =
-        tries_quorum && timeout(patience, handle.reader().linearizable()).await == Ok(Ok(()));
-    let status = handle.proposer().inspect().await.ok_or(Error::Stopped)?.status;
+        tries_quorum && timeout(patience, ports.reader().linearizable()).await == Ok(Ok(()));
+    let status = ports.proposer().inspect().await.ok_or(Error::Stopped)?.status;
     let mut standing = Standing {
-        cluster: handle.cluster().0,
-        member: handle.member().0,
+        cluster: ports.cluster().0,
+        member: ports.member().0,
         state: if serves { State::Serving } else { State::Running },
         last: Some(Position { term: status.last_term.0, index: status.positions.last.0 }),
         commit: status.positions.committed.0,
-        fault: handle.damaged().reason().map(Fault::Rows),
+        fault: ports.store().damaged().reason().map(Fault::Rows),
         ..Standing::default()
     };
-    standing.read_state(handle.shared(), status.positions.applied.0);
+    standing.read_state(ports.shared(), status.positions.applied.0);
     Ok(json(StatusCode::OK, &standing))
 }
 
-async fn heal(
-    handle: &Handle,
-    request: http::Request<Incoming>,
-) -> Result<Response<Body>, Failure> {
+async fn heal(ports: &Routes, request: http::Request<Incoming>) -> Result<Response<Body>, Failure> {
     let body = peer_http::read(request).await.unwrap_or_default();
     let Ok(request) = serde_json::from_slice::<Request>(&body) else {
         return Ok(go_error(StatusCode::BAD_REQUEST, "error unmarshalling request"));
@@ -71,13 +84,13 @@ async fn heal(
     if let Err(why) = membership::urls::parse(request.urls.iter().map(String::as_str)) {
         return Ok(go_error(StatusCode::BAD_REQUEST, &why));
     }
-    if request.cluster != handle.cluster().0 {
+    if request.cluster != ports.cluster().0 {
         return Ok(go_error(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch"));
     }
-    match lead(handle, &request).await {
+    match lead(ports, &request).await {
         Ok(answer) => Ok(json(StatusCode::OK, &answer)),
         // Any member can tell a removed one that there is no way back to its old id.
-        Err(_) if handle.shared().membership.read().is_removed(MemberId(request.member)) => {
+        Err(_) if ports.shared().membership().is_removed(MemberId(request.member)) => {
             Ok(json(StatusCode::ACCEPTED, &Answer::GoOn))
         }
         Err(failure) => Err(failure),
@@ -85,28 +98,28 @@ async fn heal(
 }
 
 /// Takes one step, as the leader.
-async fn lead(handle: &Handle, request: &Request) -> Result<Answer, Failure> {
-    if !handle.leads() {
+async fn lead(ports: &Routes, request: &Request) -> Result<Answer, Failure> {
+    if !ports.leads() {
         return Err(Error::NotLeader.into());
     }
     // A member that heals has stopped. If it answers, the request comes from a damaged copy of its data.
-    let named = handle.shared().membership.read().member(MemberId(request.member)).cloned();
+    let named = ports.shared().membership().member(MemberId(request.member)).cloned();
     if let Some(named) = named
         && !request.dry_run
-        && handle.active_since(named.id).is_some()
-        && !matches!(ask::standing(handle.peers(), &named.peer_urls).await, Reply::Silent)
+        && ports.active_since(named.id).is_some()
+        && !matches!(ask::standing(ports.peers(), &named.peer_urls).await, Reply::Silent)
     {
         return Ok(Answer::Wait("a member with this id is running".to_owned()));
     }
-    let sound = sound_members(handle, request).await;
-    handle.reader().linearizable().await?;
-    let seen = handle.proposer().inspect().await.filter(|seen| !seen.peers.is_empty());
+    let sound = sound_members(ports, request).await;
+    ports.reader().linearizable().await?;
+    let seen = ports.proposer().inspect().await.filter(|seen| !seen.peers.is_empty());
     let seen = seen.ok_or(Error::NotLeader)?;
-    let members = handle.shared().membership.read().clone();
+    let members = ports.shared().membership().clone();
     let sound = seen.peers.iter().filter(|peer| sound.contains(&peer.id));
     let sound = sound.map(|peer| (peer.id, peer.matched.0)).collect();
     let commit = seen.status.positions.committed.0;
-    let view = View { leader: handle.member(), members: &members, commit, sound };
+    let view = View { leader: ports.member(), members: &members, commit, sound };
     match healing::next_step(&view, request) {
         Step::Answer(answer) => return Ok(answer),
         Step::Propose(_) if request.dry_run => {}
@@ -117,28 +130,26 @@ async fn lead(handle: &Handle, request: &Request) -> Result<Answer, Failure> {
                 change = change.r#type().as_str_name(),
                 "healing a damaged member"
             );
-            handle.proposer().change_as_leader(change, &seen.status).await?;
+            ports.proposer().change_as_leader(change, &seen.status).await?;
         }
     }
     Ok(Answer::GoOn)
 }
 
 /// Returns the members that are connected, have started, answer now and know of no damage.
-async fn sound_members(handle: &Handle, request: &Request) -> Vec<MemberId> {
-    let mut others: Vec<_> = handle.shared().membership.read().members().cloned().collect();
+async fn sound_members(ports: &Routes, request: &Request) -> Vec<MemberId> {
+    let mut others: Vec<_> = ports.shared().membership().members().cloned().collect();
     others.retain(|other| {
-        other.id.0 != request.member
-            && other.is_started()
-            && handle.active_since(other.id).is_some()
+        other.id.0 != request.member && other.is_started() && ports.active_since(other.id).is_some()
     });
     let asked: Vec<_> =
-        others.iter().map(|other| ask::standing(handle.peers(), &other.peer_urls)).collect();
+        others.iter().map(|other| ask::standing(ports.peers(), &other.peer_urls)).collect();
     let replies = join_all(asked).await;
     let sound = others.iter().zip(replies).filter(|(other, reply)| match reply {
         Reply::Told(standing) => standing.member == other.id.0 && standing.fault.is_none(),
         Reply::Untold => true,
         Reply::Silent => false,
     });
-    let own = handle.damaged().reason().is_none().then(|| handle.member());
+    let own = ports.store().damaged().reason().is_none().then(|| ports.member());
     sound.map(|(other, _)| other.id).chain(own).collect()
 }

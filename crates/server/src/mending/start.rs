@@ -54,7 +54,7 @@ pub(crate) async fn prepare(settings: &Settings, client: &PeerClient) -> Result<
     {
         bail!(refusal(&dir, &mark));
     }
-    if !settings.config.self_heal || !wal::Wal::exists(&*settings.fs, &settings.wal_dir)? {
+    if !settings.config.self_heal() || !wal::Wal::exists(&*settings.fs, &settings.wal_dir)? {
         return Ok(false);
     }
     let examine = move || dir.hold().and_then(|held| Ok((held.examine()?, held)));
@@ -166,8 +166,8 @@ fn addresses(settings: &Settings, own: &Standing) -> (Vec<String>, Vec<String>) 
 
 /// Tells an heir where the others are, until it has applied its own addition.
 pub(crate) fn introduce(settings: &Settings, parts: &mut Parts) {
-    let is_known = parts.machine.shared().membership.read().member(parts.member).is_some();
-    if settings.config.self_heal && parts.had_data && !is_known {
+    let is_known = parts.machine.shared().membership().member(parts.member).is_some();
+    if settings.config.self_heal() && parts.had_data && !is_known {
         parts.remotes = data_dir(settings).roster().iter().map(Member::from).collect();
         parts.members = parts.members.max(parts.remotes.len());
     }

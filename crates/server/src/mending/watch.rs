@@ -33,7 +33,11 @@ pub(crate) struct Warden {
 
 impl Warden {
     pub(crate) fn new(handle: &Handle, settings: &Settings) -> Warden {
-        Warden { handle: handle.clone(), dir: data_dir(settings), heals: settings.config.self_heal }
+        Warden {
+            handle: handle.clone(),
+            dir: data_dir(settings),
+            heals: settings.config.self_heal(),
+        }
     }
 
     /// Watches until the member stops.
@@ -63,8 +67,7 @@ impl Warden {
     pub(crate) fn removed(&self) {
         let handle = &self.handle;
         if self.heals && handle.damaged().reason().is_some() {
-            let has_heir =
-                healing::heir(&handle.shared().membership.read(), handle.member()).is_some();
+            let has_heir = healing::heir(&handle.shared().membership(), handle.member()).is_some();
             if has_heir {
                 restart("to heal");
             }
@@ -77,7 +80,7 @@ impl Warden {
     }
 
     fn members(&self) -> Vec<Peer> {
-        self.handle.shared().membership.read().members().map(Peer::from).collect()
+        self.handle.shared().membership().members().map(Peer::from).collect()
     }
 
     /// Asks the members that are not connected whether they have become another cluster.
@@ -143,7 +146,7 @@ impl Warden {
             let is_damaged = handle.damaged().reason().is_some();
             let old = match is_damaged {
                 true => Some(handle.member()),
-                false => healing::awaited_vote(&handle.shared().membership.read(), handle.member()),
+                false => healing::awaited_vote(&handle.shared().membership(), handle.member()),
             };
             let Some(old) = old else { continue };
             let (mut urls, mut others) = (Vec::new(), Vec::new());

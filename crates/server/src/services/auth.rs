@@ -3,12 +3,23 @@
 //! All but logins go through raft as they are, lists too, and are judged when they are applied.
 //! Passwords become hashes before anything of them can reach the log.
 
+use std::sync::Arc;
+
 use api::etcdserverpb::{self as pb, InternalRaftRequest, ResponseHeader, auth_server::Auth};
 use apply::Response as Applied;
 use tonic::{Request, Response, Status};
 
-use super::Services;
-use driver::{auth::Caller, failure::Failure};
+use driver::{
+    auth::{Authenticator, Caller},
+    failure::Failure,
+};
+
+driver::ports! {
+    /// Serves `Auth`.
+    pub(crate) struct AuthService {
+        auth: Arc<Authenticator>,
+    }
+}
 
 /// A request with this one field.
 macro_rules! raft {
@@ -21,9 +32,9 @@ macro_rules! raft {
 macro_rules! answered {
     ($self:ident, $request:ident, $field:ident, $applied:ident) => {{
         let (caller, request) = Caller::split($request);
-        match $self.0.auth().propose_as(&caller, raft!($field: request)).await? {
+        match $self.auth().propose_as(&caller, raft!($field: request)).await? {
             Applied::$applied(mut response) => {
-                $self.0.complete(&mut response.header);
+                $self.complete(&mut response.header);
                 Ok(Response::new(response))
             }
             other => unreachable!("{} was answered by {other:?}", stringify!($field)),
@@ -31,16 +42,16 @@ macro_rules! answered {
     }};
 }
 
-impl Services {
+impl AuthService {
     /// Takes a change through raft; its answer is the header.
     async fn change(
         &self,
         caller: &Caller,
         request: InternalRaftRequest,
     ) -> Result<Option<ResponseHeader>, Failure> {
-        match self.0.auth().propose_as(caller, request).await? {
+        match self.auth().propose_as(caller, request).await? {
             Applied::AuthChange(mut header) => {
-                self.0.complete(&mut header);
+                self.complete(&mut header);
                 Ok(header)
             }
             other => unreachable!("a change of the auth store was answered by {other:?}"),
@@ -49,7 +60,7 @@ impl Services {
 }
 
 #[tonic::async_trait]
-impl Auth for Services {
+impl Auth for AuthService {
     async fn auth_status(
         &self,
         request: Request<pb::AuthStatusRequest>,
@@ -61,8 +72,8 @@ impl Auth for Services {
         &self,
         request: Request<pb::AuthenticateRequest>,
     ) -> Result<Response<pb::AuthenticateResponse>, Status> {
-        let mut response = self.0.auth().authenticate(request.into_inner()).await?;
-        self.0.complete(&mut response.header);
+        let mut response = self.auth().authenticate(request.into_inner()).await?;
+        self.complete(&mut response.header);
         Ok(Response::new(response))
     }
 
@@ -94,7 +105,7 @@ impl Auth for Services {
         let password = std::mem::take(&mut request.password);
         request.hashed_password.clear();
         if request.options.is_none_or(|options| !options.no_password) {
-            request.hashed_password = self.0.auth().hash_password(&caller, password).await?;
+            request.hashed_password = self.auth().hash_password(&caller, password).await?;
         }
         let name = request.name.clone();
         let header = self.change(&caller, raft!(auth_user_add: request)).await?;
@@ -120,7 +131,7 @@ impl Auth for Services {
         let (caller, mut request) = Caller::split(request);
         let password = std::mem::take(&mut request.password);
         if !password.is_empty() {
-            request.hashed_password = self.0.auth().hash_password(&caller, password).await?;
+            request.hashed_password = self.auth().hash_password(&caller, password).await?;
         }
         let name = request.name.clone();
         let header = self.change(&caller, raft!(auth_user_change_password: request)).await?;

@@ -1,5 +1,7 @@
 //! The continuous backup of this member: how it is, and a new base on demand. Not a service of etcd.
 
+use std::sync::{Arc, OnceLock};
+
 use api::{
     error::Error,
     oxetcdpb::{
@@ -8,25 +10,36 @@ use api::{
     },
 };
 use backup::shipper;
-use driver::{auth::Caller, backup::view, clock::unix_ms, failure::Failure};
+use driver::{
+    auth::{Authenticator, Caller},
+    backup::view,
+    clock::unix_ms,
+    failure::Failure,
+};
 use tonic::{Request, Response, Status};
 
-use super::Services;
+driver::ports! {
+    /// Serves `Backup`.
+    pub(crate) struct BackupService {
+        auth: Arc<Authenticator>,
+        backup: Arc<OnceLock<view::Backup>>,
+    }
+}
 
 /// What a member without a backup answers.
 const NO_BACKUP: &str = "oxetcd: this member has no backup; start it with --backup-url";
 
 #[tonic::async_trait]
-impl Backup for Services {
+impl Backup for BackupService {
     async fn status(
         &self,
         request: Request<BackupStatusRequest>,
     ) -> Result<Response<BackupStatusResponse>, Status> {
-        self.0.auth().require_admin(&Caller::split(request).0).await?;
-        let backup = self.backup()?;
+        self.auth().require_admin(&Caller::split(request).0).await?;
+        let backup = self.running()?;
         Ok(Response::new(BackupStatusResponse {
-            header: Some(self.0.header(0)),
-            leader: self.0.progress().leader().0,
+            header: Some(self.header(0)),
+            leader: self.progress().leader().0,
             ..status(backup.place(), backup.status())
         }))
     }
@@ -35,21 +48,21 @@ impl Backup for Services {
         &self,
         request: Request<MakeBaseRequest>,
     ) -> Result<Response<MakeBaseResponse>, Status> {
-        self.0.auth().require_admin(&Caller::split(request).0).await?;
-        let backup = self.backup()?;
-        if self.0.progress().leader() != self.0.member() {
+        self.auth().require_admin(&Caller::split(request).0).await?;
+        let backup = self.running()?;
+        if self.progress().leader() != self.member() {
             return Err(Failure::from(Error::NotLeader).into());
         }
         let asked_ms = unix_ms();
         backup.make_base();
-        Ok(Response::new(MakeBaseResponse { header: Some(self.0.header(0)), asked_ms }))
+        Ok(Response::new(MakeBaseResponse { header: Some(self.header(0)), asked_ms }))
     }
 }
 
-impl Services {
+impl BackupService {
     /// The backup of this member, if it has one.
-    fn backup(&self) -> Result<&view::Backup, Status> {
-        self.0.backup().ok_or_else(|| Status::failed_precondition(NO_BACKUP))
+    fn running(&self) -> Result<&view::Backup, Status> {
+        self.backup().get().ok_or_else(|| Status::failed_precondition(NO_BACKUP))
     }
 }
 

@@ -1,5 +1,7 @@
 //! Cluster: the members, and changes of them (`docs/spec/grpc.md`, section 7).
 
+use std::sync::Arc;
+
 use api::{
     etcdserverpb::{
         Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
@@ -11,23 +13,33 @@ use api::{
 use http::HeaderValue;
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
-use super::Services;
-use driver::auth::Caller;
+use driver::{
+    auth::{Authenticator, Caller},
+    members::{self, Members},
+    reader::Reader,
+};
 
-use crate::members;
+driver::ports! {
+    /// Serves `Cluster`.
+    pub(crate) struct ClusterService {
+        auth: Arc<Authenticator>,
+        members: Members,
+        reader: Arc<Reader>,
+    }
+}
 
 #[tonic::async_trait]
-impl Cluster for Services {
+impl Cluster for ClusterService {
     async fn member_add(
         &self,
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
         let (caller, request) = Caller::split(request);
         let new = members::new_member(&request.peer_urls, request.is_learner)?;
-        self.0.auth().require_admin(&caller).await?;
-        let members = members::add(&self.0, &new).await?;
+        self.auth().require_admin(&caller).await?;
+        let members = members::add(self.members(), &new).await?;
         Ok(Response::new(MemberAddResponse {
-            header: Some(self.0.header_without_revision()),
+            header: Some(self.header_without_revision()),
             member: Some(new.to_proto()),
             members: to_proto(&members),
         }))
@@ -38,10 +50,10 @@ impl Cluster for Services {
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.auth().require_admin(&caller).await?;
+        self.auth().require_admin(&caller).await?;
         let id = MemberId(request.id);
-        let members = members::remove(&self.0, id).await?;
-        let header = Some(self.0.header_without_revision());
+        let members = members::remove(self.members(), id).await?;
+        let header = Some(self.header_without_revision());
         Ok(Response::new(MemberRemoveResponse { header, members: to_proto(&members) }))
     }
 
@@ -50,9 +62,10 @@ impl Cluster for Services {
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.auth().require_admin(&caller).await?;
-        let members = members::update(&self.0, MemberId(request.id), request.peer_urls).await?;
-        let header = Some(self.0.header_without_revision());
+        self.auth().require_admin(&caller).await?;
+        let members =
+            members::update(self.members(), MemberId(request.id), request.peer_urls).await?;
+        let header = Some(self.header_without_revision());
         Ok(Response::new(MemberUpdateResponse { header, members: to_proto(&members) }))
     }
 
@@ -62,13 +75,13 @@ impl Cluster for Services {
     ) -> Result<Response<MemberListResponse>, Status> {
         let (caller, request) = Caller::split(request);
         if request.linearizable {
-            self.0.reader().linearizable().await?;
+            self.reader().linearizable().await?;
         }
-        self.0.auth().require_user(&caller).await?;
-        let membership = self.0.shared().membership.read();
+        self.auth().require_user(&caller).await?;
+        let membership = self.shared().membership();
         let members = membership.members().map(membership::Member::to_proto).collect();
         Ok(Response::new(MemberListResponse {
-            header: Some(self.0.header_without_revision()),
+            header: Some(self.header_without_revision()),
             members,
         }))
     }
@@ -79,10 +92,10 @@ impl Cluster for Services {
     ) -> Result<Response<MemberPromoteResponse>, Status> {
         let token = token(request.metadata());
         let (caller, request) = Caller::split(request);
-        self.0.auth().require_admin(&caller).await?;
+        self.auth().require_admin(&caller).await?;
         let id = MemberId(request.id);
-        let members = members::promote(&self.0, id, token.as_ref()).await?;
-        let header = Some(self.0.header_without_revision());
+        let members = members::promote(self.members(), id, token.as_ref()).await?;
+        let header = Some(self.header_without_revision());
         Ok(Response::new(MemberPromoteResponse { header, members: to_proto(&members) }))
     }
 }

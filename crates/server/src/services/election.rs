@@ -20,14 +20,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::{
-    Services,
-    session::{
-        Contender, Session, created_at, first, first_created, get, prefix_of, put_op, range_op,
-        release, session_key,
-    },
+use super::session::{
+    Contender, Session, Sessions, created_at, first, first_created, get, prefix_of, put_op,
+    range_op, release, session_key,
 };
-use driver::handle::Handle;
 
 /// Leaders that may wait for a client that observes.
 const OBSERVED_MAX: usize = 16;
@@ -35,7 +31,7 @@ const OBSERVED_MAX: usize = 16;
 type Leaders = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
-impl Election for Services {
+impl Election for Sessions {
     type ObserveStream = Leaders;
 
     async fn campaign(
@@ -99,7 +95,7 @@ impl Election for Services {
         let (session, request) = Session::split(self, request);
         let (leaders, stream) = mpsc::channel(OBSERVED_MAX);
         let observer =
-            Observer { session, handle: self.0.clone(), prefix: prefix_of(&request.name), leaders };
+            Observer { session, ports: self.clone(), prefix: prefix_of(&request.name), leaders };
         cores::spawn(async move {
             let client_gone = observer.leaders.clone();
             tokio::select! {
@@ -149,7 +145,7 @@ async fn proclaim(
 /// Follows the leaders of a name: who leads now, each value it proclaims, and who leads after it.
 struct Observer {
     session: Session,
-    handle: Handle,
+    ports: Sessions,
     prefix: Bytes,
     leaders: mpsc::Sender<Result<LeaderResponse, Status>>,
 }
@@ -209,7 +205,7 @@ impl Observer {
     }
 
     async fn send(&self, revision: i64, kv: RawKeyValue) -> Result<(), Ended> {
-        let header = Some(self.handle.header(revision));
+        let header = Some(self.ports.header(revision));
         let leader = LeaderResponse { header, kv: Some(kv) };
         self.leaders.send(Ok(leader)).await.map_err(|_| Ended)
     }

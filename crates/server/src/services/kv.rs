@@ -1,5 +1,7 @@
 //! KV: reads from the shared store, writes through raft (`docs/spec/grpc.md`, section 4).
 
+mod range_stream;
+
 use std::{sync::Arc, time::Instant};
 
 use api::{
@@ -16,22 +18,35 @@ use mvcc::RangeQuery;
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
-use super::{Services, range_stream::RangeStream};
+use self::range_stream::RangeStream;
 use driver::{
-    auth::Caller,
+    auth::{Authenticator, Caller},
     describe,
     failure::Failure,
-    handle::Handle,
-    lists::Reservation,
+    lists::{Lists, Reservation},
+    observers::Observers,
     proposal::Proposal,
+    reader::Reader,
     slow::{self, Answered, Asked},
+    store_handle::StoreHandle,
 };
+
+driver::ports! {
+    /// Serves `KV`.
+    pub(crate) struct KvService {
+        auth: Arc<Authenticator>,
+        lists: Arc<Lists>,
+        observers: Arc<Observers>,
+        reader: Arc<Reader>,
+        store: StoreHandle,
+    }
+}
 
 /// Ranges with a limit up to this are read by the threads that serve connections.
 const INLINE_KEYS_MAX: i64 = 1000;
 
 /// The methods that are also called without tonic: their futures own the service.
-impl Services {
+impl KvService {
     /// Reads a range.
     pub(crate) async fn serve_range(
         self,
@@ -39,17 +54,17 @@ impl Services {
     ) -> Result<Response<RangeResponse>, Status> {
         let began = Instant::now();
         let (caller, request) = Caller::split(request);
-        if !request.serializable && self.0.is_learner() {
+        if !request.serializable && self.is_learner() {
             return Err(Failure::from(Error::NotSupportedForLearner).into());
         }
-        self.0.observers().metrics().ranges.inc();
+        self.observers().metrics().ranges.inc();
         validate::check_range(&request).map_err(Failure::from)?;
         slow::asks(|| Asked::Range(request.clone()));
         let span = telemetry::child("range", || telemetry::range(&request));
-        let answer = telemetry::within(span, read(&self.0, &caller, &request, began)).await;
-        let error = answer.as_ref().err().map(|failure| &*failure.message);
+        let answer = telemetry::within(span, read(&self, &caller, &request, began)).await;
+        let error = answer.as_ref().err().map(|failure| failure.message());
         slow::warn_of_apply(
-            self.0.observers().slow_apply(),
+            self.observers().slow_apply(),
             "read-only range ",
             began.elapsed(),
             error,
@@ -80,13 +95,13 @@ impl Services {
         request: Request<PutRequest>,
     ) -> Result<Response<PutResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.check_quota(quota::put_cost(&request)).await?;
+        self.store().check_quota(quota::put_cost(&request)).await?;
         validate::check_put(&request).map_err(Failure::from)?;
         let span = telemetry::child("put", || telemetry::key_only(&request.key));
-        let proposal = self.0.auth().propose_as(&caller, Proposal::Put(request));
+        let proposal = self.auth().propose_as(&caller, Proposal::Put(request));
         match telemetry::within(span, proposal).await? {
             Applied::Put(mut response) => {
-                self.0.complete(&mut response.header);
+                self.complete(&mut response.header);
                 slow::answers(|| Answered {
                     count: 0,
                     bytes: response.encoded_len(),
@@ -106,10 +121,10 @@ impl Services {
         let (caller, request) = Caller::split(request);
         validate::check_delete_range(&request).map_err(Failure::from)?;
         let span = telemetry::child("delete_range", || telemetry::deletion(&request));
-        let proposal = self.0.auth().propose_as(&caller, Proposal::DeleteRange(request));
+        let proposal = self.auth().propose_as(&caller, Proposal::DeleteRange(request));
         match telemetry::within(span, proposal).await? {
             Applied::DeleteRange(mut response) => {
-                self.0.complete(&mut response.header);
+                self.complete(&mut response.header);
                 slow::answers(|| Answered {
                     count: response.deleted,
                     bytes: response.encoded_len(),
@@ -127,23 +142,23 @@ impl Services {
         request: Request<TxnRequest>,
     ) -> Result<Response<TxnResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.check_quota(quota::txn_cost(&request)).await?;
-        validate::check_txn(&request, self.0.limits().txn_ops_max).map_err(Failure::from)?;
+        self.store().check_quota(quota::txn_cost(&request)).await?;
+        validate::check_txn(&request, self.limits().txn_ops_max).map_err(Failure::from)?;
         let read_only = txn::is_read_only(&request);
         let span = telemetry::child("txn", || telemetry::transaction(&request, read_only));
         let mut response = if read_only {
             let began = Instant::now();
             slow::asks(|| Asked::Reads(request.clone()));
             let asked = request.clone();
-            let read = telemetry::within(span, read_only_txn(&self.0, &caller, request)).await;
-            self.0.observers().metrics().observe_request(
+            let read = telemetry::within(span, read_only_txn(&self, &caller, request)).await;
+            self.observers().metrics().observe_request(
                 "ReadonlyTxn",
                 read.is_ok(),
                 began.elapsed(),
             );
-            let error = read.as_ref().err().map(|failure| &*failure.message);
+            let error = read.as_ref().err().map(|failure| failure.message());
             slow::warn_of_apply(
-                self.0.observers().slow_apply(),
+                self.observers().slow_apply(),
                 "read-only txn ",
                 began.elapsed(),
                 error,
@@ -151,13 +166,13 @@ impl Services {
             );
             read?
         } else {
-            let proposal = self.0.auth().propose_as(&caller, Proposal::Txn(request));
+            let proposal = self.auth().propose_as(&caller, Proposal::Txn(request));
             match telemetry::within(span, proposal).await? {
                 Applied::Txn(response) => response,
                 other => unreachable!("a transaction was answered by {other:?}"),
             }
         };
-        self.0.complete(&mut response.header);
+        self.complete(&mut response.header);
         slow::answers(|| Answered {
             count: 0,
             bytes: response.encoded_len(),
@@ -168,7 +183,7 @@ impl Services {
 }
 
 #[tonic::async_trait]
-impl Kv for Services {
+impl Kv for KvService {
     type RangeStreamStream = RangeStream;
 
     async fn range(
@@ -183,15 +198,15 @@ impl Kv for Services {
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeStream>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.observers().metrics().ranges.inc();
+        self.observers().metrics().ranges.inc();
         validate::check_range(&request).map_err(Failure::from)?;
         validate::check_range_stream(&request).map_err(Failure::from)?;
         let span = telemetry::child("range_streaming", || telemetry::range_stream(&request));
         if !request.serializable {
-            self.0.reader().linearizable().await?;
+            self.reader().linearizable().await?;
         }
-        let who = self.0.auth().permitted(&caller, |permit| permit.range(&request)).await?;
-        Ok(Response::new(RangeStream::new(self.0.clone(), request, who, span)))
+        let who = self.auth().permitted(&caller, |permit| permit.range(&request)).await?;
+        Ok(Response::new(RangeStream::new(self.clone(), request, who, span)))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
@@ -214,28 +229,28 @@ impl Kv for Services {
         request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.auth().require_admin(&caller).await?;
+        self.auth().require_admin(&caller).await?;
         let physical = request.physical;
         let span = telemetry::child("compact", || telemetry::compaction(&request));
         let compaction = Some(request);
         let request = InternalRaftRequest { compaction, ..Default::default() };
         // The span goes on until the store is compacted, if the client waits for that.
-        let proposal = self.0.auth().propose_as(&caller, request);
+        let proposal = self.auth().propose_as(&caller, request);
         let outcome = telemetry::within(span.clone(), proposal).await;
         // A refused one waits too: for the compaction that made it superfluous.
         let compacted = |failure: &Failure| failure.is(Error::Compacted);
         if physical && outcome.as_ref().err().is_none_or(compacted) {
-            let compacted = self.0.shared().store.compact_revision();
+            let compacted = self.shared().store().compact_revision();
             tokio::select! {
-                () = self.0.wait_compacted(compacted) => {}
-                () = self.0.progress().wait_stopping() => {
+                () = self.store().wait_compacted(compacted) => {}
+                () = self.progress().wait_stopping() => {
                     return Err(Failure::from(Error::Stopped).into());
                 }
             }
         }
         match outcome? {
             Applied::Compaction(mut response) => {
-                response.header = Some(self.0.header(0));
+                response.header = Some(self.header(0));
                 Ok(Response::new(response))
             }
             other => unreachable!("a compaction was answered by {other:?}"),
@@ -245,21 +260,21 @@ impl Kv for Services {
 
 /// Reads a range for its caller, once a linearizable one may.
 async fn read(
-    handle: &Handle,
+    ports: &KvService,
     caller: &Caller,
     request: &RangeRequest,
     began: Instant,
 ) -> Result<(RangeResponse, Option<Reservation>), Failure> {
     if !request.serializable {
-        handle.reader().linearizable().await?;
+        ports.reader().linearizable().await?;
     }
-    let who = handle.auth().permitted(caller, |permit| permit.range(request)).await?;
+    let who = ports.auth().permitted(caller, |permit| permit.range(request)).await?;
     let reading = Instant::now();
-    let answer = range(handle, request).await;
-    let requests = &handle.observers().metrics().requests;
+    let answer = range(ports, request).await;
+    let requests = &ports.observers().metrics().requests;
     requests.observe_range(answer.is_ok(), reading.elapsed());
-    handle.observers().metrics().observe_request("Range", answer.is_ok(), began.elapsed());
-    handle.auth().still_permitted(&who)?;
+    ports.observers().metrics().observe_request("Range", answer.is_ok(), began.elapsed());
+    ports.auth().still_permitted(&who)?;
     answer
 }
 
@@ -278,17 +293,17 @@ fn sizes_of_reads(answer: &TxnResponse) -> String {
 /// Reads a range at the store's present state. A read at the current revision that a compaction
 /// overtakes is taken again: to its client it happened after the compaction.
 async fn range(
-    handle: &Handle,
+    ports: &KvService,
     request: &RangeRequest,
 ) -> Result<(RangeResponse, Option<Reservation>), Failure> {
     let query = RangeQuery::from(request);
     let (answer, share) = if is_small(request) {
-        (handle.shared().store.range(&query)?, None)
+        (ports.shared().store().range(&query)?, None)
     } else {
-        Box::pin(handle.lists().range(&handle.shared().store, query)).await?
+        Box::pin(ports.lists().range(ports.shared().store(), query)).await?
     };
     let response = RangeResponse {
-        header: Some(handle.header(answer.revision)),
+        header: Some(ports.header(answer.revision)),
         kvs: answer.kvs,
         more: answer.more,
         count: answer.count,
@@ -303,20 +318,20 @@ fn is_small(request: &RangeRequest) -> bool {
 }
 
 async fn read_only_txn(
-    handle: &Handle,
+    ports: &KvService,
     caller: &Caller,
     request: TxnRequest,
 ) -> Result<TxnResponse, Failure> {
     if !txn::is_serializable(&request) {
-        handle.reader().linearizable().await?;
+        ports.reader().linearizable().await?;
     }
-    let who = handle.auth().permitted(caller, |permit| permit.txn(&request)).await?;
-    let store = handle.shared().store.clone();
+    let who = ports.auth().permitted(caller, |permit| permit.txn(&request)).await?;
+    let store = ports.shared().store().clone();
     let read = cores::blocking(move || txn::read_only(&store, &request)).await;
-    handle.auth().still_permitted(&who)?;
+    ports.auth().still_permitted(&who)?;
     let read = read.map_err(|_| Failure::from(Error::Stopped))??;
-    handle.observers().metrics().ranges.inc_by(read.responses.len() as u64);
-    handle.observers().metrics().txns.inc_by(u64::from(read.responses.len() > 1));
+    ports.observers().metrics().ranges.inc_by(read.responses.len() as u64);
+    ports.observers().metrics().txns.inc_by(u64::from(read.responses.len() > 1));
     Ok(read)
 }
 
@@ -337,10 +352,10 @@ mod tests {
     #[test]
     fn futures_of_busy_methods_are_small() {
         for (name, bytes) in [
-            ("range", bytes_of(Services::serve_range)),
-            ("put", bytes_of(Services::serve_put)),
-            ("delete", bytes_of(Services::serve_delete_range)),
-            ("txn", bytes_of(Services::serve_txn)),
+            ("range", bytes_of(KvService::serve_range)),
+            ("put", bytes_of(KvService::serve_put)),
+            ("delete", bytes_of(KvService::serve_delete_range)),
+            ("txn", bytes_of(KvService::serve_txn)),
         ] {
             assert!(bytes < 2048, "{name}: {bytes} bytes");
         }

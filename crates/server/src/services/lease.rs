@@ -23,13 +23,25 @@ use telemetry::Span;
 use tokio::time::{Sleep, sleep};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::Services;
 use driver::{
-    auth::Caller,
+    auth::{Authenticator, Caller},
     failure::Failure,
-    handle::Handle,
-    leases::{self, Queue, Renewed},
+    leases::{self, Leases, Queue, Renewed},
+    observers::Observers,
+    proposal::Proposer,
+    store_handle::StoreHandle,
 };
+
+driver::ports! {
+    /// Serves `Lease`.
+    pub(crate) struct LeaseService {
+        auth: Arc<Authenticator>,
+        leases: Leases,
+        observers: Arc<Observers>,
+        proposer: Arc<Proposer>,
+        store: StoreHandle,
+    }
+}
 
 /// Pause between two looks at leases whose end is on its way.
 const UNDECIDED_PAUSE: Duration = Duration::from_millis(200);
@@ -42,7 +54,7 @@ type Renewal = Result<(ResponseHeader, Vec<Renewed>), Failure>;
 ///
 /// A lease whose end is on its way holds up no other: its answer comes when that is decided.
 pub(crate) struct KeepAlives {
-    handle: Handle,
+    ports: LeaseService,
     caller: Arc<Caller>,
     span: Option<Span>,
     requests: Streaming<LeaseKeepAliveRequest>,
@@ -67,7 +79,7 @@ impl KeepAlives {
             Poll::Ready(Some(Ok(request))) => self.queue.push(LeaseId(request.id)),
             Poll::Ready(None) => self.end = Some(Ok(())),
             Poll::Ready(Some(Err(status))) => {
-                let failures = &self.handle.observers().metrics().requests.stream_failures;
+                let failures = &self.ports.observers().metrics().requests.stream_failures;
                 failures.with_label_values(&["receive", "lease-keepalive"]).inc();
                 self.end = Some(Err(status));
             }
@@ -90,13 +102,13 @@ impl KeepAlives {
         }
         // With a span each renewal has one of its own.
         if self.span.is_none() {
-            let header = self.handle.header(0);
-            if let Some(renewed) = leases::renew_at_once(&self.handle, &ids) {
+            let header = self.ports.header(0);
+            if let Some(renewed) = leases::renew_at_once(self.ports.leases(), &ids) {
                 self.queue.settle(header, &renewed);
                 return true;
             }
         }
-        let renewal = keep_alive(self.handle.clone(), self.caller.clone(), ids);
+        let renewal = keep_alive(self.ports.clone(), self.caller.clone(), ids);
         self.renewing = Some(Box::pin(telemetry::within(self.span.clone(), renewal)));
         true
     }
@@ -133,7 +145,7 @@ impl Stream for KeepAlives {
             if !this.queue.has_waiting() {
                 this.take_request(cx);
             }
-            if this.handle.progress().stopping() {
+            if this.ports.progress().stopping() {
                 this.ended = true;
             } else if !this.begin(cx) {
                 if this.queue.has_undecided() || this.end.is_none() {
@@ -149,7 +161,7 @@ impl Stream for KeepAlives {
 }
 
 #[tonic::async_trait]
-impl Lease for Services {
+impl Lease for LeaseService {
     type LeaseKeepAliveStream = KeepAlives;
 
     async fn lease_grant(
@@ -157,18 +169,18 @@ impl Lease for Services {
         request: Request<LeaseGrantRequest>,
     ) -> Result<Response<LeaseGrantResponse>, Status> {
         let (caller, mut request) = Caller::split(request);
-        self.0.check_quota(LEASE_COST).await?;
+        self.store().check_quota(LEASE_COST).await?;
         while request.id == 0 {
             // A positive id: the sign bit is cleared.
-            request.id = (self.0.proposer().next_id() & (u64::MAX >> 1)) as i64;
+            request.id = (self.proposer().next_id() & (u64::MAX >> 1)) as i64;
         }
         let span = telemetry::child("lease_grant", || telemetry::grant(&request));
-        self.0.auth().require_user(&caller).await?;
+        self.auth().require_user(&caller).await?;
         let lease_grant = Some(request);
         let request = InternalRaftRequest { lease_grant, ..Default::default() };
-        match telemetry::within(span, self.0.auth().propose_as(&caller, request)).await? {
+        match telemetry::within(span, self.auth().propose_as(&caller, request)).await? {
             Applied::LeaseGrant(mut response) => {
-                self.0.complete(&mut response.header);
+                self.complete(&mut response.header);
                 Ok(Response::new(response))
             }
             other => unreachable!("a grant was answered by {other:?}"),
@@ -181,12 +193,12 @@ impl Lease for Services {
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
         let (caller, request) = Caller::split(request);
         let span = telemetry::child("lease_revoke", || telemetry::id_only(request.id));
-        self.0.auth().require_user(&caller).await?;
+        self.auth().require_user(&caller).await?;
         let lease_revoke = Some(request);
         let request = InternalRaftRequest { lease_revoke, ..Default::default() };
-        match telemetry::within(span, self.0.auth().propose_as(&caller, request)).await? {
+        match telemetry::within(span, self.auth().propose_as(&caller, request)).await? {
             Applied::LeaseRevoke(mut response) => {
-                self.0.complete(&mut response.header);
+                self.complete(&mut response.header);
                 Ok(Response::new(response))
             }
             other => unreachable!("a revoke was answered by {other:?}"),
@@ -198,10 +210,10 @@ impl Lease for Services {
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<KeepAlives>, Status> {
         let (caller, requests) = Caller::split(request);
-        let handle = self.0.clone();
-        let stopping = Box::pin(async move { handle.progress().wait_stopping().await });
+        let ports = self.clone();
+        let stopping = Box::pin(async move { ports.progress().wait_stopping().await });
         Ok(Response::new(KeepAlives {
-            handle: self.0.clone(),
+            ports: self.clone(),
             caller: Arc::new(caller),
             span: telemetry::current(),
             requests,
@@ -219,10 +231,10 @@ impl Lease for Services {
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        let seen = self.0.auth().may_see_lease(&caller, &request).await?;
-        let mut response = leases::time_to_live(&self.0, request).await?;
-        self.0.auth().still_seen(seen)?;
-        response.header = Some(self.0.header(0));
+        let seen = self.auth().may_see_lease(&caller, &request).await?;
+        let mut response = leases::time_to_live(self.leases(), request).await?;
+        self.auth().still_seen(seen)?;
+        response.header = Some(self.header(0));
         Ok(Response::new(response))
     }
 
@@ -231,19 +243,19 @@ impl Lease for Services {
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let (caller, _) = Caller::split(request);
-        let ids = self.0.shared().lessor.lock().leases();
-        self.0.auth().may_list_leases(&caller, &ids).await?;
+        let ids = self.shared().lessor().lock().leases();
+        self.auth().may_list_leases(&caller, &ids).await?;
         let leases = ids.into_iter().map(|id| LeaseStatus { id: id.0 }).collect();
-        Ok(Response::new(LeaseLeasesResponse { header: Some(self.0.header(0)), leases }))
+        Ok(Response::new(LeaseLeasesResponse { header: Some(self.header(0)), leases }))
     }
 }
 
 /// Renews leases, some of the first ones at least. The header is taken before the renewals, as in etcd.
-async fn keep_alive(handle: Handle, caller: Arc<Caller>, ids: Vec<LeaseId>) -> Renewal {
-    let header = handle.header(0);
+async fn keep_alive(ports: LeaseService, caller: Arc<Caller>, ids: Vec<LeaseId>) -> Renewal {
+    let header = ports.header(0);
     let begin = |id: &LeaseId| telemetry::child("lease_renew", || telemetry::id_only(id.0));
     let _spans: Vec<Span> = ids.iter().map_while(begin).collect();
-    let who = handle.auth().identify(&caller).await?;
-    let permit = |id| handle.auth().may_renew(who.as_ref(), id);
-    Ok((header, leases::renew(&handle, &ids, permit).await?))
+    let who = ports.auth().identify(&caller).await?;
+    let permit = |id| ports.auth().may_renew(who.as_ref(), id);
+    Ok((header, leases::renew(ports.leases(), &ids, permit).await?))
 }

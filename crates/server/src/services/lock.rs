@@ -7,16 +7,13 @@ use api::{
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
-use super::{
-    Services,
-    session::{
-        Contender, Session, created_at, first, first_created, get, prefix_of, put_op, range_op,
-        session_key,
-    },
+use super::session::{
+    Contender, Session, Sessions, created_at, first, first_created, get, prefix_of, put_op,
+    range_op, session_key,
 };
 
 #[tonic::async_trait]
-impl Lock for Services {
+impl Lock for Sessions {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let (session, request) = Session::split(self, request);
         let lease = session.lease(request.lease).await?;

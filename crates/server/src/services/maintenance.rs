@@ -2,6 +2,7 @@
 
 use std::{
     pin::Pin,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -22,10 +23,28 @@ use futures_core::Stream;
 use membership::Downgrade;
 use tonic::{Request, Response, Status};
 
-use super::Services;
-use driver::{auth::Caller, failure::Failure, handle::Handle, room, threads::storage_loop};
+use driver::{
+    auth::{Authenticator, Caller},
+    failure::Failure,
+    observers::Observers,
+    proposal::Proposer,
+    room,
+    store_handle::StoreHandle,
+    threads::storage_loop,
+};
 
 use crate::cluster_version::{self, downgrade};
+
+driver::ports! {
+    /// Serves `Maintenance`.
+    pub(crate) struct MaintenanceService {
+        auth: Arc<Authenticator>,
+        downgrades: downgrade::Downgrades,
+        observers: Arc<Observers>,
+        proposer: Arc<Proposer>,
+        store: StoreHandle,
+    }
+}
 
 /// Transfers of leadership and defragmentations have no time limit but their client's.
 const UNTIL_THE_CLIENT_LEAVES: Duration = Duration::from_secs(u32::MAX as u64);
@@ -33,7 +52,7 @@ const UNTIL_THE_CLIENT_LEAVES: Duration = Duration::from_secs(u32::MAX as u64);
 type Snapshots = Pin<Box<dyn Stream<Item = Result<SnapshotResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
-impl Maintenance for Services {
+impl Maintenance for MaintenanceService {
     type SnapshotStream = Snapshots;
 
     async fn alarm(
@@ -42,8 +61,8 @@ impl Maintenance for Services {
     ) -> Result<Response<AlarmResponse>, Status> {
         let (caller, request) = Caller::split(request);
         match AlarmAction::try_from(request.action) {
-            Ok(AlarmAction::Get) => self.0.auth().require_user(&caller).await?,
-            _ => self.0.auth().require_admin(&caller).await?,
+            Ok(AlarmAction::Get) => self.auth().require_user(&caller).await?,
+            _ => self.auth().require_admin(&caller).await?,
         }
         if AlarmAction::try_from(request.action).is_err() {
             // Real etcd crashes here; nothing of it reaches raft.
@@ -52,9 +71,9 @@ impl Maintenance for Services {
         }
         let alarm = Some(request);
         let request = InternalRaftRequest { alarm, ..Default::default() };
-        match self.0.auth().propose_as(&caller, request).await? {
+        match self.auth().propose_as(&caller, request).await? {
             Applied::Alarm(mut response) => {
-                self.0.complete(&mut response.header);
+                self.complete(&mut response.header);
                 Ok(Response::new(response))
             }
             other => unreachable!("an alarm request was answered by {other:?}"),
@@ -65,9 +84,9 @@ impl Maintenance for Services {
         &self,
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusResponse>, Status> {
-        self.0.auth().require_user(&Caller::split(request).0).await?;
+        self.auth().require_user(&Caller::split(request).0).await?;
         // A view of the store waits for a disk that hangs, which the thread of connections must not.
-        let handle = self.0.clone();
+        let handle = self.store().clone();
         Ok(Response::new(blocking(move || Ok(status(&handle))).await?))
     }
 
@@ -78,23 +97,23 @@ impl Maintenance for Services {
         request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
         let deadline = front::grpc::deadline(&request.metadata().clone().into_headers());
-        self.0.auth().require_admin(&Caller::split(request).0).await?;
+        self.auth().require_admin(&Caller::split(request).0).await?;
         let patience = deadline.map_or(UNTIL_THE_CLIENT_LEAVES, |deadline| deadline / 5 * 4);
-        room::defrag::request(&self.0, patience).await?;
-        Ok(Response::new(DefragmentResponse { header: Some(self.0.header(0)) }))
+        room::defrag::request(self.store(), patience).await?;
+        Ok(Response::new(DefragmentResponse { header: Some(self.header(0)) }))
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        self.0.auth().require_admin(&Caller::split(request).0).await?;
-        let handle = self.0.clone();
+        self.auth().require_admin(&Caller::split(request).0).await?;
+        let handle = self.store().clone();
         let began = Instant::now();
         let hash = blocking(move || {
             storage_loop::flush(&handle);
             Ok(storage::hash_all(&*handle.backend().read()?)?)
         })
         .await?;
-        self.0.observers().metrics().store.hash.observe(began.elapsed().as_secs_f64());
-        Ok(Response::new(HashResponse { header: Some(self.0.header(0)), hash }))
+        self.observers().metrics().store.hash.observe(began.elapsed().as_secs_f64());
+        Ok(Response::new(HashResponse { header: Some(self.header(0)), hash }))
     }
 
     async fn hash_kv(
@@ -102,13 +121,13 @@ impl Maintenance for Services {
         request: Request<HashKvRequest>,
     ) -> Result<Response<HashKvResponse>, Status> {
         let (caller, HashKvRequest { revision }) = Caller::split(request);
-        self.0.auth().require_admin(&caller).await?;
-        let handle = self.0.clone();
+        self.auth().require_admin(&caller).await?;
+        let handle = self.store().clone();
         let began = Instant::now();
-        let hash = blocking(move || Ok(handle.shared().store.hash_kv(revision)?)).await?;
-        self.0.observers().metrics().store.hash_rev.observe(began.elapsed().as_secs_f64());
+        let hash = blocking(move || Ok(handle.shared().store().hash_kv(revision)?)).await?;
+        self.observers().metrics().store.hash_rev.observe(began.elapsed().as_secs_f64());
         Ok(Response::new(HashKvResponse {
-            header: Some(self.0.header(0)),
+            header: Some(self.header(0)),
             hash: hash.hash,
             compact_revision: hash.compact_revision,
             hash_revision: hash.revision,
@@ -121,8 +140,8 @@ impl Maintenance for Services {
     ) -> Result<Response<Snapshots>, Status> {
         // What `etcdutl rebuild` asks for: a member cannot do without them.
         let with_v2 = request.metadata().contains_key("oxetcd-v2-keys");
-        self.0.auth().require_admin(&Caller::split(request).0).await?;
-        let messages = super::snapshot::stream(&self.0, with_v2).await;
+        self.auth().require_admin(&Caller::split(request).0).await?;
+        let messages = super::snapshot::stream(self.store(), with_v2).await;
         Ok(Response::new(Box::pin(messages)))
     }
 
@@ -131,23 +150,21 @@ impl Maintenance for Services {
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.auth().require_admin(&caller).await?;
+        self.auth().require_admin(&caller).await?;
         let target = MemberId(request.target_id);
-        if self.0.progress().leader() != self.0.member() {
+        if self.progress().leader() != self.member() {
             return Err(Failure::from(Error::NotLeader).into());
         }
         let known = self
-            .0
             .shared()
-            .membership
-            .read()
+            .membership()
             .members()
             .any(|member| member.id == target && !member.is_learner);
         if !known {
             return Err(Failure::from(Error::BadLeaderTransferee).into());
         }
-        self.0.proposer().transfer_leader(target, UNTIL_THE_CLIENT_LEAVES).await?;
-        Ok(Response::new(MoveLeaderResponse { header: Some(self.0.header(0)) }))
+        self.proposer().transfer_leader(target, UNTIL_THE_CLIENT_LEAVES).await?;
+        Ok(Response::new(MoveLeaderResponse { header: Some(self.header(0)) }))
     }
 
     async fn downgrade(
@@ -155,8 +172,8 @@ impl Maintenance for Services {
         request: Request<DowngradeRequest>,
     ) -> Result<Response<DowngradeResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.auth().require_admin(&caller).await?;
-        let answer = downgrade::downgrade(&self.0, request).await?;
+        self.auth().require_admin(&caller).await?;
+        let answer = downgrade::downgrade(self.downgrades(), request).await?;
         Ok(Response::new(answer))
     }
 }
@@ -168,14 +185,14 @@ pub(super) async fn blocking<T: Send + 'static>(
     cores::blocking(work).await.unwrap_or_else(|_| Err(Error::Stopped.into()))
 }
 
-pub(super) fn status(handle: &Handle) -> StatusResponse {
+pub(super) fn status(handle: &StoreHandle) -> StatusResponse {
     let (_, in_use) = handle.progress().db_size();
     let leader = handle.progress().leader();
     let mut errors = Vec::new();
     if leader == MemberId(0) {
         errors.push(Error::NoLeader.message().to_owned());
     }
-    errors.extend(handle.shared().alarms.read().texts());
+    errors.extend(handle.shared().alarms().texts());
     errors.extend(room::keeper::trouble(handle));
     let hanging: Vec<String> = room::stalls::troubles(handle).collect();
     let stored =
@@ -183,12 +200,12 @@ pub(super) fn status(handle: &Handle) -> StatusResponse {
     errors.extend(hanging);
     // The rest is what an operator of a damaged member needs to see.
     let storage_version = stored.unwrap_or_else(|failure| {
-        errors.push(failure.message.into_owned());
+        errors.push(failure.message().to_owned());
         None
     });
     let storage_version = storage_version.map(|version| version.to_string()).unwrap_or_default();
     let downgrade_info = {
-        let membership = handle.shared().membership.read();
+        let membership = handle.shared().membership();
         let Downgrade { enabled, target_version } = membership.downgrade().clone();
         DowngradeInfo { enabled, target_version }
     };

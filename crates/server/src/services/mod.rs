@@ -1,4 +1,4 @@
-//! The gRPC services, one file each: validate, call the handle, fill the header.
+//! The gRPC services, one file each: validate, call its ports, fill the header.
 
 mod auth;
 mod backup;
@@ -10,15 +10,17 @@ mod lease;
 mod lock;
 mod maintenance;
 mod operations;
-mod range_stream;
 mod session;
 mod snapshot;
 mod watch;
 
-use driver::handle::Handle;
-
+pub(crate) use auth::AuthService;
+pub(crate) use backup::BackupService;
+pub(crate) use cluster::ClusterService;
 pub(crate) use health::Health;
-
-/// The implementation behind every service: a handle of the member.
-#[derive(Clone)]
-pub(crate) struct Services(pub(crate) Handle);
+pub(crate) use kv::KvService;
+pub(crate) use lease::LeaseService;
+pub(crate) use maintenance::MaintenanceService;
+pub(crate) use operations::OperationsService;
+pub(crate) use session::Sessions;
+pub(crate) use watch::WatchService;

@@ -1,7 +1,10 @@
 //! Operations: everything that `etcdctl doctor` asks of a member, and the settings of the autopilot. Not
 //! a service of etcd.
 
-use std::time::Duration;
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use api::{
     etcdserverpb::{AlarmRequest, InternalRaftRequest},
@@ -10,35 +13,54 @@ use api::{
         operations_server::Operations,
     },
 };
-use driver::{auth::Caller, clock::unix_ms};
+use driver::{
+    auth::{Authenticator, Caller},
+    backup::view,
+    clock::unix_ms,
+    oversight::Oversight,
+    store_handle::StoreHandle,
+};
 use tonic::{Request, Response, Status};
 
-use super::{Services, maintenance};
+use super::maintenance;
+
+driver::ports! {
+    /// Serves `Operations`.
+    pub(crate) struct OperationsService {
+        auth: Arc<Authenticator>,
+        backup: Arc<OnceLock<view::Backup>>,
+        oversight: Arc<Oversight>,
+        store: StoreHandle,
+    }
+}
 
 #[tonic::async_trait]
-impl Operations for Services {
+impl Operations for OperationsService {
     async fn inspect(
         &self,
         request: Request<InspectRequest>,
     ) -> Result<Response<InspectResponse>, Status> {
-        let (handle, caller) = (&self.0, Caller::split(request).0);
-        handle.auth().require_user(&caller).await?;
-        let is_admin = handle.auth().require_admin(&caller).await.is_ok();
-        let reader = handle.clone();
-        let status = maintenance::blocking(move || Ok(maintenance::status(&reader))).await?;
-        let findings = handle.oversight().findings();
-        let members = handle.shared().membership.read().clone();
+        let caller = Caller::split(request).0;
+        self.auth().require_user(&caller).await?;
+        let is_admin = self.auth().require_admin(&caller).await.is_ok();
+        let store = self.store().clone();
+        let status = maintenance::blocking(move || Ok(maintenance::status(&store))).await?;
+        let findings = self.oversight().findings();
+        let members = self.shared().membership().clone();
         Ok(Response::new(InspectResponse {
             status: Some(status),
             members: members.members().map(membership::Member::to_proto).collect(),
-            replication: if handle.leads() { findings.replication } else { Vec::new() },
-            autopilot: Some(handle.oversight().policy(&members).to_proto()),
+            replication: if self.leads() { findings.replication } else { Vec::new() },
+            autopilot: Some(self.oversight().policy(&members).to_proto()),
             certificates: if is_admin { findings.certificates } else { Vec::new() },
-            damage: handle.damaged().reason().unwrap_or_default(),
-            room_bytes: Some(handle.progress().db_room()),
+            damage: self.store().damaged().reason().unwrap_or_default(),
+            room_bytes: Some(self.progress().db_room()),
             sync_ms: findings.sync_ms,
             unix_ms: unix_ms(),
-            backup_failures: handle.backup().map_or(0, |backup| backup.status().failures_in_a_row),
+            backup_failures: self
+                .backup()
+                .get()
+                .map_or(0, |backup| backup.status().failures_in_a_row),
         }))
     }
 
@@ -47,7 +69,7 @@ impl Operations for Services {
         request: Request<SetAutopilotRequest>,
     ) -> Result<Response<SetAutopilotResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.0.auth().require_admin(&caller).await?;
+        self.auth().require_admin(&caller).await?;
         let set = request.settings.clone().unwrap_or_default();
         for (name, ms) in [("dead-after", set.dead_after_ms), ("start-within", set.start_within_ms)]
         {
@@ -61,8 +83,8 @@ impl Operations for Services {
         // a listing of alarms, which changes nothing.
         let (alarm, set_autopilot) = (Some(AlarmRequest::default()), Some(request));
         let request = InternalRaftRequest { alarm, set_autopilot, ..Default::default() };
-        self.0.auth().propose_as(&caller, request).await?;
-        let policy = self.0.oversight().policy(&self.0.shared().membership.read());
+        self.auth().propose_as(&caller, request).await?;
+        let policy = self.oversight().policy(&self.shared().membership());
         tracing::info!(
             enabled = policy.enabled,
             "dead-after-ms" = policy.dead_after_ms,
@@ -70,7 +92,7 @@ impl Operations for Services {
             "permanent-learners" = policy.permanent_learners,
             "changed the settings of the autopilot"
         );
-        let (header, settings) = (Some(self.0.header(0)), Some(policy.to_proto()));
+        let (header, settings) = (Some(self.header(0)), Some(policy.to_proto()));
         Ok(Response::new(SetAutopilotResponse { header, settings }))
     }
 }

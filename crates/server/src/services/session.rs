@@ -29,15 +29,25 @@ use watch::{
     watcher::{Start, WatcherSpec},
 };
 
-use super::{Services, watch::next_stream};
+use super::{KvService, LeaseService, watch::next_stream};
 use driver::{
-    auth::Caller,
-    handle::Handle,
+    auth::{Authenticator, Caller},
+    inbox::Inbox,
     threads::{
         WatchCommand,
         outlet::{Item, Outlet},
     },
 };
+
+driver::ports! {
+    /// Serves `Lock` and `Election`.
+    pub(crate) struct Sessions {
+        auth: Arc<Authenticator>,
+        kv: KvService,
+        lease: LeaseService,
+        watch: Arc<Inbox<WatchCommand>>,
+    }
+}
 
 /// The life of a session's lease when the client brings none.
 const LEASE_TTL_S: i64 = 60;
@@ -45,14 +55,14 @@ const LEASE_TTL_S: i64 = 60;
 /// One request of a client, with what it says of the client.
 #[derive(Clone)]
 pub(super) struct Session {
-    services: Services,
+    services: Sessions,
     metadata: MetadataMap,
     extensions: Extensions,
 }
 
 impl Session {
     /// The session of a request, and what it asks.
-    pub(super) fn split<T>(services: &Services, request: Request<T>) -> (Session, T) {
+    pub(super) fn split<T>(services: &Sessions, request: Request<T>) -> (Session, T) {
         let (metadata, extensions, message) = request.into_parts();
         (Session { services: services.clone(), metadata, extensions }, message)
     }
@@ -67,23 +77,23 @@ impl Session {
             return Ok(given);
         }
         let grant = self.request(LeaseGrantRequest { ttl: LEASE_TTL_S, id: 0 });
-        Ok(self.services.lease_grant(grant).await.map_err(inner)?.into_inner().id)
+        Ok(self.services.lease().lease_grant(grant).await.map_err(inner)?.into_inner().id)
     }
 
     /// Runs a transaction.
     pub(super) async fn txn(&self, txn: TxnRequest) -> Result<TxnResponse, Status> {
-        Ok(self.services.txn(self.request(txn)).await.map_err(inner)?.into_inner())
+        Ok(self.services.kv().txn(self.request(txn)).await.map_err(inner)?.into_inner())
     }
 
     /// Reads keys.
     pub(super) async fn range(&self, range: RangeRequest) -> Result<RangeResponse, Status> {
-        Ok(self.services.range(self.request(range)).await.map_err(inner)?.into_inner())
+        Ok(self.services.kv().range(self.request(range)).await.map_err(inner)?.into_inner())
     }
 
     /// Deletes a key; returns the header.
     pub(super) async fn delete(&self, key: Bytes) -> Result<Option<ResponseHeader>, Status> {
         let delete = DeleteRangeRequest { key, ..Default::default() };
-        let deleted = self.services.delete_range(self.request(delete)).await.map_err(inner)?;
+        let deleted = self.services.kv().delete_range(self.request(delete)).await.map_err(inner)?;
         Ok(deleted.into_inner().header)
     }
 
@@ -115,11 +125,10 @@ impl Session {
         let caller = Caller::new(&self.metadata, &self.extensions);
         let judged = self
             .services
-            .0
             .auth()
             .permitted(&caller, |permit| permit.auth.check_read(permit.who, &range));
         judged.await.map_err(|failure| inner(failure.into()))?;
-        Ok(LocalWatch::new(&self.services.0, range, from))
+        Ok(LocalWatch::new(&self.services, range, from))
     }
 }
 
@@ -234,17 +243,17 @@ impl Drop for Contender {
 
 /// A watcher of the server's own, on a stream of its own.
 pub(super) struct LocalWatch {
-    handle: Handle,
+    ports: Sessions,
     stream: StreamId,
     outlet: Arc<Outlet>,
     items: mpsc::Receiver<Item>,
 }
 
 impl LocalWatch {
-    fn new(handle: &Handle, range: KeyRange, from: i64) -> LocalWatch {
+    fn new(ports: &Sessions, range: KeyRange, from: i64) -> LocalWatch {
         let stream = next_stream();
-        let (outlet, items) = Outlet::new(handle.limits().watch_stream_max);
-        handle.watch().push_always(WatchCommand::Open(stream, outlet.clone()));
+        let (outlet, items) = Outlet::new(ports.limits().watch_stream_max);
+        ports.watch().push_always(WatchCommand::Open(stream, outlet.clone()));
         let spec = WatcherSpec {
             range,
             start: Start::At(from),
@@ -255,8 +264,8 @@ impl LocalWatch {
             fragment: false,
         };
         let key = WatcherKey { stream, watch_id: 0 };
-        handle.watch().push_always(WatchCommand::Create(key, Box::new(spec)));
-        LocalWatch { handle: handle.clone(), stream, outlet, items }
+        ports.watch().push_always(WatchCommand::Create(key, Box::new(spec)));
+        LocalWatch { ports: ports.clone(), stream, outlet, items }
     }
 
     /// The next events, with the revision of their header.
@@ -265,10 +274,10 @@ impl LocalWatch {
         loop {
             let item = tokio::select! {
                 item = self.items.recv() => item.ok_or_else(lost)?,
-                () = self.handle.progress().wait_stopping() => return Err(lost()),
+                () = self.ports.progress().wait_stopping() => return Err(lost()),
             };
             if self.outlet.taken(&item, self.items.len()) {
-                self.handle.watch().push_always(WatchCommand::Room(self.stream));
+                self.ports.watch().push_always(WatchCommand::Room(self.stream));
             }
             match item {
                 Item::Delivery(Delivery::Events { header_revision, events, .. }) => {
@@ -288,7 +297,7 @@ impl LocalWatch {
 
 impl Drop for LocalWatch {
     fn drop(&mut self) {
-        self.handle.watch().push_always(WatchCommand::Close(self.stream));
+        self.ports.watch().push_always(WatchCommand::Close(self.stream));
     }
 }
 

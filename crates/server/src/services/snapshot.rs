@@ -25,7 +25,7 @@ use tokio::sync::mpsc::{self, error::SendTimeoutError};
 use tokio_stream::{Stream, wrappers::ReceiverStream};
 use tonic::Status;
 
-use driver::{handle::Handle, room, threads::storage_loop};
+use driver::{room, store_handle::StoreHandle, threads::storage_loop};
 
 /// Messages that are made and not yet taken by the connection.
 const QUEUED_MAX: usize = 8;
@@ -47,7 +47,7 @@ type Message = Result<SnapshotResponse, Status>;
 
 /// Begins a snapshot of everything applied by now, `with_v2` for the v2 keys too. It waits while too
 /// many are under way.
-pub(crate) async fn stream(handle: &Handle, with_v2: bool) -> Messages {
+pub(crate) async fn stream(handle: &StoreHandle, with_v2: bool) -> Messages {
     // From now on, so that the connection has moved when the first piece is there.
     let long = LongAnswer::begin();
     let permit = handle.snapshots().clone().acquire_owned().await;
@@ -96,7 +96,7 @@ impl Stream for Messages {
 }
 
 /// Sends everything, or as much as the client takes.
-fn send(handle: &Handle, sender: &mpsc::Sender<Message>, last_word: &LastWord, with_v2: bool) {
+fn send(handle: &StoreHandle, sender: &mpsc::Sender<Message>, last_word: &LastWord, with_v2: bool) {
     let began = Instant::now();
     storage_loop::flush(handle);
     // From here on it holds no lock: the view is its own.
@@ -153,7 +153,7 @@ impl Watch {
 
 /// Returns the size of the file.
 fn send_view(
-    handle: &Handle,
+    handle: &StoreHandle,
     sender: &mpsc::Sender<Message>,
     last_word: &LastWord,
     with_v2: bool,

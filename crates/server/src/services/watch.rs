@@ -31,16 +31,25 @@ use watch::{
 };
 
 use self::rights::Rights;
-use super::Services;
 use driver::{
-    auth::Caller,
+    auth::{Authenticator, Caller},
     failure::Failure,
-    handle::Handle,
+    inbox::Inbox,
+    observers::Observers,
     threads::{
         WatchCommand,
         outlet::{Item, Outlet},
     },
 };
+
+driver::ports! {
+    /// Serves `Watch`.
+    pub(crate) struct WatchService {
+        auth: Arc<Authenticator>,
+        observers: Arc<Observers>,
+        watch: Arc<Inbox<WatchCommand>>,
+    }
+}
 
 /// Numbers streams; the numbers never leave the process.
 static NEXT_STREAM: AtomicU64 = AtomicU64::new(1);
@@ -51,7 +60,7 @@ pub(super) fn next_stream() -> StreamId {
 }
 
 #[tonic::async_trait]
-impl Watch for Services {
+impl Watch for WatchService {
     type WatchStream = Responses;
 
     async fn watch(
@@ -59,15 +68,15 @@ impl Watch for Services {
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<Responses>, Status> {
         let stream = next_stream();
-        let (outlet, items) = Outlet::new(self.0.limits().watch_stream_max);
+        let (outlet, items) = Outlet::new(self.limits().watch_stream_max);
         let (end, ended) = oneshot::channel();
-        self.0.watch().push_always(WatchCommand::Open(stream, outlet.clone()));
+        self.watch().push_always(WatchCommand::Open(stream, outlet.clone()));
         let (caller, requests) = Caller::split(request);
         let input = Input { caller, requests };
-        let work = serve(self.0.clone(), stream, input, outlet.clone(), end);
+        let work = serve(self.clone(), stream, input, outlet.clone(), end);
         cores::spawn(telemetry::within(telemetry::current(), work));
         Ok(Response::new(Responses {
-            handle: self.0.clone(),
+            ports: self.clone(),
             stream,
             outlet,
             items,
@@ -85,16 +94,16 @@ struct Input {
 
 /// Serves a stream until the client is gone or the member stops.
 async fn serve(
-    handle: Handle,
+    ports: WatchService,
     stream: StreamId,
     input: Input,
     outlet: Arc<Outlet>,
     end: oneshot::Sender<Status>,
 ) {
     let status = tokio::select! {
-        status = serve_requests(&handle, stream, input, &outlet) => status,
+        status = serve_requests(&ports, stream, input, &outlet) => status,
         () = outlet.closed() => return,
-        () = handle.progress().wait_stopping() => Failure::from(Error::Stopped).into(),
+        () = ports.progress().wait_stopping() => Failure::from(Error::Stopped).into(),
     };
     let _gone = end.send(status);
 }
@@ -102,7 +111,7 @@ async fn serve(
 /// Reads requests until one is broken. A client that only ends its side of the stream keeps its
 /// watchers: this then never returns.
 async fn serve_requests(
-    handle: &Handle,
+    ports: &WatchService,
     stream: StreamId,
     input: Input,
     outlet: &Outlet,
@@ -110,17 +119,17 @@ async fn serve_requests(
     let Input { caller, mut requests } = input;
     let mut state = StreamState::new();
     let mut spans = Spans::default();
-    let mut rights = Rights::new(handle);
+    let mut rights = Rights::new(ports);
     loop {
         let message = tokio::select! {
             message = requests.message() => message,
-            lost = rights.lost(handle) => {
-                let revision = handle.shared().store.revision();
+            lost = rights.lost(ports) => {
+                let revision = ports.shared().store().revision();
                 for (watch_id, refusal) in lost {
                     for action in state.forbid(watch_id, revision, refusal) {
                         spans.follow(&action, &None);
                         rights.follow(&action, "");
-                        execute(handle, stream, action, outlet).await;
+                        execute(ports, stream, action, outlet).await;
                     }
                 }
                 continue;
@@ -132,27 +141,27 @@ async fn serve_requests(
                 // The stream's credentials are judged at each watcher that it creates.
                 let creates = matches!(request.request_union, Some(RequestUnion::CreateRequest(_)));
                 let who = match creates {
-                    true => handle.auth().identify(&caller).await,
+                    true => ports.auth().identify(&caller).await,
                     false => Ok(None),
                 };
                 let known_as =
                     who.as_ref().ok().and_then(|who| who.as_ref()).map(|who| who.user.clone());
                 let user = known_as.unwrap_or_default();
-                let revision = handle.shared().store.revision();
+                let revision = ports.shared().store().revision();
                 let permit = |range: &KeyRange| {
                     let who = who.map_err(known)?.unwrap_or_default();
-                    let judged = handle.shared().auth.read().check_read(&who, range);
+                    let judged = ports.shared().auth().check_read(&who, range);
                     judged.map_err(|refusal| known(refusal.into()))
                 };
                 for action in state.handle(request, revision, permit) {
                     spans.follow(&action, &span);
                     rights.follow(&action, &user);
-                    execute(handle, stream, action, outlet).await;
+                    execute(ports, stream, action, outlet).await;
                 }
             }
             Ok(None) => std::future::pending().await,
             Err(status) => {
-                let failures = &handle.observers().metrics().requests.stream_failures;
+                let failures = &ports.observers().metrics().requests.stream_failures;
                 failures.with_label_values(&["receive", "watch"]).inc();
                 return status;
             }
@@ -192,7 +201,7 @@ fn known(failure: Failure) -> Error {
 }
 
 /// Carries out one step, to its end.
-async fn execute(handle: &Handle, stream: StreamId, action: Action, outlet: &Outlet) {
+async fn execute(ports: &WatchService, stream: StreamId, action: Action, outlet: &Outlet) {
     let (done, wait) = oneshot::channel();
     match action {
         Action::Reply(response) => {
@@ -201,14 +210,14 @@ async fn execute(handle: &Handle, stream: StreamId, action: Action, outlet: &Out
         }
         Action::Create { watch_id, spec } => {
             let key = WatcherKey { stream, watch_id };
-            handle.watch().push_always(WatchCommand::Create(key, Box::new(spec)));
+            ports.watch().push_always(WatchCommand::Create(key, Box::new(spec)));
             return;
         }
         Action::Cancel { watch_id } => {
             let key = WatcherKey { stream, watch_id };
-            handle.watch().push_always(WatchCommand::Cancel(key, done));
+            ports.watch().push_always(WatchCommand::Cancel(key, done));
         }
-        Action::Progress => handle.watch().push_always(WatchCommand::Progress(stream, done)),
+        Action::Progress => ports.watch().push_always(WatchCommand::Progress(stream, done)),
     }
     let _stopped = wait.await;
 }
@@ -216,7 +225,7 @@ async fn execute(handle: &Handle, stream: StreamId, action: Action, outlet: &Out
 /// The client's side of a stream. Replies and deliveries share one queue: a watcher is made known
 /// before the hub learns of it, and nothing of it comes after it was cancelled.
 pub(crate) struct Responses {
-    handle: Handle,
+    ports: WatchService,
     stream: StreamId,
     outlet: Arc<Outlet>,
     items: mpsc::Receiver<Item>,
@@ -229,7 +238,7 @@ pub(crate) struct Responses {
 impl Responses {
     fn complete(&self, mut response: WatchResponse) -> WatchResponse {
         let revision = response.header.map_or(0, |header| header.revision);
-        let mut header = self.handle.header_without_revision();
+        let mut header = self.ports.header_without_revision();
         header.revision = revision;
         response.header = Some(header);
         response
@@ -240,7 +249,7 @@ impl Responses {
         let fragmented = matches!(delivery, Delivery::Events { fragment: true, .. });
         let began = Instant::now();
         let whole = self.complete(response::response(delivery));
-        let (metrics, events) = (self.handle.observers().metrics(), whole.events.len());
+        let (metrics, events) = (self.ports.observers().metrics(), whole.events.len());
         metrics.watch_events.inc_by(events as u64);
         metrics.events_taken.inc_by(events as u64);
         if events > 0 || !whole.canceled {
@@ -249,7 +258,7 @@ impl Responses {
         if !fragmented {
             return whole;
         }
-        let limit = self.handle.limits().grpc_bytes_max;
+        let limit = self.ports.limits().grpc_bytes_max;
         self.fragments = response::fragment(whole, limit).into();
         self.fragments.pop_front().expect("a response has at least one part")
     }
@@ -272,7 +281,7 @@ impl Stream for Responses {
         }
         let Some(item) = ready!(self.items.poll_recv(cx)) else { return Poll::Ready(None) };
         if self.outlet.taken(&item, self.items.len()) {
-            self.handle.watch().push_always(WatchCommand::Room(self.stream));
+            self.ports.watch().push_always(WatchCommand::Room(self.stream));
         }
         Poll::Ready(Some(Ok(match item {
             Item::Damaged => {
@@ -283,7 +292,7 @@ impl Stream for Responses {
             Item::Reply(response) => {
                 let began = Instant::now();
                 let response = self.complete(*response);
-                self.handle
+                self.ports
                     .observers()
                     .metrics()
                     .sends
@@ -301,9 +310,9 @@ impl Drop for Responses {
         self.items.close();
         while let Ok(item) = self.items.try_recv() {
             if let Item::Delivery(Delivery::Events { events, .. }) = item {
-                self.handle.observers().metrics().events_taken.inc_by(events.len() as u64);
+                self.ports.observers().metrics().events_taken.inc_by(events.len() as u64);
             }
         }
-        self.handle.watch().push_always(WatchCommand::Close(self.stream));
+        self.ports.watch().push_always(WatchCommand::Close(self.stream));
     }
 }

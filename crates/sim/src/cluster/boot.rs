@@ -96,7 +96,7 @@ impl Live {
             vote: (0, 0),
             voted: false,
             rest: Rest {
-                watching: Watching::new(shared.store.revision(), identity.watch_batch),
+                watching: Watching::new(shared.store().revision(), identity.watch_batch),
                 identity,
                 shared,
                 faults,
@@ -158,7 +158,7 @@ fn newest_snapshot(
 /// The members known to the store; before the first entry is applied, those of the snapshot.
 fn conf_state(machine: &StateMachine, snapshot: &walpb::Snapshot) -> ConfState {
     let shared = machine.shared();
-    let membership = shared.membership.read();
+    let membership = shared.membership();
     if membership.members().next().is_none() {
         return snapshot.conf_state.clone().unwrap_or_default();
     }

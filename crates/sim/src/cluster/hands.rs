@@ -96,7 +96,7 @@ impl Around for Rest {
     }
 
     fn store(&mut self, ops: Vec<Op>, at: At) {
-        self.window.append(ops, at, self.shared.store.revision());
+        self.window.append(ops, at, self.shared.store().revision());
     }
 
     fn carry_out(&mut self, effect: Effect) {
@@ -107,7 +107,7 @@ impl Around for Rest {
             Effect::LeaderElected { term } => {
                 // Its leader is the one to expire leases.
                 if self.leads && self.term == term {
-                    self.shared.lessor.lock().promote(term, 1000, self.now_ms);
+                    self.shared.lessor().lock().promote(term, 1000, self.now_ms);
                 }
                 self.happened.push(Happened::FirstCommit);
             }
@@ -124,7 +124,7 @@ impl Around for Rest {
     }
 
     fn notify(&mut self, changes: Vec<Changes>) {
-        self.watching.changed(&changes, &self.shared.store);
+        self.watching.changed(&changes, self.shared.store());
     }
 
     fn answer(&mut self, answers: impl ExactSizeIterator<Item = Answer>) {
@@ -136,7 +136,7 @@ impl Around for Rest {
     }
 
     fn restored(&mut self) {
-        self.watching.replaced(&self.shared.store);
+        self.watching.replaced(self.shared.store());
         self.happened.push(Happened::Restored);
     }
 }
@@ -262,12 +262,12 @@ impl Rest {
             self.happened.push(Happened::LeaderChanged(leader));
         }
         if !self.leads {
-            self.shared.lessor.lock().demote();
+            self.shared.lessor().lock().demote();
         }
     }
 
     pub(super) fn parts(&self) -> Parts<'_> {
-        Parts { store: &self.shared.store, window: &self.window, backend: &*self.backend }
+        Parts { store: self.shared.store(), window: &self.window, backend: &*self.backend }
     }
 
     /// Commits the window; what the store has by then may let the log go.

@@ -1,27 +1,19 @@
-//! What clients asked and were told, and what the cluster committed; and whether the two agree.
-//!
-//! The committed log is the witness of linearizability (Herlihy and Wing 1990): it orders all writes,
-//! and every read says how much of the log it had seen. It remains to check that each answer is the
-//! model's at that point, and that the order respects time: what ended before something else began
-//! comes before it. Such a history is strictly linearizable, and no search is needed.
+//! The record of a run: requests and answers of clients, and the committed log.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod check;
+
+use std::collections::BTreeMap;
 
 use api::{
     etcdserverpb::{InternalRaftRequest, RangeRequest},
-    raftpb::{Entry, EntryType},
+    raftpb::Entry,
 };
 use apply::Response;
-use model::Model;
 pub(super) use model::Who;
 use mvcc::RangeAnswer;
-use prost::Message;
 use storage::{Bucket, Op};
 
-use super::client::{COUNT, Claim};
-
-/// Clocks of members that drift run up to 5 % fast or slow: leases may end so much early, in per mille.
-const DRIFT: u64 = 60;
+use super::client::Claim;
 
 /// What a client asks for.
 pub(super) enum Asked {
@@ -75,15 +67,6 @@ pub(super) struct Operation {
     pub(super) began_us: u64,
     /// When the answer came, and what it was; none for one that nobody knows the outcome of.
     pub(super) ended: Option<(u64, Told)>,
-}
-
-/// What a replay of the log has met so far.
-#[derive(Default)]
-struct Seen {
-    /// The ids of requests.
-    ids: BTreeSet<u64>,
-    /// Where each lease was granted last.
-    grants: BTreeMap<i64, u64>,
 }
 
 /// One committed entry.
@@ -202,14 +185,6 @@ impl History {
         }
     }
 
-    /// Checks everything that clients were told against the committed log.
-    /// Returns the model after all of it, and where each operation stands in the log.
-    pub(super) fn check(&self) -> Result<(Model, BTreeMap<usize, u64>), String> {
-        let (model, positions) = self.check_answers()?;
-        self.check_order(&positions)?;
-        Ok((model, positions))
-    }
-
     /// Whether the leader changed between two entries.
     pub(super) fn changes_leader(&self, from: u64, to: u64) -> bool {
         let term = |index: u64| {
@@ -237,233 +212,6 @@ impl History {
         }
         (least, most)
     }
-
-    /// Replays the log on the model. Returns it, and the place in the log of each operation that was
-    /// answered and has one.
-    fn check_answers(&self) -> Result<(Model, BTreeMap<usize, u64>), String> {
-        let mut positions = BTreeMap::new();
-        let mut reads: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
-        for (at, operation) in self.operations.iter().enumerate() {
-            match &operation.ended {
-                Some((_, Told::Read { position, .. } | Told::Gone { position, .. })) => {
-                    reads.entry(*position).or_default().push(at);
-                }
-                Some((_, Told::Renewed(renewal))) => {
-                    reads.entry(renewal.position).or_default().push(at);
-                }
-                _ => {}
-            }
-        }
-        let mut model = Model::new();
-        let mut seen = Seen::default();
-        for at in reads.get(&0).into_iter().flatten() {
-            self.check_read(*at, &mut model)?;
-        }
-        for committed in &self.log {
-            let index = committed.entry.index;
-            if committed.entry.r#type == EntryType::EntryNormal as i32
-                && !committed.entry.data.is_empty()
-            {
-                self.check_entry(committed, &mut model, &mut seen, &mut positions)?;
-            }
-            for at in reads.get(&index).into_iter().flatten() {
-                self.check_read(*at, &mut model)?;
-                positions.insert(*at, index);
-            }
-        }
-        self.check_acknowledged(&positions)?;
-        Ok((model, positions))
-    }
-
-    fn check_entry(
-        &self,
-        committed: &Committed,
-        model: &mut Model,
-        seen: &mut Seen,
-        positions: &mut BTreeMap<usize, u64>,
-    ) -> Result<(), String> {
-        let index = committed.entry.index;
-        let request = InternalRaftRequest::decode(committed.entry.data.clone())
-            .map_err(|error| format!("entry {index} is no request: {error}"))?;
-        let id = request.header.as_ref().map_or(0, |header| header.id);
-        if !seen.ids.insert(id) {
-            return Err(format!("request {id} was applied twice, again at entry {index}"));
-        }
-        if let Some(expiry) = self.expiries.get(&id) {
-            self.check_expiry(*expiry, model, &seen.grants)?;
-        }
-
-        let operation = self.by_id.get(&id).copied();
-        if let Some(at) = operation {
-            for claim in self.claims.get(&at).into_iter().flatten() {
-                check_claim(claim, model, committed)?;
-            }
-        }
-        let expected = model.apply(&request, committed.at_us / 1000);
-        if let (Some(grant), Ok(_)) = (&request.lease_grant, &expected) {
-            seen.grants.insert(grant.id, index);
-        }
-        let Some(at) = operation else { return Ok(()) };
-        if let Some(before) = positions.insert(at, index) {
-            return Err(format!("one operation took effect at entry {before} and at {index}"));
-        }
-        let Some((_, told)) = &self.operations[at].ended else { return Ok(()) };
-        let Told::Changed(got) = told else {
-            return Err(format!("request {id} was refused and yet applied"));
-        };
-        if !crate::machine::same_answer(&expected, got) {
-            return Err(format!("answer to entry {index}: expected {expected:?}, got {got:?}"));
-        }
-        Ok(())
-    }
-
-    /// No lease ends early by the clock of the member that decided it.
-    fn check_expiry(
-        &self,
-        Expiry { lease, member, decided_us, applied }: Expiry,
-        model: &Model,
-        grants: &BTreeMap<i64, u64>,
-    ) -> Result<(), String> {
-        let leases = model.leases();
-        let Some((since_ms, ttl)) = leases.since_ms(lease).zip(leases.ttl(lease)) else {
-            return Ok(());
-        };
-        // The lease that had expired was revoked meanwhile, and another one has its id. In etcd that
-        // one ends, too.
-        if grants.get(&lease).is_some_and(|granted| *granted > applied) {
-            return Ok(());
-        }
-        let jumped =
-            |(who, at_us, _): &&(u64, u64, u64)| *who == member && at_us / 1000 >= since_ms;
-        let jumps: u64 = self.jumps.iter().filter(jumped).map(|(.., ms)| ms).sum();
-        let drift = if self.drift { DRIFT } else { 0 };
-        let slack_ms = ttl.unsigned_abs() * drift + jumps + 5;
-        if leases.may_expire(lease, decided_us / 1000 + slack_ms) {
-            return Ok(());
-        }
-        Err(format!(
-            "lease {lease} of {ttl} s, granted or renewed at {since_ms} ms, was ended early, by a \
-             decision of member {member} at {decided_us} us"
-        ))
-    }
-
-    /// Whatever was acknowledged is in the log.
-    fn check_acknowledged(&self, positions: &BTreeMap<usize, u64>) -> Result<(), String> {
-        for (at, operation) in self.operations.iter().enumerate() {
-            if let (Asked::Change(request), Some((_, Told::Changed(_)))) =
-                (&operation.asked, &operation.ended)
-                && !positions.contains_key(&at)
-            {
-                return Err(format!("an acknowledged change is lost: {request:?}"));
-            }
-        }
-        Ok(())
-    }
-
-    fn check_read(&self, at: usize, model: &mut Model) -> Result<(), String> {
-        let operation = &self.operations[at];
-        if let Some((_, Told::Renewed(renewal))) = &operation.ended {
-            return match model.renewed(renewal.lease, renewal.at_us / 1000) {
-                true => Ok(()),
-                false => Err(format!("a lease that is not there was renewed: {renewal:?}")),
-            };
-        }
-        if let Some((_, Told::Gone { lease, position })) = &operation.ended {
-            return match model.leases().exists(*lease) {
-                false => Ok(()),
-                true => Err(format!("lease {lease} was said to be gone at entry {position}")),
-            };
-        }
-        let (Asked::Read(request) | Asked::LocalRead(request)) = &operation.asked else {
-            return Err("a change was answered as a read".to_owned());
-        };
-        let Some((_, Told::Read { position, answer })) = &operation.ended else { return Ok(()) };
-        if let Some(Claim::Holds { key, created }) =
-            self.claims.get(&at).and_then(|claims| claims.first())
-            && model.keys().get(key).is_none_or(|kv| kv.create_revision != *created)
-        {
-            return Err(format!(
-                "a lock was given at entry {position} to one whose lease has ended"
-            ));
-        }
-        let (key, end) = (&request.key, &request.range_end);
-        let permitted = model.auth().check_read(&operation.who, key, end);
-        let expected = permitted.and_then(|()| model.range(request));
-        let same = match (&expected, answer) {
-            (Ok(expected), Ok(got)) => {
-                expected.kvs == got.kvs
-                    && expected.count == got.count
-                    && expected.more == got.more
-                    && expected.header.as_ref().is_some_and(|h| h.revision == got.revision)
-            }
-            (Err(expected), Err(got)) => expected.message() == got,
-            _ => false,
-        };
-        if same {
-            return Ok(());
-        }
-        Err(format!("read {request:?} at entry {position}: expected {expected:?}, got {answer:?}"))
-    }
-
-    /// What ended before something else began stands before it in the log. A read may stand at the
-    /// same place.
-    fn check_order(&self, positions: &BTreeMap<usize, u64>) -> Result<(), String> {
-        let mut ends: Vec<(u64, u64)> = Vec::new();
-        let mut begins: Vec<(u64, usize)> = Vec::new();
-        for (at, operation) in self.operations.iter().enumerate() {
-            // A renewal stands where it was asked for; that a lease is gone is read.
-            match (&operation.asked, &operation.ended) {
-                (Asked::Renewal(_), Some((_, Told::Gone { .. }))) => {}
-                (Asked::LocalRead(_) | Asked::Renewal(_), _) => continue,
-                _ => {}
-            }
-            let Some(position) = positions.get(&at) else { continue };
-            begins.push((operation.began_us, at));
-            if let Some((ended_us, _)) = operation.ended {
-                ends.push((ended_us, *position));
-            }
-        }
-        ends.sort_unstable();
-        begins.sort_unstable();
-        let mut ends = ends.into_iter().peekable();
-        let mut floor = 0;
-        for (began_us, at) in begins {
-            while let Some((_, position)) = ends.next_if(|(ended_us, _)| *ended_us < began_us) {
-                floor = floor.max(position);
-            }
-            let position = positions[&at];
-            let is_read = !matches!(self.operations[at].asked, Asked::Change(_));
-            let in_order = if is_read { position >= floor } else { position > floor };
-            if !in_order {
-                return Err(format!(
-                    "not linearizable: an operation begun at {began_us} us is at entry {position}, \
-                     after one at entry {floor} had ended"
-                ));
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Whether a count is written over the one that it was made of.
-fn check_claim(claim: &Claim, model: &Model, committed: &Committed) -> Result<(), String> {
-    let Claim::Counted { before } = claim else { return Ok(()) };
-    let Ok(request) = InternalRaftRequest::decode(committed.entry.data.clone()) else {
-        return Ok(());
-    };
-    // Only if its guards let it through.
-    let mut after = model.clone();
-    let written = after.apply(&request, 0);
-    let succeeded = matches!(&written, Ok(model::Answer::Txn(txn)) if txn.succeeded);
-    let count = model.keys().get(COUNT).map(|kv| kv.value.clone());
-    let Some(count) = count.filter(|_| succeeded) else { return Ok(()) };
-    if count[..] == *before.to_string().as_bytes() {
-        return Ok(());
-    }
-    let index = committed.entry.index;
-    Err(format!(
-        "a count under a lock was lost at entry {index}: {before} was read, {count:?} is there"
-    ))
 }
 
 /// A hash (FNV-1a) of changes to the store.

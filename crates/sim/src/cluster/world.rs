@@ -1,7 +1,23 @@
-//! The state of a run: its members, clients and events that are due.
+//! The state of a run: its members, clients and events that are due. The modules below move it on, and
+//! only they see its fields.
+
+mod autopilot;
+mod backup;
+mod clients;
+mod faults;
+mod healing;
+mod lockers;
+mod network;
+mod reads;
+mod recovery;
+mod restore;
+pub(super) mod run;
+mod steps;
+mod watchers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::backup::{Backup, Errand};
 use ::backup::shipper::Answer;
 use api::{
     etcdserverpb::InternalRaftRequest,
@@ -11,7 +27,6 @@ use membership::{Member, Membership};
 use rand::rngs::StdRng;
 
 use super::{
-    backup::{Backup, Errand},
     client::Client,
     disk::Disk,
     gate::Gate,
@@ -107,35 +122,35 @@ pub(super) struct Slot {
 
 /// The world of one run.
 pub(crate) struct World {
-    pub(super) rng: StdRng,
-    pub(super) swarm: Swarm,
-    pub(super) now_us: u64,
-    pub(super) sequence: u64,
-    pub(super) events: BTreeMap<(u64, u64), Event>,
-    pub(super) slots: BTreeMap<u64, Slot>,
+    rng: StdRng,
+    swarm: Swarm,
+    now_us: u64,
+    sequence: u64,
+    events: BTreeMap<(u64, u64), Event>,
+    slots: BTreeMap<u64, Slot>,
     /// Cut links, sender first.
-    pub(super) cut: BTreeSet<(u64, u64)>,
-    pub(super) clients: Vec<Client>,
-    pub(super) watchers: Vec<Watcher>,
-    pub(super) history: History,
-    pub(super) next_id: u64,
-    pub(super) next_lease: i64,
+    cut: BTreeSet<(u64, u64)>,
+    clients: Vec<Client>,
+    watchers: Vec<Watcher>,
+    history: History,
+    next_id: u64,
+    next_lease: i64,
     /// The revisions at which the store was compacted.
-    pub(super) compactions: BTreeSet<i64>,
+    compactions: BTreeSet<i64>,
     /// The lease that a lessor has found expired last.
-    pub(super) last_expired: i64,
+    last_expired: i64,
     /// When members were changed last.
-    pub(super) members_changed_us: u64,
+    members_changed_us: u64,
     /// Hashes of the store by applied index.
-    pub(super) hashes: BTreeMap<u64, u32>,
+    hashes: BTreeMap<u64, u32>,
     /// Members that were ever part of the cluster; new ones get new ids.
-    pub(super) next_member: u64,
-    pub(super) faulty: bool,
-    pub(super) pilots: Option<Pilots>,
+    next_member: u64,
+    faulty: bool,
+    pilots: Option<Pilots>,
     /// Clients ask for nothing more.
-    pub(super) quiet: bool,
-    pub(super) backup: Option<Backup>,
-    pub(super) report: Report,
+    quiet: bool,
+    backup: Option<Backup>,
+    report: Report,
 }
 
 impl World {
@@ -166,7 +181,7 @@ impl World {
     fn membership<T: Default>(&self, of: impl Fn(&Membership) -> T) -> T {
         let live = self.slots.values().filter_map(|slot| slot.live.as_ref());
         let ahead = live.max_by_key(|live| live.applied());
-        ahead.map_or_else(T::default, |ahead| of(&ahead.hands.rest.shared.membership.read()))
+        ahead.map_or_else(T::default, |ahead| of(&ahead.hands.rest.shared.membership()))
     }
 
     pub(super) fn slot(&mut self, id: u64) -> &mut Slot {

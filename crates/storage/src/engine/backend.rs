@@ -12,8 +12,7 @@ use parking_lot::Mutex;
 use super::{
     defragment::{Current, Defragmenter},
     error::io,
-    file::LmdbOptions,
-    store::DataFile,
+    store::{DataFile, file::LmdbOptions},
 };
 use crate::{Backend, Damage, Defragmented, Error, Op, ReadTx, Size};
 

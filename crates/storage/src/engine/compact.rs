@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{backend::LmdbBackend, file::LmdbOptions};
+use super::{backend::LmdbBackend, store::file::LmdbOptions};
 use crate::{Backend, Defragmented, Error};
 
 /// Bytes of a step: nobody waits for the disk, so only memory bounds it.

@@ -12,9 +12,10 @@ use heed::{Database, PutFlags, RoTxn, RwTxn, WithoutTls, types::Bytes};
 
 use super::{
     error::engine,
-    long,
-    pieces::{self, between},
-    store::DataFile,
+    store::{
+        DataFile, long,
+        pieces::{self, between},
+    },
 };
 use crate::{Bucket, Error};
 
@@ -97,7 +98,8 @@ impl Copy {
         self.advance(source, changed, usize::MAX)?;
         let view = source.view()?;
         self.target.write(|txn| {
-            let mut state = Table { from: source.state, to: self.target.state, mark: Vec::new() };
+            let mut state =
+                Table { from: source.state(), to: self.target.state(), mark: Vec::new() };
             state.extend(&view.txn, txn, usize::MAX).map(drop)
         })?;
         let copy = self.target.view()?;

@@ -12,7 +12,7 @@ use std::{
     mem,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
 };
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
@@ -20,9 +20,11 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use super::{
     copy::{Copy, ROW_BYTES, Row},
     error::io,
-    file::{DATA_NAME, LmdbOptions},
     limits::{CATCH_UP_BYTES_MAX, CHANGED_ROWS_MAX, RELEASE_FACTOR},
-    store::DataFile,
+    store::{
+        DataFile,
+        file::{DATA_NAME, LmdbOptions},
+    },
 };
 use crate::{Backend, Defragmented, Error, Op};
 
@@ -156,7 +158,7 @@ impl Defragmenter {
     fn try_step(&mut self, current: &Current, bytes: usize) -> Result<Defragmented, Error> {
         if let Some(file) = &mut self.leaving {
             let Some(file) = Arc::get_mut(file) else { return Ok(Defragmented::Held) };
-            if !shorten(&file.data, RELEASE_FACTOR.saturating_mul(bytes as u64)) {
+            if !shorten(file.data(), RELEASE_FACTOR.saturating_mul(bytes as u64)) {
                 self.leaving = None;
             }
             return Ok(Defragmented::Released);
@@ -221,9 +223,8 @@ impl Defragmenter {
         let synced = dir.sync_all().map_err(io("sync", &self.dir));
         synced.inspect_err(|error| *broken = Some(error.to_string()))?;
         *current.changes.lock() = Changes::Ignored;
-        let freed = new.freed.load(Ordering::Acquire);
         let old = mem::replace(&mut *current.file.write(), new.clone());
-        old.successor.get_or_init(|| (new, freed));
+        old.replaced_by(new);
         self.leaving = Some(old);
         Ok(Defragmented::Swapped)
     }

@@ -44,16 +44,16 @@ impl Seals {
 
 /// The rows of one generation that have no checksum: those by revision up to a key.
 #[derive(Clone, Default)]
-pub(super) struct Plain(Option<Vec<u8>>);
+pub(super) struct UnsealedUpTo(Option<Vec<u8>>);
 
-impl Plain {
+impl UnsealedUpTo {
     /// Reads the note for a generation.
     pub(super) fn read(
         state: Database<Bytes, Bytes>,
         txn: &RoTxn<'_, WithoutTls>,
         generation: usize,
-    ) -> Result<Plain, heed::Error> {
-        Ok(Plain(state.get(txn, PLAIN_KEYS[generation])?.map(<[u8]>::to_vec)))
+    ) -> Result<UnsealedUpTo, heed::Error> {
+        Ok(UnsealedUpTo(state.get(txn, PLAIN_KEYS[generation])?.map(<[u8]>::to_vec)))
     }
 
     /// Whether a row has no checksum.

@@ -1,11 +1,23 @@
-//! What the engine has open: a store, and the views of it. The other files add to both.
+//! An open file of the store, and the views of it. Only the modules below see the file's fields.
+
+mod fetch;
+pub(super) mod file;
+pub(super) mod format;
+mod lock;
+pub(super) mod long;
+mod map;
+pub(super) mod pieces;
+mod replace;
+pub(super) mod space;
+mod view;
+mod write;
 
 use std::{
     fs::File,
     path::PathBuf,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicU64},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -14,7 +26,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use super::{
     error::engine,
-    seal::{Plain, Seals},
+    seal::{Seals, UnsealedUpTo},
 };
 use crate::{Bucket, Error, damage::DamageLog};
 
@@ -23,36 +35,36 @@ pub(super) const ACTIVE: &[u8] = b"active";
 
 /// An open file of LMDB.
 pub(super) struct DataFile {
-    pub(super) env: Env<WithoutTls>,
+    env: Env<WithoutTls>,
     /// The buckets of both generations.
-    pub(super) generations: [Vec<Database<Bytes, Bytes>>; 2],
+    generations: [Vec<Database<Bytes, Bytes>>; 2],
     /// The rows with long keys of both generations.
-    pub(super) long: [Database<Bytes, Bytes>; 2],
+    long: [Database<Bytes, Bytes>; 2],
     /// The pieces of large values of both generations.
-    pub(super) pieces: [Database<Bytes, Bytes>; 2],
+    pieces: [Database<Bytes, Bytes>; 2],
     /// The length of a piece that fills a page.
-    pub(super) piece_bytes: usize,
+    piece_bytes: usize,
     /// Holds [`ACTIVE`], absent for generation 0.
-    pub(super) state: Database<Bytes, Bytes>,
+    state: Database<Bytes, Bytes>,
     /// Shared by transactions, exclusive while the map grows.
-    pub(super) gate: RwLock<()>,
+    gate: RwLock<()>,
     /// Whether the map waits for its turn to grow.
-    pub(super) growing: AtomicBool,
-    pub(super) writer: Mutex<()>,
+    growing: AtomicBool,
+    writer: Mutex<()>,
     /// Bytes that commits have given back since the store was opened.
-    pub(super) freed: AtomicU64,
+    freed: AtomicU64,
     /// The last commit that was counted in it.
-    pub(super) freed_until: AtomicU64,
+    freed_until: AtomicU64,
     /// What is kept in memory; `None` for nothing.
-    pub(super) locked: Mutex<Option<Locked>>,
-    pub(super) seals: Seals,
-    pub(super) damage: Arc<DamageLog>,
+    locked: Mutex<Option<Locked>>,
+    seals: Seals,
+    damage: Arc<DamageLog>,
     /// The name that it has as the store.
-    pub(super) data_file: PathBuf,
+    data_file: PathBuf,
     /// The file itself, whatever its name.
-    pub(super) data: File,
+    data: File,
     /// The file that has taken its place, and what that had given back by then.
-    pub(super) successor: OnceLock<(Arc<DataFile>, u64)>,
+    successor: OnceLock<(Arc<DataFile>, u64)>,
 }
 
 /// The prefix of the mapping that is locked.
@@ -73,7 +85,7 @@ pub(super) struct LmdbRead<'a> {
     /// Its pieces of large values.
     pub(super) pieces: Database<Bytes, Bytes>,
     /// The rows of it that have no checksum.
-    pub(super) plain: Plain,
+    pub(super) plain: UnsealedUpTo,
     /// What commits had given back before.
     pub(super) freed_before: u64,
     pub(super) txn: RoTxn<'a, WithoutTls>,
@@ -83,6 +95,34 @@ pub(super) struct LmdbRead<'a> {
 }
 
 impl DataFile {
+    /// The file itself, whatever its name.
+    pub(super) fn data(&self) -> &File {
+        &self.data
+    }
+
+    /// The database of the engine's own records.
+    pub(super) fn state(&self) -> Database<Bytes, Bytes> {
+        self.state
+    }
+
+    /// LMDB itself, for tests that go around the checks.
+    #[cfg(test)]
+    pub(super) fn env(&self) -> &Env<WithoutTls> {
+        &self.env
+    }
+
+    /// The buckets of a generation.
+    #[cfg(test)]
+    pub(super) fn buckets(&self, generation: usize) -> &[Database<Bytes, Bytes>] {
+        &self.generations[generation]
+    }
+
+    /// Notes the file that has taken this one's place, before anything else is committed to it.
+    pub(super) fn replaced_by(&self, new: Arc<DataFile>) {
+        let freed = new.freed.load(Ordering::Acquire);
+        self.successor.get_or_init(|| (new, freed));
+    }
+
     /// The generation that is the store, in the eyes of a transaction.
     pub(super) fn active(&self, txn: &RoTxn<'_, WithoutTls>) -> Result<usize, heed::Error> {
         Ok(usize::from(self.state.get(txn, ACTIVE)? == Some(&[1])))

@@ -256,13 +256,13 @@ fn what_an_unfinished_replacement_left_is_gone_at_the_next_start() {
     let dir = tempfile::tempdir().unwrap();
     let backend = LmdbBackend::open(dir.path(), options()).unwrap();
     backend.commit(&[put(Bucket::Lease, b"a", b"1")]).unwrap();
-    let spare = backend.file().generations[1][Bucket::Key as usize];
+    let spare = backend.file().buckets(1)[Bucket::Key as usize];
     backend.file().write(|txn| spare.put(txn, b"half", b"way")).unwrap();
     drop(backend);
     let backend = LmdbBackend::open(dir.path(), options()).unwrap();
     let file = backend.file();
-    let txn = file.env.read_txn().unwrap();
-    assert!(file.generations[1][Bucket::Key as usize].is_empty(&txn).unwrap());
+    let txn = file.env().read_txn().unwrap();
+    assert!(file.buckets(1)[Bucket::Key as usize].is_empty(&txn).unwrap());
     assert_eq!(
         backend.read().unwrap().get(Bucket::Lease, b"a").unwrap().as_deref(),
         Some(&b"1"[..])

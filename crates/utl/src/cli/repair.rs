@@ -55,7 +55,7 @@ pub(super) static RECOVER: Command = Command::new(
 ]);
 
 fn recover(invocation: &Invocation) -> Result<String, Ended> {
-    let flags = &invocation.flags;
+    let flags = invocation.flags();
     let peers = peer_urls(invocation)?;
     if peers.is_empty() {
         require(invocation, &["data-dir"])?;
@@ -64,7 +64,7 @@ fn recover(invocation: &Invocation) -> Result<String, Ended> {
     if !wals.is_empty() && wals.len() != roots.len() {
         return Err(Failure::bad_args("give one --wal-dir for each --data-dir, or none").into());
     }
-    if !invocation.args.is_empty() {
+    if !invocation.args().is_empty() {
         return Err(Failure::bad_args("recover takes no arguments: repeat --data-dir").into());
     }
     let dir = |(at, root)| DataDir::new(Path::new(root), wals.get::<usize>(at).map(Path::new));
@@ -87,7 +87,7 @@ fn recover(invocation: &Invocation) -> Result<String, Ended> {
 }
 
 fn peer_urls(invocation: &Invocation) -> Result<Vec<String>, Failure> {
-    match invocation.flags.list("peer-urls") {
+    match invocation.flags().list("peer-urls") {
         [] => Ok(Vec::new()),
         urls => membership::urls::parse(urls.iter().map(String::as_str))
             .map_err(|why| Failure::bad_args(format!("--peer-urls: {why}"))),
@@ -121,7 +121,7 @@ pub(super) static REBUILD: Command = Command::new(
 
 fn rebuild(invocation: &Invocation) -> Result<String, Ended> {
     require(invocation, &["data-dir", "endpoints"])?;
-    let flags = &invocation.flags;
+    let flags = invocation.flags();
     let peers = rebuild::Peers {
         endpoints: flags.text("endpoints").to_owned(),
         ca: some_path(invocation, "cacert"),

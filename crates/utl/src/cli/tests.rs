@@ -29,7 +29,7 @@ fn wrong(words: &[&str]) -> String {
 #[track_caller]
 fn failure(words: &[&str]) -> (u8, String) {
     match run(words) {
-        Err(Ended::Failed(failure)) => (failure.code, failure.message),
+        Err(Ended::Failed(failure)) => (failure.code(), failure.to_string()),
         Err(Ended::Wrong(Misused { message, .. })) => panic!("{message}"),
         Ok(output) => panic!("{output}"),
     }
@@ -162,7 +162,7 @@ fn flags_stand_anywhere() {
     ] {
         let words: Vec<&str> = line.split(' ').collect();
         let told = match run(&words) {
-            Err(Ended::Failed(failure)) => failure.message,
+            Err(Ended::Failed(failure)) => failure.to_string(),
             Err(Ended::Wrong(Misused { message, .. })) => message,
             Ok(output) => output,
         };

@@ -101,7 +101,7 @@ pub(super) fn exchange(
     let advice =
         "the member was removed from the cluster: run this again, and it goes on from there";
     outcome.map_err(|failure| match removed {
-        true => Failure::error(format!("{}; {advice}", failure.message)),
+        true => Failure::error(format!("{failure}; {advice}")),
         false => failure,
     })
 }
@@ -126,7 +126,8 @@ fn first<T>(
         match runtime.block_on(attempt) {
             Ok(done) => return Ok(done),
             Err(failure) => {
-                let fields = [("endpoint", name.into()), ("error", failure.message.clone().into())];
+                let fields =
+                    [("endpoint", name.into()), ("error", failure.message().to_owned().into())];
                 console::warn(PLACE, "no image from this peer", &fields);
                 last = Some(failure);
             }

@@ -129,9 +129,9 @@ fn a_restored_data_dir_is_adopted() {
 #[track_caller]
 fn refused(dir: &Path, config: &Restore) -> String {
     let failure = restore(config).unwrap_err();
-    assert_eq!(failure.code, 1);
+    assert_eq!(failure.code(), 1);
     assert!(!dir.join("data").exists() && !dir.join("wal").exists());
-    failure.message
+    failure.to_string()
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn bad_configurations_are_refused_and_nothing_is_written() {
 
     fs::create_dir(dir.path().join("data")).unwrap();
     fs::write(dir.path().join("data/x"), "").unwrap();
-    let told = restore(&good).unwrap_err().message;
+    let told = restore(&good).unwrap_err().to_string();
     assert!(told.ends_with("not empty: there is \"x\""), "{told}");
     assert_eq!(fs::read_dir(dir.path().join("data")).unwrap().count(), 1);
 }
@@ -214,7 +214,7 @@ fn a_new_volume_takes_a_restore_and_a_folder_is_no_snapshot() {
     restore(&Restore { wal_dir, ..config(dir.path()) }).unwrap();
     assert!(dir.path().join("data/member/snap/db").exists());
     assert!(wal::Wal::exists(&vfs::os::OsFs, &dir.path().join("log")).unwrap());
-    let told = status(dir.path(), NOW).unwrap_err().message;
+    let told = status(dir.path(), NOW).unwrap_err().to_string();
     assert!(told.ends_with(": is a directory"), "{told}");
 }
 
@@ -222,10 +222,10 @@ fn a_new_volume_takes_a_restore_and_a_folder_is_no_snapshot() {
 #[test]
 fn a_folder_without_a_store_has_no_hash_and_stays_as_it_is() {
     let dir = given(ETCD_3_7);
-    let told = hashkv::hash(dir.path(), 0, NOW).unwrap_err().message;
+    let told = hashkv::hash(dir.path(), 0, NOW).unwrap_err().to_string();
     assert!(told.ends_with(": is a directory"), "{told}");
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
-    let told = status(Path::new("/dev/null"), NOW).unwrap_err().message;
+    let told = status(Path::new("/dev/null"), NOW).unwrap_err().to_string();
     assert!(told.contains("is no plain file"), "{told}");
 }
 
@@ -240,12 +240,12 @@ fn damage_is_found_by_the_check_of_status() {
     file[branch + 32 + pos] = 0xff;
     let dir = given(&file);
     let told = status(&dir.path().join("snap"), NOW).unwrap_err();
-    assert!(told.message.starts_with("snapshot file integrity check failed. "), "{told}");
+    assert!(told.message().starts_with("snapshot file integrity check failed. "), "{told}");
 
     for (content, message) in [(&b""[..], "is empty"), (&ETCD_3_7[..40_000], "file is truncated")] {
         let dir = given(content);
         let told = status(&dir.path().join("snap"), NOW).unwrap_err();
-        assert!(told.message.contains(message), "{told}");
+        assert!(told.message().contains(message), "{told}");
     }
 }
 
@@ -256,7 +256,7 @@ fn hashes_at_revisions_are_those_of_etcdutl() {
     let hash = |revision| hashkv::hash(&path, revision, NOW).map(|hash| hash.hash);
     assert_eq!(hash(30), Ok(542_709_082));
     assert_eq!(hash(40), Ok(3_992_966_960));
-    let text = |revision| hash(revision).unwrap_err().message;
+    let text = |revision| hash(revision).unwrap_err().to_string();
     assert_eq!(text(20), "mvcc: required revision has been compacted");
     assert_eq!(text(99), "mvcc: required revision is a future revision");
     // The file is not changed by it.
@@ -269,8 +269,8 @@ fn a_database_in_use_is_waited_for() {
     let path = dir.path().join("snap");
     let etcd = engine::DbFile::open(&path).unwrap();
     assert!(etcd.try_lock(engine::Share::Nobody).unwrap());
-    assert_eq!(hashkv::hash(&path, 0, NOW).unwrap_err().message, "timeout");
-    assert_eq!(status(&path, NOW).unwrap_err().message, "timeout");
+    assert_eq!(hashkv::hash(&path, 0, NOW).unwrap_err().to_string(), "timeout");
+    assert_eq!(status(&path, NOW).unwrap_err().to_string(), "timeout");
     drop(etcd);
     assert!(status(&path, NOW).is_ok());
 }
@@ -288,7 +288,7 @@ fn defragmentation_keeps_every_entry() {
     assert!(fs::metadata(&db).unwrap().len() < 81_920);
 
     let other = tempfile::tempdir().unwrap();
-    let told = defrag::defrag(other.path(), NOW).unwrap_err().message;
+    let told = defrag::defrag(other.path(), NOW).unwrap_err().to_string();
     assert!(told.starts_with("Failed to defragment etcd data[") && told.contains("no such file"));
 }
 
@@ -314,7 +314,7 @@ fn migration_sets_and_clears_the_version() {
         };
         let to = |target: &str, force| {
             let target = migrate::parse_target(target).unwrap();
-            migrate::migrate(&data, target, force, NOW).map_err(|failure| failure.message)
+            migrate::migrate(&data, target, force, NOW).map_err(|failure| failure.to_string())
         };
         assert_eq!(to("3.5", false), Ok(()));
         assert_eq!(version(), "");
@@ -353,7 +353,7 @@ fn a_log_with_newer_entries_forbids_going_down() {
     log.save(Some(&HardState { term: 1, vote: 0, commit: 2 }), &[entry]).unwrap();
     log.close().unwrap();
     let target = migrate::parse_target("3.6").unwrap();
-    let told = migrate::migrate(&data, target, false, NOW).unwrap_err().message;
+    let told = migrate::migrate(&data, target, false, NOW).unwrap_err().to_string();
     assert_eq!(
         told,
         "cannot downgrade storage, WAL contains newer entries, as the target version (3.6.0) is \

@@ -49,8 +49,8 @@ fn state(member: &Member) -> (u32, String) {
         })
         .unwrap();
     }
-    let leases: Vec<_> = (1..5).map(|id| member.shared.lessor.lock().keys(LeaseId(id))).collect();
-    rest += &format!("{leases:?} {:?}", member.shared.alarms.read());
+    let leases: Vec<_> = (1..5).map(|id| member.shared.lessor().lock().keys(LeaseId(id))).collect();
+    rest += &format!("{leases:?} {:?}", member.shared.alarms());
     (hash, rest)
 }
 
@@ -141,7 +141,7 @@ fn a_member_goes_on_from_the_state_of_another() {
             delete => delete,
         });
         let old: Vec<_> = old.collect();
-        let replaced = member.shared.store.replace(ops.into_iter().map(Ok), |ops| {
+        let replaced = member.shared.store().replace(ops.into_iter().map(Ok), |ops| {
             let ops: Vec<_> = old.into_iter().map(Ok).chain(ops).collect::<Result<_, _>>()?;
             member.backend.commit(&ops)
         });

@@ -38,14 +38,14 @@ pub(super) fn history(flags: &Flags) -> Option<&str> {
 /// `backup ls`.
 pub(super) fn ls(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let fetch = open(&session.flags, None)?;
+    let fetch = open(session.flags(), None)?;
     let spans = spans(&fetch.catalog()?);
     if spans.is_empty() {
         return Err(Failure::error(format!("{}: there is no backup here", fetch.place())));
     }
     let list: Vec<Record> = spans.iter().map(record).collect();
     let text: String = spans.iter().map(told).collect();
-    Records::Told(&list, &text).print(session.format)
+    Records::Told(&list, &text).print(session.format())
 }
 
 fn record(span: &Span) -> Record {
@@ -100,7 +100,7 @@ fn told(span: &Span) -> String {
 /// `backup verify`.
 pub(super) fn verify(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let flags = &session.flags;
+    let flags = session.flags();
     let fetch = open(flags, Some(flags.text("encryption-key")))?;
     let (began, began_ms) = (Instant::now(), restore::now_ms());
     let plan = restore::plan(&fetch, &fetch.catalog()?, Target::Latest, history(flags))?;
@@ -138,7 +138,7 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
         state.entries,
         time(took_ms),
     );
-    Records::One(&record, &text).print(session.format)?;
+    Records::One(&record, &text).print(session.format())?;
     if !plan.is_reached {
         return Err(Failure::error(
             "entries are missing after that: what is newer in the bucket cannot be restored",

@@ -32,16 +32,10 @@ use super::{
 use crate::session::Session;
 
 /// `backup get-back`.
-pub(super) static COMMAND: Command = Command {
-    usage: "get-back [options] <key>",
-    short: "Brings a key back as it was at some time, or all keys with a prefix",
-    long: "Brings a key back into the running cluster as it was at some time, or with --prefix all keys \
+pub(super) static COMMAND: Command = Command::new("get-back [options] <key>", "Brings a key back as it was at some time, or all keys with a prefix", run).long("Brings a key back into the running cluster as it was at some time, or with --prefix all keys \
            that\nbegin with it. Shows first what would change, and asks. Keys that were created since stay, \
            unless\n--delete-newer is given. Nothing is written over what somebody else writes meanwhile.\n\
-           Keys come back without the lease that they had.",
-    example: "  etcdctl backup get-back /registry/configmaps/shop/prices --at 15m --from s3://backups/prod",
-    run: Some(run),
-    flags: &[
+           Keys come back without the lease that they had.").example("  etcdctl backup get-back /registry/configmaps/shop/prices --at 15m --from s3://backups/prod").flags(&[
         Flag::new(
             "at",
             Kind::Text,
@@ -58,15 +52,13 @@ pub(super) static COMMAND: Command = Command {
         HISTORY,
         REVEAL,
         MANAGED_FIELDS,
-    ],
-    ..Command::BASE
-};
+    ]);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let [key] = &invocation.args[..] else {
+    let [key] = invocation.args() else {
         return Err(Failure::bad_args("backup get-back takes one key"));
     };
-    let flags = &invocation.flags;
+    let flags = invocation.flags();
     if key.is_empty() && !flags.bool("prefix") {
         return Err(Failure::bad_args("the key is empty: for all keys, add --prefix"));
     }
@@ -80,16 +72,16 @@ fn run(invocation: &Invocation) -> Outcome {
         return Err(Failure::bad_args("nobody can be asked here: add --yes, or --dry-run"));
     }
     let session = Session::open(invocation)?;
-    let json = match session.format {
+    let json = match session.format() {
         Format::Simple => false,
         Format::Json => true,
-        _ => return Err(Format::unsupported(session.flags.text("write-out"))),
+        _ => return Err(Format::unsupported(session.flags().text("write-out"))),
     };
     let state = state(&session, target)?;
     let (mut changes, revision) = compare(&session, &state, key)?;
     check_reached(&state, target, revision)?;
     let newer = changes.iter().filter(|change| change.is_newer()).count();
-    let deletes = session.flags.bool("delete-newer");
+    let deletes = session.flags().bool("delete-newer");
     if !deletes {
         changes.retain(|change| !change.is_newer());
     }
@@ -104,7 +96,7 @@ fn run(invocation: &Invocation) -> Outcome {
         eprintln!("{} created since, and will stay (--delete-newer deletes them)", keys(newer));
     }
     drop(state);
-    if changes.is_empty() || session.flags.bool("dry-run") || asks && !is_confirmed()? {
+    if changes.is_empty() || session.flags().bool("dry-run") || asks && !is_confirmed()? {
         return Ok(());
     }
     write(&session, &changes)
@@ -116,7 +108,7 @@ fn keys(count: usize) -> String {
 
 /// The state of that time, or the newest before it.
 fn state(session: &Session, target: Target) -> Result<State, Failure> {
-    let flags = &session.flags;
+    let flags = session.flags();
     let fetch = bucket::open(flags, Some(flags.text("encryption-key")))?;
     let plan = restore::plan(&fetch, &fetch.catalog()?, target, bucket::history(flags))?;
     State::temporary(&fetch, &plan)
@@ -140,7 +132,7 @@ fn check_reached(state: &State, target: Target, revision: i64) -> Outcome {
 
 /// What differs now, and the revision of now.
 fn compare(session: &Session, state: &State, key: &[u8]) -> Result<(Vec<Change>, i64), Failure> {
-    let (key, range_end) = match (session.flags.bool("prefix"), key) {
+    let (key, range_end) = match (session.flags().bool("prefix"), key) {
         (false, key) => (Bytes::copy_from_slice(key), Bytes::new()),
         (true, []) => (Bytes::from_static(&[0]), Bytes::from_static(&[0])),
         (true, key) => (Bytes::copy_from_slice(key), prefix_end(key)),
@@ -165,7 +157,7 @@ fn compare(session: &Session, state: &State, key: &[u8]) -> Result<(Vec<Change>,
 
 fn show(session: &Session, changes: &[Change], json: bool) -> Outcome {
     let look = Look { screen: Screen::stdout(), json };
-    let show = Show::from_flags(&session.flags);
+    let show = Show::from_flags(session.flags());
     let mut out = std::io::BufWriter::new(stdout().lock());
     for change in changes {
         let now = change.now.as_ref().map(|kv| &kv.value[..]);
@@ -184,7 +176,7 @@ fn is_confirmed() -> Result<bool, Failure> {
 }
 
 fn write(session: &Session, changes: &[Change]) -> Outcome {
-    let ops_max = usize::try_from(session.flags.uint("max-txn-ops")).unwrap_or(usize::MAX);
+    let ops_max = usize::try_from(session.flags().uint("max-txn-ops")).unwrap_or(usize::MAX);
     let client = session.client()?;
     let mut written = 0;
     for (request, count) in transactions(changes, ops_max.max(1)) {

@@ -38,7 +38,7 @@ pub(super) fn status(invocation: &Invocation) -> Outcome {
             }
         }
     }
-    Records::List(&list).print(session.format)?;
+    Records::List(&list).print(session.format())?;
     if failed { Err(Failure::silent(Code::Error as u8)) } else { Ok(()) }
 }
 
@@ -99,7 +99,7 @@ fn record(endpoint: &str, status: &BackupStatusResponse) -> Record {
 pub(super) fn now(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let began = Instant::now();
-    let end = began + session.flags.duration("timeout");
+    let end = began + session.flags().duration("timeout");
     let leader = leader(&session)?;
     let call = || leader.with_timeout(session.timeout());
     let ask = || session.run(call().backup_make_base(MakeBaseRequest {}));
@@ -143,14 +143,14 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
     };
     let text =
         format!("A new base is there, of {} (member {member:x})\n", Moment(status.base_time_ms));
-    Records::One(&record, &text).print(session.format)
+    Records::One(&record, &text).print(session.format())
 }
 
 /// A client of the member that leads, whichever the endpoints are.
 fn leader(session: &Session) -> Result<Client, Failure> {
     let mut leader = 0;
     let mut failed = None;
-    for endpoint in &session.spec.endpoints {
+    for endpoint in &session.spec().endpoints {
         let client = session.client_at(endpoint)?;
         match session.run(client.with_timeout(session.timeout()).status(StatusRequest {})) {
             Ok(status) if status.header.is_some_and(|of| of.member_id == status.leader) => {

@@ -40,9 +40,9 @@ const LOADS: [(u64, usize); 4] = [(150, 50), (1000, 200), (8000, 500), (15000, 1
 const DURATION: Duration = Duration::from_secs(60);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let (rate, count) = LOADS[load_index(invocation.flags.text("load"))?];
+    let (rate, count) = LOADS[load_index(invocation.flags().text("load"))?];
     let session = Session::open_parallel(invocation)?;
-    let prefix = session.flags.text("prefix").to_owned();
+    let prefix = session.flags().text("prefix").to_owned();
     let clients = clients(&session, count)?;
     let client = clients[0].clone();
     let report = session.run(async {
@@ -59,7 +59,7 @@ fn run(invocation: &Invocation) -> Outcome {
         };
         let report = load::run(clients, load, interrupt.wait()).await;
         match delete_keys(&client.with_timeout(super::CLEANUP), &prefix).await {
-            Ok(revision) if session.flags.bool("auto-compact") => {
+            Ok(revision) if session.flags().bool("auto-compact") => {
                 compact(&client, revision).await?;
             }
             Ok(_) => {}
@@ -69,7 +69,7 @@ fn run(invocation: &Invocation) -> Outcome {
         }
         Ok::<_, Failure>(report)
     })?;
-    if session.flags.bool("auto-defrag") {
+    if session.flags().bool("auto-defrag") {
         defragment(&session)?;
     }
     judge(&report, rate)

@@ -41,12 +41,12 @@ impl Visits {
     /// Asks everybody.
     pub(super) fn make(session: &Session) -> Result<Visits, Failure> {
         // Failed calls become findings; the client's lines about them would bury these.
-        let _quiet = (!session.flags.bool("debug")).then(|| set_default(NoSubscriber::new()));
+        let _quiet = (!session.flags().bool("debug")).then(|| set_default(NoSubscriber::new()));
         let mut visits = Visits::default();
-        visits.round(session, &session.spec.endpoints)?;
+        visits.round(session, &session.spec().endpoints)?;
         let missing = visits.members().iter().filter(|member| visits.of(member.id).is_none());
         let mut urls: Vec<String> = missing.flat_map(|member| member.client_urls.clone()).collect();
-        urls.retain(|url| !session.spec.endpoints.contains(url));
+        urls.retain(|url| !session.spec().endpoints.contains(url));
         visits.round(session, &urls)?;
         Ok(visits)
     }
@@ -55,7 +55,7 @@ impl Visits {
         let mut calls = Vec::new();
         for endpoint in endpoints {
             let config =
-                Spec { endpoints: vec![endpoint.clone()], ..session.spec.clone() }.config()?;
+                Spec { endpoints: vec![endpoint.clone()], ..session.spec().clone() }.config()?;
             calls.push(session.runtime().spawn(visit(endpoint.clone(), config, session.timeout())));
         }
         for (endpoint, call) in endpoints.iter().zip(calls) {

@@ -28,19 +28,19 @@ pub(crate) const AT_REV: Flag =
 
 /// Whether a `get` asks for any of this.
 pub(crate) fn is_asked(flags: &Flags) -> bool {
-    [&DECODE, &REVEAL, &MANAGED_FIELDS, &AT_REV].iter().any(|flag| flags.changed(flag.name))
+    [&DECODE, &REVEAL, &MANAGED_FIELDS, &AT_REV].iter().any(|flag| flags.changed(flag.name()))
 }
 
 /// Reads and prints.
 pub(crate) fn run(session: &Session, request: RangeRequest) -> Outcome {
-    let flags = &session.flags;
+    let flags = session.flags();
     let value_only = flags.bool("print-value-only");
     let style = style(flags)?;
-    if style.is_some() && session.format != Format::Simple {
+    if style.is_some() && session.format() != Format::Simple {
         return Err(Failure::bad_args("--decode is only for `--write-out=simple`"));
     }
     let revisions = revisions(flags, request.revision)?;
-    let several = flags.changed(AT_REV.name);
+    let several = flags.changed(AT_REV.name());
     let client = session.client()?;
     let screen = Screen::stdout();
     let mut decoder = style.map(|style| Printer {
@@ -88,12 +88,12 @@ fn print_decoded(decoder: &mut Printer, answer: &RangeResponse, note: &str) -> O
 
 /// The revisions of `--at-rev`, else that of `--rev`.
 fn revisions(flags: &Flags, rev: i64) -> Result<Vec<i64>, Failure> {
-    if !flags.changed(AT_REV.name) {
+    if !flags.changed(AT_REV.name()) {
         return Ok(vec![rev]);
     }
     if flags.changed("rev") {
         let text = "`--rev` and `--at-rev` cannot be set at the same time, choose one";
         return Err(Failure::bad_args(text));
     }
-    flags.list(AT_REV.name).iter().map(|text| explore::revision(text)).collect()
+    flags.list(AT_REV.name()).iter().map(|text| explore::revision(text)).collect()
 }

@@ -8,8 +8,7 @@ use auth::Identity;
 use tokio::time::{Interval, interval};
 use watch::request::Action;
 
-use super::known;
-use driver::handle::Handle;
+use super::{WatchService, known};
 
 /// How often a stream looks whether users or roles have changed.
 const LOOK: Duration = Duration::from_millis(500);
@@ -23,8 +22,8 @@ pub(super) struct Rights {
 }
 
 impl Rights {
-    pub(super) fn new(handle: &Handle) -> Rights {
-        let looks = handle.auth().ends_watches.then(|| interval(LOOK));
+    pub(super) fn new(ports: &WatchService) -> Rights {
+        let looks = ports.auth().ends_watches().then(|| interval(LOOK));
         Rights { watchers: HashMap::new(), judged: (false, 0), looks }
     }
 
@@ -41,11 +40,11 @@ impl Rights {
 
     /// Waits until there are watchers whose users may no longer have them; each with the reason. May be
     /// dropped and called again.
-    pub(super) async fn lost(&mut self, handle: &Handle) -> Vec<(i64, Error)> {
+    pub(super) async fn lost(&mut self, ports: &WatchService) -> Vec<(i64, Error)> {
         let Some(looks) = &mut self.looks else { return pending().await };
         loop {
             looks.tick().await;
-            let auth = handle.shared().auth.read();
+            let auth = ports.shared().auth();
             let now = (auth.is_enabled(), auth.revision());
             if std::mem::replace(&mut self.judged, now) == now {
                 continue;

@@ -1,6 +1,9 @@
 //! Defragmentation beside commits, replacements, views and crashes, compared with the twin in memory.
 
-use std::{sync::atomic::AtomicBool, thread};
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+};
 
 use proptest::{collection::vec, prelude::*};
 use tempfile::TempDir;
@@ -97,7 +100,7 @@ fn a_hard_link_to_the_old_file_stays_whole() {
 fn a_damaged_row_is_still_damaged_afterwards() {
     let (_dir, backend) = thinned();
     let file = backend.file();
-    let bucket = file.generations[0][Bucket::Lease as usize];
+    let bucket = file.buckets(0)[Bucket::Lease as usize];
     file.write(|txn| bucket.put(txn, b"a", b"without its checksum")).unwrap();
     drop(file);
     run_until(&backend, Defragmented::Done);

@@ -10,8 +10,10 @@ use crate::{
     Backend, Error, Op, ReadTx,
     engine::{
         LmdbOptions, compact,
-        format::{FORMAT_KEY, FORMAT_WITH_PIECES},
-        store::DataFile,
+        store::{
+            DataFile,
+            format::{FORMAT_KEY, FORMAT_WITH_PIECES},
+        },
     },
     hash_all,
     schema::key::RevisionKey,
@@ -140,14 +142,14 @@ fn a_row_under_another_key_does_not_pass() {
 /// A store as releases before format 2 wrote it.
 fn plain_store(dir: &Path) {
     let backend = open(dir);
-    let mut txn = backend.env.write_txn().unwrap();
+    let mut txn = backend.env().write_txn().unwrap();
     for number in 1..20 {
-        let buckets = &backend.generations[0];
+        let buckets = backend.buckets(0);
         buckets[Bucket::Key as usize].put(&mut txn, &revision(number), &value(number)).unwrap();
         buckets[Bucket::Revision as usize].put(&mut txn, &revision(number), b"r").unwrap();
     }
-    backend.generations[0][Bucket::Lease as usize].put(&mut txn, b"a", b"lease a").unwrap();
-    backend.state.delete(&mut txn, FORMAT_KEY).unwrap();
+    backend.buckets(0)[Bucket::Lease as usize].put(&mut txn, b"a", b"lease a").unwrap();
+    backend.state().delete(&mut txn, FORMAT_KEY).unwrap();
     txn.commit().unwrap();
 }
 
@@ -197,8 +199,8 @@ fn a_store_without_checksums_is_read_and_gets_them() {
 fn a_store_of_a_later_format_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let backend = open(dir.path());
-    let mut txn = backend.env.write_txn().unwrap();
-    backend.state.put(&mut txn, FORMAT_KEY, &[FORMAT_WITH_PIECES + 1]).unwrap();
+    let mut txn = backend.env().write_txn().unwrap();
+    backend.state().put(&mut txn, FORMAT_KEY, &[FORMAT_WITH_PIECES + 1]).unwrap();
     txn.commit().unwrap();
     drop(backend);
     let options = LmdbOptions { map_size: 1 << 20, max_readers: 16 };

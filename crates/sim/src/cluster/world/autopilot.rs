@@ -1,0 +1,184 @@
+//! The autopilot in one seed of eight: every leader runs `member::autopilot` under the seed's faults.
+//!
+//! The operator of these seeds adds learners, some of which never start, and loses machines for good.
+//! It removes none of those: the run ends well only if the autopilot does. Each step is also judged
+//! against what the world knows and the leader does not.
+
+use api::{
+    oxetcdpb::replication::State,
+    raftpb::{ConfChange, ConfChangeType},
+};
+use member::{
+    autopilot::{Autopilot, Policy, STABLE_MS, Step},
+    lookout::{LOOK_MS, Lookout, Standing},
+};
+use membership::{Member, Membership};
+use rand::Rng;
+use replica::Input;
+
+use super::{Event, World, member_of};
+use crate::cluster::{
+    pilots::{PATIENCE_MS, Pilots},
+    swarm::FaultKind,
+};
+
+/// One seed of so many has it.
+const SEEDS: u64 = 8;
+/// The election timeout of simulated members.
+const ELECTION_MS: u64 = 1_000;
+/// Faults that upset a quorum are so many times rarer, and one comes with every other step instead.
+const CALMER: u64 = 5;
+/// Time between two acts of the operator.
+const OPERATOR_US: u64 = 2_000_000;
+
+impl World {
+    /// Turns the autopilot on if the seed is one of its.
+    pub(super) fn draw_autopilot(&mut self, seed: u64) {
+        if seed % SEEDS == 4 {
+            self.pilots = Some(Pilots::default());
+            self.after(0, Event::Look);
+            // It waits for seconds of calm: at their full rate, faults would end before it acts.
+            let swarm = &mut self.swarm;
+            let upsets = [
+                &mut swarm.crash_ms,
+                &mut swarm.blackout_ms,
+                &mut swarm.partition_ms,
+                &mut swarm.pause_ms,
+                &mut swarm.disk_failure_ms,
+                &mut swarm.full_disk_ms,
+                &mut swarm.transfer_ms,
+                &mut swarm.stop_ms,
+            ];
+            upsets.into_iter().flatten().for_each(|mean_ms| *mean_ms *= CALMER);
+        }
+    }
+
+    /// Lets everybody who leads take a look, and the operator act.
+    pub(super) fn look(&mut self) -> Result<(), String> {
+        self.after(LOOK_MS * 1000, Event::Look);
+        for member in self.slots.keys().copied().collect::<Vec<_>>() {
+            self.steer(member)?;
+        }
+        let now_us = self.now_us;
+        let Some(pilots) = self.pilots.as_mut().filter(|it| it.operator_us <= now_us) else {
+            return Ok(());
+        };
+        pilots.operator_us = now_us + OPERATOR_US;
+        self.operate()
+    }
+
+    fn steer(&mut self, member: u64) -> Result<(), String> {
+        let (now_ms, slot) = (self.clock(member), &self.slots[&member]);
+        let live =
+            slot.live.as_ref().filter(|it| it.leads() && slot.paused_until_us <= self.now_us);
+        let (Some(live), Some(pilots)) = (live, &mut self.pilots) else { return Ok(()) };
+        let new = || (Lookout::new(ELECTION_MS), Autopilot::default());
+        let (lookout, pilot) = pilots.leaders.entry((member, slot.life)).or_insert_with(new);
+        let (status, peers) = (live.consensus.node().status(), live.consensus.node().peers());
+        // Simulated members publish no names: each has one from its first start.
+        let published = |it: &Member| match self.slots.get(&it.id.0) {
+            Some(slot) if slot.life > 0 => member_of(it.id.0, it.is_learner),
+            _ => Member { name: String::new(), ..it.clone() },
+        };
+        let known = live.hands.rest.shared.membership();
+        let members =
+            Membership::from_members(known.cluster_id(), 1, known.members().map(published));
+        drop(known);
+        let view = lookout.look(&status, &peers, &members, now_ms);
+        let policy = Policy {
+            enabled: true,
+            dead_after_ms: PATIENCE_MS,
+            start_within_ms: PATIENCE_MS,
+            permanent_learners: String::new(),
+        };
+        let step = pilot.step(&view, &policy);
+        let learners: Vec<u64> = peers.iter().filter(|it| it.learner).map(|it| it.id.0).collect();
+        for learner in &learners {
+            pilots.joined_at.entry(*learner).or_insert(status.positions.committed.0);
+        }
+        let Some(step) = step else {
+            self.tempt(&view);
+            return Ok(());
+        };
+        pilots.judge(step, member, &learners, self.now_us)?;
+        // Damage at another member is a second loss, which two voters would not survive.
+        if self.is_replacing() && matches!(step, Step::RemoveDead(id) if !self.slots[&id.0].damaged)
+        {
+            return Ok(());
+        }
+        self.count(match step {
+            Step::Promote(_) => "autopilot: promotions proposed",
+            Step::RemoveDead(_) => "autopilot: removals of dead voters proposed",
+            Step::RemoveUnstarted(_) => "autopilot: removals of unstarted members proposed",
+        });
+        self.members_changed_us = self.now_us;
+        let change = ConfChange { id: self.id(), ..step.change() };
+        let (term, members_at) = (status.term, status.members_at);
+        if self.faulty && self.rng.random() {
+            self.count("autopilot: steps met by a fault");
+            let kind = FaultKind::ALL[self.rng.random_range(0..FaultKind::ALL.len())];
+            let delay_us = 2 * self.delay();
+            self.after(delay_us, Event::Fault(kind));
+        }
+        self.feed(member, Input::ChangeAsLeader { change, term, members_at })
+    }
+
+    /// Pauses a follower shortly before a learner is ready, for more or less than the autopilot waits.
+    /// Faults at random hardly ever meet that moment.
+    fn tempt(&mut self, view: &[Standing]) {
+        let halfway = STABLE_MS / 2 - LOOK_MS..STABLE_MS / 2;
+        let is_due = view.iter().any(|it| it.member.is_learner && halfway.contains(&it.stable_ms));
+        let follower = view.iter().find(|it| !it.member.is_learner && it.state == State::InSync);
+        if let Some(follower) =
+            follower.filter(|_| is_due && self.faulty && self.rng.random_bool(0.7))
+        {
+            self.count("autopilot: voters paused beside a learner");
+            let length_ms = self.rng.random_range(PATIENCE_MS / 2..PATIENCE_MS * 3 / 2);
+            self.slot(follower.member.id.0).paused_until_us = self.now_us + length_ms * 1000;
+        }
+    }
+
+    /// Loses a machine while nothing else has happened to the members, or adds a learner.
+    fn operate(&mut self) -> Result<(), String> {
+        let Some(leader) = self.leader().filter(|_| !self.is_replacing()) else { return Ok(()) };
+        let voters = self.voters();
+        let untouched = self.members_changed_us == 0 && voters.len() >= 3;
+        // Damage and changes by hand wait for a replacement: seeds that have them get fewer losses.
+        let crowded = self.swarm.damage_ms.or(self.swarm.membership_ms).is_some();
+        let chance = if crowded { 0.05 } else { 0.3 };
+        if self.faulty && untouched && self.rng.random_bool(chance) {
+            self.count("autopilot: machines lost for good");
+            self.members_changed_us = self.now_us;
+            let victim = voters[self.rng.random_range(0..voters.len())];
+            self.stop_removed(victim);
+            return Ok(());
+        }
+        let lost = voters.iter().any(|id| self.slots[id].gone);
+        let grows = self.faulty && voters.len() < 6 && self.rng.random_bool(0.4);
+        if self.members().len() > voters.len() || !(lost || grows) {
+            return Ok(());
+        }
+        let id = self.next_member;
+        self.next_member += 1;
+        self.members_changed_us = self.now_us;
+        self.add_slot(id, Vec::new());
+        if self.faulty && self.rng.random_bool(0.25) {
+            self.stop_removed(id);
+        }
+        let r#type = ConfChangeType::ConfChangeAddLearnerNode as i32;
+        let context = membership::change_context(&member_of(id, true), false).into();
+        let change = ConfChange { id: self.id(), r#type, node_id: id, context };
+        self.feed(leader, Input::ProposeConfChange { ticket: change.id, change })
+    }
+
+    /// Says whether a member that will never run may still be one: nobody else changes members then.
+    pub(super) fn waits_for_autopilot(&self) -> bool {
+        let lingers = |id: &u64| self.leader().is_none_or(|leader| !self.is_removed(leader, *id));
+        self.pilots.is_some() && self.slots.iter().any(|(id, slot)| slot.gone && lingers(id))
+    }
+
+    /// Says whether the autopilot, if there is one, has promoted every learner.
+    pub(super) fn autopilot_is_done(&self) -> bool {
+        self.pilots.is_none() || self.members() == self.voters()
+    }
+}

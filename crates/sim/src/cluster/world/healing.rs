@@ -1,0 +1,90 @@
+//! Damaged members that heal: each asks whichever member leads for the next step, while the faults go on.
+
+use ::recovery::healing::{self, Answer, Request, Step, View};
+use api::ids::MemberId;
+use rand::Rng;
+use replica::Input;
+
+use super::{Event, World, member_of};
+use crate::cluster::CLUSTER;
+
+/// The pause between two requests.
+const ASK_US: u64 = 400_000;
+/// The chance that a voter crashes just before one. A healing is short: other faults seldom meet it.
+const CRASH_CHANCE: f64 = 0.15;
+
+impl World {
+    /// Takes the next step for a damaged member. Returns false where an operator has to remove it: in the
+    /// runs without healing, and when it still cannot heal after the faults have ended.
+    pub(super) fn heal(&mut self, member: u64) -> Result<bool, String> {
+        // Not drawn: seeds keep their mix.
+        if self.swarm.duration_ms.is_multiple_of(3) {
+            return Ok(false);
+        }
+        let voters = self.voters();
+        if self.faulty && !voters.is_empty() && self.rng.random_bool(CRASH_CHANCE) {
+            self.count("crashes during a healing");
+            let victim = voters[self.rng.random_range(0..voters.len())];
+            self.crash(victim, false)?;
+        }
+        match self.ask_leader(member) {
+            Some((leader, Step::Propose(mut change), voters)) => {
+                let runs = |id: &&u64| self.slots.get(id).is_some_and(|slot| slot.live.is_some());
+                let is_quorum = voters.iter().filter(runs).count() > voters.len() / 2;
+                if voters.contains(&member) && !is_quorum {
+                    return Err(format!(
+                        "member {member} heals at the cost of the quorum of {voters:?}"
+                    ));
+                }
+                change.id = self.id();
+                self.feed(leader, Input::ProposeConfChange { ticket: change.id, change })?;
+            }
+            Some((_, Step::Answer(Answer::Join { heir, .. }), _))
+                if !self.slots.contains_key(&heir) =>
+            {
+                self.count("damaged members healed");
+                self.add_slot(heir, Vec::new());
+            }
+            Some((_, Step::Answer(Answer::Gone), _)) => return Ok(false),
+            Some((_, Step::Answer(Answer::Wait(_)), _))
+                if !self.faulty && !self.has_heir(member) =>
+            {
+                return Ok(false);
+            }
+            _ => {}
+        }
+        self.after(ASK_US, Event::Replace { member });
+        Ok(true)
+    }
+
+    fn has_heir(&self, member: u64) -> bool {
+        let mut running = self.slots.values().filter_map(|slot| slot.live.as_ref());
+        running.any(|live| healing::heir(&live.shared().membership(), MemberId(member)).is_some())
+    }
+
+    /// Returns the leader, its decision, and the voters that it knows.
+    fn ask_leader(&self, member: u64) -> Option<(u64, Step, Vec<u64>)> {
+        let leader = self.leader()?;
+        let live = self.slots[&leader].live.as_ref()?;
+        let answers = |id: u64| {
+            let is_cut = self.cut.contains(&(leader, id)) || self.cut.contains(&(id, leader));
+            let slot = self.slots.get(&id).filter(|_| !is_cut);
+            slot.is_some_and(|slot| slot.live.is_some() && slot.paused_until_us <= self.now_us)
+        };
+        let (node, members) = (live.consensus.node(), live.shared().membership().clone());
+        let sound = node.peers().into_iter().filter(|peer| answers(peer.id.0));
+        let view = View {
+            leader: MemberId(leader),
+            members: &members,
+            commit: node.status().positions.committed.0,
+            sound: sound.map(|peer| (peer.id, peer.matched.0)).collect(),
+        };
+        let urls = member_of(member, false).peer_urls;
+        let request = Request { cluster: CLUSTER.0, member, urls, dry_run: false };
+        // The server reads linearizably first: a leader that has not applied the member's addition is mute.
+        let is_known =
+            members.member(MemberId(member)).is_some() || members.is_removed(MemberId(member));
+        let voters = members.conf_state().voters;
+        (is_known && answers(leader)).then(|| (leader, healing::next_step(&view, &request), voters))
+    }
+}

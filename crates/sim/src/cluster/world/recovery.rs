@@ -1,0 +1,164 @@
+//! Recoveries from the disks as the faults of a run have left them.
+//!
+//! When the faults end, power goes on copies of all disks. Two operators who do not know of each other find
+//! some of the copies each, and recover. The run itself goes on: it is the old cluster that comes back.
+
+use std::{collections::BTreeSet, path::Path, sync::Arc};
+
+use ::recovery::{
+    plan::{self, Plan, Wishes},
+    refound::{NewLog, refound},
+    standing::{Log, Standing},
+};
+use api::{
+    etcdserverpb::InternalRaftRequest,
+    ids::{ClusterId, MemberId},
+    raftpb::{Entry, EntryType},
+};
+use model::Model;
+use prost::Message;
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use replica::Input;
+use storage::mem::MemBackend;
+use vfs::Fs;
+
+use super::{Slot, World, restore::same_keys};
+use crate::cluster::{
+    CLUSTER,
+    disk::{Disk, Store, image_with_v2},
+    member::{Died, Identity, Live, snap_dir, view, wal_dir, wal_options},
+};
+
+/// One seed of so many has recoveries.
+const SEEDS: u64 = 3;
+/// A member without others has committed an entry after so many ticks.
+const TICKS_MAX: u64 = 100;
+
+fn failed(error: impl std::fmt::Display) -> String {
+    format!("a recovery failed: {error}")
+}
+
+impl World {
+    /// Recovers twice. Draws from a generator of its own, and changes nothing of the run.
+    pub(super) fn try_recoveries(&mut self, seed: u64) -> Result<(), String> {
+        if !seed.is_multiple_of(SEEDS) {
+            return Ok(());
+        }
+        let mut rng = StdRng::seed_from_u64(seed ^ 0x7ec0_7ec0);
+        let mut left = Vec::new();
+        for slot in self.slots.values() {
+            left.extend(remains(slot, rng.random())?);
+        }
+        let mut clusters = BTreeSet::from([CLUSTER.0]);
+        for part in [0.4, 0.9] {
+            let found = left.iter().filter(|_| rng.random_bool(part));
+            let found: Vec<Standing> = found.map(|(standing, _)| standing.clone()).collect();
+            let from =
+                found.choose(&mut rng).map(|one| one.member).filter(|_| rng.random_bool(0.3));
+            let wishes = Wishes { from, force: true, bump_revision: 0 };
+            let Ok(plan) = plan::plan(&found, wishes, rng.random()) else { continue };
+            let survivor = left.iter().find(|(one, _)| one.member == plan.order.survivor.id);
+            let (_, disk) = survivor.expect("the survivor was found");
+            let new = self.recover_from(&plan, disk, rng.random())?;
+            if !clusters.insert(new.cluster) {
+                return Err(format!("two clusters accept writes under the id {}", new.cluster));
+            }
+            if !new.supersedes(CLUSTER.0) || new.members.len() != 1 || new.fault.is_some() {
+                return Err(failed(format!("it has made {new:?}")));
+            }
+            self.count("recoveries");
+            if plan.loses_nothing() {
+                self.count("recoveries that promise to lose nothing");
+            }
+        }
+        Ok(())
+    }
+
+    /// Carries out a plan, and returns the standing of the new member after it has led and lost power.
+    fn recover_from(&self, plan: &Plan, old: &Disk, seed: u64) -> Result<Standing, String> {
+        let log = Log::read(&old.fs, &wal_dir()).map_err(failed)?;
+        let (image, copy) = (image_with_v2(&*view(&*old.store.open()?)), MemBackend::new());
+        ::backup::replay::fill(&copy, &bbolt::Db::open(&image[..]).map_err(failed)?)
+            .map_err(failed)?;
+        let disk = Disk { store: Store::Memory(copy.clone()), ..Disk::new(false) };
+        disk.fs.create_dir_all(&snap_dir()).map_err(failed)?;
+        disk.fs.sync_dir(Path::new("/")).map_err(failed)?;
+        let fs = Arc::new(disk.fs.clone());
+        let new = NewLog { fs, wal_dir: &wal_dir(), snap_dir: &snap_dir(), options: wal_options() };
+        refound(&plan.order, &log, Arc::new(copy.clone()), new).map_err(failed)?;
+        self.check_loss(plan, &log, copy.fork())
+            .map_err(|what| format!("more is lost than the plan said: {what}; {plan:?}"))?;
+
+        let identity = Identity {
+            member: MemberId(plan.order.new_member),
+            cluster: ClusterId(plan.order.new_cluster),
+            ..self.slots[&plan.order.survivor.id].identity.clone()
+        };
+        let mut live = Live::start(identity, disk.after_crash(Some(seed)), seed).map_err(failed)?;
+        commit_an_entry(&mut live).map_err(|died| failed(died.0))?;
+        standing(&live.crash(Some(seed)))
+    }
+
+    /// Compares the plan with what the old cluster has committed, and the new store with the model.
+    fn check_loss(&self, plan: &Plan, log: &Log, store: MemBackend) -> Result<(), String> {
+        let kept: Vec<&Entry> =
+            self.history.entries().take(log.first as usize).chain(&log.entries).collect();
+        let common =
+            self.history.entries().zip(&kept).take_while(|(one, other)| one == *other).count();
+        let committed = self.history.committed();
+        let promised = if plan.loses_nothing() { committed } else { plan.certain.min(committed) };
+        if (common as u64) < promised {
+            return Err(format!("{common} of {promised} entries are kept"));
+        }
+        let mut model = Model::new();
+        let is_request =
+            |e: &&Entry| e.r#type == EntryType::EntryNormal as i32 && !e.data.is_empty();
+        for entry in kept.into_iter().filter(is_request) {
+            let request = InternalRaftRequest::decode(entry.data.clone()).map_err(failed)?;
+            let _answer = model.apply(&request, 0);
+        }
+        same_keys(&model, model.keys().revision(), store)
+    }
+}
+
+/// Returns what a loss of power would leave of a member, if that is the data dir of one.
+fn remains(slot: &Slot, seed: u64) -> Result<Option<(Standing, Disk)>, String> {
+    let running = slot.live.as_ref().map(|live| &live.hands.rest.disk);
+    let Some(mut disk) = slot.disk.as_ref().or(running).map(|disk| disk.fork(seed)) else {
+        return Ok(None);
+    };
+    if !disk.received.is_empty() && !slot.damaged {
+        // The operator is told to start it once.
+        disk = Live::start(slot.identity.clone(), disk, seed).map_err(failed)?.crash(None);
+    }
+    match standing(&disk) {
+        Ok(Standing { fault: Some(fault), member, .. }) if !slot.damaged => {
+            Err(failed(format!("sound member {member} is taken for damaged: {fault}")))
+        }
+        Err(_) if slot.damaged || slot.life == 0 => Ok(None),
+        standing => Ok(Some((standing?, disk))),
+    }
+}
+
+fn standing(disk: &Disk) -> Result<Standing, String> {
+    let (mut standing, first) = Standing::of_log(&disk.fs, &wal_dir()).map_err(failed)?;
+    standing.read_store(disk.store.open()?, first).map_err(failed)?;
+    Ok(standing)
+}
+
+fn commit_an_entry(live: &mut Live) -> Result<(), Died> {
+    let before = live.applied();
+    for now_ms in (0..TICKS_MAX).map(|tick| tick * 100) {
+        live.handle(Input::Tick, now_ms)?;
+        while live.must_write() {
+            live.write(now_ms)?;
+        }
+        while live.must_apply() {
+            live.apply(now_ms)?;
+        }
+        if live.applied() > before {
+            return Ok(());
+        }
+    }
+    Err(Died("the new cluster commits nothing".to_owned()))
+}

@@ -1,0 +1,242 @@
+//! One file of LMDB as a backend: opening, views, commits and sizes.
+
+use std::{
+    fs::{self, File},
+    os::unix::fs::{MetadataExt, lchown},
+    path::Path,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use heed::{Database, Env, EnvFlags, EnvOpenOptions, MdbError, RwTxn, WithoutTls, types::Bytes};
+use parking_lot::{Mutex, RwLock};
+
+use super::{DataFile, LmdbRead, format, long, pieces, replace, space};
+use crate::{
+    Backend, Bucket, Damage, Error, Op, ReadTx, Size,
+    backend::check_key,
+    engine::{
+        error::{engine, io},
+        limits::{DATABASES_MAX, MAP_BYTES, MAP_STEP_BYTES, READERS_MAX},
+        seal::{Seals, UnsealedUpTo},
+    },
+};
+
+/// The file of a store, in its folder.
+pub const DATA_NAME: &str = "data.mdb";
+/// The name of the database with the engine's own records.
+const STATE: &str = "engine";
+
+/// Between two attempts to open a view, while as many are open as may be.
+const FULL_PAUSE: Duration = Duration::from_millis(1);
+
+/// How to open the engine.
+#[derive(Clone, Copy, Debug)]
+pub struct LmdbOptions {
+    /// Address space to reserve, in bytes. It is raised when the file needs more.
+    pub map_size: usize,
+    /// How many views may be open at once; one more waits.
+    pub max_readers: u32,
+}
+
+impl Default for LmdbOptions {
+    fn default() -> LmdbOptions {
+        LmdbOptions { map_size: MAP_BYTES, max_readers: READERS_MAX }
+    }
+}
+
+impl DataFile {
+    /// Opens the file of the store in `dir`, or makes it. The caller holds the lock of the directory.
+    pub(in crate::engine) fn open(dir: &Path, options: LmdbOptions) -> Result<DataFile, Error> {
+        let path = dir.join(DATA_NAME);
+        let used = fs::metadata(&path).map_or(0, |file| file.len() as usize);
+        let file = DataFile::of(open_env(dir, EnvFlags::empty(), options, used)?, &path)?;
+        // A process that was killed may have left a commit that is in the page cache alone.
+        file.env.force_sync().map_err(engine)?;
+        sync_directories(dir)?;
+        file.clear_unfinished()?;
+        format::upgrade(&file)?;
+        Ok(file)
+    }
+
+    /// Makes an empty file at `path` that is to take the place of this one.
+    pub(in crate::engine) fn open_successor(
+        &self,
+        path: &Path,
+        options: LmdbOptions,
+    ) -> Result<DataFile, Error> {
+        let mut file = DataFile::of(open_env(path, EnvFlags::NO_SUB_DIR, options, 0)?, path)?;
+        let own = self.data.metadata().map_err(io("stat", &self.data_file))?;
+        // Some file systems have one mode for all files, and refuse.
+        let _as_it_was_made = file.data.set_permissions(own.permissions());
+        let mut readers = path.as_os_str().to_owned();
+        readers.push("-lock");
+        for made in [path, Path::new(&readers)] {
+            // After `sudo etcdutl defrag` the member must still open them.
+            let _only_root_may = lchown(made, Some(own.uid()), Some(own.gid()));
+        }
+        file.data_file.clone_from(&self.data_file);
+        file.damage = self.damage.clone();
+        if self.locked.lock().is_some() {
+            file.lock_memory()?;
+        }
+        Ok(file)
+    }
+
+    fn of(env: Env<WithoutTls>, path: &Path) -> Result<DataFile, Error> {
+        let mut txn = env.write_txn().map_err(engine)?;
+        let state = env.create_database(&mut txn, Some(STATE)).map_err(engine)?;
+        let mut generations = [Vec::new(), Vec::new()];
+        for bucket in Bucket::ALL {
+            for (buckets, suffix) in generations.iter_mut().zip(["", "'"]) {
+                let name = format!("{}{suffix}", bucket.name());
+                buckets.push(env.create_database(&mut txn, Some(&name)).map_err(engine)?);
+            }
+        }
+        let long = create(&env, &mut txn, long::NAMES).map_err(engine)?;
+        let pieces = create(&env, &mut txn, pieces::NAMES).map_err(engine)?;
+        txn.commit().map_err(engine)?;
+        let data = File::options().read(true).write(true).open(path).map_err(io("open", path))?;
+        Ok(DataFile {
+            generations,
+            long,
+            pieces,
+            piece_bytes: pieces::piece_bytes(&env),
+            env,
+            state,
+            gate: RwLock::new(()),
+            growing: AtomicBool::new(false),
+            writer: Mutex::new(()),
+            freed: AtomicU64::new(0),
+            freed_until: AtomicU64::new(0),
+            locked: Mutex::new(None),
+            seals: Seals::new(),
+            damage: Arc::default(),
+            data_file: path.to_owned(),
+            data,
+            successor: OnceLock::new(),
+        })
+    }
+
+    /// Opens a view of the last commit.
+    pub(in crate::engine) fn view(&self) -> Result<LmdbRead<'_>, Error> {
+        // Recursive: a thread may open a second view while growing waits for its first.
+        let gate = self.gate.read_recursive();
+        // Before the view is opened: it pins what a commit in between gives back.
+        let freed_before = self.freed.load(Ordering::Acquire);
+        let txn = loop {
+            match self.env.read_txn() {
+                Err(heed::Error::Mdb(MdbError::ReadersFull)) => std::thread::sleep(FULL_PAUSE),
+                txn => break txn.map_err(engine)?,
+            }
+        };
+        let active = self.active(&txn).map_err(engine)?;
+        let plain = UnsealedUpTo::read(self.state, &txn, active).map_err(engine)?;
+        Ok(LmdbRead {
+            backend: self,
+            buckets: &self.generations[active],
+            long: self.long[active],
+            pieces: self.pieces[active],
+            plain,
+            freed_before,
+            txn,
+            _gate: gate,
+            file: None,
+        })
+    }
+
+    /// How many bytes of the file can be mapped as it is: fewer than were asked for where the process
+    /// may not have so many addresses.
+    pub(in crate::engine) fn map_bytes(&self) -> u64 {
+        self.env.info().map_size as u64
+    }
+}
+
+impl Backend for DataFile {
+    fn read(&self) -> Result<Box<dyn ReadTx + '_>, Error> {
+        Ok(Box::new(self.view()?))
+    }
+
+    fn commit(&self, ops: &[Op]) -> Result<(), Error> {
+        ops.iter().try_for_each(check_key)?;
+        // Bucket by bucket, so that what is read together lies together: pages are taken from the file
+        // in the order in which they are filled. Within a bucket the order stays.
+        let mut ordered: Vec<&Op> = ops.iter().collect();
+        ordered.sort_by_key(|op| op.bucket() as usize);
+        let _one_writer = self.writer.lock();
+        self.write(|txn| {
+            let active = self.active(txn)?;
+            self.apply(txn, active, ordered.iter().copied())
+        })
+    }
+
+    fn replace(&self, ops: &mut dyn Iterator<Item = Result<Op, Error>>) -> Result<(), Error> {
+        replace::replace(self, ops)
+    }
+
+    fn take_damage(&self) -> Vec<Damage> {
+        self.damage.take()
+    }
+
+    fn size(&self) -> Result<Size, Error> {
+        let _shared = self.gate.read_recursive();
+        let txn = self.env.read_txn().map_err(engine)?;
+        let main = self.env.stat();
+        let page_bytes = u64::from(main.page_size);
+        // Two meta pages and the tree of databases; then what the databases have.
+        let mut pages = 2 + main.branch_pages + main.leaf_pages + main.overflow_pages;
+        for bucket in self.databases(self.active(&txn).map_err(engine)?) {
+            let stat = bucket.stat(&txn).map_err(engine)?;
+            let all = stat.branch_pages + stat.leaf_pages + stat.overflow_pages;
+            // A bucket that fits into one page counts as nothing: in etcd's file it has none of its own.
+            pages += if all > 1 { all } else { 0 };
+        }
+        let file = self.data.metadata().map_err(io("stat", &self.data_file))?;
+        let in_use = pages as u64 * page_bytes;
+        let allocated = file.len().max(in_use);
+        Ok(Size { allocated, in_use, room: self.room(allocated) })
+    }
+}
+
+/// Opens the file with as large a map as was asked for, or as there are addresses for.
+fn open_env(
+    path: &Path,
+    flags: EnvFlags,
+    options: LmdbOptions,
+    used: usize,
+) -> Result<Env<WithoutTls>, Error> {
+    let least = used.saturating_add(options.map_size.min(MAP_STEP_BYTES));
+    let map_size = space::affordable(options.map_size.max(least), least);
+    let mut open = EnvOpenOptions::new().read_txn_without_tls();
+    open.map_size(round_up(map_size)).max_readers(options.max_readers).max_dbs(DATABASES_MAX);
+    // SAFETY: the file is touched by this process alone (`LOCK`) and only through this map; no unsafe
+    // flag is set.
+    unsafe { open.flags(flags).open(path) }.map_err(engine)
+}
+
+/// Makes a database for each generation, unless they are there.
+fn create(
+    env: &Env<WithoutTls>,
+    txn: &mut RwTxn<'_>,
+    names: [&str; 2],
+) -> Result<[Database<Bytes, Bytes>; 2], heed::Error> {
+    let [first, second] = names.map(|name| env.create_database(txn, Some(name)));
+    Ok([first?, second?])
+}
+
+/// Up to a multiple of 64 KiB, the largest page of any system that matters.
+fn round_up(bytes: usize) -> usize {
+    bytes.next_multiple_of(1 << 16)
+}
+
+/// Makes the names of a new file and of its directory durable.
+fn sync_directories(dir: &Path) -> Result<(), Error> {
+    for dir in [Some(dir), dir.parent()].into_iter().flatten() {
+        let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
+        File::open(dir).and_then(|opened| opened.sync_all()).map_err(io("sync", dir))?;
+    }
+    Ok(())
+}

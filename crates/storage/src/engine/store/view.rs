@@ -1,0 +1,73 @@
+//! Reading: a transaction of LMDB as a view of the store.
+
+use std::{borrow::Cow, ops::Bound, sync::atomic::Ordering};
+
+use super::{LmdbRead, long};
+use crate::{Bucket, Error, KEY_BYTES_MAX, ReadTx, Visit};
+
+impl ReadTx for LmdbRead<'_> {
+    fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error> {
+        if key.is_empty() || key.len() > KEY_BYTES_MAX {
+            return Ok(None);
+        }
+        if long::is_long(key) {
+            return Ok(self.get_long(bucket, key)?.map(Cow::Borrowed));
+        }
+        let row = self.buckets[bucket as usize].get(&self.txn, key);
+        let row = row.map_err(|error| self.backend.read_error(bucket, key, error))?;
+        row.map(|row| self.open(bucket, key, row)).transpose()
+    }
+
+    fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
+        let mut long = self.scan_long(bucket, from)?.into_iter().peekable();
+        let failed = |error| self.backend.read_error(bucket, from, error);
+        // Only the start of a long key can be looked up: what is before the key itself is passed over.
+        let start = &from[..from.len().min(long::SHORT_BYTES_MAX)];
+        let start = if start.is_empty() { Bound::Unbounded } else { Bound::Included(start) };
+        let entries = self.buckets[bucket as usize].range(&self.txn, &(start, Bound::Unbounded));
+        for entry in entries.map_err(failed)? {
+            let (key, row) = entry.map_err(failed)?;
+            if key < from {
+                continue;
+            }
+            while let Some((key, value)) = long.next_if(|(long, _)| *long < key) {
+                if visit(key, value).is_break() {
+                    return Ok(());
+                }
+            }
+            if visit(key, &self.open(bucket, key, row)?).is_break() {
+                return Ok(());
+            }
+        }
+        for (key, value) in long {
+            if visit(key, value).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn scan_revisions(&self, bucket: Bucket, visit: &mut Visit<'_>) -> Result<(), Error> {
+        self.with_pages_fetched(bucket, || self.scan(bucket, b"", visit))
+    }
+
+    fn forget(&self) {
+        self.backend.forget_pages();
+    }
+
+    fn pinned_bytes(&self) -> u64 {
+        if self.backend.growing.load(Ordering::Relaxed) {
+            return u64::MAX;
+        }
+        // A view of a file that was replaced ages as it would have in that file.
+        let successor = self.backend.successor.get();
+        let is_short = |room| room < crate::engine::limits::REPLACED_ROOM_BYTES_MIN;
+        if successor.is_some()
+            && crate::engine::disk_room(&self.backend.data_file).is_some_and(is_short)
+        {
+            return u64::MAX;
+        }
+        let since = successor.map_or(0, |(file, then)| file.freed.load(Ordering::Acquire) - then);
+        self.backend.freed.load(Ordering::Acquire) - self.freed_before + since
+    }
+}

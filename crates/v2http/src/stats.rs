@@ -1,0 +1,38 @@
+//! `/v2/stats`: what this member did, how its followers are, what was asked of its store.
+
+use front::{Incoming, reply::method_not_allowed};
+use http::{Method, Request, Response, StatusCode};
+use tonic::body::Body;
+
+use super::{V2, json, message};
+
+/// What this member is doing.
+pub(super) fn own(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
+    if *request.method() != Method::GET {
+        return method_not_allowed("GET");
+    }
+    json(
+        StatusCode::OK,
+        v2.ports.observers().v2_stats().own(v2.ports.member(), v2.ports.progress().leader()),
+    )
+}
+
+/// How the followers of this leader are.
+pub(super) fn leader(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
+    if *request.method() != Method::GET {
+        return method_not_allowed("GET");
+    }
+    if v2.ports.progress().leader() != v2.ports.member() {
+        return message(StatusCode::FORBIDDEN, "not current leader");
+    }
+    let membership = v2.ports.shared().membership();
+    json(StatusCode::OK, v2.ports.observers().v2_stats().followers(v2.ports.member(), &membership))
+}
+
+/// What was asked of the store.
+pub(super) fn store(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
+    if *request.method() != Method::GET {
+        return method_not_allowed("GET");
+    }
+    json(StatusCode::OK, v2.ports.shared().v2().stats().to_json())
+}
