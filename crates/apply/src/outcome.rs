@@ -20,11 +20,11 @@ pub struct Applied {
     pub request_id: u64,
     /// The answer for the proposer.
     pub result: Result<Response, ApplyError>,
-    /// What changed in the keyspace, for watchers.
+    /// Changes of the keyspace, for watchers.
     pub changes: Option<Changes>,
-    /// What the member has to do now.
+    /// Work that the member has to do now.
     pub effects: Vec<Effect>,
-    /// What has to be stored, in order.
+    /// Operations to store, in order.
     pub ops: Vec<Op>,
 }
 
@@ -59,7 +59,7 @@ pub enum Response {
     RoleList(pb::AuthRoleListResponse),
     /// The members after a conf change, by ascending id.
     Members(Vec<Member>),
-    /// What became of a request of the v2 API.
+    /// The result of a request of the v2 API.
     V2(Result<Arc<v2store::Event>, v2store::Error>),
 }
 
@@ -177,7 +177,7 @@ impl From<ReadError> for ApplyError {
     }
 }
 
-/// What a family's function leaves behind beside its answer.
+/// The effects of a family's function, beside its answer.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     pub(crate) changes: Option<Changes>,

@@ -60,13 +60,13 @@ pub struct Node {
     leaving: bool,
     /// The followers that wait for their turn to be sent more (see `pace`).
     waiting: usize,
-    /// Who of them is served first is another one each time.
+    /// Rotates which of them is served first.
     turn: usize,
     /// The commit index, and for how many ticks it has not moved while there was something to commit.
     stuck: (u64, usize),
     /// Heartbeats that each member has answered.
     heartbeats: BTreeMap<u64, u64>,
-    /// What was last reported.
+    /// The state that was last reported.
     reported: (Term, MemberId, Role),
 }
 

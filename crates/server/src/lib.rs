@@ -44,7 +44,7 @@ use settings::Settings;
 /// How long a member serves before its start is over: peers, clients and monitors have come by then.
 const SETTLED: Duration = Duration::from_secs(2);
 
-/// What the server asks of the program's allocator.
+/// The server's requests to the program's allocator.
 #[derive(Clone, Copy, Debug)]
 pub struct Allocator {
     /// Returns what is free to the kernel; called once the start is over.

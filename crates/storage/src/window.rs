@@ -36,7 +36,7 @@ struct Pending {
     moved: bool,
 }
 
-/// What the backend holds after a flush.
+/// The state of the backend after a flush.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flushed {
     /// The last entry that is applied in the backend: its consistent index.
@@ -119,7 +119,7 @@ impl Window {
     }
 
     /// Has the store replaced by a later state, whose last entry is `at`, while nothing is flushed.
-    /// What waits is older than that and is dropped, and so are background changes that come
+    /// Waiting changes are older and are dropped, and so are background changes that come
     /// meanwhile: they were meant for the old state. `replace` also says the main revision that the
     /// store has afterwards. No entry may be appended meanwhile; after an error the member must stop.
     pub fn replace<T>(

@@ -53,7 +53,7 @@ impl From<V2Failure> for AuthFailure {
     }
 }
 
-/// What is read from users and roles, or written to them.
+/// The result of reading or writing users and roles.
 pub(super) type Result<T> = std::result::Result<T, AuthFailure>;
 
 /// JSON as Go's encoder writes it.
@@ -272,7 +272,7 @@ impl V2 {
     }
 }
 
-/// What clients may not.
+/// The answer to a client without the right.
 pub(super) fn denied() -> Response<Body> {
     message(StatusCode::UNAUTHORIZED, "Insufficient credentials")
 }

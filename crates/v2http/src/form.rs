@@ -91,7 +91,7 @@ impl Form {
         std::str::from_utf8(value).ok()?.parse().ok()
     }
 
-    /// What Go's `ParseBool` takes; false when it is not given.
+    /// Reads a value as Go's `ParseBool` does; false when it is not given.
     pub(super) fn bool(&self, key: &str) -> Option<bool> {
         let Some(value) = self.get(key) else { return Some(false) };
         number::truth(std::str::from_utf8(value).ok()?)

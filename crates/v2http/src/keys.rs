@@ -188,7 +188,7 @@ pub(super) fn failure(failure: &V2Failure) -> Response<Body> {
     response
 }
 
-/// What comes after `/v2/keys` in a path.
+/// The rest of a path after `/v2/keys`.
 pub(super) fn below(path: &[u8]) -> Option<Vec<u8>> {
     let below = path.strip_prefix(KEYS.as_bytes())?;
     (below.is_empty() || below.starts_with(b"/")).then(|| below.to_vec())

@@ -65,7 +65,7 @@ fn message(status: StatusCode, text: &str) -> Response<Body> {
     json(status, body)
 }
 
-/// What etcd says of errors that are not for clients.
+/// etcd's answer for errors that are not for clients.
 fn internal_error() -> Response<Body> {
     message(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error")
 }

@@ -5,7 +5,7 @@ use http::{Request, header};
 
 use driver::auth::CommonName;
 
-/// What a request says about its sender.
+/// The credentials of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Requester {
     /// Whether there is an `Authorization` at all.

@@ -6,7 +6,7 @@ use tonic::body::Body;
 
 use super::{V2, json, message};
 
-/// What this member is doing.
+/// Statistics of this member.
 pub(super) fn own(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     if *request.method() != Method::GET {
         return method_not_allowed("GET");
@@ -29,7 +29,7 @@ pub(super) fn leader(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     json(StatusCode::OK, v2.ports.observers().v2_stats().followers(v2.ports.member(), &membership))
 }
 
-/// What was asked of the store.
+/// Counts of the store's operations.
 pub(super) fn store(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     if *request.method() != Method::GET {
         return method_not_allowed("GET");

@@ -24,7 +24,7 @@ pub(super) struct ResponseBudget {
 struct State {
     /// Bytes of the answers that are in.
     bytes: usize,
-    /// Who waits, and with how many bytes.
+    /// The waiting readers, each with its bytes.
     waiting: VecDeque<(usize, oneshot::Sender<Reservation>)>,
 }
 

@@ -27,9 +27,9 @@ const UNASKED_MAX_BYTES: usize = 16 * 1024;
 /// Headers of HTTP/1 connections, which HTTP/2 forbids.
 const OF_CONNECTIONS: [&str; 3] = ["keep-alive", "proxy-connection", "upgrade"];
 
-/// What a client sends on one stream.
+/// The data that a client sends on one stream.
 pub struct Received {
-    /// What was received before this was made.
+    /// Data received before this was made.
     first: Option<Bytes>,
     /// `None` once this is dropped.
     stream: Option<RecvStream>,

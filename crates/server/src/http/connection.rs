@@ -176,7 +176,7 @@ fn for_surface(settings: Settings, surface: Surface, is_tls: bool) -> Settings {
     Settings { versions, ping_min: settings.ping_min.filter(|_| is_limited), ..settings }
 }
 
-/// Who a verified certificate says that the client is.
+/// The client's name in its verified certificate.
 fn common_name(identity: &PeerIdentity) -> Option<CommonName> {
     identity.common_name().map(|name| CommonName(name.into()))
 }

@@ -26,7 +26,7 @@ driver::ports! {
     }
 }
 
-/// What a member without a backup answers.
+/// The answer of a member without a backup.
 const NO_BACKUP: &str = "oxetcd: this member has no backup; start it with --backup-url";
 
 #[tonic::async_trait]

@@ -46,7 +46,7 @@ driver::ports! {
 /// Pause between two looks at leases whose end is on its way.
 const UNDECIDED_PAUSE: Duration = Duration::from_millis(200);
 
-/// What became of some of the leases that were to be renewed, the first ones, and the header for answers.
+/// The results for the first of the leases to renew, and the header for answers.
 type Renewal = Result<(ResponseHeader, Vec<Renewed>), Failure>;
 
 /// The answers of one stream of renewals, in the order of its requests. These are taken as they come:
@@ -58,7 +58,7 @@ pub(crate) struct KeepAlives {
     caller: Arc<Caller>,
     span: Option<Span>,
     requests: Streaming<LeaseKeepAliveRequest>,
-    /// What the requests ended with, if they have: `Err` for a failure.
+    /// The end of the requests, if they have ended: `Err` for a failure.
     end: Option<Result<(), Status>>,
     queue: Queue,
     /// Until when leases whose end is on its way are left alone.

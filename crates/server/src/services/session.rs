@@ -146,7 +146,7 @@ pub(super) fn session_key(prefix: &Bytes, lease: i64) -> Bytes {
     key.into()
 }
 
-/// What the keys of a name begin with.
+/// The prefix of a name's keys.
 pub(super) fn prefix_of(name: &Bytes) -> Bytes {
     let mut prefix = name.to_vec();
     prefix.push(b'/');

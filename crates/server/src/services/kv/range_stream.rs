@@ -29,7 +29,7 @@ type Reading = Pin<Box<dyn Future<Output = Result<Step, Failure>> + Send>>;
 pub(crate) struct RangeStream {
     reading: Option<Reading>,
     ports: KvService,
-    /// Who asked; `None` once the stream has ended.
+    /// The caller; `None` once the stream has ended.
     who: Option<Identity>,
     /// Lasts as long as the stream.
     _span: Option<Span>,
