@@ -1,11 +1,14 @@
 //! Measures the store over the engine: filling, opening, reading, counting and compacting.
 //!
 //! `cargo run --release -p mvcc --example restore -- [keys] [value bytes] [directory]`
+//!
+//! Keys have 32 bytes and come at random, or in order if `IN_ORDER` is set. `STARTS_ONLY` leaves out
+//! the long measurements that are not about opening.
 
 use std::{
     error::Error,
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, LazyLock},
     time::{Duration, Instant},
 };
 
@@ -14,11 +17,18 @@ use api::{
     range::{KeyRange, prefix_end},
 };
 use bytes::Bytes;
-use mvcc::{Compaction, Opened, RangeQuery, Store};
+use mvcc::{
+    CheckpointDir, CheckpointRules, CheckpointStep, Checkpointer, Compaction, Opened, RangeQuery,
+    RecentLimits, Store,
+};
 use storage::{
     Backend, Window,
     engine::{LmdbBackend, LmdbOptions},
+    mem::MemBackend,
 };
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Changes that are committed together.
 const FLUSH_OPS: usize = 20_000;
@@ -33,21 +43,65 @@ fn main() -> Result<(), Box<dyn Error>> {
         std::fs::remove_dir_all(&dir)?;
     }
     println!("{keys} keys of {value_bytes} bytes in {}", dir.display());
+    let starts_only = std::env::var_os("STARTS_ONLY").is_some();
+    if !starts_only {
+        index_alone(keys)?;
+    }
     fill(&dir, keys, value_bytes)?;
     let backend = report("open the engine", || LmdbBackend::open(&dir, LmdbOptions::default()))?;
     let backend: Arc<dyn Backend> = Arc::new(backend);
     let Opened { store, .. } = report("open the store", || Store::open(backend.clone()))?;
     println!("  resident: {} MiB", resident_mib());
     reads(&store, keys)?;
+    checkpoint(&store, &backend, &dir, keys)?;
+    if starts_only {
+        return Ok(());
+    }
     compaction(&store, &*backend, keys, value_bytes)?;
     println!("  size: {:?}", backend.size()?);
     Ok(())
 }
 
-/// Keys like those of Kubernetes, in an order that is not that of keys.
+/// Keys like those of Kubernetes.
 fn key(number: u64) -> Bytes {
-    let mixed = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    format!("/registry/pods/namespace-{:03}/pod-{mixed:016x}", mixed % 500).into()
+    static IN_ORDER: LazyLock<bool> = LazyLock::new(|| std::env::var_os("IN_ORDER").is_some());
+    let mixed = if *IN_ORDER { number } else { number.wrapping_mul(0x9e37_79b9_7f4a_7c15) };
+    format!("/registry/pods/{:02x}/{:014x}", mixed >> 56, mixed << 8 >> 8).into()
+}
+
+/// Measures a store whose rows are thrown away, so that memory and time are those of the index.
+fn index_alone(keys: u64) -> Result<(), Box<dyn Error>> {
+    let backend = Arc::new(MemBackend::new());
+    let store = Store::open_with(backend.clone(), RecentLimits { bytes: 0, revisions: 0 })?.store;
+    let put = |number| {
+        let mut ops = Vec::with_capacity(2);
+        let mut txn = store.write(&mut ops);
+        txn.put(key(number), Bytes::new(), LeaseId(0));
+        txn.end();
+        store.committed(store.revision());
+        Ok::<(), Box<dyn Error>>(())
+    };
+    let keys_of = |range| RangeQuery { keys_only: true, ..RangeQuery::new(range) };
+    let get = |query: RangeQuery| store.range(&query).map(drop);
+    report("index: create every key", || (0..keys).try_for_each(put))?;
+    println!("  bytes a key: {}", (resident_mib() << 20) / keys);
+    report("index: get every key", || {
+        (0..keys).try_for_each(|n| get(keys_of(KeyRange::Single(key(n * 7919 % keys)))))
+    })?;
+    let page = |n: u64| RangeQuery { limit: 500, ..keys_of(KeyRange::From(key(n * 7919 % keys))) };
+    report("index: 4,000 pages of 500", || (0..4000).try_for_each(|n| get(page(n))))?;
+    let past = RangeQuery { count_only: true, revision: store.revision() / 2, ..page(0) };
+    report("index: 10 counts in the past", || (0..10).try_for_each(|_| get(past.clone())))?;
+    report("index: overwrite every key", || (0..keys).try_for_each(put))?;
+    println!("  bytes a key: {}", (resident_mib() << 20) / keys);
+    report("index: 100,000 puts of one key", || (0..100_000).try_for_each(|_| put(7)))?;
+    let mut ops = Vec::new();
+    store.compact(store.revision(), &mut ops)?;
+    backend.commit(&ops)?;
+    report("index: compact", || {
+        while store.compaction_step(10_000, &mut Vec::new())? == Compaction::More {}
+        Ok(())
+    })
 }
 
 fn fill(dir: &std::path::Path, keys: u64, value_bytes: usize) -> Result<(), Box<dyn Error>> {
@@ -109,6 +163,50 @@ fn reads(store: &Store, keys: u64) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+/// Writes a checkpoint, and opens the store from it: at once, and when the next would be nearly done.
+fn checkpoint(
+    store: &Store,
+    backend: &Arc<dyn Backend>,
+    dir: &std::path::Path,
+    keys: u64,
+) -> Result<(), Box<dyn Error>> {
+    let dir = CheckpointDir::new(Arc::new(vfs::os::OsFs), dir.to_owned());
+    let mut checkpointer = Checkpointer::new(store, dir.clone(), CheckpointRules::default());
+    let last = report("write a checkpoint", || {
+        loop {
+            match checkpointer.step(store, u64::MAX) {
+                Ok(CheckpointStep::Wrote { .. }) => {}
+                last => return last,
+            }
+        }
+    })?;
+    println!("  {last:?}");
+    // All stay open: a start finds no memory that was used before.
+    let mut all = Vec::new();
+    let mut open = |what| {
+        let open = || Store::open_from(backend.clone(), RecentLimits::default(), Some(&dir));
+        let opened = report(what, open)?.store;
+        println!("  {:?}, resident: {} MiB", opened.origin(), resident_mib());
+        assert!(opened.has_index_of(store));
+        all.push(opened);
+        Ok::<(), Box<dyn Error>>(())
+    };
+    open("open from the checkpoint")?;
+    let window = Window::new();
+    for number in 0..keys / 12 {
+        // Every fourth overwrites.
+        let key = key(if number % 4 == 0 { number } else { keys + number });
+        put(store, &window, keys, key, Bytes::new());
+        if window.pending_ops() >= FLUSH_OPS {
+            flush(store, &window, &**backend)?;
+        }
+    }
+    flush(store, &window, &**backend)?;
+    open("open with a twelfth more")?;
+    compact(store, &window, &**backend, keys)?;
+    open("open after that compaction")
+}
+
 /// Overwrites every key once and compacts.
 fn compaction(
     store: &Store,
@@ -124,32 +222,48 @@ fn compaction(
             if window.pending_ops() >= FLUSH_OPS { flush(store, &window, backend) } else { Ok(()) }
         })
     })?;
+    compact(store, &window, backend, 2 * keys + 1)?;
+    report("hash", || store.hash_kv(0))?;
+    Ok(())
+}
+
+fn compact(
+    store: &Store,
+    window: &Window,
+    backend: &dyn Backend,
+    index: u64,
+) -> Result<(), Box<dyn Error>> {
     let mut ops = Vec::new();
     store.compact(store.revision(), &mut ops)?;
-    window.append(ops, (RaftIndex(2 * keys + 1), Term(1)), store.revision());
+    window.append(ops, (RaftIndex(index), Term(1)), store.revision());
     let mut longest = Duration::ZERO;
     report("compact", || -> Result<(), Box<dyn Error>> {
         loop {
-            flush(store, &window, backend)?;
+            flush(store, window, backend)?;
             let (mut ops, begun) = (Vec::new(), Instant::now());
             let state = store.compaction_step(10_000, &mut ops)?;
             longest = longest.max(begun.elapsed());
             window.append_background(ops);
             if state == Compaction::Done {
-                return flush(store, &window, backend);
+                return flush(store, window, backend);
             }
         }
     })?;
     println!("  longest step: {longest:?}");
-    report("hash", || store.hash_kv(0))?;
     Ok(())
 }
 
 fn report<T, E>(what: &str, run: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
-    let begun = Instant::now();
+    let (begun, used) = (Instant::now(), processor_time());
     let result = run();
-    println!("{what}: {:?}", begun.elapsed());
+    println!("{what}: {:.1?}, processor {:.1?}", begun.elapsed(), processor_time() - used);
     result
+}
+
+/// Processor time of this thread.
+fn processor_time() -> Duration {
+    let stat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+    Duration::from_nanos(stat.split(' ').next().and_then(|ns| ns.parse().ok()).unwrap_or(0))
 }
 
 /// Memory of the process that is no file.

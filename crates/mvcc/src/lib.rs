@@ -13,6 +13,7 @@
 //! - Revisions below the compact revision cannot be read; of each key the newest revision at or
 //!   below it stays, without deletes, but for a delete at exactly the compact revision.
 
+mod checkpoint;
 mod error;
 mod index;
 mod query;
@@ -21,11 +22,13 @@ mod recent;
 mod runs;
 mod store;
 
+pub use checkpoint::{CheckpointDir, CheckpointError, Origin, rules::CheckpointRules};
 pub use error::ReadError;
 pub use index::KeyMeta;
 pub use query::{RangeAnswer, RangeQuery, SortOrder, SortTarget};
 pub use recent::RecentLimits;
 pub use storage::Error;
 pub use store::{
-    Compaction, Deleted, HashKv, Opened, Replaced, Stats, Store, WriteTxn, revision_of,
+    CheckpointStep, Checkpointer, Compaction, Deleted, HashKv, Opened, Replaced, Stats, Store,
+    WriteTxn, revision_of,
 };

@@ -71,6 +71,11 @@ impl Recent {
         }
     }
 
+    /// Whether the backend holds everything up to this main revision.
+    pub(crate) fn is_committed(&self, revision: i64) -> bool {
+        revision <= self.committed
+    }
+
     /// The oldest main revision in it.
     pub(crate) fn first(&self) -> Option<i64> {
         self.transactions.front().map(|changes| changes.revision)

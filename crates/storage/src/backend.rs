@@ -63,6 +63,11 @@ pub(crate) fn check_key(op: &Op) -> Result<(), Error> {
     Ok(())
 }
 
+/// The key at which a scan from a main revision begins: from 0, before any row.
+pub(crate) fn start_of(main: i64) -> Vec<u8> {
+    if main > 0 { main.to_be_bytes().to_vec() } else { Vec::new() }
+}
+
 /// What a scan calls with each key and its value.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
@@ -83,10 +88,25 @@ pub trait ReadTx {
     /// breaks.
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error>;
 
-    /// Visits all of a bucket of revisions, as a start does: nobody waits for anything else meanwhile,
-    /// and the disk may be asked for many pieces at once.
-    fn scan_revisions(&self, bucket: Bucket, visit: &mut Visit<'_>) -> Result<(), Error> {
-        self.scan(bucket, b"", visit)
+    /// Visits a bucket of revisions from main revision `from` to its end, as a start does: nobody waits
+    /// for anything else meanwhile, and the disk may be asked for many pieces at once.
+    fn scan_revisions(
+        &self,
+        bucket: Bucket,
+        from: i64,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
+        self.scan(bucket, &start_of(from), visit)
+    }
+
+    /// Counts the rows of [`Bucket::Revision`]. An engine knows that without reading them.
+    fn count_revisions(&self) -> Result<u64, Error> {
+        let mut rows = 0;
+        self.scan(Bucket::Revision, b"", &mut |_, _| {
+            rows += 1;
+            ControlFlow::Continue(())
+        })?;
+        Ok(rows)
     }
 
     /// Says that what was read so far is not read again soon: its memory may go. Allowed in a visit.

@@ -30,11 +30,14 @@ pub enum Bucket {
     MembersRemoved,
     /// The rows of the v2 store. Ours: etcd keeps that store in its `.snap` files.
     V2,
+    /// The seal of the checkpoint of the key index, and what compactions removed since. Ours, and each
+    /// member's own: a store is whole without it.
+    Checkpoint,
 }
 
 impl Bucket {
     /// Every bucket, in the order of their numbers.
-    pub const ALL: [Bucket; 12] = [
+    pub const ALL: [Bucket; 13] = [
         Bucket::Key,
         Bucket::Revision,
         Bucket::Meta,
@@ -47,11 +50,12 @@ impl Bucket {
         Bucket::Members,
         Bucket::MembersRemoved,
         Bucket::V2,
+        Bucket::Checkpoint,
     ];
 
     /// Whether etcd's file has the bucket, and hashes count it.
     pub fn is_of_etcd(self) -> bool {
-        !matches!(self, Bucket::Revision | Bucket::V2)
+        !matches!(self, Bucket::Revision | Bucket::V2 | Bucket::Checkpoint)
     }
 
     /// The name of the bucket in etcd's file, or of one of ours.
@@ -69,6 +73,7 @@ impl Bucket {
             Bucket::Members => "members",
             Bucket::MembersRemoved => "members_removed",
             Bucket::V2 => "v2",
+            Bucket::Checkpoint => "checkpoint",
         }
     }
 

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-
-use super::{Bounds, Chunk, Entry, Index, Position};
+use super::{Bounds, Chunk, Index, Position};
 
 /// The most chunks that are looked at under one lock.
 const CHUNKS_MAX: usize = 512;
@@ -28,16 +26,17 @@ impl Index {
         let mut at = from;
         while at < to {
             if to_walk >= walk_max || at.chunk - from.chunk >= CHUNKS_MAX {
-                let start = Bytes::copy_from_slice(&self.chunks[at.chunk].entries()[at.slot].key);
+                let start = self.chunks[at.chunk].entry(at.slot).key().into();
                 count.rest = Some(Bounds { start, end: bounds.end.clone() });
                 break;
             }
             let chunk = &self.chunks[at.chunk];
-            let end = if at.chunk == to.chunk { to.slot } else { chunk.len() };
             let info = self.info[at.chunk];
-            if at.slot == 0 && end == chunk.len() && info.changed <= main {
+            // A chunk that counts as a whole is not looked at: that would miss the cache.
+            if at.slot == 0 && at.chunk < to.chunk && info.changed <= main {
                 count.known += info.live as usize;
             } else {
+                let end = if at.chunk == to.chunk { to.slot } else { chunk.len() };
                 count.open.push((chunk.clone(), at.slot, end));
                 to_walk += end - at.slot;
             }
@@ -50,12 +49,9 @@ impl Index {
 impl Count {
     /// The number at main revision `main`. No lock is needed.
     pub(crate) fn finish(&self, main: i64) -> usize {
-        let walked =
-            self.open.iter().map(|(chunk, from, to)| exist_at(&chunk.entries()[*from..*to], main));
+        let walked = self.open.iter().map(|(chunk, from, to)| {
+            (*from..*to).filter(|slot| chunk.entry(*slot).exists_at(main)).count()
+        });
         self.known + walked.sum::<usize>()
     }
-}
-
-fn exist_at(entries: &[Entry], main: i64) -> usize {
-    entries.iter().filter(|entry| entry.at(main).is_some()).count()
 }

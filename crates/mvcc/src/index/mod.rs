@@ -16,25 +16,26 @@ mod bounds;
 mod chunk;
 mod count;
 mod entry;
+mod first;
 mod piece;
 mod restore;
+mod table;
 #[cfg(test)]
 mod tests;
+mod version;
 
 use api::ids::Revision;
 use bytes::Bytes;
 use std::sync::Arc;
 
 pub(crate) use bounds::Bounds;
-use chunk::{Chunk, First};
-pub use entry::KeyMeta;
-pub(crate) use entry::{Entry, Version};
+pub(crate) use chunk::Entry;
+use chunk::{CHUNK_KEYS_FILL, CHUNK_KEYS_MAX, Chunk};
+use first::First;
 pub(crate) use restore::Loader;
+pub use version::KeyMeta;
+pub(crate) use version::Version;
 
-/// The most keys in a chunk.
-const CHUNK_KEYS_MAX: usize = 256;
-/// Chunks are filled to this when they are built or merged, to leave room for inserts.
-const CHUNK_KEYS_FILL: usize = 192;
 /// How many chunks one step of a compaction looks at under one lock.
 const COMPACT_CHUNKS: usize = 32;
 
@@ -65,18 +66,46 @@ pub(crate) struct Index {
     info: Vec<Info>,
     /// Keys that exist now: the sum of `live`.
     keys: usize,
+    /// Versions that it has ever had.
+    added: u64,
+    /// Versions that compactions took of those.
+    removed: u64,
 }
 
 impl Index {
+    /// Counts the versions of all keys.
+    pub(crate) fn versions(&self) -> u64 {
+        self.added - self.removed
+    }
+
+    /// Counts the versions that were ever loaded, added or removed.
+    pub(crate) fn changes(&self) -> i64 {
+        (self.added + self.removed) as i64
+    }
+
+    /// The highest main revision in an index that was just loaded; 1 in an empty one.
+    pub(crate) fn newest_loaded(&self) -> i64 {
+        self.info.iter().map(|info| info.changed).fold(1, i64::max)
+    }
+
+    /// Whether both have the same keys, versions and leases.
+    pub(crate) fn is_like(&self, other: &Index) -> bool {
+        let [own, others] = [self, other].map(|index| {
+            let entries = index.chunks.iter().flat_map(|chunk| chunk.entries());
+            entries.map(|entry| (entry.key(), entry.head(), entry.lease(), entry.older()))
+        });
+        (self.keys, self.versions()) == (other.keys, other.versions()) && own.eq(others)
+    }
+
     /// How many keys exist now.
     pub(crate) fn keys(&self) -> usize {
         self.keys
     }
 
     /// The entry of a key, deleted or not.
-    pub(crate) fn get(&self, key: &[u8]) -> Option<&Entry> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<Entry<'_>> {
         let position = self.find(key).ok()?;
-        Some(&self.chunks[position.chunk].entries()[position.slot])
+        Some(self.chunks[position.chunk].entry(position.slot))
     }
 
     /// Records a put. Returns what the key was before, and what it is now.
@@ -87,9 +116,10 @@ impl Index {
         lease: i64,
     ) -> (Option<KeyMeta>, Version) {
         let main = revision.main;
+        self.added += 1;
         match self.find(key) {
             Ok(Position { chunk, slot }) => {
-                let entry = Arc::make_mut(&mut self.chunks[chunk]).entry_mut(slot);
+                let entry = self.chunks[chunk].entry(slot);
                 let info = &mut self.info[chunk];
                 let before = entry.current();
                 let version = match &before {
@@ -102,12 +132,12 @@ impl Index {
                     info.live += 1;
                     info.changed = main;
                 }
-                entry.push(version, lease);
+                Arc::make_mut(&mut self.chunks[chunk]).push(slot, version, lease);
                 (before, version)
             }
             Err(position) => {
                 let version = Version::put(revision, main, 1);
-                self.insert(position, Entry::new(key.into(), version, lease));
+                self.insert(position, key, version, lease);
                 (None, version)
             }
         }
@@ -116,14 +146,15 @@ impl Index {
     /// Records a delete. `None`, and no change, when the key does not exist.
     pub(crate) fn delete(&mut self, key: &[u8], revision: Revision) -> Option<KeyMeta> {
         let Position { chunk, slot } = self.find(key).ok()?;
-        let before = self.chunks[chunk].entries()[slot].current()?;
-        let entry = Arc::make_mut(&mut self.chunks[chunk]).entry_mut(slot);
+        let entry = self.chunks[chunk].entry(slot);
+        let before = entry.current()?;
+        self.added += 1;
         let info = &mut self.info[chunk];
         info.stale += u32::from(!entry.is_stale());
         self.keys -= 1;
         info.live -= 1;
         info.changed = revision.main;
-        entry.push(Version::delete(revision), 0);
+        Arc::make_mut(&mut self.chunks[chunk]).push(slot, Version::delete(revision), 0);
         Some(before)
     }
 
@@ -144,12 +175,19 @@ impl Index {
             }
             let chunk = Arc::make_mut(&mut self.chunks[at]);
             let before = chunk.len();
-            chunk.retain(|entry| entry.compact(main, &mut removed));
+            chunk.prune(|entry| {
+                if !entry.is_stale() {
+                    return 0;
+                }
+                let count = entry.compacted_at(main);
+                entry.versions().take(count).for_each(&mut removed);
+                self.removed += count as u64;
+                count
+            });
             shrunk |= chunk.len() < before;
-            self.info[at] = describe(chunk.entries(), self.info[at].changed);
+            self.info[at] = describe(chunk, self.info[at].changed);
         }
-        let next =
-            self.chunks.get(end).map(|chunk| Bytes::copy_from_slice(&chunk.entries()[0].key));
+        let next = self.chunks.get(end).map(|chunk| chunk.entry(0).key().into());
         if shrunk {
             self.merge(begin, end);
         }
@@ -171,8 +209,7 @@ impl Index {
                 _ => merged.push((chunk, info)),
             }
         }
-        let (mut chunks, info): (Vec<Arc<Chunk>>, Vec<Info>) = merged.into_iter().unzip();
-        chunks.iter_mut().filter_map(Arc::get_mut).for_each(Chunk::shrink);
+        let (chunks, info): (Vec<Arc<Chunk>>, Vec<Info>) = merged.into_iter().unzip();
         self.firsts.splice(begin..end, chunks.iter().map(|chunk| First::of(chunk)));
         self.chunks.splice(begin..begin, chunks);
         self.info.splice(begin..begin, info);
@@ -214,15 +251,16 @@ impl Index {
     }
 
     /// Adds a key that exists from now on.
-    fn insert(&mut self, at: Position, entry: Entry) {
+    fn insert(&mut self, at: Position, key: &[u8], head: Version, lease: i64) {
         self.keys += 1;
-        let created = Info { live: 1, stale: 0, changed: entry.head.main };
+        let created = Info { live: 1, stale: 0, changed: head.main };
         let Position { mut chunk, mut slot } = at;
         match self.chunks.get(chunk).map(|chunk| chunk.len()) {
-            None => return self.insert_chunk(chunk, Chunk::new(vec![entry]), created),
-            // Keys that come in ascending order leave full chunks behind.
-            Some(CHUNK_KEYS_MAX) if slot == CHUNK_KEYS_MAX => {
-                return self.insert_chunk(chunk + 1, Chunk::new(vec![entry]), created);
+            None => return self.insert_chunk(chunk, Chunk::of(key, head, lease), created),
+            // Keys that come in ascending order leave full chunks behind. Only at the very end: keys
+            // that descend towards a full chunk would get a chunk each.
+            Some(CHUNK_KEYS_MAX) if slot == CHUNK_KEYS_MAX && chunk + 1 == self.chunks.len() => {
+                return self.insert_chunk(chunk + 1, Chunk::of(key, head, lease), created);
             }
             Some(CHUNK_KEYS_MAX) => {
                 self.split(chunk);
@@ -232,7 +270,7 @@ impl Index {
             }
             Some(_) => {}
         }
-        Arc::make_mut(&mut self.chunks[chunk]).insert(slot, entry);
+        Arc::make_mut(&mut self.chunks[chunk]).insert(slot, key, head, lease);
         if slot == 0 {
             self.firsts[chunk] = First::of(&self.chunks[chunk]);
         }
@@ -244,10 +282,10 @@ impl Index {
     /// Cuts a full chunk into halves.
     fn split(&mut self, at: usize) {
         let lower = Arc::make_mut(&mut self.chunks[at]);
-        let upper = lower.split_off(CHUNK_KEYS_MAX / 2);
+        let upper = lower.split();
         let changed = self.info[at].changed;
-        self.info[at] = describe(lower.entries(), changed);
-        let info = describe(upper.entries(), changed);
+        self.info[at] = describe(lower, changed);
+        let info = describe(&upper, changed);
         self.insert_chunk(at + 1, upper, info);
     }
 
@@ -259,8 +297,11 @@ impl Index {
 }
 
 /// The information on a chunk, from its entries.
-fn describe(chunk: &[Entry], changed: i64) -> Info {
-    let live = chunk.iter().filter(|entry| !entry.head.deleted).count() as u32;
-    let stale = chunk.iter().filter(|entry| entry.is_stale()).count() as u32;
-    Info { live, stale, changed }
+fn describe(chunk: &Chunk, changed: i64) -> Info {
+    let mut info = Info { changed, ..Info::default() };
+    for entry in chunk.entries() {
+        info.live += u32::from(!entry.is_deleted());
+        info.stale += u32::from(entry.is_stale());
+    }
+    info
 }

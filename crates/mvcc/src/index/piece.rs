@@ -8,8 +8,6 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use bytes::Bytes;
-
 use super::{Bounds, Chunk, Entry, Index, Position};
 
 /// See the module.
@@ -42,7 +40,7 @@ impl Index {
             at = Position { chunk: at.chunk + 1, slot: 0 };
         }
         if at < to {
-            let start = Bytes::copy_from_slice(&self.chunks[at.chunk].entries()[0].key);
+            let start = self.chunks[at.chunk].entry(0).key().into();
             piece.rest = Some(Bounds { start, end: bounds.end.clone() });
         }
         piece
@@ -72,7 +70,7 @@ impl Index {
                 return piece;
             }
             if entries >= max {
-                let end = Bytes::copy_from_slice(&chunk.entries()[0].key);
+                let end = chunk.entry(0).key().into();
                 piece.rest = Some(Bounds { start: bounds.start.clone(), end: Some(end) });
                 return piece;
             }
@@ -82,14 +80,38 @@ impl Index {
 }
 
 impl Piece {
+    /// Appends the stored form of an ascending piece, in chunks of at most `keys_max`. Returns how
+    /// many versions it has, and its highest main revision.
+    pub(crate) fn encode(&self, keys_max: usize, out: &mut Vec<u8>) -> (u64, i64) {
+        let (mut versions, mut newest) = (0, 0);
+        let mut encode = |chunk: &Chunk| {
+            chunk.encode(out);
+            versions += chunk.versions();
+            newest = newest.max(chunk.newest());
+        };
+        for (number, chunk) in self.chunks.iter().enumerate() {
+            let from = if number == 0 { self.from } else { 0 };
+            let to = if number + 1 == self.chunks.len() { self.to } else { chunk.len() };
+            if to - from == chunk.len() && chunk.len() <= keys_max {
+                encode(chunk);
+                continue;
+            }
+            let mut copy = Chunk::clone(chunk);
+            for from in (from..to).step_by(keys_max) {
+                encode(&copy.extract(from..to.min(from + keys_max)));
+            }
+        }
+        (versions, newest)
+    }
+
     /// Visits the entries in ascending order. When the visitor breaks, nothing is left either.
     pub(crate) fn walk(self, mut visit: impl FnMut(&Entry) -> ControlFlow<()>) -> Option<Bounds> {
         let last = self.chunks.len().saturating_sub(1);
         for (number, chunk) in self.chunks.iter().enumerate() {
             let from = if number == 0 { self.from } else { 0 };
             let to = if number == last { self.to } else { chunk.len() };
-            for entry in &chunk.entries()[from..to] {
-                if visit(entry).is_break() {
+            for slot in from..to {
+                if visit(&chunk.entry(slot)).is_break() {
                     return None;
                 }
             }
@@ -106,8 +128,8 @@ impl Piece {
         for (number, chunk) in self.chunks.iter().enumerate() {
             let from = if number == lowest { self.from } else { 0 };
             let to = if number == 0 { self.to } else { chunk.len() };
-            for entry in chunk.entries()[from..to].iter().rev() {
-                if visit(entry).is_break() {
+            for slot in (from..to).rev() {
+                if visit(&chunk.entry(slot)).is_break() {
                     return None;
                 }
             }

@@ -52,7 +52,7 @@ fn walked(index: &Index, bounds: &Bounds, main: i64, max: usize, back: bool) -> 
     while let Some(bounds) = rest {
         let visit = |entry: &Entry| {
             if entry.at(main).is_some() {
-                found.push(entry.key.to_vec());
+                found.push(entry.key());
             }
             ControlFlow::Continue(())
         };
@@ -81,11 +81,11 @@ fn counted(index: &Index, bounds: &Bounds, main: i64, walk_max: usize) -> usize 
 fn check(index: &Index, model: &Model, random: &mut Random, oldest: i64, newest: i64) {
     for (chunk, info) in index.chunks.iter().zip(&index.info) {
         assert!(chunk.len() > 0 && chunk.len() <= CHUNK_KEYS_MAX);
-        assert_eq!(*info, describe(chunk.entries(), info.changed));
+        assert_eq!(*info, describe(chunk, info.changed));
     }
     let entries = index.chunks.iter().flat_map(|chunk| chunk.entries());
-    assert!(entries.clone().is_sorted_by(|a, b| a.key < b.key));
-    assert_eq!(index.keys(), entries.filter(|entry| !entry.head.deleted).count());
+    assert!(entries.clone().is_sorted_by(|a, b| a.key() < b.key()));
+    assert_eq!(index.keys(), entries.filter(|entry| !entry.head().deleted).count());
     for _ in 0..20 {
         let (start, end) = (key(random.below(5000)), key(random.below(5000)));
         let range = match random.below(4) {
@@ -141,15 +141,15 @@ fn agrees_with_a_plain_map() {
 
 /// The index that is loaded from every version of another, as the revision bucket has them.
 fn load(index: &Index) -> (Index, Vec<(i64, Bytes)>) {
-    let mut versions: Vec<(Version, i64, &Entry)> = Vec::new();
+    let mut versions: Vec<(Version, i64, Entry)> = Vec::new();
     for entry in index.chunks.iter().flat_map(|chunk| chunk.entries()) {
         versions.extend(entry.older().iter().map(|version| (*version, 0, entry)));
-        versions.push((entry.head, entry.lease, entry));
+        versions.push((entry.head(), entry.lease(), entry));
     }
     versions.sort_by_key(|(version, ..)| version.revision());
     let mut loader = Loader::default();
     for (version, lease, entry) in versions {
-        let (key, create_revision) = (&entry.key[..], version.create);
+        let (key, create_revision) = (&entry.key()[..], version.create);
         let record = Record { key, create_revision, version: version.version, lease };
         loader.add(version.revision(), version.deleted, &record);
     }
@@ -163,7 +163,7 @@ type Contents = (Box<[u8]>, Version, i64, Vec<Version>);
 fn contents(index: &Index) -> Vec<Contents> {
     let entries = index.chunks.iter().flat_map(|chunk| chunk.entries());
     let parts =
-        |entry: &Entry| (entry.key.clone(), entry.head, entry.lease, entry.older().to_vec());
+        |entry: Entry| (entry.key().into(), entry.head(), entry.lease(), entry.older().to_vec());
     entries.map(parts).collect()
 }
 
@@ -190,7 +190,7 @@ fn a_loaded_index_is_the_same() {
     assert!(!expected.is_empty());
     assert_eq!(attached, expected);
     for number in 0..5000 {
-        let head = |index: &Index| index.get(&key(number)).map(|entry| entry.head);
+        let head = |index: &Index| index.get(&key(number)).map(|entry| entry.head());
         assert_eq!(head(&loaded), head(&index));
     }
 }
@@ -257,7 +257,7 @@ fn pieces_are_as_the_index_was_when_they_were_cut() {
             copies += COPIES.get() - before;
             let visit = |entry: &Entry| {
                 if entry.at(at).is_some() {
-                    found.push(entry.key.to_vec());
+                    found.push(entry.key());
                 }
                 ControlFlow::Continue(())
             };
@@ -302,7 +302,7 @@ fn only_chunks_that_are_read_are_copied_and_once() {
     assert!(index.chunks.len() < chunks);
     assert_eq!(copied(), 0);
     // Beside two readers of three chunks.
-    let first = index.piece(&Bounds::all(), 300);
+    let first = index.piece(&Bounds::all(), index.chunks[0].len() + 1);
     let second = index.piece_back(&Bounds::all(), 1);
     let read = index.chunks.iter().filter(|chunk| Arc::strong_count(chunk) > 1).count();
     assert!(read == 3, "{read}");
@@ -318,4 +318,63 @@ fn only_chunks_that_are_read_are_copied_and_once() {
     drop((first, second));
     (1200..2000).for_each(|number| put(&mut index, number));
     assert_eq!(copied(), 2);
+}
+
+#[test]
+fn keys_that_descend_towards_a_full_chunk_share_chunks() {
+    let mut index = Index::default();
+    for (number, main) in (0..CHUNK_KEYS_MAX).chain((CHUNK_KEYS_MAX..2560).rev()).zip(2..) {
+        index.put(&number.to_be_bytes(), Revision { main, sub: 0 }, 0);
+    }
+    assert!(index.chunks.len() <= 21, "{}", index.chunks.len());
+}
+
+#[test]
+fn numbers_of_every_width_and_keys_of_every_length_are_kept() {
+    let (mut index, mut model) = (Index::default(), BTreeMap::new());
+    for shift in 1..63 {
+        let key = vec![(shift % 3) as u8; [0, 1, 7, 8, 9, 300, 70_000][shift % 7]];
+        let revision = Revision { main: 1 << shift, sub: (1 << (shift / 2 + 1)) - 1 };
+        let lease = if shift > 55 { -revision.main } else { revision.main >> 9 };
+        let (_, version) = index.put(&key, revision, lease);
+        model.insert(key, (version, lease));
+        for (key, expected) in &model {
+            let entry = index.get(key).unwrap();
+            assert!(entry.key() == *key && (entry.head(), entry.lease()) == *expected);
+        }
+    }
+    let (mut stored, mut loader) = (Vec::new(), Loader::default());
+    index.piece(&Bounds::all(), 1000).encode(1000, &mut stored);
+    loader.add_stored(&stored).unwrap();
+    assert!(loader.finish().0.is_like(&index) && load(&index).0.is_like(&index));
+}
+
+#[test]
+fn keys_of_32_bytes_are_packed_into_less_than_32_with_their_numbers() {
+    let (mut random, mut index, mut stored) = (Random(5), Index::default(), Vec::new());
+    for main in 1_000_000_000..1_000_010_000 {
+        let key = format!("/registry/pods/a{:016x}", random.below(usize::MAX));
+        index.put(key.as_bytes(), Revision { main, sub: 0 }, 0);
+    }
+    index.piece(&Bounds::all(), 10_000).encode(10_000, &mut stored);
+    assert!(stored.len() < 32 * 10_000, "{}", stored.len());
+}
+
+#[test]
+fn stored_chunks_with_any_bytes_are_refused_or_can_be_read() {
+    let (mut random, mut index, mut stored) = (Random(9), Index::default(), Vec::new());
+    for main in 2..30 {
+        index.put(&key(random.below(12)), Revision { main, sub: 0 }, main % 2);
+    }
+    index.piece(&Bounds::all(), 100).encode(100, &mut stored);
+    for at in 1..stored.len() {
+        assert!(Loader::default().add_stored(&stored[..at]).is_none());
+        for byte in [0, 1, 9, 0x7f, 0xff] {
+            let (mut changed, mut loader) = (stored.clone(), Loader::default());
+            changed[at - 1] = byte;
+            if loader.add_stored(&changed).is_some() {
+                contents(&loader.finish().0);
+            }
+        }
+    }
 }

@@ -27,6 +27,7 @@ use super::{
 };
 use crate::{
     ReadError,
+    checkpoint::removals,
     runs::{Merge, Runs},
 };
 
@@ -232,6 +233,7 @@ impl Store {
                 Err(error) => return Err(error),
             },
             Phase::Index(from, removed) => {
+                self.pruned.store(revision, Ordering::Release);
                 match self.compact_index(from, revision, batch_limit, removed) {
                     Some(next) => {
                         *from = next;
@@ -244,10 +246,15 @@ impl Store {
                 }
             }
             Phase::Delete(removed) => {
+                let mut noted = self.notes_removals.load(Ordering::Acquire).then(Vec::new);
                 for gone in removed.by_ref().take(batch_limit) {
                     let revision = Revision { main: gone.main, sub: i64::from(gone.sub) };
                     out.extend(key::delete(revision, gone.deleted));
+                    if let Some(noted) = &mut noted {
+                        noted.push(revision);
+                    }
                 }
+                out.extend(removals::note(revision, &noted.unwrap_or_default()));
                 if removed.peek().is_some() {
                     return Ok(Turn::Again);
                 }

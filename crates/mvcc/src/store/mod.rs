@@ -1,5 +1,6 @@
 //! The store: its state, and what is asked of it without reading keys.
 
+mod checkpointer;
 mod compact;
 mod hash;
 mod history;
@@ -21,8 +22,14 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use storage::Backend;
 
-use crate::{ReadError, index::Index, recent::Recent};
+use crate::{
+    ReadError,
+    checkpoint::{Origin, seal::Seal},
+    index::Index,
+    recent::Recent,
+};
 
+pub use checkpointer::{CheckpointStep, Checkpointer};
 pub use compact::Compaction;
 pub use hash::HashKv;
 pub use newest::revision_of;
@@ -49,6 +56,13 @@ pub struct Store {
     /// Held while something is written: there is one writer.
     writer: Mutex<()>,
     generations: replace::Generations,
+    origin: Origin,
+    /// The checkpoint that it was opened from, and how many changes of the index that covers.
+    opened_from: Option<(Seal, i64)>,
+    /// Whether compactions note what they delete: a checkpoint is there, or being written.
+    notes_removals: AtomicBool,
+    /// The revision of the last compaction that has begun to remove from the index; -1 for none.
+    pruned: AtomicI64,
 }
 
 /// A store as it was found.
@@ -91,6 +105,17 @@ impl Store {
     pub fn stats(&self) -> Stats {
         let keys = self.index.read().keys();
         Stats { keys, recent_bytes: self.recent.read().bytes() }
+    }
+
+    /// Tells what the index was made from when the store was opened.
+    pub fn origin(&self) -> &Origin {
+        &self.origin
+    }
+
+    /// Compares revision and index with those of another store, version by version. For checks: writers
+    /// wait meanwhile.
+    pub fn has_index_of(&self, other: &Store) -> bool {
+        self.revision() == other.revision() && self.index.read().is_like(&other.index.read())
     }
 
     /// The main revision that a read at `revision` reads, where `current` is the newest.

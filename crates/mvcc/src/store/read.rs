@@ -121,16 +121,16 @@ impl View<'_> {
         };
         let keys_from_index = query.keys_only && query.target != SortTarget::Value;
         let back = query.target == SortTarget::Key && query.order == SortOrder::Descend;
-        let (mut chosen, mut exist) = (Vec::new(), 0);
+        let (mut chosen, mut exist, mut buffer) = (Vec::new(), 0, Vec::new());
         let mut visit = |entry: &Entry| {
             let Some(version) = entry.at(at) else { return ControlFlow::Continue(()) };
             exist += 1;
             if query.admits(version.main, version.create) {
                 let raw = match keys_from_index {
-                    true => key_only(&entry.key, version),
+                    true => key_only(entry.key_in(&mut buffer), &version),
                     false => RawKeyValue::default(),
                 };
-                chosen.push(Chosen { version: *version, raw });
+                chosen.push(Chosen { version, raw });
             }
             match chosen.len() < enough {
                 true => ControlFlow::Continue(()),
@@ -139,7 +139,7 @@ impl View<'_> {
         };
         let mut rest = match &query.range {
             KeyRange::Single(key) => {
-                let _only_one = self.store.index.read().get(key).map(&mut visit);
+                let _only_one = self.store.index.read().get(key).as_ref().map(&mut visit);
                 None
             }
             _ => Some(Bounds::from(&query.range)),

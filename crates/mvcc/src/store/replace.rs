@@ -38,12 +38,19 @@ pub(super) struct Generations {
     count: AtomicU64,
     /// Held while the count is odd.
     under_way: Mutex<()>,
+    /// Held for all of a replacement.
+    whole: Mutex<()>,
 }
 
 impl Generations {
     /// The generation at the beginning of a read.
     pub(super) fn now(&self) -> u64 {
         self.count.load(Ordering::Acquire)
+    }
+
+    /// Keeps replacements away while the guard lives; `None` if one has begun since `then`.
+    pub(super) fn hold(&self, then: u64) -> Option<MutexGuard<'_, ()>> {
+        self.whole.try_lock().filter(|_| self.now() == then)
     }
 
     /// Whether a read that began at `then` may have seen two states; waits until that is over.
@@ -62,7 +69,6 @@ struct Tap<'a, I> {
     store: &'a Store,
     loader: Option<Loader>,
     last: Option<Revision>,
-    newest: i64,
     built: Option<(Index, Vec<(i64, Bytes)>)>,
     under_way: Option<MutexGuard<'a, ()>>,
 }
@@ -79,7 +85,6 @@ impl<I> Tap<'_, I> {
             return Err(corrupt("revisions do not ascend"));
         }
         self.last = Some(revision);
-        self.newest = self.newest.max(revision.main);
         let loader = self.loader.as_mut().expect("operations end once");
         loader.add(revision, deleted, &record);
         Ok(())
@@ -122,13 +127,13 @@ impl Store {
         commit: impl FnOnce(&mut dyn Iterator<Item = Result<Op, Error>>) -> Result<(), Error>,
     ) -> Result<Replaced, Error> {
         let _writer = self.writer.try_lock().expect("the store has one writer at a time");
+        let _whole = self.generations.whole.lock();
         let mut job = self.compaction.lock_job();
         let mut tap = Tap {
             ops,
             store: self,
             loader: Some(Loader::default()),
             last: None,
-            newest: 1,
             built: None,
             under_way: None,
         };
@@ -141,7 +146,7 @@ impl Store {
         let finished = meta::read_finished_compact(&*tx)?.unwrap_or(-1);
         drop(tx);
         let compacted = scheduled.max(finished);
-        let current = tap.newest.max(compacted);
+        let current = index.newest_loaded().max(compacted);
         let unfinished_compaction = (scheduled > finished).then_some(scheduled);
         self.compacted.store(compacted, Ordering::Release);
         let old = std::mem::replace(&mut *self.index.write(), index);
@@ -153,6 +158,7 @@ impl Store {
         }
         self.current.store(current, Ordering::Release);
         *job = None;
+        self.pruned.store(-1, Ordering::Release);
         self.compaction.begin_anew(unfinished_compaction);
         self.generations.count.fetch_add(1, Ordering::AcqRel);
         drop(tap);

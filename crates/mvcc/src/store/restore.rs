@@ -1,16 +1,18 @@
-//! Opening: the index is rebuilt from the revision bucket, which holds no values.
+//! Opening: the index is made from a checkpoint and the end of the revision bucket, or from all of
+//! that bucket. No value is read.
 
 use std::{ops::ControlFlow, sync::Arc};
 
 use api::ids::LeaseId;
 use parking_lot::{Mutex, RwLock};
 use storage::{
-    Backend, Bucket, Error,
+    Backend, Bucket, Error, ReadTx,
     schema::{key, meta, revision},
 };
 
 use super::{Opened, Store, compact};
 use crate::{
+    checkpoint::{CheckpointDir, CheckpointError, Origin, file, removals::Removals, seal::Seal},
     index::Loader,
     recent::{Recent, RecentLimits},
 };
@@ -23,33 +25,35 @@ impl Store {
 
     /// Opens the store, with a limit on what is held in memory of recent revisions.
     pub fn open_with(backend: Arc<dyn Backend>, recent: RecentLimits) -> Result<Opened, Error> {
+        Store::open_from(backend, recent, None)
+    }
+
+    /// Opens the store from the checkpoint in `dir`, if it has one that can be used: [`Store::origin`]
+    /// tells. The store is the same either way.
+    pub fn open_from(
+        backend: Arc<dyn Backend>,
+        recent: RecentLimits,
+        dir: Option<&CheckpointDir>,
+    ) -> Result<Opened, Error> {
         let tx = backend.read()?;
-        let mut loader = Loader::default();
-        let mut newest = 1;
-        let mut intact = true;
-        tx.scan_revisions(Bucket::Revision, &mut |stored_key, value| match (
-            key::decode(stored_key),
-            revision::decode(value),
-        ) {
-            (Some((revision, deleted)), Some(record)) => {
-                newest = newest.max(revision.main);
-                loader.add(revision, deleted, &record);
-                ControlFlow::Continue(())
+        let (loader, origin, opened_from) = match dir.map_or(Ok(None), |dir| resume(&*tx, dir)) {
+            Ok(Some(Resumed { loader, seal, added, removed })) => {
+                let covered = loader.versions() as i64 - (added + removed) as i64;
+                let origin = Origin::Checkpoint { revision: seal.revision, added, removed };
+                (loader, origin, Some((seal, covered)))
             }
-            _ => {
-                intact = false;
-                ControlFlow::Break(())
+            unused => {
+                let mut loader = Loader::default();
+                load_rows(&*tx, 0, &mut loader)?;
+                (loader, unused.err().map_or(Origin::Rows, Origin::Refused), None)
             }
-        })?;
-        if !intact {
-            let what = "neither a revision nor a record of one";
-            return Err(Error::Corrupt { bucket: Bucket::Revision.name(), what });
-        }
+        };
         let scheduled = meta::read_scheduled_compact(&*tx)?.unwrap_or(-1);
         let finished = meta::read_finished_compact(&*tx)?.unwrap_or(-1);
         drop(tx);
 
         let (index, attached) = loader.finish();
+        let newest = index.newest_loaded();
         let compacted = scheduled.max(finished);
         let falls = mutants::is_on(mutants::Mutant::RevisionFalls);
         let current = if falls { newest } else { newest.max(compacted) };
@@ -65,8 +69,60 @@ impl Store {
             hashes: Mutex::default(),
             writer: Mutex::new(()),
             generations: Default::default(),
+            origin,
+            opened_from,
+            notes_removals: opened_from.is_some().into(),
+            pruned: (-1).into(),
         };
         let attachments = attached.into_iter().map(|(lease, key)| (LeaseId(lease), key)).collect();
         Ok(Opened { store, attachments, unfinished_compaction })
     }
+}
+
+/// A checkpoint that was brought up to date, and the versions that were added and removed for that.
+struct Resumed {
+    loader: Loader,
+    seal: Seal,
+    added: u64,
+    removed: u64,
+}
+
+/// Reads the checkpoint that the store names, and what has changed since.
+fn resume(tx: &dyn ReadTx, dir: &CheckpointDir) -> Result<Option<Resumed>, CheckpointError> {
+    let Some(seal) = Seal::read(tx)? else { return Ok(None) };
+    let mut loader = Loader::default();
+    file::read(dir, &seal, &mut |block| loader.add_stored(block))?;
+    let removals = Removals::read(tx)?;
+    let removed = removals.len() as u64;
+    if removed > 0 {
+        loader.remove(|revision| removals.has(revision));
+    }
+    drop(removals);
+    let added = load_rows(tx, seal.revision.saturating_add(1), &mut loader)?;
+    let (versions, rows) = (loader.versions(), tx.count_revisions()?);
+    if versions != rows {
+        return Err(CheckpointError::Outdated { versions, rows });
+    }
+    Ok(Some(Resumed { loader, seal, added, removed }))
+}
+
+/// Adds the rows from a main revision on, and counts them.
+fn load_rows(tx: &dyn ReadTx, from: i64, loader: &mut Loader) -> Result<u64, Error> {
+    let (mut rows, mut intact) = (0, true);
+    tx.scan_revisions(Bucket::Revision, from, &mut |stored, value| {
+        let Some(((revision, deleted), record)) = key::decode(stored).zip(revision::decode(value))
+        else {
+            intact = false;
+            return ControlFlow::Break(());
+        };
+        rows += 1;
+        loader.add(revision, deleted, &record);
+        ControlFlow::Continue(())
+    })?;
+    if !intact {
+        let what = "neither a revision nor a record of one";
+        return Err(Error::Corrupt { bucket: Bucket::Revision.name(), what });
+    }
+    loader.merge();
+    Ok(rows)
 }

@@ -196,12 +196,12 @@ impl WriteTxn<'_> {
 
     /// Visits the keys of a range that exist now.
     fn each_current(&self, range: &KeyRange, mut visit: impl FnMut(&[u8], KeyMeta)) {
-        let mut rest = Some(Bounds::from(range));
+        let (mut rest, mut buffer) = (Some(Bounds::from(range)), Vec::new());
         while let Some(bounds) = rest {
             let piece = self.store.index.read().piece(&bounds, PIECE_KEYS);
             rest = piece.walk(|entry| {
                 if let Some(meta) = entry.current() {
-                    visit(&entry.key, meta);
+                    visit(entry.key_in(&mut buffer), meta);
                 }
                 ControlFlow::Continue(())
             });

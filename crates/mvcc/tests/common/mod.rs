@@ -11,7 +11,7 @@ use api::{
     range::KeyRange,
 };
 use bytes::Bytes;
-use mvcc::{Compaction, Opened, ReadError, RecentLimits, Store, WriteTxn};
+use mvcc::{CheckpointDir, Compaction, Opened, ReadError, RecentLimits, Store, WriteTxn};
 use storage::{Backend, Op, Window};
 
 /// See the module.
@@ -30,9 +30,18 @@ impl Member {
     }
 
     pub fn open_with(backend: Arc<dyn Backend>, recent: RecentLimits) -> Member {
+        Member::open_from(backend, recent, None)
+    }
+
+    pub fn open_from(
+        backend: Arc<dyn Backend>,
+        recent: RecentLimits,
+        dir: Option<&CheckpointDir>,
+    ) -> Member {
         let applied = storage::schema::read_consistent(&*backend.read().unwrap()).unwrap();
         let applied = applied.map_or(0, |(index, _)| index.0);
-        let Opened { store, attachments, .. } = Store::open_with(backend.clone(), recent).unwrap();
+        let Opened { store, attachments, .. } =
+            Store::open_from(backend.clone(), recent, dir).unwrap();
         Member { backend, store, window: Window::new(), attachments, applied }
     }
 

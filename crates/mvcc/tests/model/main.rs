@@ -3,6 +3,7 @@
 //! Random transactions, compactions, flushes, crashes and reopenings; after each few of them random
 //! reads at random revisions with random options, counts and history, all compared.
 
+mod checkpoints;
 #[path = "../common/mod.rs"]
 mod common;
 mod naive;

@@ -410,7 +410,7 @@ fn a_large_bucket_of_revisions_is_read_as_any_other() {
     backend.commit(&ops.collect::<Vec<_>>()).unwrap();
     let tx = backend.read().unwrap();
     let mut found = Vec::new();
-    tx.scan_revisions(Bucket::Revision, &mut |key, value| {
+    tx.scan_revisions(Bucket::Revision, 0, &mut |key, value| {
         found.push((key.to_vec(), value.to_vec()));
         ControlFlow::Continue(())
     })
@@ -422,7 +422,7 @@ fn a_large_bucket_of_revisions_is_read_as_any_other() {
         seen += 1;
         if seen == 3 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
-    tx.scan_revisions(Bucket::Revision, visit).unwrap();
+    tx.scan_revisions(Bucket::Revision, 0, visit).unwrap();
     assert_eq!(seen, 3);
 }
 

@@ -27,14 +27,19 @@ const THREADS: usize = 16;
 const STRIDE: i64 = 16;
 
 impl LmdbRead<'_> {
-    /// Does work that reads all of a bucket of revisions.
-    pub(super) fn with_pages_fetched<T>(&self, bucket: Bucket, work: impl FnOnce() -> T) -> T {
+    /// Does work that reads a bucket of revisions from main revision `from` to its end.
+    pub(super) fn with_pages_fetched<T>(
+        &self,
+        bucket: Bucket,
+        from: i64,
+        work: impl FnOnce() -> T,
+    ) -> T {
         let database = self.buckets[bucket as usize];
         // What cannot be read is for the work to find.
         let ends = [database.first(&self.txn), database.last(&self.txn)];
         let [first, last] = ends.map(|row| {
             let (revision, _) = key::decode(row.ok().flatten()?.0)?;
-            Some(revision.main)
+            Some(revision.main.max(from))
         });
         let (Some(first), Some(last)) = (first, last) else { return work() };
         if last - first < REVISIONS_MIN {

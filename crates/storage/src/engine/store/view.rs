@@ -3,7 +3,7 @@
 use std::{borrow::Cow, ops::Bound, sync::atomic::Ordering};
 
 use super::{LmdbRead, long};
-use crate::{Bucket, Error, KEY_BYTES_MAX, ReadTx, Visit};
+use crate::{Bucket, Error, KEY_BYTES_MAX, ReadTx, Visit, backend::start_of};
 
 impl ReadTx for LmdbRead<'_> {
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error> {
@@ -47,8 +47,17 @@ impl ReadTx for LmdbRead<'_> {
         Ok(())
     }
 
-    fn scan_revisions(&self, bucket: Bucket, visit: &mut Visit<'_>) -> Result<(), Error> {
-        self.with_pages_fetched(bucket, || self.scan(bucket, b"", visit))
+    fn scan_revisions(
+        &self,
+        bucket: Bucket,
+        from: i64,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
+        self.with_pages_fetched(bucket, from, || self.scan(bucket, &start_of(from), visit))
+    }
+
+    fn count_revisions(&self) -> Result<u64, Error> {
+        self.buckets[Bucket::Revision as usize].len(&self.txn).map_err(crate::engine::error::engine)
     }
 
     fn forget(&self) {

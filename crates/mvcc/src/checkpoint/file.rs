@@ -1,0 +1,95 @@
+//! The files of checkpoints. Two are overwritten in turns, so that the sealed one is always whole and
+//! the file system frees nothing: freeing gigabytes stalls the syncs of the log.
+//!
+//! A file is a row of blocks: length (u32, little-endian), checksum, chunks. The checksum is CRC-32C
+//! over the revision of the checkpoint and the chunks of all blocks so far.
+
+use std::{io, path::PathBuf};
+
+use vfs::{File, OpenMode};
+
+use super::{CheckpointDir, CheckpointError, rules::UNSYNCED_BYTES_MAX, seal::Seal};
+
+const HEADER_BYTES: u64 = 8;
+
+fn path(dir: &CheckpointDir, is_second: bool) -> PathBuf {
+    dir.path.join(if is_second { "index.1" } else { "index.0" })
+}
+
+fn first_checksum(revision: i64) -> u32 {
+    crc32c::crc32c(&revision.to_le_bytes())
+}
+
+/// A file that is being written.
+pub(crate) struct Writer {
+    file: Box<dyn File>,
+    /// Of what is written so far.
+    seal: Seal,
+    synced: u64,
+}
+
+impl Writer {
+    pub(crate) fn open(dir: &CheckpointDir, is_second: bool, revision: i64) -> io::Result<Writer> {
+        let file = dir.fs.open(&path(dir, is_second), OpenMode::Create)?;
+        let seal = Seal { is_second, revision, bytes: 0, checksum: first_checksum(revision) };
+        Ok(Writer { file, seal, synced: 0 })
+    }
+
+    pub(crate) fn append(&mut self, block: &[u8]) -> io::Result<()> {
+        let length = u32::try_from(block.len()).map_err(|_| io::ErrorKind::FileTooLarge)?;
+        let at = self.seal.bytes;
+        self.seal.checksum = crc32c::crc32c_append(self.seal.checksum, block);
+        self.seal.bytes += HEADER_BYTES + u64::from(length);
+        let header = [length, self.seal.checksum].map(u32::to_le_bytes);
+        self.file.write_at(header.as_flattened(), at)?;
+        self.file.write_at(block, at + HEADER_BYTES)?;
+        if self.seal.bytes - self.synced < UNSYNCED_BYTES_MAX {
+            self.file.write_back(at, self.seal.bytes - at);
+            return Ok(());
+        }
+        self.synced = self.seal.bytes;
+        self.file.sync_data()
+    }
+
+    /// Makes the file durable.
+    pub(crate) fn finish(self, dir: &CheckpointDir) -> io::Result<Seal> {
+        self.file.truncate(self.seal.bytes)?;
+        self.file.sync_data()?;
+        dir.fs.sync_dir(&dir.path)?;
+        Ok(self.seal)
+    }
+}
+
+/// Gives `take` the blocks of the sealed file. They count only if no error follows.
+pub(crate) fn read(
+    dir: &CheckpointDir,
+    seal: &Seal,
+    take: &mut dyn FnMut(&[u8]) -> Option<()>,
+) -> Result<(), CheckpointError> {
+    let ensure = |holds: bool| if holds { Ok(()) } else { Err(CheckpointError::Mismatch) };
+    let file = dir.fs.open(&path(dir, seal.is_second), OpenMode::Read)?;
+    ensure(file.len()? == seal.bytes)?;
+    let (mut at, mut checksum, mut block) = (0, first_checksum(seal.revision), Vec::new());
+    while at < seal.bytes {
+        let mut header = [[0; 4]; 2];
+        file.read_full_at(header.as_flattened_mut(), at)?;
+        let [length, expected] = header.map(u32::from_le_bytes);
+        let from = at + HEADER_BYTES;
+        at = from + u64::from(length);
+        ensure(at <= seal.bytes)?;
+        block.resize(length as usize, 0);
+        ensure(file.read_full_at(&mut block, from)? == block.len())?;
+        checksum = crc32c::crc32c_append(checksum, &block);
+        ensure(checksum == expected && take(&block).is_some())?;
+    }
+    ensure(checksum == seal.checksum)
+}
+
+/// Removes both files, as far as they are there.
+pub(crate) fn remove(dir: &CheckpointDir) -> io::Result<()> {
+    let remove = |is_second| match dir.fs.remove(&path(dir, is_second)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    };
+    remove(false).and(remove(true))
+}

@@ -1,0 +1,62 @@
+//! When a checkpoint is written, and how fast: every limit of it.
+
+use std::time::Duration;
+
+/// The next checkpoint is due when this part of the index has changed. So a start reads few rows, and a
+/// change costs the disk at most so many entries of the index, of about 30 bytes each.
+const SHARE: u64 = 16;
+/// Free bytes of the disk below which the files are removed: well before puts are refused.
+pub(crate) const FREE_BYTES_MIN: u64 = 256 << 20;
+/// Free bytes for each version that a first checkpoint needs beyond that: about those of both files.
+const ROOM_BYTES_PER_VERSION: u64 = 64;
+/// Bytes that are written between two syncs: a sync of the log may wait for as much.
+pub(super) const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
+
+/// The least pause after a step that is on time, which makes 100 MB/s at most.
+pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(5);
+/// The longest, and that between two looks at a large store.
+pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// Between two looks at a store that gets no checkpoint.
+pub(crate) const PAUSE_UNUSED: Duration = Duration::from_secs(1);
+
+/// The sizes by which checkpoints are written.
+#[derive(Clone, Copy, Debug)]
+pub struct CheckpointRules {
+    /// A smaller store gets none, for it starts quickly anyway; one of half the size loses its own.
+    pub(crate) versions_min: u64,
+    /// Bytes that a step writes.
+    pub(crate) step_bytes: usize,
+    /// Keys that are taken from the index under one lock.
+    pub(crate) piece_keys: usize,
+}
+
+impl Default for CheckpointRules {
+    fn default() -> CheckpointRules {
+        CheckpointRules { versions_min: 1_000_000, step_bytes: 512 << 10, piece_keys: 1000 }
+    }
+}
+
+impl CheckpointRules {
+    /// Rules for tests and the simulator: a checkpoint from so many versions on, in the smallest steps,
+    /// and with at most `chunk_keys` in a chunk.
+    pub fn small(versions_min: u64, chunk_keys: usize) -> CheckpointRules {
+        CheckpointRules { versions_min, step_bytes: 1, piece_keys: chunk_keys.max(1) }
+    }
+
+    /// The changes of the index from the beginning of one checkpoint to that of the next.
+    pub(crate) fn interval(&self, versions: u64) -> i64 {
+        (versions / SHARE).max(self.versions_min / 2).max(1) as i64
+    }
+
+    /// Whether a store without a checkpoint gets one.
+    pub(crate) fn wants_first(&self, versions: u64, free_bytes: u64) -> bool {
+        versions >= self.versions_min
+            && free_bytes >= FREE_BYTES_MIN + versions * ROOM_BYTES_PER_VERSION
+    }
+
+    /// Whether the writing must hurry to be done within a third of the interval.
+    pub(crate) fn is_late(&self, versions: u64, written: u64, changes_since: i64) -> bool {
+        3 * i128::from(changes_since) * i128::from(versions)
+            > i128::from(written) * i128::from(self.interval(versions))
+    }
+}

@@ -1,0 +1,47 @@
+//! The seal: the row by which a store names its checkpoint. Five varints, the format and the fields.
+
+use bytes::Bytes;
+use prost::encoding::{decode_varint, encode_varint};
+use storage::{Bucket, Op, ReadTx};
+
+use super::CheckpointError;
+
+/// Its key, which is shorter than a revision: those of notes of removals begin with one.
+pub(super) const KEY: &[u8] = b"seal";
+/// The format of seal, notes and file. A checkpoint of another one is written anew.
+const FORMAT: u64 = 1;
+
+/// See the module.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Seal {
+    /// Which of the two files it is.
+    pub(crate) is_second: bool,
+    /// The file has every version up to this main revision, and some later ones.
+    pub(crate) revision: i64,
+    /// The length of the file.
+    pub(crate) bytes: u64,
+    /// The checksum of its last block, which covers all.
+    pub(super) checksum: u32,
+}
+
+impl Seal {
+    pub(crate) fn put(&self) -> Op {
+        let Seal { is_second, revision, bytes, checksum } = *self;
+        let mut value = Vec::new();
+        for number in [FORMAT, is_second.into(), revision as u64, bytes, checksum.into()] {
+            encode_varint(number, &mut value);
+        }
+        Op::Put { bucket: Bucket::Checkpoint, key: Bytes::from_static(KEY), value: value.into() }
+    }
+
+    pub(crate) fn read(tx: &dyn ReadTx) -> Result<Option<Seal>, CheckpointError> {
+        let Some(value) = tx.get(Bucket::Checkpoint, KEY)? else { return Ok(None) };
+        let mut rest = &value[..];
+        let mut next = || decode_varint(&mut rest).map_err(|_| CheckpointError::Mismatch);
+        if next()? != FORMAT {
+            return Err(CheckpointError::Mismatch);
+        }
+        let (is_second, revision) = (next()? != 0, next()? as i64);
+        Ok(Some(Seal { is_second, revision, bytes: next()?, checksum: next()? as u32 }))
+    }
+}

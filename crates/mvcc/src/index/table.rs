@@ -1,0 +1,176 @@
+//! Rows of numbers, each column as many bytes wide as its largest number needs.
+//!
+//! A number is read with one load and changed in place. One that does not fit widens its column.
+
+use std::ops::Range;
+
+/// Numbers in a row.
+pub(super) const COLUMNS: usize = 8;
+/// Bytes behind the last row, so that eight can be loaded at every number.
+const PADDING: usize = 8;
+
+/// The least that a vector grows by.
+const GROWTH_BYTES_MIN: usize = 256;
+
+/// A row, unpacked.
+pub(super) type Row = [u64; COLUMNS];
+
+/// The largest number of each width; sixteen, so that a look-up needs no check.
+static MASKS: [u64; 16] = {
+    let (mut masks, mut width) = ([u64::MAX; 16], 0);
+    while width < 8 {
+        masks[width] = (1 << (8 * width)) - 1;
+        width += 1;
+    }
+    masks
+};
+
+/// See the module.
+#[derive(Clone, Debug)]
+pub(super) struct Table {
+    bytes: Vec<u8>,
+    widths: [u8; COLUMNS],
+    offsets: [u8; COLUMNS],
+    /// Bytes of a row; never 0.
+    stride: usize,
+}
+
+impl Table {
+    /// Makes an empty table with room for `rows`.
+    pub(super) fn new(widths: [u8; COLUMNS], rows: usize) -> Table {
+        let (mut offsets, mut stride) = ([0; COLUMNS], 0);
+        for (offset, width) in offsets.iter_mut().zip(widths) {
+            *offset = stride as u8;
+            stride += usize::from(width);
+        }
+        let mut bytes = Vec::with_capacity(rows * stride + PADDING);
+        bytes.resize(PADDING, 0);
+        Table { bytes, widths, offsets, stride }
+    }
+
+    #[inline]
+    pub(super) fn get(&self, at: usize, column: usize) -> u64 {
+        let from = at * self.stride + usize::from(self.offsets[column]);
+        let bytes = self.bytes[from..from + 8].try_into().expect("a slice of 8 bytes");
+        u64::from_le_bytes(bytes) & self.largest(column)
+    }
+
+    /// The largest number that a column has room for: 0 if it has only zeros.
+    #[inline]
+    pub(super) fn largest(&self, column: usize) -> u64 {
+        MASKS[usize::from(self.widths[column] & 15)]
+    }
+
+    pub(super) fn widths(&self) -> [u8; COLUMNS] {
+        self.widths
+    }
+
+    fn len(&self) -> usize {
+        (self.bytes.len() - PADDING) / self.stride
+    }
+
+    pub(super) fn row(&self, at: usize) -> Row {
+        std::array::from_fn(|column| self.get(at, column))
+    }
+
+    pub(super) fn set(&mut self, at: usize, row: &Row) {
+        if (0..COLUMNS).any(|column| row[column] > self.largest(column)) {
+            self.widen(row);
+        }
+        // Each number spills zeros over those behind it, the last ones over the next row.
+        let bytes = &mut self.bytes[at * self.stride..][..self.stride + PADDING];
+        let next: [u8; PADDING] = *bytes.last_chunk().expect("padding follows the last row");
+        for (number, offset) in row.iter().zip(self.offsets) {
+            bytes[usize::from(offset)..][..8].copy_from_slice(&number.to_le_bytes());
+        }
+        bytes[self.stride..].copy_from_slice(&next);
+    }
+
+    pub(super) fn insert(&mut self, at: usize, row: &Row) {
+        let (from, end) = (at * self.stride, self.bytes.len() - PADDING);
+        make_room(&mut self.bytes, self.stride);
+        self.bytes.resize(end + self.stride + PADDING, 0);
+        self.bytes.copy_within(from..end, from + self.stride);
+        self.set(at, row);
+    }
+
+    /// Changes one number.
+    #[inline]
+    pub(super) fn set_one(&mut self, at: usize, column: usize, number: u64) {
+        if number > self.largest(column) {
+            let mut row = [0; COLUMNS];
+            row[column] = number;
+            self.widen(&row);
+        }
+        let (from, others) =
+            (at * self.stride + usize::from(self.offsets[column]), !self.largest(column));
+        let bytes = self.bytes[from..].first_chunk_mut().expect("padding follows the last row");
+        *bytes = (u64::from_le_bytes(*bytes) & others | number).to_le_bytes();
+    }
+
+    /// Appends rows of another table.
+    pub(super) fn extend(&mut self, from: &Table, rows: Range<usize>) {
+        if self.widths != from.widths {
+            return rows.for_each(|at| self.insert(self.len(), &from.row(at)));
+        }
+        self.bytes.truncate(self.bytes.len() - PADDING);
+        self.bytes.extend_from_slice(
+            &from.bytes[rows.start * self.stride..rows.end * self.stride + PADDING],
+        );
+    }
+
+    /// Removes rows, given in ascending order.
+    pub(super) fn remove(&mut self, rows: &[usize]) {
+        remove_runs(&mut self.bytes, rows, self.stride);
+    }
+
+    #[cold]
+    fn widen(&mut self, row: &Row) {
+        let needed = |column: usize| (64 - row[column].leading_zeros()).div_ceil(8) as u8;
+        let widths = std::array::from_fn(|column| self.widths[column].max(needed(column)));
+        let mut wider = Table::new(widths, (self.bytes.capacity() - PADDING) / self.stride);
+        for at in 0..self.len() {
+            wider.insert(at, &self.row(at));
+        }
+        *self = wider;
+    }
+
+    /// Appends the stored form: the widths, then the rows as they are.
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.widths);
+        out.extend_from_slice(&self.bytes[..self.bytes.len() - PADDING]);
+    }
+
+    /// Takes a table of `rows` off the stored form, and leaves room for `spare` more.
+    pub(super) fn decode(input: &mut &[u8], rows: usize, spare: usize) -> Option<Table> {
+        let widths: [u8; COLUMNS] = input.split_off(..COLUMNS)?.try_into().ok()?;
+        if !matches!(widths.iter().max(), Some(1..=8)) {
+            return None;
+        }
+        let mut table = Table::new(widths, rows + spare);
+        table.bytes.clear();
+        table.bytes.extend_from_slice(input.split_off(..rows * table.stride)?);
+        table.bytes.extend_from_slice(&[0; PADDING]);
+        Some(table)
+    }
+}
+
+/// Makes room for `more` items, growing by a quarter: doubling would leave much of the index unused.
+pub(super) fn make_room<T>(items: &mut Vec<T>, more: usize) {
+    if items.capacity() - items.len() < more {
+        items.reserve_exact(more + (items.len() / 4).max(GROWTH_BYTES_MIN / size_of::<T>()));
+    }
+}
+
+/// Removes the runs of `width` items that have these ascending numbers.
+pub(super) fn remove_runs<T: Copy>(items: &mut Vec<T>, runs: &[usize], width: usize) {
+    for (removed, run) in runs.iter().enumerate() {
+        let end = runs.get(removed + 1).map_or(items.len(), |next| next * width);
+        items.copy_within((run + 1) * width..end, (run - removed) * width);
+    }
+    items.truncate(items.len() - runs.len() * width);
+    if items.len() < items.capacity() / 3 * 2 {
+        // A new one: allocators leave a block as it is unless it shrinks by half.
+        *items = items.clone();
+    }
+}

@@ -1,0 +1,219 @@
+//! Writing checkpoints in steps, beside writes and compactions. `checkpoint/mod.rs` says why they are
+//! right, `checkpoint/rules.rs` when they are due.
+
+use std::{mem, sync::atomic::Ordering, time::Duration};
+
+use storage::schema::meta;
+
+use super::Store;
+use crate::{
+    checkpoint::{
+        CheckpointDir, CheckpointError, file, removals,
+        rules::{self, CheckpointRules},
+        seal::Seal,
+    },
+    index::Bounds,
+};
+
+/// The outcome of a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckpointStep {
+    /// The store has no checkpoint and gets none now.
+    Unused,
+    /// The checkpoint is recent enough.
+    Current,
+    /// A part was written.
+    Wrote {
+        /// Whether the index changes faster than it is written.
+        is_late: bool,
+    },
+    /// The file is whole, and waits for a commit of the store or the end of a compaction.
+    Waiting,
+    /// The next start uses the new checkpoint.
+    Sealed {
+        /// The main revision at which it was begun.
+        revision: i64,
+        /// The length of its file.
+        bytes: u64,
+    },
+}
+
+impl CheckpointStep {
+    /// The pause after a step that took so long. Writing leaves two thirds of the time to clients.
+    pub fn pause(self, took: Duration) -> Duration {
+        match self {
+            CheckpointStep::Unused => rules::PAUSE_UNUSED,
+            CheckpointStep::Wrote { is_late: true } => Duration::ZERO,
+            CheckpointStep::Wrote { .. } => (2 * took).clamp(rules::PAUSE_MIN, rules::PAUSE_MAX),
+            _ => rules::PAUSE_MAX,
+        }
+    }
+}
+
+/// Keeps the checkpoint of a store recent. A store has one at most, for all of its life.
+pub struct Checkpointer {
+    dir: CheckpointDir,
+    rules: CheckpointRules,
+    /// The count of the store's replacements that the following is about.
+    generation: u64,
+    sealed: Option<Seal>,
+    /// The changes of the index when the last checkpoint was begun, whether that failed or not.
+    begun_at: Option<i64>,
+    phase: Phase,
+    /// Whether neither files nor rows are left to remove.
+    is_clean: bool,
+}
+
+enum Phase {
+    Idle,
+    Writing(Writing),
+    Written(Seal, Marks),
+}
+
+struct Writing {
+    file: file::Writer,
+    rest: Option<Bounds>,
+    versions: u64,
+    block: Vec<u8>,
+    marks: Marks,
+}
+
+/// Revisions that say when a file may be sealed, and what may go then.
+#[derive(Clone, Copy)]
+struct Marks {
+    /// The newest in the file, which the backend must have.
+    newest: i64,
+    /// Of the last compaction that the file may show, which the backend must have finished.
+    pruned: i64,
+    /// Of the last compaction that was over before the file was begun: its notes are not needed.
+    finished: i64,
+}
+
+type Stepped = Result<CheckpointStep, CheckpointError>;
+
+impl Checkpointer {
+    /// Goes on from the checkpoint that the store was opened from, if there is one.
+    pub fn new(store: &Store, dir: CheckpointDir, rules: CheckpointRules) -> Checkpointer {
+        let ((sealed, begun_at), phase) = (store.opened_from.unzip(), Phase::Idle);
+        Checkpointer { dir, rules, generation: 0, sealed, begun_at, phase, is_clean: false }
+    }
+
+    /// Does a piece of the work, with so many bytes free on the disk. It waits for the disk. After an
+    /// error the store has no checkpoint, and gets one when the next would have been due.
+    pub fn step(&mut self, store: &Store, free_bytes: u64) -> Stepped {
+        self.try_step(store, free_bytes).inspect_err(|_| {
+            let _the_first_error_says_more = self.discard(store);
+        })
+    }
+
+    fn try_step(&mut self, store: &Store, free_bytes: u64) -> Stepped {
+        let generation = store.generations.now();
+        if mem::replace(&mut self.generation, generation) != generation {
+            self.begun_at = None;
+            self.abandon(store);
+        }
+        let index = store.index.read();
+        let (versions, changes) = (index.versions(), index.changes());
+        drop(index);
+        let is_short = free_bytes < rules::FREE_BYTES_MIN;
+        if is_short && store.notes_removals.load(Ordering::Acquire) {
+            return Err(CheckpointError::NoRoom);
+        }
+        if is_short || versions < self.rules.versions_min / 2 {
+            self.discard(store)?;
+            return Ok(CheckpointStep::Unused);
+        }
+        let since = self.begun_at.map_or(i64::MAX, |begun_at| changes - begun_at);
+        let is_wanted = self.sealed.is_some() || self.rules.wants_first(versions, free_bytes);
+        match mem::replace(&mut self.phase, Phase::Idle) {
+            Phase::Idle if is_wanted && since >= self.rules.interval(versions) => {
+                self.begun_at = Some(changes);
+                self.begin(store)?;
+                Ok(CheckpointStep::Wrote { is_late: false })
+            }
+            Phase::Idle if self.sealed.is_some() => Ok(CheckpointStep::Current),
+            Phase::Idle => self.discard(store).map(|()| CheckpointStep::Unused),
+            Phase::Writing(writing) => {
+                let is_late = self.rules.is_late(versions, writing.versions, since);
+                self.write(store, writing)?;
+                Ok(CheckpointStep::Wrote { is_late })
+            }
+            Phase::Written(seal, marks) => self.seal(store, seal, marks),
+        }
+    }
+
+    fn begin(&mut self, store: &Store) -> Result<(), CheckpointError> {
+        self.is_clean = false;
+        // Before the index is read: a version in the file leaves the index later, and its row after that.
+        store.notes_removals.store(true, Ordering::Release);
+        let finished = meta::read_finished_compact(&*store.backend.read()?)?.unwrap_or(-1);
+        let revision = store.revision();
+        let is_second = self.sealed.is_some_and(|sealed| !sealed.is_second);
+        self.phase = Phase::Writing(Writing {
+            file: file::Writer::open(&self.dir, is_second, revision)?,
+            rest: Some(Bounds::all()),
+            versions: 0,
+            block: Vec::new(),
+            marks: Marks { newest: revision, pruned: -1, finished },
+        });
+        Ok(())
+    }
+
+    /// Writes a block. No chunk is shared while the disk is waited for.
+    fn write(&mut self, store: &Store, mut writing: Writing) -> Result<(), CheckpointError> {
+        writing.block.clear();
+        while writing.block.len() < self.rules.step_bytes
+            && let Some(bounds) = &writing.rest
+        {
+            let piece = store.index.read().piece(bounds, self.rules.piece_keys);
+            let (versions, newest) = piece.encode(self.rules.piece_keys, &mut writing.block);
+            writing.versions += versions;
+            writing.marks.newest = writing.marks.newest.max(newest);
+            writing.rest = piece.rest;
+        }
+        writing.marks.pruned = store.pruned.load(Ordering::Acquire);
+        writing.file.append(&writing.block)?;
+        self.phase = match writing.rest {
+            Some(_) => Phase::Writing(writing),
+            None => Phase::Written(writing.file.finish(&self.dir)?, writing.marks),
+        };
+        Ok(())
+    }
+
+    /// Commits the seal, if the backend has caught up with the file.
+    fn seal(&mut self, store: &Store, seal: Seal, marks: Marks) -> Stepped {
+        let unreplaced = store.generations.hold(self.generation);
+        let is_committed = store.recent.read().is_committed(marks.newest);
+        let tx = store.backend.read()?;
+        let finished = meta::read_finished_compact(&*tx)?.unwrap_or(-1);
+        if unreplaced.is_none() || !is_committed || finished < marks.pruned {
+            self.phase = Phase::Written(seal, marks);
+            return Ok(CheckpointStep::Waiting);
+        }
+        let mut ops = removals::forget(&*tx, marks.finished)?;
+        drop(tx);
+        ops.push(seal.put());
+        store.backend.commit(&ops)?;
+        self.sealed = Some(seal);
+        Ok(CheckpointStep::Sealed { revision: seal.revision, bytes: seal.bytes })
+    }
+
+    fn abandon(&mut self, store: &Store) {
+        (self.sealed, self.phase) = (None, Phase::Idle);
+        store.notes_removals.store(false, Ordering::Release);
+    }
+
+    /// Removes files and rows. It is tried once: what stays does no harm.
+    fn discard(&mut self, store: &Store) -> Result<(), CheckpointError> {
+        if mem::replace(&mut self.is_clean, true) {
+            return Ok(());
+        }
+        self.abandon(store);
+        let removed = file::remove(&self.dir);
+        let ops = removals::forget(&*store.backend.read()?, i64::MAX)?;
+        if !ops.is_empty() {
+            store.backend.commit(&ops)?;
+        }
+        Ok(removed?)
+    }
+}

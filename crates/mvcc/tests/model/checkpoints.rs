@@ -1,0 +1,311 @@
+//! A store opened from a checkpoint against one opened from all rows.
+
+use std::{ops::ControlFlow, path::Path, sync::Arc};
+
+use api::ids::{LeaseId, RaftIndex, Term};
+use bytes::Bytes;
+use mvcc::{
+    CheckpointDir, CheckpointError, CheckpointRules, CheckpointStep, Checkpointer, Origin,
+    RecentLimits,
+};
+use storage::{
+    Backend, Bucket, Op,
+    engine::{LmdbBackend, LmdbOptions},
+    mem::MemBackend,
+};
+use vfs::{
+    Fs, OpenMode,
+    fault::{Fault, FaultFs, Operation},
+    mem::MemFs,
+};
+
+use super::{Member, Random};
+
+const ROOM: u64 = u64::MAX;
+
+/// A member that writes checkpoints from 20 versions on.
+struct Node {
+    member: Member,
+    fs: MemFs,
+    faults: FaultFs,
+    checkpointer: Checkpointer,
+}
+
+impl Node {
+    /// Opens a store both ways, and compares.
+    fn open(backend: Arc<dyn Backend>, fs: MemFs, chunk_keys: usize) -> Node {
+        let faults = FaultFs::new(Arc::new(fs.clone()));
+        let dir = CheckpointDir::new(Arc::new(faults.clone()), "/".into());
+        let member = Member::open_from(backend.clone(), RecentLimits::default(), Some(&dir));
+        let rebuilt = Member::open(backend);
+        assert!(member.store.has_index_of(&rebuilt.store), "{:?}", member.store.origin());
+        assert_eq!(member.attachments, rebuilt.attachments);
+        let rules = CheckpointRules::small(20, chunk_keys);
+        Node { checkpointer: Checkpointer::new(&member.store, dir, rules), member, fs, faults }
+    }
+
+    /// Has 30 keys and a checkpoint of them.
+    fn sealed(backend: impl Backend + 'static, prefix: &str) -> Node {
+        let mut node = Node::open(Arc::new(backend), MemFs::new(), 8);
+        node.fill(prefix);
+        node.seal();
+        node
+    }
+
+    fn fill(&mut self, prefix: &str) {
+        (0..30).for_each(|number| self.member.put(&format!("{prefix}{number:02}"), "v"));
+    }
+
+    /// Steps until the writing is over.
+    fn run(&mut self, free_bytes: u64) -> Result<CheckpointStep, CheckpointError> {
+        loop {
+            match self.checkpointer.step(&self.member.store, free_bytes)? {
+                CheckpointStep::Wrote { .. } => {}
+                last => return Ok(last),
+            }
+        }
+    }
+
+    fn seal(&mut self) {
+        self.member.settle();
+        assert!(matches!(self.run(ROOM), Ok(CheckpointStep::Sealed { .. })));
+    }
+
+    /// Opens what a loss of power would leave.
+    fn restarted(&self) -> Node {
+        Node::open(self.member.backend.clone(), self.fs.crash_clone(1), 8)
+    }
+
+    fn origin(&self) -> &Origin {
+        self.member.store.origin()
+    }
+
+    fn has_nothing(&self) -> bool {
+        self.fs.list(Path::new("/")).unwrap().is_empty() && self.rows(Bucket::Checkpoint).is_empty()
+    }
+
+    fn rows(&self, bucket: Bucket) -> Vec<Op> {
+        let (mut ops, view) = (Vec::new(), self.member.backend.read().unwrap());
+        let scanned = view.scan(bucket, b"", &mut |key, value| {
+            ops.push(Op::Put { bucket, key: key.to_vec().into(), value: value.to_vec().into() });
+            ControlFlow::Continue(())
+        });
+        scanned.map(|()| ops).unwrap()
+    }
+
+    /// Replaces the store by another, as by a snapshot.
+    fn install(&self, leader: &Node) {
+        let Member { store, backend, window, applied, .. } = &self.member;
+        let rows = [Bucket::Key, Bucket::Revision, Bucket::Meta].map(|bucket| leader.rows(bucket));
+        let replace = || {
+            store.replace(rows.concat().into_iter().map(Ok), |rows| backend.replace(rows))?;
+            Ok(((), store.revision()))
+        };
+        window.replace((RaftIndex(*applied), Term(1)), replace).unwrap();
+    }
+
+    /// Applies a random entry, at times with a step of the checkpoint in the middle of it.
+    fn change(&mut self, random: &mut Random, keys: usize) {
+        let Member { store, window, applied, .. } = &mut self.member;
+        let mut ops = Vec::new();
+        let mut txn = store.write(&mut ops);
+        for _ in 0..=random.below(2 + keys / 100) {
+            let number = random.below(keys);
+            let key = format!("/{}/{number}{}", number % 3, "-long".repeat(number % 4));
+            let end = if random.chance(10) { format!("{key}9") } else { String::new() };
+            if random.chance(3) {
+                txn.delete_range(&super::common::key_range(&key, &end));
+            } else {
+                txn.put(key.into(), Bytes::new(), LeaseId(random.pick(&[0, 0, 7, -1])));
+            }
+            if random.chance(8) {
+                self.checkpointer.step(store, ROOM).unwrap();
+            }
+        }
+        txn.end();
+        *applied += 1;
+        window.append(ops, (RaftIndex(*applied), Term(1)), store.revision());
+    }
+}
+
+/// Runs writes, compactions, commits, checkpoints and losses of power in a random order. Counts the
+/// starts that had to add to a checkpoint and remove from it.
+fn run(seed: u64, backend: Arc<dyn Backend>) -> usize {
+    let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+    let (keys, chunk_keys) = [(10, 2), (60, 5), (200, 30), (1500, 1000)][seed as usize % 4];
+    let (mut node, mut telling) = (Node::open(backend, MemFs::new(), chunk_keys), 0);
+    for turn in 0..800 {
+        match random.below(200) {
+            0..70 => node.change(&mut random, keys),
+            70..125 => drop(node.checkpointer.step(&node.member.store, ROOM).unwrap()),
+            125..160 => drop(node.member.step(1 + random.below(4 + keys / 10))),
+            160..182 => node.member.flush(),
+            182..189 => {
+                let revision = node.member.store.revision() - random.pick(&[0, 1, 5, 20]);
+                let _or_compacted = node.member.compact(revision.max(1));
+            }
+            189 => {
+                node.member.flush();
+                node.install(&node);
+            }
+            _ => {
+                let next =
+                    Node::open(node.member.backend.clone(), node.fs.crash_clone(turn), chunk_keys);
+                assert!(
+                    !matches!(next.origin(), Origin::Refused(_)),
+                    "{seed}: {:?}",
+                    next.origin()
+                );
+                telling += usize::from(matches!(
+                    next.origin(),
+                    Origin::Checkpoint { added: 1.., removed: 1.., .. }
+                ));
+                if random.chance(3) {
+                    node = next;
+                }
+            }
+        }
+    }
+    telling
+}
+
+#[test]
+fn a_start_at_any_moment_uses_the_checkpoint_and_finds_the_index_of_the_rows() {
+    let seeds = std::env::var("CHECKPOINT_SEEDS").map_or(24, |seeds| seeds.parse().unwrap());
+    let telling: usize = (0..seeds).map(|seed| run(seed, Arc::new(MemBackend::new()))).sum();
+    assert!(telling > 100, "{telling}");
+    let dir = tempfile::tempdir().unwrap();
+    assert!(run(1, Arc::new(LmdbBackend::open(dir.path(), LmdbOptions::default()).unwrap())) > 0);
+}
+
+fn delete_and_compact(member: &mut Member) {
+    member.delete("a07", "");
+    member.put("b", "v");
+    member.compact(member.store.revision()).unwrap();
+    member.settle();
+}
+
+#[test]
+fn a_key_whose_delete_is_compacted_away_stays_deleted() {
+    let mut node = Node::sealed(MemBackend::new(), "a");
+    delete_and_compact(&mut node.member);
+    node = node.restarted();
+    assert!(matches!(node.origin(), Origin::Checkpoint { revision: 31, added: 1, removed: 2 }));
+    assert_eq!(node.run(ROOM).unwrap(), CheckpointStep::Current);
+    node.fill("c");
+    node.seal();
+    assert_eq!(node.rows(Bucket::Checkpoint).len(), 1, "notes go with the next checkpoint");
+}
+
+#[test]
+fn a_compaction_without_notes_is_noticed() {
+    let mut node = Node::sealed(MemBackend::new(), "a");
+    delete_and_compact(&mut Member::open(node.member.backend.clone()));
+    node = node.restarted();
+    assert!(matches!(node.origin(), Origin::Refused(CheckpointError::Outdated { .. })));
+    node.seal();
+    assert!(matches!(node.restarted().origin(), Origin::Checkpoint { added: 0, .. }));
+}
+
+#[test]
+fn a_file_that_is_damaged_cut_or_missing_is_refused() {
+    let (node, path) = (Node::sealed(MemBackend::new(), "a"), Path::new("/index.0"));
+    let whole = node.fs.read(path).unwrap();
+    for at in 0..whole.len() {
+        let mut turned = whole.clone();
+        turned[at] ^= 1 << (at % 8);
+        for content in [&turned[..], &whole[..at]] {
+            let file = node.fs.open(path, OpenMode::Truncate).unwrap();
+            file.append(content).and_then(|()| file.sync_data()).unwrap();
+            assert!(matches!(
+                node.restarted().origin(),
+                Origin::Refused(CheckpointError::Mismatch)
+            ));
+        }
+    }
+    let without = Node::open(node.member.backend, MemFs::new(), 8);
+    assert!(matches!(without.origin(), Origin::Refused(CheckpointError::File(_))));
+}
+
+#[test]
+fn a_store_that_is_copied_in_takes_only_its_own_checkpoint() {
+    let backend = MemBackend::new();
+    let mut node = Node::sealed(backend.clone(), "a");
+    let alike = Node::sealed(MemBackend::new(), "b").member.backend;
+    assert!(matches!(Node::open(alike, node.fs.clone(), 8).origin(), Origin::Refused(_)));
+    let earlier = Arc::new(backend.fork());
+    for is_overwritten in [false, true] {
+        node.fill("c");
+        node.seal();
+        let opened = Node::open(earlier.clone(), node.fs.clone(), 8);
+        assert_eq!(matches!(opened.origin(), Origin::Refused(_)), is_overwritten);
+    }
+}
+
+#[test]
+fn a_checkpoint_waits_for_the_commit_and_does_not_outlive_a_replacement() {
+    let mut node = Node::sealed(MemBackend::new(), "a");
+    node.fill("b");
+    assert_eq!(node.run(ROOM).unwrap(), CheckpointStep::Waiting);
+    assert!(matches!(node.restarted().origin(), Origin::Checkpoint { revision: 31, .. }));
+    let mut leader = Node::sealed(MemBackend::new(), "x");
+    leader.fill("y");
+    leader.member.flush();
+    node.install(&leader);
+    assert!(matches!(node.restarted().origin(), Origin::Rows));
+    node.seal();
+    assert!(matches!(node.restarted().origin(), Origin::Checkpoint { revision: 61, .. }));
+}
+
+#[test]
+fn a_damaged_seal_or_note_is_refused_and_replaced() {
+    for row in 0..2 {
+        let backend = MemBackend::new();
+        let mut node = Node::sealed(backend.clone(), "a");
+        delete_and_compact(&mut node.member);
+        backend.damage_row(Bucket::Checkpoint, node.rows(Bucket::Checkpoint)[row].key());
+        node = node.restarted();
+        assert!(matches!(node.origin(), Origin::Refused(CheckpointError::Storage(_))));
+        node.seal();
+        assert!(matches!(node.restarted().origin(), Origin::Checkpoint { .. }));
+    }
+}
+
+#[test]
+fn a_failing_or_full_disk_gets_its_room_back_and_a_checkpoint_later() {
+    use Operation::{Open, Sync, SyncDir, Truncate, Write};
+    for failing in [Some(Open), Some(Write), Some(Truncate), Some(Sync), Some(SyncDir), None] {
+        let mut node = Node::sealed(MemBackend::new(), "a");
+        if let Some(operation) = failing {
+            node.fill("b");
+            node.faults.fail(operation, 1, Fault::ShortWrite(3));
+        }
+        assert!(node.run(if failing.is_some() { ROOM } else { 100 << 20 }).is_err());
+        assert_eq!(node.run(ROOM).unwrap(), CheckpointStep::Unused);
+        assert!(node.has_nothing());
+        node.fill("c");
+        node.seal();
+        assert!(matches!(node.restarted().origin(), Origin::Checkpoint { added: 0, .. }));
+    }
+}
+
+#[test]
+fn a_store_that_has_become_small_keeps_neither_files_nor_notes() {
+    let mut node = Node::sealed(MemBackend::new(), "a");
+    node.member.delete("a", "b");
+    for _ in 0..2 {
+        delete_and_compact(&mut node.member);
+        assert_eq!(node.run(ROOM).unwrap(), CheckpointStep::Unused);
+        assert!(node.has_nothing());
+    }
+}
+
+#[test]
+fn writing_hurries_only_when_changes_overtake_it() {
+    let mut node = Node::sealed(MemBackend::new(), "a").restarted();
+    let step = |node: &mut Node| node.checkpointer.step(&node.member.store, ROOM).unwrap();
+    node.fill("b");
+    (0..2).for_each(|_| assert!(!step(&mut node).pause(Default::default()).is_zero()));
+    node.fill("c");
+    assert!(step(&mut node).pause(Default::default()).is_zero());
+}
