@@ -110,7 +110,16 @@ impl StateMachine {
         backend: Arc<dyn Backend>,
         config: Config,
     ) -> Result<(StateMachine, (RaftIndex, Term)), OpenError> {
-        let shared = restore::open(&backend, &config)?;
+        StateMachine::open_from(backend, config, None)
+    }
+
+    /// [`StateMachine::open`], sooner where the store has a checkpoint of its index in `dir`.
+    pub fn open_from(
+        backend: Arc<dyn Backend>,
+        config: Config,
+        dir: Option<&mvcc::CheckpointDir>,
+    ) -> Result<(StateMachine, (RaftIndex, Term)), OpenError> {
+        let shared = restore::open(&backend, &config, dir)?;
         let consistent = schema::read_consistent(&*backend.read()?)?.unwrap_or_default();
         let quota = Quota::new(config.quota_bytes);
         let machine = StateMachine {

@@ -43,6 +43,7 @@ use crate::{
     threads::{
         NodeEvent, WatchCommand,
         apply_loop::{self, ApplyLoop, Outlets},
+        checkpoint_loop,
         compaction::CompactionProgress,
         loan::loan,
         node_loop::{Hands, NodeLoop},
@@ -127,6 +128,9 @@ pub struct Threads {
     disks: JoinHandle<()>,
     /// Ends `disks` when it is dropped.
     running: mpsc::Sender<()>,
+    checkpoint: JoinHandle<()>,
+    /// Ends `checkpoint` when it is dropped.
+    checkpointing: mpsc::Sender<()>,
 }
 
 impl Threads {
@@ -151,6 +155,7 @@ impl Threads {
         let inbox = storage.clone();
         let (running, ended) = mpsc::channel();
         let stall_limit = options.config.disk_stall_timeout().to_std();
+        let (checkpointing, over) = mpsc::channel();
         let started = Threads {
             running,
             disks: spawn("disks", handle, move |handle| stalls::run(handle, stall_limit, &ended))?,
@@ -158,6 +163,10 @@ impl Threads {
             wal: spawn("wal", handle, |handle| wal_loop::run(handle, logger))?,
             apply: spawn("apply", handle, |handle| apply_loop::run(handle, applier))?,
             store: spawn("storage", handle, move |handle| storage_loop::run(handle, &inbox))?,
+            checkpointing,
+            checkpoint: spawn("checkpoint", handle, move |handle| {
+                checkpoint_loop::run(handle, &over)
+            })?,
             watch: spawn("watch", handle, watch_loop::run)?,
             node: spawn("node", handle, |handle| node_loop.run(handle))?,
             handle: handle.clone(),
@@ -180,6 +189,8 @@ impl Threads {
         self.apply.join().expect(joined);
         self.handle.watch().push_always(WatchCommand::Stop);
         self.watch.join().expect(joined);
+        drop(self.checkpointing);
+        self.checkpoint.join().expect(joined);
         self.storage.push_always(StorageEvent::Stop);
         self.store.join().expect(joined);
         drop(self.running);

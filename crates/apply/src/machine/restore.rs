@@ -40,8 +40,12 @@ impl Loaded {
 }
 
 /// Reads all of it for a member that starts.
-pub(super) fn open(backend: &Arc<dyn Backend>, config: &Config) -> Result<Shared, OpenError> {
-    let opened = mvcc::Store::open(backend.clone())?;
+pub(super) fn open(
+    backend: &Arc<dyn Backend>,
+    config: &Config,
+    dir: Option<&mvcc::CheckpointDir>,
+) -> Result<Shared, OpenError> {
+    let opened = mvcc::Store::open_from(backend.clone(), mvcc::RecentLimits::default(), dir)?;
     let view = backend.read()?;
     let loaded = Loaded::read(&*view, config, opened.attachments)?;
     let mut tokens = ::auth::SimpleTokens::new(config.token_ttl_ms);

@@ -11,6 +11,7 @@
 
 pub mod apply_loop;
 pub mod backlog;
+pub mod checkpoint_loop;
 pub mod compaction;
 pub mod events;
 pub mod lease_loop;

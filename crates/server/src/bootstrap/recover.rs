@@ -55,8 +55,10 @@ pub(super) fn recover(
     }
     let (member, cluster) = (MemberId(log.metadata.node_id), ClusterId(log.metadata.cluster_id));
     let config = apply_config(settings, member, cluster);
+    let dir = driver::threads::checkpoint_loop::dir(fs, &snap_dir);
     let (mut machine, (applied, applied_term)) =
-        StateMachine::open(backend.clone(), config).context("failed to recover the store")?;
+        StateMachine::open_from(backend.clone(), config, Some(&dir))
+            .context("failed to recover the store")?;
     seed_v2(&**fs, &*backend, &snap_dir, &at, &mut machine, &entries)?;
     let last = entries.last().map_or(at.index, |entry| entry.index);
     ensure!(

@@ -25,9 +25,10 @@ use vfs::{Fs, fault::FaultFs};
 use wal::Wal;
 
 use super::{
+    checkpoints,
     disk::{Disk, Failing, with_import},
     hands::{Hands, Rest},
-    member::{Identity, KEEP, Live, snap_dir, wal_dir, wal_options},
+    member::{Happened, Identity, KEEP, Live, snap_dir, wal_dir, wal_options},
     watching::Watching,
 };
 
@@ -63,7 +64,7 @@ impl Live {
             (hard_state, entries) = bootstrap_entries(&identity.founders);
             wal.save(Some(&hard_state), &entries).map_err(|error| error.to_string())?;
         }
-        let (machine, (applied, applied_term)) = open_machine(&identity, backend.clone())?;
+        let (machine, (applied, applied_term)) = open_machine(&identity, &disk, backend.clone())?;
         hard_state.commit = hard_state.commit.max(applied.0);
         hard_state.term = hard_state.term.max(applied_term.0);
         let conf_state = conf_state(&machine, &snapshot);
@@ -81,6 +82,8 @@ impl Live {
         let node = Node::new(config, recovered).map_err(|error| error.to_string())?;
         let cuts = Cuts::new(RaftIndex(snapshot.index), identity.snapshot_count);
         let shared = machine.shared().clone();
+        let resumed = checkpoints::check(shared.store(), backend.clone())?;
+        let checkpointer = checkpoints::checkpointer(shared.store(), &disk.index, seed);
         let limits = snapshots::Limits {
             memory_count: identity.snapshot_count,
             catchup: identity.snapshot_count / 3,
@@ -109,21 +112,30 @@ impl Live {
                 leads: false,
                 serves_reads: false,
                 news: Vec::new(),
-                happened: Vec::new(),
+                happened: resumed.then_some(Happened::Resumed).into_iter().collect(),
                 now_ms: 0,
             },
         };
         let consensus = Consensus::new(node, snapshots, ELECTION_MS, MANY_ENTRIES);
-        Ok(Live { consensus, hands, inputs: Vec::new(), is_busy: false, defragments: false })
+        Ok(Live {
+            consensus,
+            hands,
+            inputs: Vec::new(),
+            is_busy: false,
+            defragments: false,
+            checkpointer,
+        })
     }
 }
 
 fn open_machine(
     identity: &Identity,
+    disk: &Disk,
     backend: Arc<dyn Backend>,
 ) -> Result<(StateMachine, (RaftIndex, Term)), String> {
     let config = apply::Config::new(identity.member, identity.cluster);
-    StateMachine::open(backend, config).map_err(|error| error.to_string())
+    StateMachine::open_from(backend, config, Some(&checkpoints::dir(&disk.index)))
+        .map_err(|error| error.to_string())
 }
 
 /// The newest snapshot record of the log. A store that does not cover it is replaced by the database

@@ -83,6 +83,8 @@ fn folder() -> TempDir {
 pub(super) struct Disk {
     /// The file system of the log.
     pub(super) fs: MemFs,
+    /// That of the checkpoints of the index.
+    pub(super) index: MemFs,
     /// The store: one commit is there as a whole or not at all.
     pub(super) store: Store,
     /// Databases of other members that arrived as snapshots, by their index, until installed.
@@ -93,20 +95,28 @@ pub(super) struct Disk {
 
 impl Disk {
     pub(super) fn new(real: bool) -> Disk {
-        Disk { fs: MemFs::new(), store: Store::new(real), received: BTreeMap::new(), replaced: 0 }
+        Disk {
+            fs: MemFs::new(),
+            index: MemFs::new(),
+            store: Store::new(real),
+            received: BTreeMap::new(),
+            replaced: 0,
+        }
     }
 
     /// What a power loss leaves or, without a seed, the end of a process.
     pub(super) fn after_crash(self, seed: Option<u64>) -> Disk {
-        let Disk { fs, store, received, replaced } = self;
-        let fs = seed.map_or_else(|| fs.clone(), |seed| fs.crash_clone(seed));
-        Disk { fs, store: store.after_crash(), received, replaced }
+        let Disk { fs, index, store, received, replaced } = self;
+        let [fs, index] =
+            [fs, index].map(|fs| seed.map_or_else(|| fs.clone(), |seed| fs.crash_clone(seed)));
+        Disk { fs, index, store: store.after_crash(), received, replaced }
     }
 
     /// Copies what a power loss would leave.
     pub(super) fn fork(&self, seed: u64) -> Disk {
+        let index = self.index.crash_clone(seed);
         let (fs, store) = (self.fs.crash_clone(seed), self.store.after_crash());
-        Disk { fs, store, received: self.received.clone(), replaced: self.replaced }
+        Disk { fs, index, store, received: self.received.clone(), replaced: self.replaced }
     }
 
     /// Turns one bit of the log's files over; false when there is none.
@@ -221,7 +231,9 @@ impl Backend for Failing {
     }
 
     fn commit(&self, ops: &[Op]) -> Result<(), Error> {
-        if self.fails.swap(false, Ordering::Relaxed) {
+        // A member outlives a seal that fails: the fault waits for a commit that it does not.
+        let is_seal = ops.iter().all(|op| op.bucket() == Bucket::Checkpoint);
+        if !is_seal && self.fails.swap(false, Ordering::Relaxed) {
             return Err(Error::Engine("No space left on device".into()));
         }
         self.inner.commit(ops)

@@ -74,6 +74,8 @@ pub(super) enum Happened {
     SteppedDown,
     /// A defragmented copy became the store.
     Swapped,
+    /// The member has started from a checkpoint of its index.
+    Resumed,
     /// This member was removed.
     RemovedSelf,
 }
@@ -136,6 +138,7 @@ pub(super) struct Live {
     pub(super) is_busy: bool,
     /// Whether a defragmentation is under way.
     pub(super) defragments: bool,
+    pub(super) checkpointer: mvcc::Checkpointer,
 }
 
 pub(super) fn wal_dir() -> PathBuf {
@@ -267,9 +270,14 @@ impl Live {
         self.settle(now_ms)
     }
 
-    /// Takes a step of a compaction and of a defragmentation, if they are under way, and commits the window.
+    /// Takes a step of a compaction, a checkpoint and a defragmentation, if they are under way, and commits
+    /// the window.
     pub(super) fn flush(&mut self, compaction_batch: usize, now_ms: u64) -> Result<(), Died> {
         let step = self.hands.rest.parts().compact(compaction_batch)?;
+        for _ in 0..compaction_batch % 4 {
+            let stepped = self.checkpointer.step(self.hands.rest.shared.store(), u64::MAX);
+            stepped.map_err(|error| Died(error.to_string()))?;
+        }
         // Stores here are too small for the server's threshold: every compaction counts as enough.
         self.defragments |= step.is_some_and(|step| step.is_last);
         if self.defragments {

@@ -7,6 +7,7 @@
 
 mod boot;
 mod bucket;
+mod checkpoints;
 mod client;
 mod disk;
 mod gate;

@@ -4,10 +4,13 @@ use super::run;
 
 #[test]
 fn a_few_seeds_run_clean() {
+    let mut resumed = false;
     for seed in 0..5 {
         let report = run(seed).unwrap_or_else(|what| panic!("{what}"));
         assert!(report.entries > 10 && report.answered > 20, "seed {seed}: {report:?}");
+        resumed |= report.faults.contains_key("starts from a checkpoint of the index");
     }
+    assert!(resumed);
 }
 
 #[test]

@@ -351,6 +351,7 @@ impl World {
             }
             Happened::HandingOver => self.count("leaders with a stuck disk hand over"),
             Happened::SteppedDown => self.count("leaders with a stuck disk step down"),
+            Happened::Resumed => self.count("starts from a checkpoint of the index"),
             Happened::Swapped => self.count("defragmented copies become the store"),
             Happened::RemovedSelf => self.after(1_000_000, Event::Stop { member }),
         }
