@@ -2,6 +2,7 @@
 //!
 //! [`serve`] takes a connection, with TLS or without, and has an [`Application`] answer its requests.
 //! Members and proxies share it, and so the same limits and the same manners towards clients.
+//! [`connect`] gives the load generator the other end of a connection, on the same socket.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
@@ -9,6 +10,7 @@ mod application;
 mod authority;
 mod body;
 mod connection;
+pub mod framing;
 pub mod grpc;
 mod h2;
 mod http1;
@@ -17,7 +19,7 @@ mod preface;
 pub mod reply;
 mod writes;
 
-pub use self::h2::{call::Call, exchange::has_room};
+pub use self::h2::{call::Call, client::connect, exchange::has_room};
 pub use application::{Application, Next};
 pub use body::Incoming;
 pub use connection::{Broken, Settings, Versions, serve};

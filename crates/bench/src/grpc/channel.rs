@@ -1,25 +1,18 @@
 //! One connection to the server and unary calls on it.
 
 use crate::grpc::{
-    frame::Decoder,
     method::{Heads, Method},
-    socket::Socket,
     status::{self, Failure},
     target::Target,
 };
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
+use front::framing::Decoder;
 use h2::{
     RecvStream,
     client::{ResponseFuture, SendRequest},
 };
-use std::{
-    future::poll_fn,
-    pin::Pin,
-    rc::Rc,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::{future::poll_fn, rc::Rc, time::Duration};
 use tokio::time::timeout;
 
 /// How long a connection may take to be made.
@@ -67,23 +60,13 @@ impl Channel {
             .await
             .with_context(|| format!("connect to {authority} within {CONNECT_TIMEOUT:?}"))?
             .with_context(|| format!("connect to {authority}"))?;
-        let (socket, outgoing) = Socket::new(stream);
-        // The preface that h2 wrote waits in the buffer until the task below flushes it.
-        let (sender, mut connection) = h2::client::Builder::new()
+        let mut builder = h2::client::Builder::new();
+        builder
             .enable_push(false)
             .initial_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .handshake::<_, Bytes>(socket)
-            .await
-            .context("start HTTP/2")?;
-        tokio::task::spawn_local(poll_fn(move |cx: &mut Context<'_>| {
-            let done = Pin::new(&mut connection).poll(cx);
-            // An error is seen by the calls: dropping the connection fails them.
-            match outgoing.borrow_mut().poll_flush(cx) {
-                Poll::Ready(Err(_)) => Poll::Ready(()),
-                _ => done.map(|_closed| ()),
-            }
-        }));
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        let (sender, task) = front::connect(stream, builder).await.context("start HTTP/2")?;
+        tokio::task::spawn_local(task);
         Ok(Self { sender, heads: Rc::new(heads) })
     }
 
@@ -142,8 +125,9 @@ async fn read_answer(response: ResponseFuture, keep: Keep) -> Result<Answer, Fai
         None => return Err(Failure::Transport("answer without grpc-status".into())),
     }
     if keep == Keep::Message {
-        answer.message =
-            decoder.next()?.ok_or_else(|| Failure::Transport("answer without a message".into()))?;
+        answer.message = decoder
+            .next_message()?
+            .ok_or_else(|| Failure::Transport("answer without a message".into()))?;
         decoder.finish()?;
     }
     Ok(answer)

@@ -1,9 +1,8 @@
 //! How a call failed: the status that the server sent, or the connection under it.
 
 use api::error::CODE_NAMES;
+use front::framing::FrameError;
 use http::HeaderMap;
-
-use crate::grpc::frame::FrameError;
 
 /// The code under which failures are counted that are no answers of the server.
 pub(crate) const TRANSPORT: &str = "Transport";
@@ -75,26 +74,8 @@ pub(crate) fn of_headers(headers: &HeaderMap) -> Option<Result<(), Failure>> {
 }
 
 /// Undoes the percent encoding of `grpc-message`; a malformed escape is kept as it is.
-pub(crate) fn percent_decode(raw: &[u8]) -> String {
-    let mut out = Vec::with_capacity(raw.len());
-    let mut rest = raw;
-    while let Some((&first, tail)) = rest.split_first() {
-        let escaped = tail.first_chunk::<2>().filter(|_| first == b'%').and_then(|pair| {
-            let text = std::str::from_utf8(pair).ok()?;
-            u8::from_str_radix(text, 16).ok()
-        });
-        match escaped {
-            Some(byte) => {
-                out.push(byte);
-                rest = &tail[2..];
-            }
-            None => {
-                out.push(first);
-                rest = tail;
-            }
-        }
-    }
-    String::from_utf8_lossy(&out).into_owned()
+fn percent_decode(raw: &[u8]) -> String {
+    percent_encoding::percent_decode(raw).decode_utf8_lossy().into_owned()
 }
 
 /// gRPC's name of a status code.

@@ -2,11 +2,11 @@
 
 use crate::grpc::{
     channel::{Channel, body_of},
-    frame::Decoder,
     method::Method,
     status::{self, Failure},
 };
 use bytes::Bytes;
+use front::framing::Decoder;
 use h2::{RecvStream, SendStream, client::ResponseFuture};
 
 /// The sending side. Dropping it before [`Sender::close`] resets the stream.
@@ -54,7 +54,7 @@ impl Receiver {
     /// The next message; `None` when the server ended the stream with status OK.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         loop {
-            if let Some(message) = self.decoder.next()? {
+            if let Some(message) = self.decoder.next_message()? {
                 return Ok(Some(message));
             }
             match &mut self.state {

@@ -89,6 +89,12 @@ fn an_answer_is_counted_or_kept() {
 }
 
 #[test]
+fn an_answer_of_many_turns_and_windows_arrives_whole() {
+    let script = Script { chunks: vec![framed(&vec![7; 6 << 20])], status: "0", text: "" };
+    assert_eq!(call(script, Keep::Message).map(|(_, message)| message.len()), Ok(6 << 20));
+}
+
+#[test]
 fn a_status_is_read_from_trailers_and_from_the_head() {
     let failure = Err(Failure::Status { code: 11, text: "etcdserver: past %".into() });
     let text = "etcdserver: past %25";

@@ -50,21 +50,21 @@ pub(crate) trait Requests {
 }
 
 /// A load of `clients` clients, each with one request under way.
-pub(crate) struct UnaryLoad<R> {
-    requests: Rc<RefCell<R>>,
+pub(crate) struct UnaryLoad {
+    requests: Rc<RefCell<dyn Requests>>,
     message: Rc<RefCell<BytesMut>>,
     clients: usize,
 }
 
-impl<R: Requests + 'static> UnaryLoad<R> {
+impl UnaryLoad {
     /// A load of what `requests` makes.
-    pub(crate) fn new(requests: R, clients: usize) -> Self {
+    pub(crate) fn new(requests: impl Requests + 'static, clients: usize) -> Self {
         let requests = Rc::new(RefCell::new(requests));
         Self { requests, message: Rc::default(), clients }
     }
 }
 
-impl<R: Requests + 'static> Load for UnaryLoad<R> {
+impl Load for UnaryLoad {
     async fn prepare(&mut self, _fleet: &Fleet, _stall: Duration) -> Result<()> {
         Ok(())
     }
@@ -81,9 +81,9 @@ impl<R: Requests + 'static> Load for UnaryLoad<R> {
 }
 
 /// One client: request after request until the load is over or its connection is.
-async fn client<R: Requests>(
+async fn client(
     mut channel: Channel,
-    requests: &RefCell<R>,
+    requests: &RefCell<dyn Requests>,
     message: &RefCell<BytesMut>,
     run: &Run,
 ) {

@@ -118,7 +118,7 @@ async fn keep_alive(mut channel: Channel, lease: i64, run: &Run) -> Result<(), F
         let Some(message) = receiver.next().await? else {
             return Err(Failure::Transport("the keep-alive stream ended".into()));
         };
-        let bytes = message.len() + frame::HEADER_LEN;
+        let bytes = message.len() + front::grpc::PREFIX_BYTES;
         let answer = LeaseKeepAliveResponse::decode(message)
             .map_err(|error| Failure::Transport(format!("keep-alive answer: {error}")))?;
         if answer.id != lease || answer.ttl <= 0 {

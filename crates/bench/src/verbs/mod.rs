@@ -81,7 +81,7 @@ pub(crate) async fn run(verb: &Verb) -> Result<Report> {
     }
 }
 
-fn unary<R: crate::load::unary::Requests + 'static>(requests: R, load: &LoadArgs) -> UnaryLoad<R> {
+fn unary<R: crate::load::unary::Requests + 'static>(requests: R, load: &LoadArgs) -> UnaryLoad {
     UnaryLoad::new(requests, load.clients)
 }
 

@@ -119,7 +119,7 @@ async fn watch(mut channel: Channel, from: i64, events: u64, run: &Run) -> Resul
             let Some(message) = receiver.next().await? else {
                 return Err(broken("the stream ended".into()));
             };
-            bytes += message.len() + frame::HEADER_LEN;
+            bytes += message.len() + front::grpc::PREFIX_BYTES;
             let answer =
                 WatchResponse::decode(message).map_err(|error| broken(error.to_string()))?;
             if answer.canceled {

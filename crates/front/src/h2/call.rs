@@ -7,7 +7,7 @@ use h2::{RecvStream, server::SendResponse};
 use http::request::Parts;
 
 use super::exchange::Received;
-use crate::{grpc::PREFIX_BYTES, payload::Payload};
+use crate::{framing, grpc::PREFIX_BYTES, payload::Payload};
 
 /// A call with what has come of its message.
 pub struct Call {
@@ -36,9 +36,8 @@ impl Call {
 
 /// The one plain message that `data` is, if that is what it is.
 fn message(data: &Bytes, max: usize) -> Option<Bytes> {
-    let (prefix, message) = data.split_first_chunk::<PREFIX_BYTES>()?;
-    let length = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
-    let plain = prefix[0] == 0 && length == message.len() && length <= max;
+    let (flag, length) = framing::prefix(data)?;
+    let plain = flag == 0 && length == data.len() - PREFIX_BYTES && length <= max;
     plain.then(|| data.slice(PREFIX_BYTES..))
 }
 

@@ -9,6 +9,7 @@
 //! after a stop no new request is taken, and the task ends with the last one under way.
 
 pub(crate) mod call;
+pub(crate) mod client;
 pub(crate) mod exchange;
 mod frames;
 mod keep_alive;

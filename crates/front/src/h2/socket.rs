@@ -125,7 +125,8 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
     /// Hands the buffer to the kernel; pending while the kernel takes no more.
     pub(super) fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.buffer.is_empty() {
-            return Poll::Ready(Ok(()));
+            // TLS may still hold records that the kernel did not take the last time.
+            return Pin::new(&mut self.stream).poll_flush(cx);
         }
         while !self.buffer.is_empty() {
             let sent = ready!(Pin::new(&mut self.stream).poll_write(cx, &self.buffer))?;

@@ -1,8 +1,8 @@
 //! The two sides of a call made within the process: JSON values from a request's body as gRPC
 //! messages, and the messages of the answer.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use front::grpc::PREFIX_BYTES;
+use bytes::{Bytes, BytesMut};
+use front::framing::{self, Decoder};
 use http::Response;
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::Frame;
@@ -21,10 +21,8 @@ impl Drop for Feeding {
 }
 
 fn framed(message: &[u8]) -> Bytes {
-    let length = u32::try_from(message.len()).expect("requests are far smaller than 4 GiB");
-    let mut frame = BytesMut::with_capacity(PREFIX_BYTES + message.len());
-    frame.put_u8(0);
-    frame.put_u32(length);
+    let mut frame = BytesMut::new();
+    framing::begin(message.len(), &mut frame);
     frame.extend_from_slice(message);
     frame.freeze()
 }
@@ -115,7 +113,7 @@ pub(super) fn stream(method: &'static Method, body: Body, limit: usize) -> (Body
 /// The messages of a gRPC answer.
 pub(super) struct Answers {
     body: Body,
-    buffer: BytesMut,
+    decoder: Decoder,
     /// What the headers already said, when there is no body.
     status: Option<Status>,
 }
@@ -124,7 +122,7 @@ impl Answers {
     pub(super) fn new(response: Response<Body>) -> Answers {
         let (parts, body) = response.into_parts();
         let status = Status::from_header_map(&parts.headers);
-        Answers { body, buffer: BytesMut::new(), status }
+        Answers { body, decoder: Decoder::default(), status }
     }
 
     /// The next message; `None` at a good end.
@@ -133,7 +131,8 @@ impl Answers {
             return ended(status.clone());
         }
         loop {
-            if let Some(message) = self.take() {
+            let message = self.decoder.next_message();
+            if let Some(message) = message.map_err(|error| Status::internal(error.to_string()))? {
                 return Ok(Some(message));
             }
             let frame = match self.body.frame().await {
@@ -141,7 +140,7 @@ impl Answers {
                 None => return Err(Status::internal("the answer has no end")),
             };
             match frame.into_data() {
-                Ok(data) => self.buffer.extend_from_slice(&data),
+                Ok(data) => self.decoder.push(data),
                 Err(frame) => {
                     let trailers = frame.into_trailers().unwrap_or_default();
                     let status = Status::from_header_map(&trailers);
@@ -151,17 +150,6 @@ impl Answers {
                 }
             }
         }
-    }
-
-    /// A whole message of the buffer. The process does not compress messages to itself.
-    fn take(&mut self) -> Option<Bytes> {
-        let prefix = self.buffer.get(..PREFIX_BYTES)?;
-        let length = u32::from_be_bytes(prefix[1..].try_into().expect("four bytes")) as usize;
-        if self.buffer.len() - PREFIX_BYTES < length {
-            return None;
-        }
-        self.buffer.advance(PREFIX_BYTES);
-        Some(self.buffer.split_to(length).freeze())
     }
 }
 
