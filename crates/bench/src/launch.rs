@@ -56,12 +56,26 @@ impl Program {
         let path = path.canonicalize().with_context(|| format!("find {}", path.display()))?;
         Ok(Self { name: name.to_owned(), path, args: host.server_args.clone() })
     }
-}
 
-impl Program {
+    /// Finds the servers of `--oxetcd` and `--etcd`, of which one may be left out.
+    pub(crate) fn both(
+        oxetcd: Option<&Path>,
+        etcd: Option<&Path>,
+        host: &HostArgs,
+    ) -> Result<Vec<Self>> {
+        ensure!(oxetcd.or(etcd).is_some(), "name a server by --oxetcd, --etcd or both");
+        let named = [("oxetcd", oxetcd), ("etcd", etcd)].into_iter();
+        named.filter_map(|(name, path)| Some(Self::new(name, path?, host))).collect()
+    }
+
     /// Copies the server's settings with room for stores beyond the default quota.
     pub(crate) fn with_room(&self) -> Self {
-        let mut args = vec!["--quota-backend-bytes=8589934592".to_owned()];
+        self.with(&["--quota-backend-bytes=8589934592"])
+    }
+
+    /// Copies the server's settings with more flags, which those of `--server-arg` override.
+    pub(crate) fn with(&self, flags: &[&str]) -> Self {
+        let mut args: Vec<_> = flags.iter().map(|&flag| flag.to_owned()).collect();
         args.extend(self.args.iter().cloned());
         Self { args, ..self.clone() }
     }
@@ -77,29 +91,38 @@ impl Program {
 
 /// A folder for one server's data and log, removed in the end.
 #[derive(Debug)]
-pub(crate) struct Home(TempDir);
+pub(crate) struct Home {
+    dir: TempDir,
+    /// The folder around the write-ahead log, if that is kept apart.
+    wal: Option<TempDir>,
+}
 
 impl Home {
     /// A new folder under `host.dir`.
     pub(crate) fn create(host: &HostArgs) -> Result<Self> {
-        ensure!(
-            host.allow_tmpfs || !is_in_memory(&host.dir)?,
-            "{} lies in memory: syncs would cost nothing; give --dir, or --allow-tmpfs",
-            host.dir.display()
-        );
-        let dir = tempfile::Builder::new()
-            .prefix("oxetcd-bench-")
-            .tempdir_in(&host.dir)
-            .with_context(|| format!("create a folder in {}", host.dir.display()))?;
-        Ok(Self(dir))
+        let within = |dir: &Path| {
+            ensure!(
+                host.allow_tmpfs || !is_in_memory(dir)?,
+                "{} lies in memory: syncs would cost nothing; give --dir, or --allow-tmpfs",
+                dir.display()
+            );
+            let made = tempfile::Builder::new().prefix("oxetcd-bench-").tempdir_in(dir);
+            made.with_context(|| format!("create a folder in {}", dir.display()))
+        };
+        Ok(Self { dir: within(&host.dir)?, wal: host.wal_dir.as_deref().map(within).transpose()? })
+    }
+
+    /// The folders that the server keeps its data in.
+    fn folders(&self) -> impl Iterator<Item = PathBuf> {
+        self.wal.iter().map(|wal| wal.path().to_owned()).chain([self.data()])
     }
 
     fn data(&self) -> PathBuf {
-        self.0.path().join("data")
+        self.dir.path().join("data")
     }
 
     fn log(&self) -> PathBuf {
-        self.0.path().join("log")
+        self.dir.path().join("log")
     }
 
     /// Has the kernel drop what it caches of the data folder's files.
@@ -118,23 +141,17 @@ impl Home {
             }
             Ok(())
         }
-        walk(&self.data()).context("drop cached files")
+        self.folders().try_for_each(|dir| walk(&dir)).context("drop cached files")
     }
 
-    /// Bytes of all files of the data folder.
+    /// Bytes of all files of the server, its write-ahead log included.
     pub(crate) fn data_bytes(&self) -> Result<u64> {
-        fn walk(dir: &Path) -> std::io::Result<u64> {
-            use std::os::unix::fs::MetadataExt as _;
-            let mut bytes = 0;
-            for entry in fs::read_dir(dir)? {
-                let entry = entry?;
-                let metadata = entry.metadata()?;
-                bytes +=
-                    if metadata.is_dir() { walk(&entry.path())? } else { metadata.blocks() * 512 };
-            }
-            Ok(bytes)
-        }
-        walk(&self.data()).context("measure the data folder")
+        self.folders().map(|dir| bytes_below(&dir).context("measure the data folder")).sum()
+    }
+
+    /// Bytes of the store and the files beside it.
+    pub(crate) fn store_bytes(&self) -> Result<u64> {
+        bytes_below(&self.data().join("member/snap")).context("measure the store")
     }
 
     fn log_tail(&self) -> String {
@@ -143,6 +160,22 @@ impl Home {
         let lines: Vec<_> = log.lines().collect();
         lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")
     }
+}
+
+/// Sums up the blocks of the files below `dir`. A running server may remove some meanwhile.
+fn bytes_below(dir: &Path) -> std::io::Result<u64> {
+    use std::os::unix::fs::MetadataExt as _;
+    let mut bytes = 0;
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        bytes += match entry.metadata() {
+            Ok(metadata) if metadata.is_dir() => bytes_below(&entry.path())?,
+            Ok(metadata) => metadata.blocks() * 512,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => 0,
+            Err(error) => return Err(error),
+        };
+    }
+    Ok(bytes)
 }
 
 fn is_in_memory(dir: &Path) -> Result<bool> {
@@ -223,6 +256,9 @@ impl Server {
             .stdin(Stdio::null())
             .stdout(log.try_clone().context("share log")?)
             .stderr(log);
+        if let Some(folder) = &home.wal {
+            command.arg("--wal-dir").arg(folder.path().join("wal"));
+        }
         // Settings of our own environment are not the server's.
         for (name, _) in std::env::vars_os() {
             if name.as_encoded_bytes().starts_with(b"ETCD_") {
@@ -259,8 +295,9 @@ impl Server {
 
     /// Waits for the answer to a linearizable read; returns the time since the start.
     pub(crate) async fn ready(&mut self, home: &Home) -> Result<Duration> {
+        let target = Target::plain(self.endpoint.clone());
         loop {
-            if let Ok(Ok(())) = timeout(ATTEMPT_TIMEOUT, read_once(&self.endpoint)).await {
+            if let Ok(Ok(_)) = timeout(ATTEMPT_TIMEOUT, read_once(&target)).await {
                 return Ok(self.started.elapsed());
             }
             if let Some(status) = self.child.try_wait().context("wait for the server")? {
@@ -289,7 +326,7 @@ impl Server {
     }
 
     /// Ends the server without a chance to write anything more.
-    pub(crate) fn kill(mut self) -> Result<()> {
+    pub(crate) fn kill(&mut self) -> Result<()> {
         self.child.kill().context("kill the server")?;
         self.child.wait().context("wait for the killed server")?;
         Ok(())
@@ -304,14 +341,14 @@ impl Drop for Server {
     }
 }
 
-/// One linearizable read of a key that need not exist.
-async fn read_once(endpoint: &Endpoint) -> Result<()> {
-    let mut channel = Channel::connect(&Target::plain(endpoint.clone())).await?;
+/// Connects, and makes one linearizable read of a key that need not exist.
+pub(crate) async fn read_once(target: &Target) -> Result<Channel> {
+    let mut channel = Channel::connect(target).await?;
     let key = Bytes::from_static(b"oxetcd-bench/ready");
     let mut message = BytesMut::new();
     frame::encode(&RangeRequest { key, ..RangeRequest::default() }, &mut message);
     channel.unary(Method::Range, message.freeze(), Keep::Nothing).await?;
-    Ok(())
+    Ok(channel)
 }
 
 #[cfg(test)]
@@ -340,7 +377,12 @@ mod tests {
 
     #[test]
     fn a_server_that_ends_is_reported_with_its_log() {
-        let host = HostArgs { dir: std::env::temp_dir(), allow_tmpfs: true, server_args: vec![] };
+        let host = HostArgs {
+            dir: std::env::temp_dir(),
+            wal_dir: None,
+            allow_tmpfs: true,
+            server_args: vec![],
+        };
         let program = Program::new("false", Path::new("/bin/false"), &host).expect("exists");
         let home = Home::create(&host).expect("folder");
         let error = crate::runtime::block_on(async {

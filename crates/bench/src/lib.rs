@@ -3,7 +3,7 @@
 //!
 //! One thread; HTTP/2 by the `h2` crate with no gRPC stub on top ([`grpc`]); one task per client
 //! ([`load`]); the verbs of etcd's benchmark tool ([`verbs`]); what each load cost the server
-//! ([`probe`]); and comparisons of two servers in one run ([`compare`]).
+//! ([`probe`]); and comparisons of two servers in one run ([`compare`], [`scale`]).
 //!
 //! **Architecture invariant:** knows the server by its protocol, its `/metrics` and its `/proc`
 //! entries alone, so real etcd is measured by the very same code. Of the workspace it uses `api`,
@@ -20,6 +20,7 @@ mod probe;
 mod progress;
 mod report;
 mod runtime;
+mod scale;
 mod single;
 mod verbs;
 
@@ -72,6 +73,10 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Page(args) => plot::page::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Idle(args) => single::idle::run(&args).await.map(|()| ExitCode::SUCCESS),
         Command::Restart(args) => single::restart::run(&args).await.map(|()| ExitCode::SUCCESS),
+        Command::Scale(args) => {
+            let worked = scale::run(&args).await?;
+            Ok(if worked { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+        }
         Command::Compare(args) => {
             let worked = compare::run(&args).await?;
             Ok(if worked { ExitCode::SUCCESS } else { ExitCode::FAILURE })

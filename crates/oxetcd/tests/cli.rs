@@ -97,3 +97,34 @@ fn utl_is_in_the_binary() {
     assert_eq!(output.status.code(), Some(128));
     assert_eq!(text(&output.stderr), "Error: snapshot status requires exactly one argument\n");
 }
+
+/// Runs a verb of the load generator that starts this binary as its server.
+fn bench(line: &str) -> Output {
+    let dir = env!("CARGO_TARGET_TMPDIR");
+    let mut words = vec!["bench"];
+    words.extend(line.split(' '));
+    words.extend(["--oxetcd", env!("CARGO_BIN_EXE_oxetcd"), "--allow-tmpfs"]);
+    words.extend(["--dir", dir, "--wal-dir", dir]);
+    oxetcd(&words)
+}
+
+#[test]
+fn bench_scale_has_every_figure_at_every_size() {
+    let output = bench("scale --keys=50,120 --pods --list --duration=100ms --warmup=0 --rest=0");
+    let table = text(&output.stdout);
+    assert!(output.status.success(), "{table}{}", text(&output.stderr));
+    for figure in ["kill -9 to read", "bytes a key", "store on disk", "first answer", "per put"] {
+        assert!(table.contains(figure), "{table}");
+    }
+    assert!(!table.split_whitespace().any(|cell| cell == "-"), "{table}");
+    assert!(
+        text(&bench("scale --keys=5,5").stderr).contains("--keys must be above zero, and rise")
+    );
+}
+
+#[test]
+fn bench_brings_clients_back_over_mutual_tls() {
+    let output = bench("compare --workloads=tls-reconnect --reconnect-clients=5 --rounds=1");
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    assert!(text(&output.stdout).contains("kill -9 to all served"));
+}

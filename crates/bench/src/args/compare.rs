@@ -1,6 +1,6 @@
 //! Options of the verbs that start servers themselves.
 
-use super::value::duration;
+use super::{load::ValueArgs, value::duration};
 use clap::Args;
 use std::{path::PathBuf, time::Duration};
 
@@ -10,6 +10,9 @@ pub(crate) struct HostArgs {
     /// Folder for data directories; must be on a real disk.
     #[arg(long, default_value = "/var/tmp")]
     pub(crate) dir: PathBuf,
+    /// Folder for write-ahead logs, on another disk [default: within the data directories].
+    #[arg(long)]
+    pub(crate) wal_dir: Option<PathBuf>,
     /// Accept a --dir that lies in memory.
     #[arg(long)]
     pub(crate) allow_tmpfs: bool,
@@ -72,6 +75,42 @@ pub(crate) struct RestartArgs {
     pub(crate) json: Option<PathBuf>,
 }
 
+/// Options of `scale`.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct ScaleArgs {
+    /// The binary of oxetcd; called by the name `etcd`.
+    #[arg(long)]
+    pub(crate) oxetcd: Option<PathBuf>,
+    /// The binary of etcd. With one of the two alone its figures are printed without ratios.
+    #[arg(long)]
+    pub(crate) etcd: Option<PathBuf>,
+    /// The sizes, as rising numbers of keys with commas between.
+    #[arg(long, value_delimiter = ',', default_value = "10000,100000,1000000,10000000")]
+    pub(crate) keys: Vec<u64>,
+    /// Leave out the sizes above this for etcd.
+    #[arg(long, requires = "etcd")]
+    pub(crate) etcd_max_keys: Option<u64>,
+    #[command(flatten)]
+    pub(crate) values: ValueArgs,
+    /// Measured time of the gets, and of the puts, at each size; 0 leaves them out.
+    #[arg(long, default_value = "3s", value_parser = duration)]
+    pub(crate) duration: Duration,
+    /// Load before what is measured.
+    #[arg(long, default_value = "1s", value_parser = duration)]
+    pub(crate) warmup: Duration,
+    /// Time from the first read after the restart to the reading of memory and disk.
+    #[arg(long, default_value = "2s", value_parser = duration)]
+    pub(crate) rest: Duration,
+    /// Also list all keys by RangeStream, for the time to its first answer and its peak of memory.
+    #[arg(long)]
+    pub(crate) list: bool,
+    #[command(flatten)]
+    pub(crate) host: HostArgs,
+    /// Write the figures as JSON to this file (- for standard output instead of text).
+    #[arg(long)]
+    pub(crate) json: Option<PathBuf>,
+}
+
 /// Options of `compare`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CompareArgs {
@@ -108,6 +147,9 @@ pub(crate) struct CompareArgs {
     /// Keys of the workloads `restart...`.
     #[arg(long, default_value_t = 100_000)]
     pub(crate) restart_keys: u64,
+    /// Clients of the workload `tls-reconnect`, each with a connection of its own.
+    #[arg(long, default_value_t = 3000)]
+    pub(crate) reconnect_clients: usize,
     /// Write all runs as JSON to this file (- for standard output instead of text).
     #[arg(long)]
     pub(crate) json: Option<PathBuf>,

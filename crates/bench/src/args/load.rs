@@ -5,6 +5,7 @@ use crate::grpc::endpoint::Endpoint;
 use crate::load::{
     pace::Limit,
     payload::{KeyPicker, KeySpace, Order, Values},
+    pod::Pods,
 };
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
@@ -169,12 +170,15 @@ pub(crate) struct ValueArgs {
     /// Bytes of a value.
     #[arg(long, default_value_t = 256)]
     pub(crate) val_size: usize,
+    /// Take pods of Kubernetes as values, 2 KB each, in place of random bytes.
+    #[arg(long, conflicts_with = "val_size")]
+    pub(crate) pods: bool,
 }
 
 impl ValueArgs {
     /// The values.
     pub(crate) fn values(&self, seed: u64) -> Values {
-        Values::new(self.val_size, seed)
+        if self.pods { Values::Pods(Pods::new(seed)) } else { Values::new(self.val_size, seed) }
     }
 }
 

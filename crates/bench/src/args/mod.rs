@@ -34,6 +34,8 @@ pub(crate) enum Command {
     Restart(compare::RestartArgs),
     /// Run the same loads on two servers in turn and print both.
     Compare(compare::CompareArgs),
+    /// Grow a store from size to size; print restart, memory, disk and cost per operation at each.
+    Scale(compare::ScaleArgs),
     /// Draw the plots of reports and comparisons (SVG).
     Plot(page::PlotArgs),
     /// Write the page about performance from comparisons.

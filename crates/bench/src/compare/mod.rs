@@ -6,6 +6,7 @@
 pub(crate) mod machine;
 mod mutual_tls;
 pub(crate) mod quiet;
+mod reconnect;
 pub(crate) mod run;
 pub(crate) mod table;
 pub(crate) mod workloads;

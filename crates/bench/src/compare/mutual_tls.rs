@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, anyhow};
 use tempfile::TempDir;
 
 use crate::{
-    args::load::LoadArgs,
+    args::load::SecurityArgs,
     grpc::endpoint::Endpoint,
     launch::{Ports, Program},
 };
@@ -42,12 +42,11 @@ impl MutualTls {
         ]);
     }
 
-    /// Sends a load to the port.
-    pub(crate) fn connect(&self, load: &mut LoadArgs) -> Result<()> {
-        load.endpoints = vec![Endpoint::parse(&self.url).map_err(|why| anyhow!("{why}"))?];
-        load.security.cacert = Some(self.cert.clone());
-        load.security.cert = Some(self.cert.clone());
-        load.security.key = Some(self.key.clone());
-        Ok(())
+    /// Returns the endpoints and options by which a client reaches the port.
+    pub(crate) fn access(&self) -> Result<(Vec<Endpoint>, SecurityArgs)> {
+        let endpoint = Endpoint::parse(&self.url).map_err(|why| anyhow!("{why}"))?;
+        let (cert, key) = (Some(self.cert.clone()), Some(self.key.clone()));
+        let security = SecurityArgs { cacert: cert.clone(), cert, key, ..SecurityArgs::default() };
+        Ok((vec![endpoint], security))
     }
 }

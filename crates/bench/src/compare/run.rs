@@ -5,7 +5,7 @@ use crate::{
     compare::{
         machine,
         mutual_tls::MutualTls,
-        quiet, table,
+        quiet, reconnect, table,
         workloads::{self, Kind, Workload},
     },
     launch::{Home, Ports, Program, Server},
@@ -38,6 +38,14 @@ pub(crate) struct RunResult {
     pub(crate) error: Option<String>,
 }
 
+impl RunResult {
+    /// A run that has no figures yet.
+    pub(crate) fn new(workload: &str, server: &str, round: usize) -> Self {
+        let (workload, server) = (workload.to_owned(), server.to_owned());
+        Self { workload, server, round, figures: Figures::default(), report: None, error: None }
+    }
+}
+
 /// A whole comparison.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Comparison {
@@ -68,7 +76,7 @@ pub(crate) async fn run(args: &CompareArgs) -> Result<bool> {
         return Ok(true);
     }
     let workloads = workloads::select(&args.workloads, &args.own)?;
-    let servers = servers(args)?;
+    let servers = Program::both(args.oxetcd.as_deref(), args.etcd.as_deref(), &args.host)?;
     ensure!(args.rounds > 0, "--rounds must be above zero");
     let mut runs = Vec::new();
     for round in 0..args.rounds {
@@ -99,7 +107,7 @@ pub(crate) async fn run(args: &CompareArgs) -> Result<bool> {
 }
 
 /// A line per kind of error of a run.
-fn complaints(run: &RunResult) -> String {
+pub(crate) fn complaints(run: &RunResult) -> String {
     let place = format!("{} on {}, round {}", run.workload, run.server, run.round + 1);
     let errors = run.report.iter().flat_map(|report| &report.outcome.errors);
     let refused = errors.map(|error| {
@@ -107,16 +115,6 @@ fn complaints(run: &RunResult) -> String {
     });
     let failed = run.error.iter().map(|error| format!("FAILED: {place}: {error}\n"));
     refused.chain(failed).collect()
-}
-
-fn servers(args: &CompareArgs) -> Result<Vec<Program>> {
-    let named = [("oxetcd", &args.oxetcd), ("etcd", &args.etcd)];
-    let servers = named
-        .into_iter()
-        .filter_map(|(name, path)| Some(Program::new(name, path.as_deref()?, &args.host)))
-        .collect::<Result<Vec<_>>>()?;
-    ensure!(!servers.is_empty(), "name a server by --oxetcd, --etcd or both");
-    Ok(servers)
 }
 
 /// The servers in the order of one round.
@@ -131,14 +129,7 @@ async fn run_once(
     server: &Program,
     round: usize,
 ) -> RunResult {
-    let mut result = RunResult {
-        workload: workload.name.clone(),
-        server: server.name.clone(),
-        round,
-        figures: Figures::default(),
-        report: None,
-        error: None,
-    };
+    let mut result = RunResult::new(&workload.name, &server.name, round);
     let outcome = match &workload.kind {
         Kind::Load(verb) | Kind::Cluster(verb) | Kind::Tls(verb) => {
             load(args, verb, server, &workload.kind).await.map(|report| {
@@ -147,6 +138,7 @@ async fn run_once(
                 figures
             })
         }
+        Kind::Reconnect => reconnect::measure(server, &args.host, args.reconnect_clients).await,
         Kind::Idle => single::idle::measure(server, &args.host, REST).await,
         Kind::Restart { revisions, cold } => {
             let fill = FillArgs {
@@ -197,7 +189,7 @@ async fn load(
     let load = verb.load_mut();
     load.endpoints = servers.iter().map(|(server, _)| server.endpoint().clone()).collect();
     if let Some(tls) = &tls {
-        tls.connect(load)?;
+        (load.endpoints, load.security) = tls.access()?;
     }
     load.server_pid = servers.iter().map(|(server, _)| server.pid()).collect();
     load.warmup = args.warmup;

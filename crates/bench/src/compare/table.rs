@@ -156,7 +156,7 @@ pub(crate) fn text(servers: &[String], rows: &[Row]) -> String {
 }
 
 /// A number with as many decimals as its size deserves.
-fn number(value: f64) -> String {
+pub(crate) fn number(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),
         size if size >= 1.0 => format!("{value:.1}"),

@@ -31,6 +31,8 @@ pub(crate) enum Kind {
     Cluster(Box<Verb>),
     /// A load over mutual TLS.
     Tls(Box<Verb>),
+    /// Clients over mutual TLS that come back after a restart.
+    Reconnect,
 }
 
 /// Names and command lines of the loads. Numbers of clients and connections of `put` are those of
@@ -67,6 +69,7 @@ const LOADS: &[(&str, &str)] = &[
         "range --fill --key-space-size 10000 --val-size 1024 --span 10000 --clients 16 \
          --connections 16",
     ),
+    ("list-pods", "range --fill --key-space-size 5000 --pods --span 5000"),
     (
         "range-stream-10k",
         "range-stream --fill --key-space-size 10000 --val-size 1024 --span 10000 --clients 1 \
@@ -129,10 +132,12 @@ const LOADS: &[(&str, &str)] = &[
         "tls range --fill --key-space-size 10000 --val-size 1024 --span 10000 --clients 1 \
          --connections 1",
     ),
+    ("tls-list-pods", "tls range --fill --key-space-size 5000 --pods --span 5000"),
 ];
 
 /// Names of the workloads that are no loads.
 const IDLE: &str = "idle";
+const RECONNECT: &str = "tls-reconnect";
 const RESTART: &str = "restart";
 const RESTARTS: [(&str, &str); 4] = [
     (RESTART, "restart"),
@@ -148,6 +153,7 @@ const CLUSTERS: [(&str, &str); 1] =
 pub(crate) fn list() -> Vec<(&'static str, &'static str)> {
     let mut all = vec![(IDLE, "idle")];
     all.extend(LOADS);
+    all.push((RECONNECT, RECONNECT));
     all.extend(CLUSTERS);
     all.extend(RESTARTS);
     all
@@ -179,6 +185,7 @@ pub(crate) fn select(names: &[String], own: &[String]) -> Result<Vec<Workload>> 
 fn workload(name: &str, line: &str) -> Result<Workload> {
     let kind = match line {
         "idle" => Kind::Idle,
+        RECONNECT => Kind::Reconnect,
         line if line.starts_with(RESTART) => Kind::Restart {
             revisions: if line.contains("--revisions 2") { 2 } else { 1 },
             cold: line.contains("--cold"),
@@ -189,15 +196,19 @@ fn workload(name: &str, line: &str) -> Result<Workload> {
                 Some(("tls", line)) => (Kind::Tls, line),
                 _ => (Kind::Load, line),
             };
-            let words = std::iter::once("bench").chain(line.split_whitespace());
-            let cli = Cli::try_parse_from(words).with_context(|| format!("workload {name:?}"))?;
-            let Command::Verb(verb) = cli.command else {
-                bail!("workload {name:?}: {line:?} is no load");
-            };
-            kind(Box::new(verb))
+            kind(Box::new(verb(line).with_context(|| format!("workload {name:?}"))?))
         }
     };
     Ok(Workload { name: name.to_owned(), kind })
+}
+
+/// Reads the command line of a load.
+pub(crate) fn verb(line: &str) -> Result<Verb> {
+    let words = std::iter::once("bench").chain(line.split_whitespace());
+    match Cli::try_parse_from(words)?.command {
+        Command::Verb(verb) => Ok(verb),
+        _ => bail!("{line:?} is no load"),
+    }
 }
 
 #[cfg(test)]

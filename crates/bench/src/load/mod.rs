@@ -4,6 +4,7 @@
 pub(crate) mod fleet;
 pub(crate) mod pace;
 pub(crate) mod payload;
+pub(crate) mod pod;
 pub(crate) mod record;
 pub(crate) mod run;
 pub(crate) mod timer;

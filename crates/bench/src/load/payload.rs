@@ -1,5 +1,6 @@
 //! Keys and values: of given sizes, drawn from a seed, cheap to make.
 
+use super::pod::Pods;
 use anyhow::{Result, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
 use rand::{Rng, RngCore, SeedableRng, rngs::SmallRng};
@@ -64,6 +65,7 @@ pub(crate) struct KeyPicker {
     keys: u64,
     next: u64,
     step: u64,
+    first: u64,
     rng: SmallRng,
 }
 
@@ -71,12 +73,17 @@ impl KeyPicker {
     /// Numbers below `keys` in `order`.
     pub(crate) fn new(order: Order, keys: u64, seed: u64) -> Self {
         assert!(keys > 0, "a picker needs a key to pick");
-        Self { order, keys, next: 0, step: 1, rng: SmallRng::seed_from_u64(seed) }
+        Self { order, keys, next: 0, step: 1, first: 0, rng: SmallRng::seed_from_u64(seed) }
     }
 
     /// The same draw, of every `step`-th number.
     pub(crate) fn spaced(self, step: u64) -> Self {
         Self { step, ..self }
+    }
+
+    /// Moves every number up by `first`.
+    pub(crate) fn starting_at(self, first: u64) -> Self {
+        Self { first, ..self }
     }
 
     /// The next number.
@@ -89,39 +96,46 @@ impl KeyPicker {
                 number
             }
         };
-        number * self.step
+        self.first + number * self.step
     }
 }
 
-/// Values that no compression makes smaller.
+/// The values of a load.
 #[derive(Clone, Debug)]
-pub(crate) struct Values {
-    block: Bytes,
-    len: usize,
-    next: usize,
+pub(crate) enum Values {
+    /// Windows into a block of random bytes: no compression makes one smaller.
+    Random { block: Bytes, len: usize, next: usize },
+    /// Objects of Kubernetes.
+    Pods(Pods),
 }
 
 impl Values {
-    /// Values of `len` bytes from `seed`.
+    /// Random values of `len` bytes from `seed`.
     pub(crate) fn new(len: usize, seed: u64) -> Self {
         let mut block = vec![0; len + VALUE_SLACK_BYTES];
         SmallRng::seed_from_u64(seed).fill_bytes(&mut block);
-        Self { block: block.into(), len, next: 0 }
+        Self::Random { block: block.into(), len, next: 0 }
     }
 
-    /// The next value; no bytes are copied.
+    /// The next value; random bytes are not copied.
     pub(crate) fn next(&mut self) -> Bytes {
-        let at = self.next;
-        self.next = (at + 1) % VALUE_SLACK_BYTES;
-        self.block.slice(at..at + self.len)
+        match self {
+            Self::Random { block, len, next } => {
+                let at = *next;
+                *next = (at + 1) % VALUE_SLACK_BYTES;
+                block.slice(at..at + *len)
+            }
+            Self::Pods(pods) => pods.next(),
+        }
     }
 
     /// The next value with its first 8 bytes replaced by `stamp`.
     pub(crate) fn stamped(&mut self, stamp: u64) -> Bytes {
-        assert!(self.len >= STAMP_BYTES, "a stamped value has room for its stamp");
-        let mut value = BytesMut::with_capacity(self.len);
+        let plain = self.next();
+        assert!(plain.len() >= STAMP_BYTES, "a stamped value has room for its stamp");
+        let mut value = BytesMut::with_capacity(plain.len());
         value.put_u64(stamp);
-        value.extend_from_slice(&self.next()[STAMP_BYTES..]);
+        value.extend_from_slice(&plain[STAMP_BYTES..]);
         value.freeze()
     }
 }

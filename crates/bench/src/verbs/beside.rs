@@ -232,7 +232,7 @@ impl Disturbing {
 }
 
 /// The revision of the store now.
-async fn revision(targets: &[Target], space: &KeySpace) -> Result<i64> {
+pub(crate) async fn revision(targets: &[Target], space: &KeySpace) -> Result<i64> {
     let mut channel = Channel::connect(targets.first().context("a server")?).await?;
     let range = RangeRequest { key: space.key(0), ..RangeRequest::default() };
     let answer = call(&mut channel, Method::Range, &range, Keep::Message).await?;
@@ -241,7 +241,7 @@ async fn revision(targets: &[Target], space: &KeySpace) -> Result<i64> {
 }
 
 /// One call of `method`.
-async fn call(
+pub(crate) async fn call(
     channel: &mut Channel,
     method: Method,
     request: &impl Message,

@@ -60,6 +60,11 @@ impl Puts {
         let order = crate::load::payload::Order::Sequential;
         Self { picker: KeyPicker::new(order, groups, 0).spaced(ops), space, values, ops }
     }
+
+    /// Begins a fill at key `first`.
+    pub(crate) fn starting_at(self, first: u64) -> Self {
+        Self { picker: self.picker.starting_at(first), ..self }
+    }
 }
 
 impl Requests for Puts {

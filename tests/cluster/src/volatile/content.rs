@@ -5,6 +5,12 @@ use std::{collections::BTreeMap, sync::Arc};
 /// The size of a page.
 pub(super) const PAGE: usize = 4096;
 
+/// Tells whether all bytes are zeros; fast without optimization, too, since logs are filled with them.
+pub(super) fn is_zero(bytes: &[u8]) -> bool {
+    static ZEROS: [u8; PAGE] = [0; PAGE];
+    bytes.chunks(PAGE).all(|piece| *piece == ZEROS[..piece.len()])
+}
+
 /// The bytes of a file; a page that is absent is all zeros.
 #[derive(Clone, Default)]
 pub(super) struct Content {
@@ -19,8 +25,7 @@ impl Content {
         while !rest.is_empty() {
             let (page, within) = (at / PAGE as u64, (at % PAGE as u64) as usize);
             let (piece, after) = rest.split_at(rest.len().min(PAGE - within));
-            let is_zero = piece.iter().all(|byte| *byte == 0);
-            if !is_zero || self.pages.contains_key(&page) {
+            if !is_zero(piece) || self.pages.contains_key(&page) {
                 let bytes = self.pages.entry(page).or_insert_with(|| Arc::new([0; PAGE]));
                 Arc::make_mut(bytes)[within..within + piece.len()].copy_from_slice(piece);
             }

@@ -39,7 +39,7 @@ enum Data {
 
 impl Data {
     fn of(data: &[u8]) -> Data {
-        match data.iter().all(|byte| *byte == 0) {
+        match super::content::is_zero(data) {
             true => Data::Zeros(data.len()),
             false => Data::Bytes(data.to_vec()),
         }

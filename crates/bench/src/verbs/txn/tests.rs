@@ -100,3 +100,11 @@ fn a_fill_visits_every_key() {
     keys.dedup();
     assert_eq!(keys, ["00", "01", "02", "03", "04", "05", "06"]);
 }
+
+#[test]
+fn a_fill_goes_on_from_any_key() {
+    let space = KeySpace::new("", 2, 20).expect("fits");
+    let mut puts = Puts::filling(space, Values::new(1, 1), 2).starting_at(7);
+    let keys: Vec<_> = (0..2).flat_map(|_| keys_put(&sent(&mut puts).1)).collect();
+    assert_eq!(keys, ["07", "08", "09", "10"]);
+}

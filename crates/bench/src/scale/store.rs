@@ -1,0 +1,204 @@
+//! One server of `scale`, and the steps that it takes at each size.
+
+use crate::{
+    args::compare::ScaleArgs,
+    compare::workloads,
+    grpc::{
+        channel::{Channel, Keep},
+        frame,
+        method::Method,
+        stream,
+        target::Target,
+    },
+    launch::{Home, Ports, Program, Server},
+    load::{payload::KeySpace, unary::UnaryLoad},
+    probe::procfs,
+    report::figures::{Better, Figures},
+    verbs::{self, Filling, beside, txn},
+};
+use anyhow::{Context as _, Result, bail, ensure};
+use api::etcdserverpb::{CompactionRequest, RangeRequest};
+use bytes::BytesMut;
+use std::time::{Duration, Instant};
+use tokio::time::{sleep, timeout};
+
+/// Keys share a prefix, as those of Kubernetes do.
+const PREFIX: &str = "/registry/pods/default/";
+const KEY_BYTES: usize = 32;
+/// Flags of both servers: room for 256 GiB, and snapshots of the log as often as etcd 3.6 takes them.
+const FLAGS: [&str; 2] = ["--quota-backend-bytes=274877906944", "--snapshot-count=10000"];
+/// Puts of a transaction that fills: the default of `--max-txn-ops`.
+const TXN_OPS_MAX: usize = 128;
+/// Bytes of its values, well within the default of `--max-request-bytes`.
+const TXN_BYTES_MAX: usize = 512 * 1024;
+/// The last keys of a size are put one by one, more of them than lie between two snapshots. The log that
+/// a restart reads and keeps is then an ordinary one, not the whole fill.
+const SINGLE_PUTS: u64 = 15_000;
+/// How long a fill or a list may stand still.
+const STALL: Duration = Duration::from_secs(60);
+/// Time between two readings of memory during a list: the kernel keeps no peak of private memory.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(1);
+const MIB: f64 = 1024.0 * 1024.0;
+
+/// A server with the keys that it has so far.
+pub(super) struct Store<'a> {
+    args: &'a ScaleArgs,
+    program: Program,
+    server: Server,
+    home: Home,
+    ports: Ports,
+    space: KeySpace,
+    keys: u64,
+    value_bytes: usize,
+    /// Its private memory without any key.
+    empty_bytes: f64,
+}
+
+impl<'a> Store<'a> {
+    /// Starts an empty server.
+    pub(super) async fn start(program: &Program, args: &'a ScaleArgs) -> Result<Self> {
+        let space = KeySpace::new(PREFIX, KEY_BYTES, args.keys.last().copied().unwrap_or(0))?;
+        let (program, home) = (program.with(&FLAGS), Home::create(&args.host)?);
+        let ports = Ports::free()?;
+        let mut server = Server::start(&program, &home, ports)?;
+        server.ready(&home).await?;
+        let (value_bytes, empty_bytes) = (args.values.values(0).next().len(), private(&server)?);
+        Ok(Self { args, program, server, home, ports, space, keys: 0, value_bytes, empty_bytes })
+    }
+
+    /// Grows to `keys` and adds the figures of that size.
+    pub(super) async fn measure(&mut self, keys: u64, figures: &mut Figures) -> Result<()> {
+        let has_loads = !self.args.duration.is_zero();
+        if has_loads && self.keys > 0 {
+            self.compact().await.context("compact the puts of the size before")?;
+        }
+        self.fill(keys, figures).await?;
+        self.restart(figures).await?;
+        if self.args.list {
+            self.list(figures).await.context("list the keys")?;
+        }
+        if has_loads {
+            for (name, verb) in [("get", "range"), ("put", "put")] {
+                self.load(name, verb, figures).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn target(&self) -> Target {
+        Target::plain(self.server.endpoint().clone())
+    }
+
+    async fn compact(&self) -> Result<()> {
+        let revision = beside::revision(&[self.target()], &self.space).await?;
+        let request = CompactionRequest { revision, physical: true };
+        let mut channel = Channel::connect(&self.target()).await?;
+        beside::call(&mut channel, Method::Compact, &request, Keep::Nothing).await?;
+        Ok(())
+    }
+
+    async fn fill(&mut self, keys: u64, figures: &mut Figures) -> Result<()> {
+        let (begun, added) = (Instant::now(), keys - self.keys);
+        let filling = Filling { targets: &[self.target()], connections: 4, stall: STALL };
+        let most = (TXN_BYTES_MAX / self.value_bytes.max(1)).clamp(1, TXN_OPS_MAX) as u64;
+        for (ops, clients, end) in [(most, 16, keys.saturating_sub(SINGLE_PUTS)), (1, 128, keys)] {
+            let count = end.saturating_sub(self.keys) / ops;
+            if count > 0 {
+                let values = self.args.values.values(self.keys);
+                let puts = txn::Puts::filling(self.space.clone(), values, ops);
+                filling.run(UnaryLoad::new(puts.starting_at(self.keys), clients), count).await?;
+                self.keys += count * ops;
+            }
+        }
+        figures.push("fill, keys/s", added as f64 / begun.elapsed().as_secs_f64(), Better::Higher);
+        Ok(())
+    }
+
+    async fn restart(&mut self, figures: &mut Figures) -> Result<()> {
+        let killed = Instant::now();
+        self.server.kill()?;
+        self.server = Server::start(&self.program, &self.home, self.ports)?;
+        self.server.ready(&self.home).await?;
+        figures.push("kill -9 to read, ms", killed.elapsed().as_secs_f64() * 1e3, Better::Lower);
+        sleep(self.args.rest).await;
+        let private = private(&self.server)?;
+        for (name, value) in [
+            ("private memory, MiB", private / MIB),
+            ("private bytes a key", (private - self.empty_bytes) / self.keys as f64),
+            ("store on disk, MiB", self.home.store_bytes()? as f64 / MIB),
+            ("with the log, MiB", self.home.data_bytes()? as f64 / MIB),
+        ] {
+            figures.push(name, value, Better::Lower);
+        }
+        Ok(())
+    }
+
+    /// Lists all keys by `RangeStream`. A server without that method gets no figures.
+    async fn list(&self, figures: &mut Figures) -> Result<()> {
+        let (key, range_end) = (self.space.key(0), self.space.key(self.keys));
+        let mut message = BytesMut::new();
+        frame::encode(&RangeRequest { key, range_end, ..RangeRequest::default() }, &mut message);
+        let idle = private(&self.server)?;
+        let mut channel = Channel::connect(&self.target()).await?;
+        let begun = Instant::now();
+        let (mut sender, mut receiver) = stream::open(&mut channel, Method::RangeStream).await?;
+        sender.send(message.freeze())?;
+        sender.close()?;
+        let (mut first, mut last, mut peak, mut bytes) = (None, begun, idle, 0);
+        loop {
+            match timeout(SAMPLE_INTERVAL, receiver.next()).await {
+                Ok(Ok(Some(answer))) => {
+                    last = Instant::now();
+                    first.get_or_insert(last);
+                    bytes += answer.len() as u64;
+                }
+                Ok(Ok(None)) => break,
+                Ok(Err(failure)) if failure.code_name() == "Unimplemented" => return Ok(()),
+                Ok(Err(failure)) => return Err(failure.into()),
+                Err(_) => ensure!(last.elapsed() < STALL, "no answer for {STALL:?}"),
+            }
+            peak = peak.max(private(&self.server)?);
+        }
+        let least = self.keys * (KEY_BYTES + self.value_bytes) as u64;
+        ensure!(bytes >= least, "the list has {bytes} bytes, the keys and values {least}");
+        for (name, value) in [
+            ("list: first answer, ms", (first.unwrap_or(last) - begun).as_secs_f64() * 1e3),
+            ("list: last answer, ms", (last - begun).as_secs_f64() * 1e3),
+            ("list: peak above idle, MiB", (peak - idle) / MIB),
+        ] {
+            figures.push(name, value, Better::Lower);
+        }
+        Ok(())
+    }
+
+    /// Runs a verb on keys drawn from all that there are.
+    async fn load(&self, name: &str, verb: &str, figures: &mut Figures) -> Result<()> {
+        let values = match self.args.values.pods {
+            true => "--pods".to_owned(),
+            false => format!("--val-size {}", self.value_bytes),
+        };
+        let mut verb = workloads::verb(&format!(
+            "{verb} --clients 100 --connections 10 --key-prefix {PREFIX} --key-size {KEY_BYTES} \
+             --key-space-size {} {values}",
+            self.keys
+        ))?;
+        let load = verb.load_mut();
+        load.endpoints = vec![self.server.endpoint().clone()];
+        load.server_pid = vec![self.server.pid()];
+        (load.warmup, load.duration) = (self.args.warmup, Some(self.args.duration));
+        let report = verbs::run(&verb).await?;
+        if let Some(error) = report.outcome.errors.first() {
+            bail!("{name}: {} x {}: {}", error.count, error.code, error.text);
+        }
+        let cpu = report.costs.server_cpu_ms_per_1000_ops.context("read the processor time")?;
+        figures.push(&format!("CPU per {name}, us"), cpu, Better::Lower);
+        figures.push(&format!("{name}s/s"), report.outcome.ops_per_second, Better::Higher);
+        Ok(())
+    }
+}
+
+/// Reads the bytes of a server's private memory.
+fn private(server: &Server) -> Result<f64> {
+    let memory = procfs::memory(server.pid()).context("read the server's memory")?;
+    Ok(memory.rss_anon_kib as f64 * 1024.0)
+}
