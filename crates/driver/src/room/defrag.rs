@@ -9,7 +9,7 @@ use std::{
 use api::error::{Code, Error};
 use config::{Config, GoDuration};
 use gotext::size;
-use member::defrag::{STEP_BYTES, Trigger, pause};
+use member::defrag::{Release, STEP_BYTES, Trigger, pause};
 use storage::{Defragmented, Size};
 use tokio::sync::oneshot;
 
@@ -23,6 +23,8 @@ const LOOK: Duration = Duration::from_secs(1);
 const SPARE_BYTES: u64 = 160 << 20;
 /// Bytes that a requested copy leaves free, so that puts are not refused because of it.
 const REQUESTED_SPARE_BYTES: u64 = 64 << 20;
+/// With fewer free bytes on the disk the old file is freed at full speed: room matters more than stalls.
+const UNHURRIED_FREE_BYTES: u64 = 1 << 30;
 
 /// When a member defragments without a request.
 #[derive(Clone, Copy, Debug)]
@@ -146,9 +148,10 @@ async fn on_a_thread(handle: Handle, in_use: u64, spare: u64) -> Result<(), Fail
 /// Takes all steps, after a failure those that free the copy.
 fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
     let mut outcome = Ok(());
+    let (mut release, mut bytes) = (Release::new(handle.progress().db_size().0), STEP_BYTES);
     while !handle.progress().stopping() {
         let began = Instant::now();
-        let step = handle.backend().defragment(STEP_BYTES).unwrap_or_else(|error| {
+        let step = handle.backend().defragment(bytes).unwrap_or_else(|error| {
             outcome = Err(failed(error));
             Defragmented::Released
         });
@@ -167,6 +170,9 @@ fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
             Defragmented::Held | Defragmented::Released => {}
             Defragmented::Done => return outcome,
         }
+        let is_paced =
+            step == Defragmented::Released && check_room(handle, UNHURRIED_FREE_BYTES).is_ok();
+        bytes = if is_paced { release.next_step(took) } else { STEP_BYTES };
         std::thread::sleep(pause(step, took));
     }
     handle.backend().abandon_defragmentation();

@@ -32,7 +32,7 @@ struct Arguments {
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
     /// Seconds of measuring before.
-    #[arg(long, default_value_t = 10)]
+    #[arg(long, default_value_t = 30)]
     seconds: u64,
     /// The servers, one after the other: `oxetcd`, `etcd` (a real one) or paths.
     #[arg(long, default_value = "oxetcd,etcd", value_delimiter = ',')]
@@ -42,7 +42,7 @@ struct Arguments {
 /// How much longer the p99 of oxetcd may be meanwhile.
 const GOAL: f64 = 2.0;
 /// Any call may take so long.
-const CALL_LIMIT: Duration = Duration::from_secs(600);
+const CALL_LIMIT: Duration = Duration::from_secs(1800);
 /// The keys that are left lie in so many stretches, all over the file.
 const STRETCHES: u32 = 200;
 
