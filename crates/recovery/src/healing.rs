@@ -76,6 +76,8 @@ pub struct View<'a> {
     pub commit: u64,
     /// The members that have just answered and told of no damage, each with the last entry on its disk.
     pub sound: Vec<(MemberId, u64)>,
+    /// Whether a process has just answered as the member that the request names.
+    pub is_running: bool,
 }
 
 impl View<'_> {
@@ -112,6 +114,10 @@ fn nowhere(old: MemberId) -> Vec<String> {
 pub fn next_step(view: &View, request: &Request) -> Step {
     let old = MemberId(request.member);
     match (view.members.member(old), heir(view.members, old)) {
+        // A member that heals has stopped, so this request comes from a damaged copy of its data.
+        (Some(_), _) if view.is_running && !request.dry_run => {
+            Step::Answer(Answer::Wait("a member with this id is running".to_owned()))
+        }
         (Some(damaged), heir) => {
             let step = may_leave(view, old, heir.is_some()).and_then(|()| match heir {
                 Some(_) => Ok(propose(ConfChangeType::ConfChangeRemoveNode, old, Vec::new())),

@@ -62,8 +62,8 @@ fn heal(members: &mut Membership, member: u64, sound: &[u64]) -> Answer {
     let request = Request { cluster: 9, member, urls: peer(member).urls, dry_run: false };
     loop {
         let sound = sound.iter().map(|id| (MemberId(*id), 7)).collect();
-        match healing::next_step(&View { leader: MemberId(1), members, commit: 7, sound }, &request)
-        {
+        let view = View { leader: MemberId(1), members, commit: 7, sound, is_running: false };
+        match healing::next_step(&view, &request) {
             Step::Answer(answer) => return answer,
             Step::Propose(change) => {
                 members.apply(&members.validate(&change).unwrap(), &mut vec![])
@@ -94,6 +94,17 @@ fn a_member_stays_while_the_quorum_needs_it_or_its_heir_has_no_room() {
     assert!(waits(heal(&mut cluster(3, 1), 3, &[1, 3]), "no quorum"));
     assert!(waits(heal(&mut cluster(5, 1), 5, &[2, 3, 4]), "the leader"));
     assert!(waits(heal(&mut cluster(6, 1), 5, &[1, 2, 3, 4]), "--max-learners"));
+}
+
+#[test]
+fn a_damaged_copy_cannot_have_its_running_member_removed() {
+    let (members, sound) = (&cluster(3, 1), vec![(MemberId(1), 7), (MemberId(2), 7)]);
+    let view = View { leader: MemberId(1), members, commit: 7, sound, is_running: true };
+    let step = |dry_run| {
+        healing::next_step(&view, &Request { cluster: 9, member: 3, urls: peer(3).urls, dry_run })
+    };
+    assert!(matches!(step(false), Step::Answer(Answer::Wait(why)) if why.contains("is running")));
+    assert!(matches!(step(true), Step::Propose(_)), "a running member may ask whether it can stop");
 }
 
 #[test]

@@ -102,15 +102,13 @@ async fn lead(ports: &Routes, request: &Request) -> Result<Answer, Failure> {
     if !ports.leads() {
         return Err(Error::NotLeader.into());
     }
-    // A member that heals has stopped. If it answers, the request comes from a damaged copy of its data.
     let named = ports.shared().membership().member(MemberId(request.member)).cloned();
-    if let Some(named) = named
-        && !request.dry_run
-        && ports.active_since(named.id).is_some()
-        && !matches!(ask::standing(ports.peers(), &named.peer_urls).await, Reply::Silent)
-    {
-        return Ok(Answer::Wait("a member with this id is running".to_owned()));
-    }
+    let is_running = match named.filter(|named| ports.active_since(named.id).is_some()) {
+        Some(named) => {
+            !matches!(ask::standing(ports.peers(), &named.peer_urls).await, Reply::Silent)
+        }
+        None => false,
+    };
     let sound = sound_members(ports, request).await;
     ports.reader().linearizable().await?;
     let seen = ports.proposer().inspect().await.filter(|seen| !seen.peers.is_empty());
@@ -119,7 +117,7 @@ async fn lead(ports: &Routes, request: &Request) -> Result<Answer, Failure> {
     let sound = seen.peers.iter().filter(|peer| sound.contains(&peer.id));
     let sound = sound.map(|peer| (peer.id, peer.matched.0)).collect();
     let commit = seen.status.positions.committed.0;
-    let view = View { leader: ports.member(), members: &members, commit, sound };
+    let view = View { leader: ports.member(), members: &members, commit, sound, is_running };
     match healing::next_step(&view, request) {
         Step::Answer(answer) => return Ok(answer),
         Step::Propose(_) if request.dry_run => {}

@@ -78,6 +78,7 @@ impl World {
             members: &members,
             commit: node.status().positions.committed.0,
             sound: sound.map(|peer| (peer.id, peer.matched.0)).collect(),
+            is_running: answers(member),
         };
         let urls = member_of(member, false).peer_urls;
         let request = Request { cluster: CLUSTER.0, member, urls, dry_run: false };
