@@ -98,6 +98,8 @@ impl Policy {
         }
         let mut provider = ring::default_provider();
         provider.signature_verification_algorithms = ALGORITHMS;
+        // AES-128 before AES-256, as Go has them: it takes a quarter less time.
+        provider.cipher_suites.swap(0, 1);
         if !suites.is_empty() {
             provider.cipher_suites = choose(&provider.cipher_suites, suites)?;
         }
@@ -186,6 +188,11 @@ mod tests {
         // Without a suite of TLS 1.2 that version is off.
         assert_eq!(suites(&["TLS_AES_128_GCM_SHA256"], "TLS1.2", "").unwrap().len(), 3);
         assert_eq!(suites(&["TLS_RSA_WITH_RC4_128_SHA"], "TLS1.2", "").unwrap().len(), 3);
+    }
+
+    #[test]
+    fn the_first_suite_is_that_of_go() {
+        assert_eq!(suites(&[], "", "").unwrap()[0], CipherSuite::TLS13_AES_128_GCM_SHA256);
     }
 
     #[test]
