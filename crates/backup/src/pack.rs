@@ -38,14 +38,16 @@ pub enum PackError {
 /// Makes the object of a name from its sealed content: a segment becomes a pack of one part.
 pub fn stored(name: &str, sealed: Bytes) -> Bytes {
     let Some(Object::Segment(_, segment)) = Object::parse(name) else { return sealed };
-    labelled(segment, &sealed).into()
+    labelled(segment, sealed.into()).into()
 }
 
-fn labelled(segment: Segment, sealed: &[u8]) -> Vec<u8> {
+fn labelled(segment: Segment, mut sealed: Vec<u8>) -> Vec<u8> {
     let bytes = u32::try_from(sealed.len()).expect("pack: a segment is below 4 GiB");
     let (first, last) = (segment.first.0.to_le_bytes(), segment.last.0.to_le_bytes());
     let label = [&MAGIC[..], &first, &last, &bytes.to_le_bytes()].concat();
-    [&label[..], &checksum(&label, sealed).to_le_bytes(), sealed].concat()
+    let crc = checksum(&label, &sealed);
+    sealed.splice(..0, label.into_iter().chain(crc.to_le_bytes()));
+    sealed
 }
 
 fn checksum(label: &[u8], sealed: &[u8]) -> u32 {
@@ -79,7 +81,7 @@ impl<R: Read> Parts<R> {
         }
         if self.reached < name.first && BARE.iter().any(|magic| self.part.starts_with(magic)) {
             self.take(PART_BYTES_MAX)?;
-            (self.part, self.reached) = (labelled(name, &self.part), name.last);
+            (self.part, self.reached) = (labelled(name, std::mem::take(&mut self.part)), name.last);
             return Ok(Some(&self.part[LABEL_BYTES..]));
         }
         let Some(mut label) = self.part.strip_prefix(&MAGIC) else {
@@ -114,15 +116,16 @@ pub fn merge<R: Read>(
     mut open: impl FnMut(Segment) -> io::Result<R>,
     target: &mut dyn Write,
 ) -> Result<(), PackError> {
-    let mut written = RaftIndex(0);
+    let (mut written, mut part) = (RaftIndex(0), Vec::new());
     for name in chain {
-        let mut parts = Parts::new(*name, open(*name)?);
+        let mut parts = Parts { part, ..Parts::new(*name, open(*name)?) };
         while parts.read()?.is_some() {
             if parts.reached > written {
                 target.write_all(&parts.part)?;
                 written = parts.reached;
             }
         }
+        part = parts.part;
     }
     Ok(())
 }

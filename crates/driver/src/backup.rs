@@ -213,10 +213,13 @@ impl Shipping {
     /// Runs slow work on another thread, so that this one marks moments on time.
     fn aside(&self, work: impl FnOnce() -> Option<Event> + Send + 'static) {
         let messages = self.messages.clone();
-        self.objects.threads.spawn_blocking(move || {
+        let begun = self.objects.aside(move || {
             if let Some(event) = work() {
                 let _ended = messages.send(Message::Tell(event));
             }
         });
+        if let Err(error) = begun {
+            tracing::warn!(%error, "failed to start a thread of the backup; it is tried again");
+        }
     }
 }

@@ -39,8 +39,11 @@ pub fn seal(keys: &Keys, data: impl AsRef<[u8]>) -> Vec<u8> {
 /// The same at another level of zstd, 1 to 19.
 pub fn seal_at(level: i32, keys: &Keys, data: impl AsRef<[u8]>) -> Vec<u8> {
     const FITS: &str = "memory takes everything that is written to it";
-    let mut sealer = Sealer::new(keys, level, Vec::new()).expect(FITS);
-    sealer.write_all(data.as_ref()).expect(FITS);
+    // Room for data that does not shrink, with headers and tags: growing would copy it several times.
+    let data = data.as_ref();
+    let sealed = Vec::with_capacity(data.len() + data.len() / 256 + 1024);
+    let mut sealer = Sealer::new(keys, level, sealed).expect(FITS);
+    sealer.write_all(data).expect(FITS);
     sealer.finish().expect(FITS)
 }
 

@@ -6,7 +6,7 @@
 use std::{
     io::{self, Write},
     path::Path,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use ::backup::{
@@ -24,15 +24,16 @@ use cores::priority;
 use parking_lot::Mutex;
 use tokio::runtime::{self, Runtime};
 
-/// A thread without work stays so long: longer than between two merges.
-const IDLE_FOR: Duration = Duration::from_secs(600);
+/// Threads for the files of a `file://` bucket and for looking up names: enough for two segments and two
+/// parts of a large object. Each keeps some megabytes of what it has allocated.
+const FILE_THREADS_MAX: usize = 4;
 
-/// A bucket and the keys for it; cheap to clone. Its methods wait, on one of `threads`.
+/// A bucket and the keys for it; cheap to clone. Its methods wait, within [`Objects::aside`].
 #[derive(Clone)]
 pub(super) struct Objects {
     pub(super) bucket: Bucket,
     pub(super) keys: Keys,
-    pub(super) threads: runtime::Handle,
+    threads: runtime::Handle,
     /// When the work at hand is given up.
     end: Instant,
 }
@@ -51,7 +52,7 @@ fn threads() -> io::Result<runtime::Handle> {
         return Ok(runtime.handle().clone());
     }
     let mut builder = runtime::Builder::new_multi_thread();
-    builder.worker_threads(1).thread_name("backup-io").thread_keep_alive(IDLE_FOR);
+    builder.worker_threads(1).thread_name("backup-io").max_blocking_threads(FILE_THREADS_MAX);
     Ok(runtime.insert(builder.on_thread_start(give_way).enable_all().build()?).handle().clone())
 }
 
@@ -65,6 +66,17 @@ impl Objects {
 
     pub(super) fn place(&self) -> String {
         self.bucket.to_string()
+    }
+
+    /// Runs slow work on a new thread. The allocators keep freed buffers for the thread that had them, so
+    /// threads of a pool would each come to hold those of the largest request.
+    pub(super) fn aside(&self, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+        let threads = self.threads.clone();
+        let run = move || {
+            let _within = threads.enter();
+            work();
+        };
+        std::thread::Builder::new().name("backup-work".to_owned()).spawn(run).map(drop)
     }
 
     /// The same for work that is given up at `end`.

@@ -197,6 +197,7 @@ fn share(cluster: &mut Cluster, slot: usize) -> Result<f64> {
     };
     let threads = fs::read_dir(format!("{process}/task"))?.flatten();
     let stats = threads.flat_map(|thread| fs::read_to_string(thread.path().join("stat")));
-    let backup: f64 = stats.filter(|stat| stat.contains("(backup")).map(ticks).sum();
-    Ok(backup / ticks(fs::read_to_string(process + "/stat")?))
+    // Threads that have ended count for the backup, which starts one for each request.
+    let others: f64 = stats.filter(|stat| !stat.contains("(backup")).map(ticks).sum();
+    Ok(1.0 - others / ticks(fs::read_to_string(process + "/stat")?))
 }
