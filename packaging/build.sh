@@ -24,6 +24,10 @@ export CFLAGS="-ffile-prefix-map=$sources=/cargo -ffile-prefix-map=$target=/targ
 export SOURCE_DATE_EPOCH=0
 export OXETCD_GIT_SHA="${OXETCD_GIT_SHA:-$(git describe --always --dirty --abbrev=7 --exclude '*')}"
 [ $cc = cc ] || RUSTFLAGS="$RUSTFLAGS -C linker=$cc"
+# Backups are written at zstd's level 1. Its slow compressors are left out; all levels are still read.
+for unused in GREEDY LAZY LAZY2 BTLAZY2 BTOPT BTULTRA; do
+  CFLAGS="$CFLAGS -DZSTD_EXCLUDE_${unused}_BLOCK_COMPRESSOR"
+done
 # Optimizing the whole program at once takes one core for minutes, and keeps the image below its limit.
-cargo rustc --locked --release -p oxetcd --bin oxetcd --target $triple -- -C lto=fat >&2
+CARGO_PROFILE_RELEASE_LTO=fat cargo build --locked --release -p oxetcd --bin oxetcd --target $triple >&2
 echo "$target/$triple/release/oxetcd"
