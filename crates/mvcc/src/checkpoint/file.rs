@@ -51,6 +51,11 @@ impl Writer {
         self.file.sync_data()
     }
 
+    /// The length so far.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.seal.bytes
+    }
+
     /// Makes the file durable.
     pub(crate) fn finish(self, dir: &CheckpointDir) -> io::Result<Seal> {
         self.file.truncate(self.seal.bytes)?;

@@ -7,7 +7,8 @@ use std::time::Duration;
 const SHARE: u64 = 16;
 /// Free bytes of the disk below which the files are removed: well before puts are refused.
 pub(crate) const FREE_BYTES_MIN: u64 = 256 << 20;
-/// Free bytes for each version that a first checkpoint needs beyond that: about those of both files.
+/// Free bytes for each version that a first checkpoint needs beyond that, at least: both files
+/// with short keys.
 const ROOM_BYTES_PER_VERSION: u64 = 64;
 /// Bytes that are written between two syncs: a sync of the log may wait for as much.
 pub(super) const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
@@ -26,13 +27,13 @@ pub struct CheckpointRules {
     pub(crate) versions_min: u64,
     /// Bytes that a step writes.
     pub(crate) step_bytes: usize,
-    /// Keys that are taken from the index under one lock.
-    pub(crate) piece_keys: usize,
+    /// The most keys in a stored chunk.
+    pub(crate) chunk_keys: usize,
 }
 
 impl Default for CheckpointRules {
     fn default() -> CheckpointRules {
-        CheckpointRules { versions_min: 1_000_000, step_bytes: 512 << 10, piece_keys: 1000 }
+        CheckpointRules { versions_min: 1_000_000, step_bytes: 512 << 10, chunk_keys: usize::MAX }
     }
 }
 
@@ -40,7 +41,7 @@ impl CheckpointRules {
     /// Rules for tests and the simulator: a checkpoint from so many versions on, in the smallest steps,
     /// and with at most `chunk_keys` in a chunk.
     pub fn small(versions_min: u64, chunk_keys: usize) -> CheckpointRules {
-        CheckpointRules { versions_min, step_bytes: 1, piece_keys: chunk_keys.max(1) }
+        CheckpointRules { versions_min, step_bytes: 1, chunk_keys: chunk_keys.max(1) }
     }
 
     /// The changes of the index from the beginning of one checkpoint to that of the next.
@@ -48,10 +49,10 @@ impl CheckpointRules {
         (versions / SHARE).max(self.versions_min / 2).max(1) as i64
     }
 
-    /// Whether a store without a checkpoint gets one.
-    pub(crate) fn wants_first(&self, versions: u64, free_bytes: u64) -> bool {
-        versions >= self.versions_min
-            && free_bytes >= FREE_BYTES_MIN + versions * ROOM_BYTES_PER_VERSION
+    /// Whether a store without a checkpoint gets one. A version took `version_bytes` in the last file.
+    pub(crate) fn wants_first(&self, versions: u64, version_bytes: u64, free_bytes: u64) -> bool {
+        let room = versions.saturating_mul(ROOM_BYTES_PER_VERSION.max(2 * version_bytes));
+        versions >= self.versions_min && free_bytes >= FREE_BYTES_MIN.saturating_add(room)
     }
 
     /// Whether the writing must hurry to be done within a third of the interval.

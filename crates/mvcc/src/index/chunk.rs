@@ -41,6 +41,8 @@ pub(super) const HINT_BYTES: usize = 8;
 pub(super) const CHUNK_KEYS_MAX: usize = 255;
 /// Chunks are filled to this when they are built or merged, to leave room for inserts.
 pub(super) const CHUNK_KEYS_FILL: usize = 192;
+/// Bytes of keys from which on a chunk is cut, however few they are: changes copy it while reads wait.
+const CHUNK_BYTES_MAX: usize = 256 << 10;
 /// A chunk that is cut or read gets this part as room for further keys.
 const SPARE: usize = 10;
 /// A search first compares every so many hints.
@@ -204,6 +206,22 @@ impl Chunk {
 
     pub(super) fn len(&self) -> usize {
         self.hints.len()
+    }
+
+    /// About the bytes of its keys, each with its prefix.
+    fn key_bytes(&self) -> usize {
+        self.text.len() + self.common * self.len()
+    }
+
+    /// Whether it must be cut before it gets another key.
+    pub(super) fn is_full(&self) -> bool {
+        self.len() == CHUNK_KEYS_MAX || self.len() > 1 && self.key_bytes() > CHUNK_BYTES_MAX
+    }
+
+    /// Whether both are small enough to become one.
+    pub(super) fn can_join(&self, next: &Chunk) -> bool {
+        self.len() + next.len() <= CHUNK_KEYS_FILL
+            && self.key_bytes() + next.key_bytes() <= CHUNK_BYTES_MAX
     }
 
     /// Counts the versions of all keys.

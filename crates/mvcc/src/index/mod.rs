@@ -29,8 +29,8 @@ use bytes::Bytes;
 use std::sync::Arc;
 
 pub(crate) use bounds::Bounds;
+use chunk::Chunk;
 pub(crate) use chunk::Entry;
-use chunk::{CHUNK_KEYS_FILL, CHUNK_KEYS_MAX, Chunk};
 use first::First;
 pub(crate) use restore::Loader;
 pub use version::KeyMeta;
@@ -200,7 +200,7 @@ impl Index {
         let old = self.chunks.drain(begin..end).zip(self.info.drain(begin..end));
         for (chunk, info) in old.filter(|(chunk, _)| chunk.len() > 0) {
             match merged.last_mut() {
-                Some((last, sum)) if last.len() + chunk.len() <= CHUNK_KEYS_FILL => {
+                Some((last, sum)) if last.can_join(&chunk) => {
                     Arc::make_mut(last).append(Arc::unwrap_or_clone(chunk));
                     sum.live += info.live;
                     sum.stale += info.stale;
@@ -255,17 +255,17 @@ impl Index {
         self.keys += 1;
         let created = Info { live: 1, stale: 0, changed: head.main };
         let Position { mut chunk, mut slot } = at;
-        match self.chunks.get(chunk).map(|chunk| chunk.len()) {
+        match self.chunks.get(chunk).map(|chunk| (chunk.is_full(), chunk.len())) {
             None => return self.insert_chunk(chunk, Chunk::of(key, head, lease), created),
             // Keys that come in ascending order leave full chunks behind. Only at the very end: keys
             // that descend towards a full chunk would get a chunk each.
-            Some(CHUNK_KEYS_MAX) if slot == CHUNK_KEYS_MAX && chunk + 1 == self.chunks.len() => {
+            Some((true, keys)) if slot == keys && chunk + 1 == self.chunks.len() => {
                 return self.insert_chunk(chunk + 1, Chunk::of(key, head, lease), created);
             }
-            Some(CHUNK_KEYS_MAX) => {
+            Some((true, keys)) => {
                 self.split(chunk);
-                if slot > CHUNK_KEYS_MAX / 2 {
-                    (chunk, slot) = (chunk + 1, slot - CHUNK_KEYS_MAX / 2);
+                if slot > keys / 2 {
+                    (chunk, slot) = (chunk + 1, slot - keys / 2);
                 }
             }
             Some(_) => {}

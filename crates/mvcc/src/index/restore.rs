@@ -11,7 +11,7 @@ use storage::schema::revision::Record;
 
 use super::{
     Index,
-    chunk::{CHUNK_KEYS_FILL, CHUNK_KEYS_MAX, Chunk, HINT_BYTES, hint},
+    chunk::{CHUNK_KEYS_FILL, Chunk, HINT_BYTES, hint},
     describe,
     version::Version,
 };
@@ -22,6 +22,9 @@ const BATCH_MIN: usize = if cfg!(test) { 1000 } else { 1 << 18 };
 const BATCH_PER_CHUNK: usize = 24;
 /// Records that are fetched together, so that their misses of the processor's cache overlap.
 const FETCHED: usize = 64;
+/// Keys that are alike for so many bytes are compared whole: eight bytes at a time, a long one would
+/// have all records beside it visited again and again.
+const DEPTH_MAX: usize = 256;
 
 /// An index under construction.
 #[derive(Default)]
@@ -135,6 +138,10 @@ impl Loader {
         let mut open = vec![(0..order.len(), 0)];
         while let Some((range, depth)) = open.pop() {
             let (mut from, run) = (range.start, &mut order[range]);
+            if depth > DEPTH_MAX {
+                run.sort_unstable_by_key(|(_, at)| (key(*at), *at));
+                continue;
+            }
             let first = key(run[0].1).get(depth..).unwrap_or_default();
             let common = run.iter().try_fold(first, |common, (_, at)| {
                 let rest = key(*at).get(depth..).filter(|_| !common.is_empty())?;
@@ -178,7 +185,7 @@ fn place(done: &mut Vec<Chunk>, ahead: &mut Vec<Chunk>, key: &[u8], version: Ver
             Err(slot) if ahead.is_empty() && slot == chunk.len() && slot >= CHUNK_KEYS_FILL => {
                 break;
             }
-            Err(_) if chunk.len() == CHUNK_KEYS_MAX => ahead.push(chunk.split()),
+            Err(_) if chunk.is_full() => ahead.push(chunk.split()),
             Err(slot) => return chunk.insert(slot, key, version, lease),
         }
     }

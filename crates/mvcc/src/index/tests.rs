@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use api::range::KeyRange;
 use storage::schema::revision::Record;
 
-use super::{chunk::COPIES, *};
+use super::{
+    chunk::{CHUNK_KEYS_MAX, COPIES},
+    *,
+};
 
 /// A small generator, so that a failure repeats.
 struct Random(u64);
@@ -347,6 +350,21 @@ fn numbers_of_every_width_and_keys_of_every_length_are_kept() {
     index.piece(&Bounds::all(), 1000).encode(1000, &mut stored);
     loader.add_stored(&stored).unwrap();
     assert!(loader.finish().0.is_like(&index) && load(&index).0.is_like(&index));
+}
+
+#[test]
+fn long_keys_get_small_chunks_when_put_merged_and_loaded() {
+    let key = |number: i64| vec![(number * 37 % 60) as u8; 100_000];
+    let mut index = Index::default();
+    for number in 0..60 {
+        index.put(&key(number), Revision { main: number + 2, sub: 0 }, 0);
+    }
+    index.delete(&key(0), Revision { main: 62, sub: 0 });
+    index.compact(b"", 63, drop);
+    for index in [&index, &load(&index).0] {
+        assert!(index.chunks.iter().all(|chunk| chunk.len() <= 3));
+        assert!(index.get(&key(0)).is_none() && (1..60).all(|at| index.get(&key(at)).is_some()));
+    }
 }
 
 #[test]

@@ -60,6 +60,8 @@ pub struct Checkpointer {
     /// The changes of the index when the last checkpoint was begun, whether that failed or not.
     begun_at: Option<i64>,
     phase: Phase,
+    /// Bytes that a version took in the last file, finished or not.
+    version_bytes: u64,
     /// Whether neither files nor rows are left to remove.
     is_clean: bool,
 }
@@ -95,7 +97,16 @@ impl Checkpointer {
     /// Goes on from the checkpoint that the store was opened from, if there is one.
     pub fn new(store: &Store, dir: CheckpointDir, rules: CheckpointRules) -> Checkpointer {
         let ((sealed, begun_at), phase) = (store.opened_from.unzip(), Phase::Idle);
-        Checkpointer { dir, rules, generation: 0, sealed, begun_at, phase, is_clean: false }
+        Checkpointer {
+            dir,
+            rules,
+            generation: 0,
+            sealed,
+            begun_at,
+            phase,
+            version_bytes: 0,
+            is_clean: false,
+        }
     }
 
     /// Does a piece of the work, with so many bytes free on the disk. It waits for the disk. After an
@@ -124,7 +135,8 @@ impl Checkpointer {
             return Ok(CheckpointStep::Unused);
         }
         let since = self.begun_at.map_or(i64::MAX, |begun_at| changes - begun_at);
-        let is_wanted = self.sealed.is_some() || self.rules.wants_first(versions, free_bytes);
+        let is_wanted = self.sealed.is_some()
+            || self.rules.wants_first(versions, self.version_bytes, free_bytes);
         match mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Idle if is_wanted && since >= self.rules.interval(versions) => {
                 self.begun_at = Some(changes);
@@ -165,14 +177,15 @@ impl Checkpointer {
         while writing.block.len() < self.rules.step_bytes
             && let Some(bounds) = &writing.rest
         {
-            let piece = store.index.read().piece(bounds, self.rules.piece_keys);
-            let (versions, newest) = piece.encode(self.rules.piece_keys, &mut writing.block);
+            let piece = store.index.read().piece(bounds, 1);
+            let (versions, newest) = piece.encode(self.rules.chunk_keys, &mut writing.block);
             writing.versions += versions;
             writing.marks.newest = writing.marks.newest.max(newest);
             writing.rest = piece.rest;
         }
         writing.marks.pruned = store.pruned.load(Ordering::Acquire);
         writing.file.append(&writing.block)?;
+        self.version_bytes = writing.file.bytes().div_ceil(writing.versions.max(1));
         self.phase = match writing.rest {
             Some(_) => Phase::Writing(writing),
             None => Phase::Written(writing.file.finish(&self.dir)?, writing.marks),

@@ -35,7 +35,7 @@ impl Store {
         recent: RecentLimits,
         dir: Option<&CheckpointDir>,
     ) -> Result<Opened, Error> {
-        let tx = backend.read()?;
+        let mut tx = backend.read()?;
         let (loader, origin, opened_from) = match dir.map_or(Ok(None), |dir| resume(&*tx, dir)) {
             Ok(Some(Resumed { loader, seal, added, removed })) => {
                 let covered = loader.versions() as i64 - (added + removed) as i64;
@@ -43,6 +43,9 @@ impl Store {
                 (loader, origin, Some((seal, covered)))
             }
             unused => {
+                // A view that has met a page which cannot be read answers nothing more.
+                drop(tx);
+                tx = backend.read()?;
                 let mut loader = Loader::default();
                 load_rows(&*tx, 0, &mut loader)?;
                 (loader, unused.err().map_or(Origin::Rows, Origin::Refused), None)
