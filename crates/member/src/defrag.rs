@@ -15,13 +15,17 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 const FREE_BYTES_MIN: u64 = 64 << 20;
 /// Bytes of the old file that are freed at full speed: too few for a long stall.
 const RELEASED_AT_ONCE_BYTES: u64 = 128 << 20;
+/// The least pause after freeing a part, which makes 50 syncs and 200 MB a second at most.
+const RELEASE_PAUSE_MIN: Duration = Duration::from_millis(20);
 /// Bytes a second at which the rest is freed at least.
 const RELEASE_RATE_MIN: f64 = 12e6;
-/// Freeing takes about so long at most, whatever the size of the file.
+/// A large file gets a higher least rate, to be freed in about this time.
 const RELEASE_TIME_MAX: Duration = Duration::from_secs(900);
 /// The rate doubles in this time without a stall. Stalls come seconds after their cause: with the next
 /// commit of a journal, or the next report of free memory to a hypervisor.
 const RELEASE_DOUBLES: Duration = Duration::from_secs(8);
+/// Files are cut at multiples of this: the rest of a block would have to be written with zeros.
+const BLOCK_BYTES: u64 = 4096;
 /// A step has stalled if it took this much longer than twice the fastest one.
 const STALL: Duration = Duration::from_millis(10);
 
@@ -30,6 +34,7 @@ const STALL: Duration = Duration::from_millis(10);
 pub fn pause(step: Defragmented, took: Duration) -> Duration {
     let own = match step {
         Defragmented::Held => PAUSE_MAX,
+        Defragmented::Released => took.max(RELEASE_PAUSE_MIN / 2),
         Defragmented::Copied(bytes) => {
             took.mul_f64(STEP_BYTES as f64 / bytes.max(STEP_BYTES) as f64)
         }
@@ -62,15 +67,17 @@ impl Release {
     /// so long.
     pub fn next_step(&mut self, took: Duration) -> usize {
         self.fastest = self.fastest.min(took);
-        let round = (took + pause(Defragmented::Released, took)).as_secs_f64();
+        let usual = took.min(2 * self.fastest + STALL);
+        let round = (usual + pause(Defragmented::Released, usual)).as_secs_f64();
         let full = STEP_BYTES as u64 * RELEASE_FACTOR;
-        let change = match took > 2 * self.fastest + STALL {
+        let change = match took > usual {
             true => 0.5,
             false => (round / RELEASE_DOUBLES.as_secs_f64()).exp2(),
         };
         self.rate = (self.rate * change).min(full as f64 / round).max(self.rate_min);
         let is_paced = self.granted >= RELEASED_AT_ONCE_BYTES;
-        let bytes = if is_paced { full.min((self.rate * round) as u64) } else { full };
+        let bytes = if is_paced { (self.rate * round) as u64 } else { full };
+        let bytes = bytes.next_multiple_of(BLOCK_BYTES).min(full);
         self.granted += bytes;
         (bytes / RELEASE_FACTOR) as usize
     }
@@ -142,10 +149,10 @@ mod tests {
     #[test]
     fn freeing_speeds_up_until_the_disk_stalls() {
         assert_eq!(seconds_to_free(100 << 20, 1, 50), 0);
-        assert!((35..50).contains(&seconds_to_free(5 << 30, 1, 1)));
+        assert!((40..55).contains(&seconds_to_free(5 << 30, 1, 1)));
         assert!((35..90).contains(&seconds_to_free(5 << 30, 15, 15)), "slow is not stalling");
-        assert!((400..450).contains(&seconds_to_free(5 << 30, 1, 50)));
-        assert!((850..1100).contains(&seconds_to_free(100 << 30, 1, 50)));
+        assert!((350..450).contains(&seconds_to_free(5 << 30, 1, 50)));
+        assert!((750..1000).contains(&seconds_to_free(100 << 30, 1, 50)));
     }
 
     #[test]

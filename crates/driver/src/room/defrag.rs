@@ -109,7 +109,7 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
     );
     let (began, metrics) = (Instant::now(), &handle.observers().metrics().store);
     metrics.defragmenting.set(1);
-    let outcome = on_a_thread(handle.clone(), in_use, spare).await;
+    let outcome = on_a_thread(handle.clone(), compacted, in_use, spare).await;
     metrics.defragmenting.set(0);
     match &outcome {
         Ok(()) => {
@@ -132,12 +132,17 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
     }
 }
 
-async fn on_a_thread(handle: Handle, in_use: u64, spare: u64) -> Result<(), Failure> {
+async fn on_a_thread(
+    handle: Handle,
+    compacted: i64,
+    in_use: u64,
+    spare: u64,
+) -> Result<(), Failure> {
     check_room(&handle, in_use + spare)?;
     let (sender, outcome) = oneshot::channel();
     let work = move || {
         cores::priority::set_background();
-        let outcome = take_steps(&handle, spare);
+        let outcome = take_steps(&handle, compacted, spare);
         drop(handle);
         let _stopping = sender.send(outcome);
     };
@@ -146,7 +151,7 @@ async fn on_a_thread(handle: Handle, in_use: u64, spare: u64) -> Result<(), Fail
 }
 
 /// Takes all steps, after a failure those that free the copy.
-fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
+fn take_steps(handle: &Handle, compacted: i64, spare: u64) -> Result<(), Failure> {
     let mut outcome = Ok(());
     let (mut release, mut bytes) = (Release::new(handle.progress().db_size().0), STEP_BYTES);
     while !handle.progress().stopping() {
@@ -170,8 +175,11 @@ fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
             Defragmented::Held | Defragmented::Released => {}
             Defragmented::Done => return outcome,
         }
-        let is_paced =
-            step == Defragmented::Released && check_room(handle, UNHURRIED_FREE_BYTES).is_ok();
+        // An error that waits to be told, a further copy and a lack of room come before pacing.
+        let is_paced = step == Defragmented::Released
+            && outcome.is_ok()
+            && handle.room().requests.lock().iter().all(|(revision, _)| *revision <= compacted)
+            && check_room(handle, UNHURRIED_FREE_BYTES).is_ok();
         bytes = if is_paced { release.next_step(took) } else { STEP_BYTES };
         std::thread::sleep(pause(step, took));
     }
