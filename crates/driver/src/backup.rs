@@ -153,7 +153,7 @@ impl Shipping {
                 && self.hashes.is_due(status.revision, Instant::now())
             {
                 let handle = self.handle.clone();
-                self.aside(move || hashes::compute(&handle));
+                let _or_the_next = self.aside(move || hashes::compute(&handle));
             }
             let has_more = status.doing == Doing::Shipping && status.entries_behind > 0;
             if end.is_some_and(|end| !has_more || end <= Instant::now()) {
@@ -193,7 +193,7 @@ impl Shipping {
         let (handle, about) = (self.handle.clone(), self.about.clone());
         let (objects, verifier) =
             (self.objects.until(Instant::now() + time), self.verifier.clone());
-        self.aside(move || {
+        let begun = self.aside(move || {
             let answer = match work {
                 Work::List { after } => objects.list(&after).map(Answer::Listing),
                 Work::Put { name, bytes } => objects.put(&name, bytes).map(|()| Answer::Done),
@@ -208,18 +208,19 @@ impl Shipping {
             let answer = answer.unwrap_or_else(|error| Answer::Failed(format!("{error:#}")));
             Some(Event::Done { number, answer })
         });
+        if let Err(error) = begun {
+            let answer = Answer::Failed(format!("start a thread: {error}"));
+            let _ended = self.messages.send(Message::Tell(Event::Done { number, answer }));
+        }
     }
 
     /// Runs slow work on another thread, so that this one marks moments on time.
-    fn aside(&self, work: impl FnOnce() -> Option<Event> + Send + 'static) {
+    fn aside(&self, work: impl FnOnce() -> Option<Event> + Send + 'static) -> std::io::Result<()> {
         let messages = self.messages.clone();
-        let begun = self.objects.aside(move || {
+        self.objects.aside(move || {
             if let Some(event) = work() {
                 let _ended = messages.send(Message::Tell(event));
             }
-        });
-        if let Err(error) = begun {
-            tracing::warn!(%error, "failed to start a thread of the backup; it is tried again");
-        }
+        })
     }
 }

@@ -98,7 +98,7 @@ impl Policy {
         }
         let mut provider = ring::default_provider();
         provider.signature_verification_algorithms = ALGORITHMS;
-        // AES-128 before AES-256, as Go has them: it takes a quarter less time.
+        // TLS 1.3 offers AES-128 before AES-256, as Go does: it has fewer rounds.
         provider.cipher_suites.swap(0, 1);
         if !suites.is_empty() {
             provider.cipher_suites = choose(&provider.cipher_suites, suites)?;

@@ -33,16 +33,11 @@ pub const LEVEL: i32 = 1;
 
 /// Compresses data, and encrypts it if there are keys.
 pub fn seal(keys: &Keys, data: impl AsRef<[u8]>) -> Vec<u8> {
-    seal_at(LEVEL, keys, data)
-}
-
-/// The same at another level of zstd, 1 to 19.
-pub fn seal_at(level: i32, keys: &Keys, data: impl AsRef<[u8]>) -> Vec<u8> {
     const FITS: &str = "memory takes everything that is written to it";
     // Room for data that does not shrink, with headers and tags: growing would copy it several times.
     let data = data.as_ref();
     let sealed = Vec::with_capacity(data.len() + data.len() / 256 + 1024);
-    let mut sealer = Sealer::new(keys, level, sealed).expect(FITS);
+    let mut sealer = Sealer::new(keys, LEVEL, sealed).expect(FITS);
     sealer.write_all(data).expect(FITS);
     sealer.finish().expect(FITS)
 }
