@@ -10,7 +10,9 @@ use crate::{
 /// Builds, fetches, compares, draws, writes. `options` go to `oxetcd bench compare`.
 pub(crate) fn run(options: &[String]) -> Result<()> {
     let etcd = peers::etcd_35()?;
-    sh(command("cargo").args(["build", "--release", "-p", "oxetcd"]))?;
+    // Optimized as a whole, like the files of a release.
+    let mut build = command("cargo");
+    sh(build.env("CARGO_PROFILE_RELEASE_LTO", "fat").args(["build", "--release", "-p", "oxetcd"]))?;
     let oxetcd = root().join("target/release/oxetcd");
     let (json, plots) = (root().join("target/compare.json"), root().join("target/plots"));
     let mut compare = command(&oxetcd);
