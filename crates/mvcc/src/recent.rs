@@ -24,7 +24,7 @@ pub struct RecentLimits {
 
 impl Default for RecentLimits {
     fn default() -> RecentLimits {
-        RecentLimits { bytes: 32 << 20, revisions: 50_000 }
+        RecentLimits { bytes: 32 << 20, revisions: 20_000 }
     }
 }
 
