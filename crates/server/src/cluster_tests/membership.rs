@@ -40,6 +40,7 @@ async fn members_join_learn_vote_and_leave() {
     let gone = rig.handle(1).member();
     let port = rig.handle(2).into();
     persist("remove the first member", || members::remove(&port, gone)).await;
+    drop(port);
     let Running { handle, task, stop } = rig.members[0].take().unwrap();
     drop(handle);
     tokio::time::timeout(PATIENCE, task).await.expect("a removed member stops").unwrap();
