@@ -4,6 +4,7 @@
 //! **Architecture invariant:** depends on no other crate of the workspace. Messages are always
 //! there; gRPC stubs only with the `server` and `client` features, which layers 0-3 never ask for.
 
+pub mod encode;
 pub mod error;
 pub mod event;
 pub mod ids;

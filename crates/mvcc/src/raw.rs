@@ -1,7 +1,7 @@
 //! Encoded `mvccpb.KeyValue`s, written and looked into without the decoded form.
 
 use api::kv::RawKeyValue;
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use prost::encoding::{
     WireType, decode_key, decode_varint, encode_key, encode_varint, encoded_len_varint,
 };
@@ -21,25 +21,25 @@ impl Parts<'_> {
     /// The encoded form, in one allocation.
     pub(crate) fn encode(&self) -> RawKeyValue {
         // Four numbers of at most 11 bytes, two lengths of at most 11 bytes.
-        let mut out = BytesMut::with_capacity(66 + self.key.len() + self.value.len());
+        let mut out = Vec::with_capacity(66 + self.key.len() + self.value.len());
         put_bytes(1, self.key, &mut out);
         put_number(2, self.create_revision, &mut out);
         put_number(3, self.mod_revision, &mut out);
         put_number(4, self.version, &mut out);
         put_bytes(5, self.value, &mut out);
         put_number(6, self.lease, &mut out);
-        RawKeyValue(out.freeze())
+        RawKeyValue(out.into())
     }
 }
 
-fn put_number(tag: u32, value: i64, out: &mut BytesMut) {
+fn put_number(tag: u32, value: i64, out: &mut Vec<u8>) {
     if value != 0 {
         encode_key(tag, WireType::Varint, out);
         encode_varint(value as u64, out);
     }
 }
 
-fn put_bytes(tag: u32, bytes: &[u8], out: &mut BytesMut) {
+fn put_bytes(tag: u32, bytes: &[u8], out: &mut Vec<u8>) {
     if !bytes.is_empty() {
         encode_key(tag, WireType::LengthDelimited, out);
         encode_varint(bytes.len() as u64, out);

@@ -10,12 +10,12 @@ use std::{
 use prost::Message;
 use tonic::{
     body::Body,
-    codec::{CompressionEncoding, EnabledCompressionEncodings},
+    codec::{Codec, CompressionEncoding, EnabledCompressionEncodings, EncodeBuf, Encoder},
     codegen::{Body as HttpBody, BoxFuture, Service, StdError, http, tokio_stream::Stream},
     metadata::GRPC_CONTENT_TYPE,
     server::{Grpc, NamedService, ServerStreamingService, StreamingService, UnaryService},
 };
-use tonic_prost::ProstCodec;
+use tonic_prost::ProstDecoder;
 
 pub use std::sync::Arc;
 pub use tonic::{Request, Response, Status, Streaming, codegen::async_trait};
@@ -189,15 +189,45 @@ impl<B: Incoming> Call<B> {
         Box::pin(async move { Ok(response) })
     }
 
-    fn grpc<Q, A>(&self) -> Grpc<ProstCodec<A, Q>>
+    fn grpc<Q, A>(&self) -> Grpc<Protobuf<Q, A>>
     where
         Q: Message + Default + 'static,
         A: Message + 'static,
     {
         let Settings { accepted, sent, request_max, response_max } = self.settings;
-        Grpc::new(ProstCodec::default())
+        Grpc::new(Protobuf(PhantomData))
             .apply_compression_config(accepted, sent)
             .apply_max_message_size_config(request_max, response_max)
+    }
+}
+
+/// Decodes requests as tonic does, and encodes answers by [`crate::encode`].
+struct Protobuf<Q, A>(PhantomData<(Q, A)>);
+
+impl<Q: Message + Default + 'static, A: Message + 'static> Codec for Protobuf<Q, A> {
+    type Encode = A;
+    type Decode = Q;
+    type Encoder = Self;
+    type Decoder = ProstDecoder<Q>;
+
+    fn encoder(&mut self) -> Self {
+        Protobuf(PhantomData)
+    }
+
+    fn decoder(&mut self) -> ProstDecoder<Q> {
+        ProstDecoder::default()
+    }
+}
+
+impl<Q, A: Message> Encoder for Protobuf<Q, A> {
+    type Item = A;
+    type Error = Status;
+
+    fn encode(&mut self, answer: A, out: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        let length = answer.encoded_len();
+        out.reserve(length);
+        crate::encode::append(&answer, length, out);
+        Ok(())
     }
 }
 

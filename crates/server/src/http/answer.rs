@@ -92,6 +92,6 @@ fn encoded<A: Outgoing>(served: Result<Response<A>, Status>) -> Answer {
     let mut framed = BytesMut::with_capacity(PREFIX_BYTES + length);
     framed.put_u8(0);
     framed.put_i32(prefixed);
-    message.encode(&mut framed).expect("room was reserved");
+    api::encode::append(&message, length, &mut framed);
     Answer::Message(framed.freeze(), metadata.into_headers())
 }

@@ -5,7 +5,7 @@
 //! `create_revision`, `version`, `lease`, then the user key to the end. Of a delete the three
 //! numbers are 0.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
 
 use crate::{Bucket, Op};
@@ -26,12 +26,12 @@ pub struct Record<'a> {
 impl Record<'_> {
     /// The stored form.
     pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(24 + self.key.len());
+        let mut out = Vec::with_capacity(24 + self.key.len());
         encode_varint(self.create_revision as u64, &mut out);
         encode_varint(self.version as u64, &mut out);
         encode_varint(self.lease as u64, &mut out);
         out.extend_from_slice(self.key);
-        out.freeze()
+        out.into()
     }
 }
 

@@ -89,7 +89,7 @@ fn encode_entry(entry: &Entry, out: &mut Output) {
     let size = entry.encoded_len();
     out.put_u64(size as u64);
     if entry.data.len() < SHARED_BYTES_MIN {
-        entry.encode_raw(out.reserve(size));
+        api::encode::append(entry, size, out.reserve(size));
         return;
     }
     let head =
