@@ -94,7 +94,10 @@ async fn delete_compact_and_defragment_free_a_disk_without_a_byte_left() -> Resu
         Command::new("stat").args(["-fc", "%a %S"]).arg(ballast.with_file_name("")).output()?;
     let left = String::from_utf8(left.stdout)?;
     let left: Result<usize, _> = left.split_whitespace().map(str::parse::<usize>).product();
-    fs::write(&ballast, vec![1; left?])?;
+    // The member may take some of it meanwhile.
+    if let Err(error) = fs::write(&ballast, vec![1; left?]) {
+        assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
+    }
     member.log_with("released the reserve").await;
 
     let refused = client.maintenance.defragment(pb::DefragmentRequest {}).await.unwrap_err();
