@@ -52,6 +52,8 @@ pub struct Member {
     judged: usize,
     /// Its removal was asked for; the answer may be lost.
     pub(super) leaving: bool,
+    /// Its log has said that it is removed. It ends seconds later, perhaps after the next look.
+    is_removed: bool,
 }
 
 impl Member {
@@ -85,6 +87,7 @@ impl Member {
             ended_for_disk: 0,
             judged: 0,
             leaving: false,
+            is_removed: false,
         }
     }
 
@@ -190,7 +193,7 @@ impl Member {
         }
         self.generation += 1;
         self.joined = None;
-        self.leaving = false;
+        (self.leaving, self.is_removed) = (false, false);
         Ok(())
     }
 
@@ -347,10 +350,11 @@ impl Member {
             Kind::Etcd => &["\npanic: ", "\"level\":\"panic\"", "\"level\":\"fatal\""],
         };
         let mark = marks.iter().find_map(|mark| fresh.find(mark));
+        self.is_removed |= fresh.contains(REMOVED);
         if has_nobody {
             return None;
         }
-        if ended.is_some() && self.leaving && fresh.contains(REMOVED) {
+        if ended.is_some() && self.leaving && self.is_removed && mark.is_none() {
             return None;
         }
         if self.ailing && (ended.is_some() || mark.is_some()) {
