@@ -215,7 +215,7 @@ impl Proxy {
             let code = Status::from_header_map(headers).map_or(tonic::Code::Ok, |s| s.code());
             let code = client::error::code_name(code);
             let [kind, service, method] = &labels;
-            parts.metrics.handled.with_label_values(&[kind, service, method, code]).inc();
+            parts.metrics.handled.with_label_values::<&str>(&[kind, service, method, code]).inc();
             if log {
                 tracing::info!(
                     "grpc.service" = service,
