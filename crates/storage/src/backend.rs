@@ -6,10 +6,6 @@ use bytes::Bytes;
 
 use crate::{Bucket, Damage, Error, KEY_BYTES_MAX, Op};
 
-/// A step of a defragmentation frees so many times the bytes that it would copy: freeing writes only
-/// the file system's records.
-pub const RELEASE_FACTOR: u64 = 16;
-
 /// A store of buckets. Readers never wait for writers, and see one commit as a whole.
 pub trait Backend: Send + Sync {
     /// A view of the last commit. It pins freed space while it lives: keep it short.

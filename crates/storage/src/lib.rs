@@ -20,7 +20,7 @@ pub mod schema;
 pub mod scrub;
 mod window;
 
-pub use backend::{Backend, Defragmented, RELEASE_FACTOR, ReadTx, Size, Visit, to_bytes};
+pub use backend::{Backend, Defragmented, ReadTx, Size, Visit, to_bytes};
 pub use bucket::{Bucket, Op};
 pub use damage::Damage;
 pub use error::Error;

@@ -9,7 +9,7 @@ use std::{
 use api::error::{Code, Error};
 use config::{Config, GoDuration};
 use gotext::size;
-use member::defrag::{Release, STEP_BYTES, Trigger, pause};
+use member::defrag::{STEP_BYTES, Trigger, pause};
 use storage::{Defragmented, Size};
 use tokio::sync::oneshot;
 
@@ -23,8 +23,6 @@ const LOOK: Duration = Duration::from_secs(1);
 const SPARE_BYTES: u64 = 160 << 20;
 /// Bytes that a requested copy leaves free, so that puts are not refused because of it.
 const REQUESTED_SPARE_BYTES: u64 = 64 << 20;
-/// With fewer free bytes on the disk the old file is freed at full speed: room matters more than stalls.
-const UNHURRIED_FREE_BYTES: u64 = 1 << 30;
 
 /// When a member defragments without a request.
 #[derive(Clone, Copy, Debug)]
@@ -109,7 +107,7 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
     );
     let (began, metrics) = (Instant::now(), &handle.observers().metrics().store);
     metrics.defragmenting.set(1);
-    let outcome = on_a_thread(handle.clone(), compacted, in_use, spare).await;
+    let outcome = on_a_thread(handle.clone(), in_use, spare).await;
     metrics.defragmenting.set(0);
     match &outcome {
         Ok(()) => {
@@ -132,17 +130,12 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
     }
 }
 
-async fn on_a_thread(
-    handle: Handle,
-    compacted: i64,
-    in_use: u64,
-    spare: u64,
-) -> Result<(), Failure> {
+async fn on_a_thread(handle: Handle, in_use: u64, spare: u64) -> Result<(), Failure> {
     check_room(&handle, in_use + spare)?;
     let (sender, outcome) = oneshot::channel();
     let work = move || {
         cores::priority::set_background();
-        let outcome = take_steps(&handle, compacted, spare);
+        let outcome = take_steps(&handle, spare);
         drop(handle);
         let _stopping = sender.send(outcome);
     };
@@ -151,12 +144,11 @@ async fn on_a_thread(
 }
 
 /// Takes all steps, after a failure those that free the copy.
-fn take_steps(handle: &Handle, compacted: i64, spare: u64) -> Result<(), Failure> {
+fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
     let mut outcome = Ok(());
-    let (mut release, mut bytes) = (Release::new(handle.progress().db_size().0), STEP_BYTES);
     while !handle.progress().stopping() {
         let began = Instant::now();
-        let step = handle.backend().defragment(bytes).unwrap_or_else(|error| {
+        let step = handle.backend().defragment(STEP_BYTES).unwrap_or_else(|error| {
             outcome = Err(failed(error));
             Defragmented::Released
         });
@@ -175,12 +167,6 @@ fn take_steps(handle: &Handle, compacted: i64, spare: u64) -> Result<(), Failure
             Defragmented::Held | Defragmented::Released => {}
             Defragmented::Done => return outcome,
         }
-        // An error that waits to be told, a further copy and a lack of room come before pacing.
-        let is_paced = step == Defragmented::Released
-            && outcome.is_ok()
-            && handle.room().requests.lock().iter().all(|(revision, _)| *revision <= compacted)
-            && check_room(handle, UNHURRIED_FREE_BYTES).is_ok();
-        bytes = if is_paced { release.next_step(took) } else { STEP_BYTES };
         std::thread::sleep(pause(step, took));
     }
     handle.backend().abandon_defragmentation();

@@ -20,13 +20,13 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use super::{
     copy::{Copy, ROW_BYTES, Row},
     error::io,
-    limits::{CATCH_UP_BYTES_MAX, CHANGED_ROWS_MAX},
+    limits::{CATCH_UP_BYTES_MAX, CHANGED_ROWS_MAX, RELEASE_FACTOR},
     store::{
         DataFile,
         file::{DATA_NAME, LmdbOptions},
     },
 };
-use crate::{Backend, Defragmented, Error, Op, RELEASE_FACTOR};
+use crate::{Backend, Defragmented, Error, Op};
 
 /// The beginning of the names of a copy and of its table of readers.
 const COPY_PREFIX: &str = "data.mdb.tmp";
