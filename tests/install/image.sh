@@ -44,7 +44,8 @@ if [ "$ARCH" != arm64 ] && [ -e "$foreign" ]; then
   say "the image for arm64 serves the same data, emulated"
   skopeo copy -q "oci-archive:$foreign" oci:layout:arm64
   umoci unpack --image layout:arm64 arm64
-  start 0 qemu-aarch64 arm64/rootfs/usr/local/bin/etcd --data-dir root/var/lib/etcd/default.etcd
+  # qemu keeps a record for each mapped page. With less address space the store takes a smaller map.
+  start 0 prlimit --as=8000000000 qemu-aarch64 arm64/rootfs/usr/local/bin/etcd --data-dir root/var/lib/etcd/default.etcd
   eventually on 0 etcdctl put other value
   prints '^hello$' on 0 qemu-aarch64 arm64/rootfs/usr/local/bin/etcdctl get greeting
 fi
