@@ -1,6 +1,6 @@
 //! Entries about authentication: users, roles, permissions, logins, on and off.
 //!
-//! Who may send which was checked by `permit`. Passwords are compared by the member that serves a
+//! `permit` has checked the rights. Passwords are compared by the member that serves a
 //! login, before it proposes it; here every member only learns the token.
 
 use api::{

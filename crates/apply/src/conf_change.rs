@@ -54,7 +54,7 @@ pub(crate) fn check(shared: &Shared, data: &[u8]) -> Result<(), String> {
     }
 }
 
-/// What a change means for the connections to other members.
+/// Returns a change's effect on the connections to other members.
 fn peer_effect(local: MemberId, change: Change) -> Option<Effect> {
     match change {
         Change::Add(Member { id, peer_urls, .. }) if id != local => {

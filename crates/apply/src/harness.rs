@@ -117,7 +117,7 @@ impl Member {
         self.shared.store().hash_kv(0).unwrap().hash
     }
 
-    /// What a crash right now leaves, opened again; nothing is replayed yet.
+    /// Reopens the member as after a crash; nothing is replayed yet.
     pub(crate) fn crash(&self) -> Member {
         Member::open(self.backend.fork(), self.config.clone(), self.log.clone())
     }

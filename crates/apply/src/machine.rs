@@ -24,7 +24,7 @@ use crate::{
     txn, v2,
 };
 
-/// What a state machine must know of its member.
+/// The member's ids and settings that a state machine needs.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// This member.
@@ -58,7 +58,7 @@ impl Config {
     }
 }
 
-/// What an entry is applied in. Nothing of it decides what is written.
+/// The local circumstances of applying an entry. They never affect the written data.
 #[derive(Clone, Copy, Debug)]
 pub struct Context {
     /// Monotonic milliseconds.

@@ -5,9 +5,9 @@
 
 use api::etcdserverpb::{InternalRaftRequest, PutRequest, RequestOp, TxnRequest, request_op};
 
-/// What a lease costs.
+/// Bytes of quota that a lease costs.
 pub const LEASE_COST: u64 = 64;
-/// What a key costs beside its bytes.
+/// Bytes of quota that a key costs beside its name and value.
 const KEY_OVERHEAD: u64 = 256;
 /// The quota when none is configured.
 const DEFAULT_BYTES: u64 = 2 << 30;
@@ -38,18 +38,18 @@ impl Quota {
     }
 }
 
-/// What a put costs.
+/// Returns the cost of a put in bytes.
 pub fn put_cost(request: &PutRequest) -> u64 {
     KEY_OVERHEAD + request.key.len() as u64 + request.value.len() as u64
 }
 
-/// What a transaction costs: the puts of its dearer branch. Deletes are free.
+/// Returns the cost of a transaction: the puts of its dearer branch. Deletes are free.
 pub fn txn_cost(request: &TxnRequest) -> u64 {
     let branch = |ops: &[RequestOp]| -> u64 { ops.iter().map(op_cost).sum() };
     branch(&request.success).max(branch(&request.failure))
 }
 
-/// What a raft request costs.
+/// Returns the cost of a raft request in bytes.
 pub(crate) fn cost(request: &InternalRaftRequest) -> u64 {
     if let Some(put) = &request.put {
         put_cost(put)

@@ -80,7 +80,7 @@ impl<'a> Plan<'a> {
 struct Check<'c> {
     before: &'c dyn Before,
     check_lease: &'c dyn Fn(&PutRequest) -> Result<(), Error>,
-    /// What the operations so far delete. A put that keeps something of the version before finds
+    /// The ranges deleted so far. A put that keeps something of the version before finds
     /// nothing there; etcd lets it pass if the delete is open-ended, and then crashes on it.
     deleted: Vec<KeyRange>,
 }

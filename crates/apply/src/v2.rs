@@ -92,7 +92,7 @@ struct Wrapped {
     v2: Option<V2Request>,
 }
 
-/// What the data of a normal entry is.
+/// The decoded data of a normal entry.
 pub(crate) enum Data {
     /// A request of today.
     Request(Box<InternalRaftRequest>),
@@ -166,8 +166,8 @@ pub(crate) fn apply(
 
 type Answer = Result<std::sync::Arc<Event>, Error>;
 
-/// What the store makes of a request: an answer, `Some(None)` for none, `None` when the request is
-/// of no kind that there is.
+/// Runs a request on the store. Returns an answer, `Some(None)` for none, `None` when the request is
+/// of an unknown kind.
 fn run(
     store: &mut Store,
     request: &V2Request,
@@ -266,7 +266,7 @@ impl StateMachine {
     }
 }
 
-/// What an entry did to the v2 store. It is applied to everything else already.
+/// Applies an entry to the v2 store alone. All other state has it already.
 fn replay(store: &mut Store, entry: &Entry) {
     if entry.r#type == EntryType::EntryConfChange as i32 {
         let Ok(change) = ConfChange::decode(&entry.data[..]) else { return };

@@ -47,16 +47,16 @@ const TICK_MS: u64 = 100;
 /// How long a member that stops goes on to ship what is not in the bucket.
 const FAREWELL: Duration = Duration::from_secs(5);
 
-/// What operators decide.
+/// The settings of the backup.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Where the backup goes (`--backup-url`).
     pub url: String,
     /// The keys that it is encrypted for (`--backup-encryption-key`).
     pub key_file: Option<PathBuf>,
-    /// What the log may grow to while the bucket does not take it (`--backup-log-limit`).
+    /// The size limit of the log while the bucket does not take it (`--backup-log-limit`).
     pub log_bytes_max: u64,
-    /// What is kept (`--backup-keep`, `--backup-keep-daily`).
+    /// The retention (`--backup-keep`, `--backup-keep-daily`).
     pub keep: Keep,
     /// How often the backup is proven (`--backup-verify-interval`); zero for never.
     pub verify_every: Duration,
@@ -98,7 +98,7 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
     Ok(Backup::new(messages, status, place, thread))
 }
 
-/// What is the same for all bases that this member makes.
+/// Returns the description that all bases of this member share.
 fn about(handle: &Handle, options: &Options) -> Info {
     Info {
         version: ::backup::info::VERSION,

@@ -48,7 +48,7 @@ pub fn raft(request: &InternalRaftRequest) -> String {
     format!("header:{{{header}}}{space}{what}")
 }
 
-/// What has nothing to hide.
+/// Describes the requests that carry no secrets.
 fn others(request: &InternalRaftRequest) -> String {
     /// The first of these fields that is there, by the table of its method.
     macro_rules! first {
@@ -197,7 +197,7 @@ fn compare(compare: &Compare) -> String {
         write!(text, "{name}:{value} ").expect("a string takes everything");
     }
     bytes("range_end", &compare.range_end, &mut text);
-    // What hides a value has etcd's older form, with a space at the end.
+    // Redacted text has etcd's older form, with a space at the end.
     if redacted { text } else { text.trim_end().to_owned() }
 }
 

@@ -17,7 +17,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// What etcd answers when a request's own deadline passed.
+    /// etcd's answer when a request's own deadline has passed.
     pub const DEADLINE: Failure = Failure {
         code: Code::DeadlineExceeded,
         message: Cow::Borrowed("context deadline exceeded"),

@@ -77,7 +77,7 @@ pub fn not_primary() -> Failure {
     Failure::new(Code::Unknown, "not a primary lessor".into())
 }
 
-/// What a lease has left, without a header; time to live -1 for one that is not there.
+/// Returns a lease's remaining time, without a header; -1 for an unknown lease.
 pub async fn time_to_live(
     ports: &Leases,
     request: LeaseTimeToLiveRequest,
@@ -118,8 +118,8 @@ pub async fn time_to_live(
     Err(Error::Timeout.into())
 }
 
-/// What a lease has left by this member's clock, if it is the primary. That there is no such lease is
-/// said only by a member that a quorum takes for the leader.
+/// Returns a lease's remaining time by this member's clock, if it is the primary. Reports a lease as
+/// unknown only after a quorum has confirmed that this member leads.
 pub async fn time_to_live_here(
     ports: &Leases,
     request: LeaseTimeToLiveRequest,

@@ -51,7 +51,7 @@ pub struct Ask<'a> {
     pub answer_max: usize,
 }
 
-/// What a member answered.
+/// A member's HTTP response.
 pub struct Answer {
     /// The status.
     pub status: StatusCode,

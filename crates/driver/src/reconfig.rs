@@ -2,7 +2,7 @@
 //! etcd makes before it proposes one, under `--strict-reconfig-check`.
 //!
 //! Pure: connections are given as a function from a member to the time since when it is connected.
-//! What the change itself must satisfy (ids, URLs, the learner limit) is checked when it is applied.
+//! The change itself (ids, URLs, the learner limit) is checked when it is applied.
 //!
 //! Two numbers count: how many voters have *started* (published a name), so that the quorum after the
 //! change exists at all, and how many have been *connected* to this member for five seconds, so that
@@ -16,7 +16,7 @@ use replica::PeerProgress;
 
 /// How long a connection must have lasted to count.
 pub(crate) const HEALTH: Duration = Duration::from_secs(5);
-/// What part of the leader's log a learner must have to be promoted.
+/// The share of the leader's log that a learner must have to be promoted.
 const READY_PART: f64 = 0.9;
 
 /// This member's connections at one moment.

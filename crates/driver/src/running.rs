@@ -55,7 +55,7 @@ use crate::{
 
 /// How a member runs.
 pub struct Options {
-    /// What flags, environment or file said.
+    /// The configuration from flags, environment or file.
     pub config: Config,
     /// Limits of requests and queues.
     pub limits: Limits,
@@ -89,7 +89,7 @@ pub struct Parts {
     pub machine: StateMachine,
     /// The log.
     pub wal: Wal,
-    /// What the log says of consensus.
+    /// The state of consensus, read from the log.
     pub recovered: Recovered,
     /// Members of the running cluster that this one joins, as one of them told: they can be
     /// answered before the log says who they are.

@@ -2,7 +2,7 @@
 //! `--warning-unary-request-duration`) and applied or read requests (`apply request took too long`,
 //! `--warning-apply-duration`).
 //!
-//! What a call asked is described when it turns out to be slow and not before: until then its request is
+//! A call is described only once it turns out to be slow: until then its request is
 //! held by reference.
 
 use std::{
@@ -31,7 +31,7 @@ pub struct Ends {
     pub local: Option<SocketAddr>,
 }
 
-/// What a call asked.
+/// The request of a call.
 pub enum Asked {
     /// An encoded raft request.
     Proposal(Bytes),
@@ -41,7 +41,7 @@ pub enum Asked {
     Reads(TxnRequest),
 }
 
-/// What a call answered.
+/// A summary of a call's response.
 pub struct Answered {
     /// The keys read, or deleted.
     pub count: i64,
@@ -51,7 +51,7 @@ pub struct Answered {
     pub succeeded: bool,
 }
 
-/// What is known of a call under way.
+/// The record of a call under way.
 struct Call {
     began: Instant,
     limit: Duration,

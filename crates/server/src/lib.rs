@@ -133,7 +133,7 @@ fn check_data_dir(config: &Config) {
 fn ignore_other_signals() -> Result<()> {
     let [one, two] = [SignalKind::user_defined1(), SignalKind::user_defined2()];
     for kind in [one, two, SignalKind::alarm(), SignalKind::io()] {
-        // Whoever asked to hear of it once keeps the process from ending by it.
+        // The handler stays installed after the drop, so the signal no longer ends the process.
         drop(signal(kind).context("watch for other signals")?);
     }
     Ok(())

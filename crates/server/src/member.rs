@@ -57,7 +57,7 @@ impl Member {
         Ok(Member { handle, threads })
     }
 
-    /// What services hold of this member.
+    /// Returns the handle to this member's ports.
     #[cfg(test)]
     pub(crate) fn handle(&self) -> Handle {
         self.handle.clone()

@@ -123,13 +123,13 @@ async fn promote(ports: &PeerPaths, id: &str, headers: &HeaderMap) -> Response<B
     with_cluster(ports, response)
 }
 
-/// Who asked the member that passed this on.
+/// Returns the original caller of a forwarded request.
 fn caller(token: Option<&HeaderValue>) -> Caller {
     let headers = token.map(|token| (HeaderName::from_static("token"), token.clone()));
     Caller::new(&MetadataMap::from_headers(headers.into_iter().collect()), &Extensions::new())
 }
 
-/// What the member that passed a promotion on can tell apart; everything else it tries again.
+/// Refuses a forwarded promotion. The forwarding member retries errors that it does not recognize.
 fn refuse_promotion(error: &str) -> Response<Body> {
     if error == Error::MemberNotFound.message() {
         go_error(StatusCode::NOT_FOUND, "membership: ID not found")

@@ -65,7 +65,7 @@ pub(crate) struct Settings {
     pub(crate) backup: Option<driver::backup::Options>,
     /// Where the log is: the operating system's files, but for tests.
     pub(crate) fs: Arc<dyn vfs::Fs>,
-    /// What flags, environment or file said.
+    /// The configuration from flags, environment or file.
     pub(crate) config: Config,
 }
 

@@ -86,7 +86,7 @@ pub(crate) fn announce(config: &Config, initialized: bool) {
     );
 }
 
-/// What automatic compaction keeps: a time, or a count of revisions.
+/// Describes the retention of automatic compaction: a time, or a count of revisions.
 fn kept(config: &Config) -> String {
     match config.auto_compaction_retention() {
         Ok(Retention::Periodic(time)) => time.to_string(),

@@ -99,22 +99,22 @@ impl Security {
         Some(move || made.files.renew(&made.hosts, made.years))
     }
 
-    /// What accepts connections on a client URL.
+    /// Returns the acceptor for a client URL.
     pub(crate) fn client_acceptor(&self, url: &Url) -> Acceptor {
         choose(self.client.as_ref(), url)
     }
 
-    /// What accepts connections on a metrics URL.
+    /// Returns the acceptor for a metrics URL.
     pub(crate) fn metrics_acceptor(&self, url: &Url) -> Acceptor {
         choose(self.metrics.as_ref(), url)
     }
 
-    /// What accepts connections on a peer URL.
+    /// Returns the acceptor for a peer URL.
     pub(crate) fn peer_acceptor(&self, url: &Url) -> Acceptor {
         choose(self.peer.as_ref(), url)
     }
 
-    /// What opens connections to other members.
+    /// Returns the connector to other members.
     pub(crate) fn peer_connector(&self) -> Connector {
         self.connector.clone()
     }
@@ -297,7 +297,7 @@ impl Side {
         Ok(())
     }
 
-    /// What accepts connections on those of `urls` that have TLS, if any has.
+    /// Builds the acceptor for those of `urls` that have TLS, if any has.
     fn acceptor(
         &self,
         urls: &[&Url],
@@ -327,7 +327,7 @@ impl Side {
         Ok(Some(Acceptor::tls(options)?))
     }
 
-    /// What opens connections to other members.
+    /// Builds the connector to other members.
     fn connector(&self, config: &Config, policy: Policy) -> Result<Connector> {
         let t = &self.tls;
         let mut options = ClientOptions {

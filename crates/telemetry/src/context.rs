@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 
-/// What a caller says of the trace that its call belongs to.
+/// The trace context that a caller sends with its call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Parent {
     /// The trace.
@@ -11,7 +11,7 @@ pub(crate) struct Parent {
     pub(crate) span: Option<[u8; 8]>,
     /// Whether the caller records it.
     pub(crate) sampled: bool,
-    /// What systems on the way have to say, carried on as it is.
+    /// The header `tracestate`, passed on unchanged.
     pub(crate) state: String,
 }
 

@@ -37,7 +37,7 @@ const GIVE_UP: Duration = Duration::from_secs(60);
 /// The time for what is left when the member stops.
 const FAREWELL: Duration = Duration::from_secs(3);
 
-/// What etcd's gRPC library calls itself in traces; dashboards tell spans apart by it.
+/// The name of etcd's gRPC library in traces; dashboards tell spans apart by it.
 const GRPC: &str = "go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc";
 /// The method of collectors.
 const PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";

@@ -3,7 +3,7 @@
 //! member, with its way through raft as events.
 //!
 //! A caller's `traceparent` decides whether its calls are recorded; calls without one are sampled.
-//! What is not sampled has no span at all, and without tracing nobody ever does: then each place
+//! Only sampled calls have spans, and without tracing none is sampled: then each place
 //! that would begin one looks at a thread-local and goes on.
 
 mod attributes;

@@ -1,4 +1,4 @@
-//! What a collector's answer says of sending the same spans again, by the OpenTelemetry protocol
+//! Decides from a collector's answer whether to send spans again, by the OpenTelemetry protocol
 //! (section "Failures"): most refusals are for good, and the spans are lost.
 
 use std::time::Duration;

@@ -29,7 +29,7 @@ fn sample() -> Vec<u8> {
     ]))
 }
 
-/// The same file with another meta record, checksum right.
+/// Returns `file` with a changed meta record and a valid checksum.
 fn with_meta(file: &[u8], change: impl Fn(&mut Meta)) -> Vec<u8> {
     let mut file = file.to_vec();
     let mut meta = *Db::open(&file).unwrap().meta();

@@ -29,7 +29,7 @@ const ADVICE: &str = "set AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN, or crede
 enum Source {
     /// A key or a signature.
     Variable(&'static str),
-    /// The same in a file.
+    /// A file that holds the token.
     File(PathBuf),
     /// Azure's directory gives tokens to who shows another one, or a secret.
     Directory(AzureCredentialProvider),

@@ -1,6 +1,6 @@
 //! Rights to leases, for what never goes through raft: keep-alives, times to live, the list.
 //!
-//! Who holds a lease is not recorded; its keys decide. Administrators pass whatever the revision of
+//! A lease has no recorded owner; its keys decide. Administrators pass whatever the revision of
 //! their identity; for all others users and roles must not have changed meanwhile.
 
 use api::{error::Error, etcdserverpb::LeaseTimeToLiveRequest, ids::LeaseId};

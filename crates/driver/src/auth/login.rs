@@ -49,7 +49,7 @@ struct Inner {
     workers: Workers,
 }
 
-/// What is known, or being found out.
+/// Comparisons of passwords, finished or under way.
 #[derive(Default)]
 struct Answers {
     pending: HashMap<Digest, watch::Receiver<Option<bool>>>,

@@ -273,13 +273,13 @@ impl Authenticator {
     }
 }
 
-/// What etcd says when it has a public key only.
+/// etcd's error for a login at a member that has only a public key.
 const VERIFY_ONLY: Failure = Failure::new(
     api::error::Code::Unknown,
     std::borrow::Cow::Borrowed("auth: token signing attempted with verify-only key"),
 );
 
-/// What the log may show of a token.
+/// Returns a token's fingerprint, which is safe to log.
 fn fingerprint(token: &str) -> String {
     let digest = digest::digest(&digest::SHA256, token.as_bytes());
     gotext::hex::encode(&digest.as_ref()[..6])

@@ -36,7 +36,7 @@ impl LogOnDisk {
             self.bytes = size(&self.dir);
         }
         let progress = self.handle.progress();
-        // What is committed by the time that is read here is in what is read after it.
+        // Read the clock first: entries committed by this time are then covered by the reads below.
         let time_ms = unix_ms();
         let (term, leader) = (progress.term(), progress.leader());
         let revision = self.handle.shared().store().revision();

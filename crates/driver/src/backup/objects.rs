@@ -79,7 +79,7 @@ impl Objects {
         std::thread::Builder::new().name("backup-work".to_owned()).spawn(run).map(drop)
     }
 
-    /// The same for work that is given up at `end`.
+    /// Returns a copy whose requests are given up at `end`.
     pub(super) fn until(&self, end: Instant) -> Objects {
         Objects { end, ..self.clone() }
     }

@@ -37,7 +37,7 @@ const MEMORY_BYTES: u64 = 256 << 20;
 /// How often it is looked after.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// What a restore needs to know.
+/// The arguments of a trial restore.
 #[derive(Clone)]
 pub(super) struct Verifier {
     url: String,

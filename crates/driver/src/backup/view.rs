@@ -16,7 +16,7 @@ pub struct Backup {
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// What others tell the thread.
+/// A message to the backup thread.
 pub(super) enum Message {
     /// Something for the shipper.
     Tell(Event),

@@ -12,7 +12,7 @@ const FAILURES: u64 = 3;
 /// Between two warnings of the same.
 const PAUSE: Duration = Duration::from_secs(300);
 
-/// What is wrong, from bad to worse.
+/// A problem of the backup, from bad to worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Trouble {
     Failing,
@@ -43,7 +43,7 @@ impl Watchman {
         }
     }
 
-    /// What is to be told now: a trouble, or that it is over.
+    /// Returns the news that is due: a trouble, or `Some(None)` when it is over.
     fn news(&mut self, status: &Status, now: Instant) -> Option<Option<Trouble>> {
         let trouble = if status.behind_ms >= LATE_MS {
             Trouble::Behind

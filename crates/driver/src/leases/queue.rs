@@ -24,7 +24,7 @@ const WAITING_MAX: usize = 16 * TOGETHER_MAX;
 pub struct Queue {
     /// Those that were not tried.
     waiting: VecDeque<LeaseId>,
-    /// What is being tried, with the number of renewals of each lease.
+    /// The leases of the current attempt, each with its number of renewals.
     trying: VecDeque<(LeaseId, usize)>,
     /// Leases whose end is on its way, likewise.
     undecided: BTreeMap<LeaseId, usize>,
@@ -52,7 +52,7 @@ impl Queue {
         self.waiting.push_back(id);
     }
 
-    /// What to try next: leases that were undecided if it is time for these, else what waits.
+    /// Returns the leases to try next: the undecided ones if `is_time`, else the waiting ones.
     pub fn next(&mut self, is_time: bool) -> Vec<LeaseId> {
         if is_time {
             let again = std::iter::from_fn(|| self.undecided.pop_first());

@@ -23,7 +23,7 @@ struct State {
     single: Option<(MemberId, Term)>,
 }
 
-/// What one stream has.
+/// The waiting renewals of one stream.
 pub(super) struct Part {
     pub(super) ids: Vec<LeaseId>,
     pub(super) home: Option<Arc<ThreadQueue>>,

@@ -78,7 +78,7 @@ pub enum HashError {
 pub struct PeerHash {
     /// The member.
     pub id: MemberId,
-    /// What it said.
+    /// Its hash, or the reason why there is none.
     pub answer: Result<HashAnswer, HashError>,
 }
 
@@ -133,7 +133,7 @@ impl PeerClient {
     }
 }
 
-/// What an answer means.
+/// Decodes a member's response.
 fn read(status: StatusCode, body: &str) -> Result<HashAnswer, HashError> {
     match status {
         StatusCode::OK => serde_json::from_str(body)

@@ -34,7 +34,7 @@ pub struct ManyRenewals {
     pub ids: Vec<i64>,
 }
 
-/// What became of them, in their order.
+/// The results of renewals, in the order of the request.
 #[derive(Clone, PartialEq, Message)]
 pub struct ManyRenewed {
     /// Times to live, 0 for a lease that is not there.

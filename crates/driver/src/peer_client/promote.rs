@@ -11,7 +11,7 @@ use crate::failure::Failure;
 
 const ANSWER_MAX: usize = 4 << 20;
 
-/// What the leader made of it.
+/// The outcome of a promotion that was forwarded to the leader.
 #[derive(Debug)]
 pub enum Promotion {
     /// Done: the members now.
@@ -52,7 +52,7 @@ impl PeerClient {
     }
 }
 
-/// What an answer means. Both refusals have the same status.
+/// Decodes the leader's response. Both refusals have the same status.
 fn read(answer: &Answer) -> Promotion {
     let refused = |error: Error| Promotion::Refused(error.into());
     let text = answer.text();
@@ -72,7 +72,7 @@ fn read(answer: &Answer) -> Promotion {
     }
 }
 
-/// What the peer route says of a member that is no learner.
+/// The peer route's error for a member that is no learner.
 pub const NOT_LEARNER: &str = "membership: can only promote a learner member";
 
 #[cfg(test)]

@@ -127,7 +127,7 @@ impl SnapshotReceiver for Receiver {
 impl Drop for Receiver {
     fn drop(&mut self) {
         if !self.finished {
-            // What stays is removed at the next start.
+            // A leftover file is removed at the next start.
             let _ = self.fs.remove(&self.temporary);
         }
     }

@@ -43,7 +43,7 @@ impl Caller {
         own
     }
 
-    /// The same caller, whose watches and leases do without a leader.
+    /// Returns a copy whose watches and leases do not require a leader.
     pub(crate) fn without_leader(&self) -> Caller {
         Caller { token: self.token.clone(), requires_leader: false }
     }

@@ -1,4 +1,4 @@
-//! What a member tells about itself.
+//! The status of a member's consensus.
 
 use api::ids::{MemberId, RaftIndex, Term};
 

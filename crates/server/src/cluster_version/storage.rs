@@ -62,7 +62,7 @@ pub(crate) fn follow_cluster(handle: &StoreHandle) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What takes a store from one version to another; `None` when nothing does (now).
+/// Returns the write that moves a store towards `target`; `None` when none is due now.
 fn step(current: Option<Version>, target: Version) -> Option<Op> {
     // A store without a first entry waits for that.
     let current = current?;

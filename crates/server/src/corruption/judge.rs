@@ -20,7 +20,7 @@ pub(super) struct Own {
     pub(super) revision: i64,
 }
 
-/// What came of comparing the hashes of one compaction.
+/// The result of comparing the hashes of one compaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Compared {
     /// No difference; `all` if every member could be compared.

@@ -14,7 +14,7 @@ use driver::{auth::CommonName, member_status::MemberStatus};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Encrypted;
 
-/// What flags say about HTTP requests.
+/// The flags that restrict HTTP requests.
 #[derive(Clone, Debug)]
 pub(crate) struct Access {
     /// `--host-whitelist`; `None` for any host.

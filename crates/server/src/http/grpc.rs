@@ -56,7 +56,7 @@ const OF_LEARNERS: &[&str] = &[
     INSPECT,
 ];
 
-/// What a service is doing.
+/// The future of a service's answer.
 pub(super) type Serving<'a, A> = Pin<Box<dyn Future<Output = Result<A, Status>> + Send + 'a>>;
 
 /// Every service of one member.
@@ -136,7 +136,7 @@ impl Grpc {
         metrics.responses(call, response)
     }
 
-    /// What every call goes through, in etcd's order: it is counted and gets its span, is let in or
+    /// Runs a call in etcd's order: it is counted and gets its span, is let in or
     /// refused, and `work` has as long as the client waits. Unary calls that take long are logged.
     ///
     /// All of this happens at once; what is awaited is the work alone, and holds no request.
@@ -185,7 +185,7 @@ impl Grpc {
         self.receive_max
     }
 
-    /// What is checked before a call reaches its service, in etcd's order; the version that the
+    /// Checks a call before it reaches its service, in etcd's order. Returns the version that the
     /// client says it has.
     fn admit<'a>(&self, path: &str, headers: &'a HeaderMap) -> Result<&'a str, Error> {
         if self.status.is_learner() && !OF_LEARNERS.contains(&path) {
@@ -222,7 +222,7 @@ impl Grpc {
     }
 }
 
-/// Who compresses is answered so, and nobody else, whatever else a client says that it takes: what
+/// Lets only compressed requests get compressed answers, whichever encodings the client accepts, as
 /// etcd's gRPC library does.
 fn answer_in_kind(headers: &mut HeaderMap) {
     const ACCEPTED: &str = "grpc-accept-encoding";

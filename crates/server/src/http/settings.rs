@@ -7,6 +7,6 @@ use super::access::Access;
 pub(crate) struct HttpSettings {
     /// How each connection is served, as far as its listener does not decide that.
     pub(crate) connections: front::Settings,
-    /// Who may use the HTTP paths.
+    /// The hosts and origins that may use the HTTP paths.
     pub(crate) access: Access,
 }

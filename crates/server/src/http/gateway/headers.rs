@@ -56,7 +56,7 @@ pub(super) fn metadata(request: &HeaderMap) -> Result<HeaderMap, Status> {
         } else if !value.as_bytes().iter().all(|byte| (b' '..=b'~').contains(byte)) {
             continue;
         }
-        // What belongs to the call itself is not for a client to say.
+        // A client may not override the headers of the gRPC call itself.
         if !["content-type", "te", "grpc-encoding", "grpc-timeout"].contains(&passed.as_str()) {
             metadata.append(passed, value.clone());
         }

@@ -114,7 +114,7 @@ pub(super) fn stream(method: &'static Method, body: Body, limit: usize) -> (Body
 pub(super) struct Answers {
     body: Body,
     decoder: Decoder,
-    /// What the headers already said, when there is no body.
+    /// The status from the headers, when there is no body.
     status: Option<Status>,
 }
 

@@ -22,7 +22,7 @@ use tonic::{Status, body::Body};
 
 use super::{Gateway, JSON_FACTOR};
 
-/// What the protocol appends to a client's key.
+/// The suffix that the protocol appends to a client's key.
 const KEY_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 /// Whether a header has this word in its list.
