@@ -47,6 +47,7 @@ pub(crate) const SIDEWAYS: &[(&str, &str)] = &[
     ("discovery", "tls"),
     ("front", "http-limits"),
     ("profile", "cores"),
+    ("telemetry", "client"),
     ("telemetry", "config"),
     ("tokens", "config"),
     ("tokens", "tls"),

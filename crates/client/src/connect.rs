@@ -7,18 +7,16 @@ use std::{
     time::Duration,
 };
 
-use hyper::client::conn::http2::{self, SendRequest};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::oneshot,
 };
-use tonic::body::Body;
 
 use crate::{
     config::{Config, MIN_KEEPALIVE_TIME, connector},
     endpoint::{Address, Endpoint, Security},
     error::Error,
+    http2::{Driver, Keepalive, Sender, handshake},
 };
 
 /// An attempt to connect is given up after this time, as gRPC libraries do.
@@ -28,21 +26,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Clone)]
 pub(crate) struct Connection {
     /// Takes requests.
-    pub(crate) sender: SendRequest<Body>,
+    pub(crate) sender: Sender,
     /// The scheme of requests.
     pub(crate) scheme: http::uri::Scheme,
     /// The authority of requests.
     pub(crate) authority: http::uri::Authority,
 }
 
-/// What moves a connection's bytes; ends when the connection does.
-pub(crate) type Driver = Pin<Box<dyn Future<Output = hyper::Result<()>> + Send>>;
-
-/// What all connections of a client have in common.
+/// The settings that all connections of a client share.
 #[derive(Clone)]
 pub(crate) struct Connector {
-    keepalive_time: Option<Duration>,
-    keepalive_timeout: Duration,
+    keepalive: Option<Keepalive>,
     plain: tls::Connector,
     encrypted: Option<tls::Connector>,
     /// TLS also where the endpoint does not ask for it.
@@ -69,8 +63,10 @@ impl Connector {
             None => None,
         };
         Ok(Connector {
-            keepalive_time: config.keepalive_time.map(|time| time.max(MIN_KEEPALIVE_TIME)),
-            keepalive_timeout: config.keepalive_timeout,
+            keepalive: config.keepalive_time.map(|time| Keepalive {
+                time: time.max(MIN_KEEPALIVE_TIME),
+                timeout: config.keepalive_timeout,
+            }),
             plain,
             encrypted,
             prefer_encrypted: config.tls.is_some(),
@@ -86,19 +82,11 @@ impl Connector {
             .map_err(|error| format!("invalid endpoint {endpoint}: {error}"))?;
         let (stream, encrypted) = self.dial(endpoint).await?;
         let (stream, first_byte) = Preface::new(stream);
-        let mut builder = http2::Builder::new(TokioExecutor::new());
-        http_limits::http2_client(&mut builder);
-        builder
-            .timer(TokioTimer::new())
-            .keep_alive_interval(self.keepalive_time)
-            .keep_alive_timeout(self.keepalive_timeout);
-        let (sender, driver) = builder
-            .handshake(TokioIo::new(stream))
+        let (sender, mut driver) = handshake(stream, self.keepalive)
             .await
             .map_err(|error| format!("transport: {}", cause(&error)))?;
         // Only a server that has spoken counts: one that refuses a certificate, or that speaks
         // another protocol, must not be handed requests.
-        let mut driver: Driver = Box::pin(driver);
         tokio::select! {
             biased;
             end = &mut driver => {
@@ -151,7 +139,7 @@ impl Connector {
     }
 }
 
-/// What a connection ends with before the server has spoken.
+/// The error of a connection that ends before the server has spoken.
 const PREFACE: &str = "error reading server preface";
 
 /// The innermost reason of an error.

@@ -19,6 +19,7 @@ pub mod endpoint;
 pub mod error;
 #[cfg(test)]
 mod fake;
+pub mod http2;
 pub mod kv;
 pub mod lease;
 pub mod mutex;

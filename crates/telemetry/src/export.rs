@@ -2,15 +2,14 @@
 //! without TLS, again after a while if the collector cannot be reached or wants that, and lost after a
 //! minute, or when the collector refuses them for good.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{BufMut as _, BytesMut};
+use client::http2::{Body, Sender, handshake};
 use config::TracingConfig;
 use http::{HeaderMap, Request, StatusCode, header::CONTENT_TYPE};
 use http_body_util::{BodyExt as _, Full};
-use hyper::client::conn::http2::SendRequest;
-use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message as _;
 use tokio::{
     net::TcpStream,
@@ -94,7 +93,7 @@ async fn gather(spans: &mut Spans, batch: &mut Vec<(Scope, Span)>) -> bool {
 /// The receiving end.
 struct Collector {
     to: TracingConfig,
-    connection: Option<SendRequest<Full<Bytes>>>,
+    connection: Option<Sender>,
 }
 
 impl Collector {
@@ -135,7 +134,7 @@ impl Collector {
         let request = Request::post(format!("http://{}{PATH}", self.to.address))
             .header(CONTENT_TYPE, "application/grpc")
             .header("te", "trailers")
-            .body(Full::new(body.freeze()))
+            .body(Body::new(Full::new(body.freeze())))
             .context("the collector's address")?;
         let response = self.connection().await?.send_request(request).await?;
         let (head, body) = response.into_parts();
@@ -144,20 +143,14 @@ impl Collector {
     }
 
     /// The connection, a new one if the last has ended.
-    async fn connection(&mut self) -> Result<&mut SendRequest<Full<Bytes>>> {
-        if self.connection.as_ref().is_none_or(SendRequest::is_closed) {
+    async fn connection(&mut self) -> Result<&mut Sender> {
+        if self.connection.as_ref().is_none_or(Sender::is_closed) {
             let socket = TcpStream::connect(&self.to.address).await.context("connect")?;
-            let io = TokioIo::new(socket);
-            let (sender, connection) = hyper::client::conn::http2::handshake::<_, _, Full<Bytes>>(
-                TokioExecutor::new(),
-                io,
-            )
-            .await?;
+            let (sender, connection) = handshake(socket, None).await?;
             tokio::spawn(async move {
                 if let Err(error) = connection.await {
                     tracing::debug!(%error, "the connection to the collector ended");
                 }
-                Ok::<(), Infallible>(())
             });
             self.connection = Some(sender);
         }
