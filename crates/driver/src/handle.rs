@@ -185,8 +185,7 @@ macro_rules! ports {
 
         impl From<&$crate::handle::Handle> for $name {
             fn from(handle: &$crate::handle::Handle) -> $name {
-                let status = handle.status().clone();
-                $name(HeldPorts { status, $($port: handle.into(),)* }.into())
+                $name::from_ports(handle.status().clone(), $(<$type>::from(handle),)*)
             }
         }
 
@@ -199,6 +198,15 @@ macro_rules! ports {
         }
 
         impl $name {
+            /// Joins the ports, in the order of their declaration. Needs no running member.
+            #[allow(clippy::too_many_arguments, private_interfaces, reason = "one for each port")]
+            pub(crate) fn from_ports(
+                status: std::sync::Arc<$crate::member_status::MemberStatus>,
+                $($port: $type,)*
+            ) -> $name {
+                $name(HeldPorts { status, $($port,)* }.into())
+            }
+
             $(fn $port(&self) -> &$type {
                 &self.0.$port
             })*

@@ -1,18 +1,37 @@
 //! Tests of the ports without a member: the test plays the node thread.
 
-use std::{pin::pin, sync::Arc, time::Instant};
+use std::{path::Path, pin::pin, sync::Arc, time::Instant};
 
 use api::{
     error::Error,
-    etcdserverpb::InternalRaftRequest,
-    ids::{ClusterId, MemberId, RaftIndex, Term},
+    etcdserverpb::{InternalRaftRequest, LeaseTimeToLiveRequest},
+    ids::{ClusterId, LeaseId, MemberId, RaftIndex, Term},
+    raftpb::ConfChangeType,
 };
-use apply::StateMachine;
+use apply::{Response, StateMachine, V2Request};
 use futures_util::FutureExt as _;
+use member::renewals::Renewals;
+use prost::Message as _;
+use tokio::{runtime, sync::Semaphore};
 
 use crate::{
-    failure::Failure, limits::Limits, member_status::MemberStatus, observers::Observers,
-    progress::Progress, proposal::Proposer, reader::Reader, threads::NodeEvent,
+    auth::{Authenticator, Caller},
+    damaged::Damaged,
+    failure::Failure,
+    leases::{self, Leases, Unanswered},
+    limits::Limits,
+    member_status::MemberStatus,
+    members::{self, Members},
+    observers::Observers,
+    oversight::Oversight,
+    peer_client::PeerClient,
+    progress::Progress,
+    proposal::Proposer,
+    reader::Reader,
+    room::{Room, keeper},
+    store_handle::{StoreHandle, StoreParts},
+    threads::{NodeEvent, compaction::CompactionProgress},
+    v2::{V2Failure, V2Keys},
 };
 
 fn ports(change: impl FnOnce(&mut Limits)) -> (Arc<Proposer>, Arc<Observers>) {
@@ -28,11 +47,66 @@ fn ports(change: impl FnOnce(&mut Limits)) -> (Arc<Proposer>, Arc<Observers>) {
     (Arc::new(Proposer::new(Arc::new(status), observers.clone(), window)), observers)
 }
 
+fn store_port(proposer: &Arc<Proposer>, observers: Arc<Observers>, dir: &Path) -> StoreHandle {
+    StoreHandle::new(StoreParts {
+        status: proposer.status().clone(),
+        observers,
+        proposer: proposer.clone(),
+        compactions: CompactionProgress::new(0),
+        damaged: Damaged::default(),
+        room: Room::new(dir, dir),
+        window: Arc::new(storage::Window::new()),
+        backend: Arc::new(storage::mem::MemBackend::default()),
+        snapshots: Arc::new(Semaphore::new(1)),
+        tasks: runtime::Handle::current(),
+    })
+}
+
+/// Returns a client that is never used: the membership of these tests is empty.
+fn peers() -> Arc<PeerClient> {
+    let dial = tls::Connector::plain(&tls::ClientOptions::default());
+    Arc::new(PeerClient::new(Arc::new(dial), runtime::Handle::current()))
+}
+
+fn members_port(strict: bool) -> (Members, Arc<Proposer>) {
+    let (proposer, observers) = ports(|limits| limits.strict_reconfig = strict);
+    let oversight = Arc::new(Oversight::new(&config::Config::default()));
+    let status = proposer.status().clone();
+    (Members::from_ports(status, observers, oversight, peers(), proposer.clone()), proposer)
+}
+
+/// Returns the port of a leader that has granted lease 1 for an hour.
+fn leases_port() -> (Leases, Arc<Proposer>, Arc<Reader>) {
+    let (proposer, observers) = ports(|_| {});
+    let reader = Arc::new(Reader::new(proposer.clone(), observers.clone()));
+    let status = proposer.status().clone();
+    status.progress().set_leader(status.member(), Some(0));
+    status.shared().lessor().lock().promote(Term(1), 0, 0);
+    status.shared().lessor().lock().grant(LeaseId(1), 3600, 0, &mut Vec::new()).unwrap();
+    let port = Leases::from_ports(
+        status,
+        Arc::default(),
+        observers,
+        peers(),
+        proposer.clone(),
+        reader.clone(),
+        Arc::new(Renewals::new(3_600_000)),
+        runtime::Handle::current(),
+    );
+    (port, proposer, reader)
+}
+
+/// Empties the inbox of the node thread.
+fn drain(proposer: &Proposer) -> Vec<NodeEvent> {
+    let mut events = Vec::new();
+    proposer.node().drain(Some(Instant::now()), &mut events);
+    events
+}
+
 /// Lets other tasks run, and returns the id of the one request that the node thread has got.
 async fn asked(proposer: &Proposer) -> u64 {
     tokio::task::yield_now().await;
-    let mut events = Vec::new();
-    proposer.node().drain(Some(Instant::now()), &mut events);
+    let events = drain(proposer);
     match events[..] {
         [NodeEvent::Propose { id, .. } | NodeEvent::ReadIndex { id }] => id,
         _ => panic!("{} events, and not one request", events.len()),
@@ -81,4 +155,115 @@ async fn a_read_waits_until_the_confirmed_index_is_applied() {
     assert!(read.as_mut().now_or_never().is_none());
     proposer.status().progress().set_applied(RaftIndex(5));
     assert_eq!(read.await, Ok(()));
+}
+
+#[tokio::test]
+async fn the_store_ends_a_wait_when_compaction_reaches_its_revision() {
+    let (proposer, observers) = ports(|_| {});
+    let dir = tempfile::tempdir().unwrap();
+    let store = store_port(&proposer, observers, dir.path());
+    let mut wait = pin!(store.wait_compacted(5));
+    store.compactions().finish(4);
+    assert!(wait.as_mut().now_or_never().is_none());
+    store.compactions().finish(5);
+    assert!(wait.now_or_never().is_some());
+}
+
+#[tokio::test]
+async fn the_store_reports_a_full_disk_and_still_admits_deletes() {
+    let (proposer, observers) = ports(|_| {});
+    let dir = tempfile::tempdir().unwrap();
+    let store = store_port(&proposer, observers, dir.path());
+    assert_eq!(store.check_quota(1024).await, Ok(()));
+    assert!(keeper::trouble(&store).is_none());
+    store.progress().set_db_size(storage::Size { room: 0, ..storage::Size::default() });
+    assert!(keeper::trouble(&store).is_some());
+    assert_eq!(store.check_quota(0).now_or_never(), Some(Ok(())));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_renewal_waits_for_a_quorum_and_the_next_does_not() {
+    let (port, proposer, reader) = leases_port();
+    let mut first = pin!(leases::renew_one_here(&port, LeaseId(1)));
+    assert!(first.as_mut().now_or_never().is_none());
+    reader.answer(asked(&proposer).await, RaftIndex(5));
+    port.progress().set_applied(RaftIndex(5));
+    assert_eq!(first.await, Ok(3600));
+    assert_eq!(leases::renew_one_here(&port, LeaseId(1)).now_or_never(), Some(Ok(3600)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_is_reported_unknown_only_if_the_term_outlasts_the_quorum() {
+    for (term, expected) in [(Term(1), Unanswered::NotFound), (Term(2), Unanswered::NotPrimary)] {
+        let (port, proposer, reader) = leases_port();
+        let request = LeaseTimeToLiveRequest { id: 2, keys: false };
+        let mut answer = pin!(leases::time_to_live_here(&port, request));
+        assert!(answer.as_mut().now_or_never().is_none());
+        reader.answer(asked(&proposer).await, RaftIndex(5));
+        port.progress().set_term(term);
+        port.progress().set_applied(RaftIndex(5));
+        assert_eq!(answer.await.unwrap_err(), expected);
+    }
+}
+
+#[tokio::test]
+async fn adding_a_learner_proposes_it_and_returns_the_members() {
+    let (port, proposer) = members_port(false);
+    let new = members::new_member(&["http://127.0.0.1:1".to_owned()], true).unwrap();
+    let mut added = pin!(members::add(&port, &new));
+    assert!(added.as_mut().now_or_never().is_none());
+    let events = drain(&proposer);
+    let [NodeEvent::ProposeConfChange { change }] = &events[..] else { panic!("not one change") };
+    assert_eq!(change.r#type(), ConfChangeType::ConfChangeAddLearnerNode);
+    assert_eq!(change.node_id, new.id.0);
+    proposer.waiters().answer([(change.id, Ok(Response::Members(vec![new.clone()])))]);
+    assert_eq!(added.await, Ok(vec![new.clone()]));
+}
+
+#[tokio::test]
+async fn unsafe_and_malformed_changes_of_members_never_reach_raft() {
+    let (port, proposer) = members_port(true);
+    let new = members::new_member(&["http://127.0.0.1:1".to_owned()], true).unwrap();
+    let added = members::add(&port, &new).now_or_never().unwrap();
+    assert!(added.unwrap_err().is(Error::UnhealthyCluster));
+    let moved = members::update(&port, new.id, vec!["no URL".to_owned()]).now_or_never().unwrap();
+    assert!(moved.unwrap_err().is(Error::MemberBadUrls));
+    assert!(drain(&proposer).is_empty());
+}
+
+#[tokio::test]
+async fn v2_reads_stay_local_and_changes_carry_their_id_and_time_through_raft() {
+    let (proposer, observers) = ports(|_| {});
+    let dir = tempfile::tempdir().unwrap();
+    let store = store_port(&proposer, observers.clone(), dir.path());
+    let keys = V2Keys::from_ports(proposer.status().clone(), observers, proposer.clone(), store);
+    let Err(V2Failure::Store(missing)) = keys.get("/1/a", false) else { panic!("a key is there") };
+    assert_eq!(missing.code, v2store::Code::KeyNotFound);
+
+    let request =
+        V2Request { method: "DELETE".into(), path: "/1/a".into(), ..V2Request::default() };
+    let mut deleted = pin!(keys.propose(request));
+    assert!(deleted.as_mut().now_or_never().is_none());
+    let events = drain(&proposer);
+    let [NodeEvent::Propose { id, data, .. }] = &events[..] else { panic!("not one proposal") };
+    let entry = V2Request::decode(data.clone()).unwrap();
+    assert_eq!(entry.id, *id);
+    assert!(entry.time > 0);
+    proposer.waiters().answer([(*id, Ok(Response::V2(Err(missing.clone()))))]);
+    assert_eq!(deleted.await, Err(V2Failure::Store(missing)));
+}
+
+#[tokio::test]
+async fn a_bad_token_is_ignored_while_authentication_is_off() {
+    let (proposer, observers) = ports(|_| {});
+    let reader = Arc::new(Reader::new(proposer.clone(), observers));
+    let port = Authenticator::new(&config::Config::default(), proposer.clone(), reader).unwrap();
+    let mut request = tonic::Request::new(InternalRaftRequest::default());
+    request.metadata_mut().insert("token", "bad".parse().unwrap());
+    let (caller, request) = Caller::split(request);
+    assert!(port.identify(&caller).await.unwrap().is_none());
+    let mut proposal = pin!(port.propose_as(&caller, request));
+    assert!(proposal.as_mut().now_or_never().is_none());
+    proposer.waiters().answer([(asked(&proposer).await, Ok(Response::Empty))]);
+    assert_eq!(proposal.await, Ok(Response::Empty));
 }
