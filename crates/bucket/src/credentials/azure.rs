@@ -29,7 +29,7 @@ const ADVICE: &str = "set AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN, or crede
 enum Source {
     /// A key or a signature.
     Variable(&'static str),
-    /// A file that holds the token.
+    /// A file that holds a key or a signature.
     File(PathBuf),
     /// Azure's directory gives tokens to who shows another one, or a secret.
     Directory(AzureCredentialProvider),
