@@ -46,6 +46,7 @@ pub(crate) const SIDEWAYS: &[(&str, &str)] = &[
     ("discovery", "config"),
     ("discovery", "tls"),
     ("front", "http-limits"),
+    ("front", "tls"),
     ("profile", "cores"),
     ("telemetry", "client"),
     ("telemetry", "config"),

@@ -210,6 +210,8 @@ settings! {
     copy downgrade_check_time: GoDuration = GoDuration::from_secs(5);
     /// `--bootstrap-defrag-threshold-megabytes`.
     copy bootstrap_defrag_threshold_megabytes: u64 = 0;
+    /// `--store-compression`.
+    copy store_compression: bool = true;
     /// `--auto-defrag-percent`; zero is off.
     copy auto_defrag_percent: u64 = 50;
     /// `--auto-defrag-delay`.

@@ -19,6 +19,7 @@ pub struct Progress {
     leader_since_ms: AtomicU64,
     db_allocated: AtomicU64,
     db_in_use: AtomicU64,
+    db_counted: AtomicU64,
     db_room: AtomicU64,
     unsynced: AtomicUsize,
     peer_bytes: AtomicUsize,
@@ -45,6 +46,7 @@ impl Progress {
             leader_since_ms: AtomicU64::new(0),
             db_allocated: AtomicU64::new(0),
             db_in_use: AtomicU64::new(0),
+            db_counted: AtomicU64::new(0),
             db_room: AtomicU64::new(u64::MAX),
             unsynced: AtomicUsize::new(0),
             peer_bytes: AtomicUsize::new(0),
@@ -169,6 +171,11 @@ impl Progress {
         (self.db_allocated.load(Ordering::Acquire), self.db_in_use.load(Ordering::Acquire))
     }
 
+    /// Bytes of the store that the quota counts: [`storage::Size::counted`].
+    pub fn db_counted(&self) -> u64 {
+        self.db_counted.load(Ordering::Acquire)
+    }
+
     /// By how many bytes the store's file can still grow.
     pub fn db_room(&self) -> u64 {
         self.db_room.load(Ordering::Acquire)
@@ -178,6 +185,7 @@ impl Progress {
     pub(crate) fn set_db_size(&self, size: storage::Size) {
         self.db_allocated.store(size.allocated, Ordering::Release);
         self.db_in_use.store(size.in_use, Ordering::Release);
+        self.db_counted.store(size.counted(), Ordering::Release);
         self.db_room.store(size.room, Ordering::Release);
     }
 

@@ -106,6 +106,8 @@ struct Space {
     quota: apply::Quota,
     allocated: u64,
     in_use: u64,
+    /// Against the quota.
+    counted: u64,
     /// By which the file can grow.
     room: u64,
     /// By which the log can.
@@ -117,7 +119,7 @@ struct Space {
 impl Space {
     /// What a write of this cost lacks.
     fn lacks(&self, cost: u64) -> Option<Short> {
-        if !self.quota.has_room(cost, self.in_use) {
+        if !self.quota.has_room(cost, self.counted) {
             return Some(Short::Quota);
         }
         self.lacks_disk(cost).then_some(Short::Disk)
@@ -149,6 +151,7 @@ mod tests {
             quota: apply::Quota::new(quota),
             allocated,
             in_use,
+            counted: in_use,
             room,
             log_room: u64::MAX,
             waiting,

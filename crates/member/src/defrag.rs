@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     fn size(allocated: u64, in_use: u64) -> Size {
-        Size { allocated: allocated << 20, in_use: in_use << 20, room: 0 }
+        Size { allocated: allocated << 20, in_use: in_use << 20, ..Size::default() }
     }
 
     #[test]

@@ -81,7 +81,7 @@ pub fn to_bytes(value: Cow<'_, [u8]>) -> Bytes {
 
 /// A consistent view of all buckets.
 pub trait ReadTx {
-    /// The value of a key: as it lies in the store, or put together from pieces.
+    /// The value of a key: as it lies in the store, or decompressed, or put together from pieces.
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error>;
 
     /// Visits keys and values in ascending order, starting at `from` (inclusive), until the visitor
@@ -124,8 +124,17 @@ pub trait ReadTx {
 pub struct Size {
     /// Of the file: its high-water mark.
     pub allocated: u64,
-    /// Of the pages in use: what the quota counts.
+    /// Of the pages in use.
     pub in_use: u64,
+    /// Of the further pages that would be in use without compression, about.
+    pub saved: u64,
     /// By which the file can still grow: disk and address space allow no more.
     pub room: u64,
+}
+
+impl Size {
+    /// The bytes that the quota counts: the pages that would be in use without compression.
+    pub fn counted(&self) -> u64 {
+        self.in_use + self.saved
+    }
 }

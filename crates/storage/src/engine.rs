@@ -12,6 +12,7 @@
 //!   its reader and is noted for whoever asks.
 //! - Keys that LMDB does not take, longer than 511 bytes, have a database beside the buckets (`long`),
 //!   and so have the pieces of large values (`pieces`).
+//! - Values of keys may be compressed (`compressed`); views answer them as they were written.
 //! - Each bucket is there twice, as two generations. One is the store, which a record of its own
 //!   says; the other is empty, or being filled by [`Backend::replace`].
 //! - A defragmentation puts another file in the place of the store's (`defragment`). A view stays with
@@ -28,6 +29,7 @@ mod error;
 mod freed;
 mod layout;
 mod limits;
+mod lz4;
 mod pages;
 mod seal;
 mod signals;

@@ -53,7 +53,7 @@ impl<S: Source + Send + Sync> Backend for FileStore<S> {
     }
 
     fn size(&self) -> Result<Size, Error> {
-        Ok(Size { allocated: self.db.size(), in_use: self.db.size(), room: 0 })
+        Ok(Size { allocated: self.db.size(), in_use: self.db.size(), saved: 0, room: 0 })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Latencies of puts, measured from outside.
 
 use std::{
+    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -42,6 +43,15 @@ impl Samples {
         let mut dues: Vec<_> = points.into_iter().take(count).map(|(due, _)| due).collect();
         dues.sort_unstable();
         dues
+    }
+
+    /// Counts those that took longer than `limit`, by the second in which they were due.
+    pub fn slower_than(&self, limit: Duration) -> BTreeMap<u64, usize> {
+        let mut seconds = BTreeMap::new();
+        for (due, _) in self.points.iter().filter(|(_, duration)| *duration > limit) {
+            *seconds.entry(due.as_secs()).or_default() += 1;
+        }
+        seconds
     }
 
     /// How many.
@@ -125,6 +135,13 @@ pub async fn steady_for(
     samples.await.expect("measuring does not panic")
 }
 
+/// Makes a value that cannot be compressed, so that a store's file grows by its length.
+pub fn noise(bytes: usize) -> Bytes {
+    let mut value = vec![0_u8; bytes];
+    rand::fill(&mut value[..]);
+    value.into()
+}
+
 /// Puts `count` values of `size` bytes under keys of their own as fast as so many clients can.
 pub async fn fill(
     connection: Connection,
@@ -138,7 +155,7 @@ pub async fn fill(
     for _ in 0..clients {
         let (mut kv, next) = (connection.kv.clone(), next.clone());
         tasks.spawn(async move {
-            let value = Bytes::from(vec![b'f'; size]);
+            let value = noise(size);
             loop {
                 let number = next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                 if number >= count {

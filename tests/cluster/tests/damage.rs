@@ -56,9 +56,10 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
     let program: PathBuf = binary.path().to_owned();
     let options = Options::of(binary, 3).flag("--scrub-interval=1s");
     Cluster::with(options, async |cluster| {
+        // These rows are compressed; the dictionary has no word of their marks.
         let bulk = "x".repeat(2000);
         for number in 0..40 {
-            let value = format!("<value {number:03} of a key>{bulk}");
+            let value = format!("<VALUE {number:03}>{bulk}");
             cluster.connection(0).put(&format!("key{number:03}"), &value).await?;
         }
         cluster.wait_equal(READY_LIMIT).await?;
@@ -70,8 +71,8 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
         let dir = data_dir.display().to_string();
         let (sound, told) = etcdutl(&program, &["check", "--data-dir", &dir])?;
         ensure!(sound, "{told}");
-        damage(&data_dir, "<value 007 of a key>")?;
-        damage(&data_dir, "<value 030 of a key>")?;
+        damage(&data_dir, "<VALUE 007>")?;
+        damage(&data_dir, "<VALUE 030>")?;
         let (sound, told) = etcdutl(&program, &["check", "--data-dir", &dir])?;
         ensure!(!sound && told.contains("2 faults found"), "{told}");
 
@@ -109,7 +110,7 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
         cluster.member(victim).start()?;
         cluster.wait_ready(READY_LIMIT).await?;
         let read = cluster.connection(victim).get("key007", true).await?;
-        ensure!(read.is_some_and(|value| value.starts_with("<value 007 of a key>")));
+        ensure!(read.is_some_and(|value| value.starts_with("<VALUE 007>")));
         cluster.wait_equal(READY_LIMIT).await?;
         cluster.member(victim).terminate().await?;
         let (sound, told) = etcdutl(&program, &["check", "--data-dir", &dir])?;
@@ -128,7 +129,7 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
     let program: PathBuf = binary.path().to_owned();
     Cluster::with(Options::of(binary, 3), async |cluster| {
         for number in 0..20 {
-            let value = format!("<value {number:03} of a key>");
+            let value = format!("<VALUE {number:03}>");
             cluster.connection(0).put(&format!("key{number:03}"), &value).await?;
         }
         cluster.wait_equal(READY_LIMIT).await?;
@@ -140,7 +141,7 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
         let data_dir = member.data_dir();
         let dir = data_dir.display().to_string();
         let log = data_dir.join("member/wal/0000000000000000-0000000000000000.wal");
-        flip(&log, "<value 007 of a key>")?;
+        flip(&log, "<VALUE 007>")?;
         let (sound, told) = etcdutl(&program, &["check", "--data-dir", &dir])?;
         ensure!(!sound && told.contains("FAULT: log: walpb: crc mismatch"), "{told}");
 
@@ -165,7 +166,7 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
         cluster.member(victim).start()?;
         cluster.wait_ready(READY_LIMIT).await?;
         let read = cluster.connection(victim).get("key007", true).await?;
-        ensure!(read.as_deref() == Some("<value 007 of a key>"), "{read:?}");
+        ensure!(read.as_deref() == Some("<VALUE 007>"), "{read:?}");
         cluster.connection(victim).put("last", "1").await?;
         cluster.wait_equal(READY_LIMIT).await?;
         cluster.member(victim).terminate().await?;

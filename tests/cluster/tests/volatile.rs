@@ -149,7 +149,8 @@ fn acknowledged_writes_survive_power_losses_during_defragmentations() -> Result<
     // The log is let go of soon, so that it cannot make up for a store that has lost something.
     let options = Options::of(Binary::under_test()?, 1).volatile().flag("--snapshot-count=5");
     Cluster::with(options, async |cluster| {
-        let value = "v".repeat(20_000);
+        // It is compressed, and still needs pieces.
+        let value = format!("{:x}{}", cluster::measure::noise(10_000), "v".repeat(20_000));
         let mut written = 0;
         for round in 0..4 {
             let connection = cluster.connection(0);

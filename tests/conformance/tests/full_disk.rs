@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::Result;
 use api::etcdserverpb as pb;
+use cluster::measure::noise;
 use conformance::member::{Binary, Kind, Member};
 use tonic::Code;
 
@@ -50,7 +51,7 @@ async fn a_member_on_a_full_disk_reads_deletes_and_recovers() -> Result<()> {
     // Something else fills the disk; the log has the room that it needs.
     fs::write(&ballast, vec![1; 65 << 20])?;
 
-    let value = vec![b'x'; 1_000_000];
+    let value = noise(1_000_000);
     let mut taken = 0;
     let refused = loop {
         match client.put(format!("k{taken}"), value.clone()).await {
@@ -86,7 +87,7 @@ async fn delete_compact_and_defragment_free_a_disk_without_a_byte_left() -> Resu
     let Some((mut member, ballast)) = on_a_disk_of(200).await? else { return Ok(()) };
     let mut client = member.client().await;
     for number in 0..30 {
-        client.put(format!("k{number}"), vec![b'x'; 1_000_000]).await?;
+        client.put(format!("k{number}"), noise(1_000_000)).await?;
     }
     // A hash commits the store.
     client.maintenance.hash(pb::HashRequest {}).await?;

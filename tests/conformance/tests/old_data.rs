@@ -109,6 +109,16 @@ async fn a_store_of_format_2_that_was_killed_opens_whole() -> Result<()> {
     compare(&kept, &member).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_of_format_4_opens_whole() -> Result<()> {
+    let kept = Kept::open("store-format-4")?;
+    let Some(member) = start(&kept).await? else { return Ok(()) };
+    let mut client = member.client().await;
+    assert_eq!(revision_of(&mut client).await?, kept.number("revision")?);
+    assert!(client.status().await?.db_size >= kept.number("size")?);
+    compare(&kept, &member).await
+}
+
 /// Leases, users, roles and members are under this hash too.
 #[test]
 fn every_bucket_of_a_store_of_format_2_is_as_it_was() -> Result<()> {

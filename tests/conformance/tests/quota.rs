@@ -3,6 +3,7 @@
 
 use anyhow::Result;
 use api::etcdserverpb::{self as pb, alarm_request::AlarmAction};
+use cluster::measure::noise;
 use conformance::{client::Client, member::Member, plain::ask};
 use tonic::Code;
 
@@ -86,7 +87,7 @@ async fn what_was_given_back_counts_at_once() -> Result<()> {
         }
         let mut client = member.client().await;
         for defragment in [false, true] {
-            while client.put("k", vec![b'x'; bytes]).await.is_ok() {}
+            while client.put("k", noise(bytes)).await.is_ok() {}
             let revision = client.status().await?.header.expect("a header").revision;
             // It does not wait for the end of the compaction, nor does anybody else.
             let request = pb::CompactionRequest { revision, physical: false };
@@ -97,7 +98,7 @@ async fn what_was_given_back_counts_at_once() -> Result<()> {
             for raised in alarms(&mut client).await? {
                 client.maintenance.alarm(alarm(AlarmAction::Deactivate, raised.member_id)).await?;
             }
-            client.put("k", vec![b'x'; bytes]).await?;
+            client.put("k", noise(bytes)).await?;
             assert!(alarms(&mut client).await?.is_empty(), "quota {quota}");
         }
         // Everything is committed, and nothing comes any more.
@@ -135,9 +136,9 @@ async fn a_snapshot_taken_too_slowly_is_given_up() -> Result<()> {
     }
     let mut client = member.client().await;
     let fill = async |client: &mut Client, rounds: usize| -> Result<()> {
-        for round in 0..rounds {
+        for _ in 0..rounds {
             for key in 0..8 {
-                client.put(format!("k{key}"), vec![round as u8; 1_000_000]).await?;
+                client.put(format!("k{key}"), noise(1_000_000)).await?;
             }
             let revision = client.status().await?.header.expect("a header").revision;
             client.compact(revision).await?;
@@ -174,7 +175,7 @@ async fn sparse(flags: &[&str], megabytes: u8, kept: u8) -> Result<Option<(Membe
     let mut client = member.client().await;
     let mut revision = 0;
     for number in 0..megabytes {
-        revision = client.put(format!("k{}", number % kept), vec![number; 1_000_000]).await?;
+        revision = client.put(format!("k{}", number % kept), noise(1_000_000)).await?;
     }
     client.maintenance.hash(pb::HashRequest {}).await?;
     assert!(file_bytes(&member) > u64::from(megabytes) * 1_000_000);

@@ -13,8 +13,8 @@ fn the_table_has_every_flag_of_etcd_once() {
     let real = all().filter(|flag| flag.group != Group::Older).count();
     let ignored = all().filter(|flag| matches!(flag.kind, Kind::Ignored)).count();
     // Not of etcd 3.7 are `--scrub-interval`, `--self-heal`, `--enable-v2`, `--watch-needs-right` and six of the backup.
-    // Three more are about disks, four about the autopilot.
-    assert_eq!((real, ignored), (113 + 4 + 6 + 3 + 4, 15));
+    // Four more are about disks, four about the autopilot.
+    assert_eq!((real, ignored), (113 + 4 + 6 + 4 + 4, 15));
 }
 
 #[test]

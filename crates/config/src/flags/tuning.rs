@@ -31,6 +31,9 @@ pub(super) const FEATURES: &[Flag] = rows! { Group::Features;
     Kind::Uint("uint", |c| &mut c.bootstrap_defrag_threshold_megabytes),
     Status::Built("in the background: the start does not wait"),
     "Defragment at start when that frees as many megabytes; 0 is off.";
+    "store-compression", Kind::Bool(|c| &mut c.store_compression),
+    Status::Built("not a flag of etcd"),
+    "Compress new values in the store's file where that saves room.";
     "auto-defrag-percent", Kind::Uint("uint", |c| &mut c.auto_defrag_percent),
     Status::Built("not a flag of etcd"),
     "Defragment in the background when this share of the store's file stays free; 0 is off.";

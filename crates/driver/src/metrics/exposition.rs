@@ -48,9 +48,10 @@ fn refresh_gauges(ports: &Exposition) {
     gauges.is_leader.set(i64::from(progress.leader() == ports.member()));
     gauges.committed.set(progress.committed().0 as i64);
     gauges.applied.set(progress.applied().0 as i64);
-    gauges.db_size.set(in_use as i64);
+    gauges.db_size.set(progress.db_counted() as i64);
     gauges.db_file.set(allocated as i64);
-    gauges.db_in_use.set(in_use as i64);
+    gauges.db_in_use.set(progress.db_counted() as i64);
+    gauges.db_file_in_use.set(in_use as i64);
     gauges.quota.set(ports.limits().quota_bytes);
     gauges.keys.set(store.stats().keys as i64);
     gauges.revision.set(store.revision());

@@ -11,6 +11,7 @@ pub(super) struct Gauges {
     pub(super) committed: IntGauge,
     pub(super) applied: IntGauge,
     pub(super) db_size: IntGauge,
+    pub(super) db_file_in_use: IntGauge,
     pub(super) db_file: IntGauge,
     pub(super) db_in_use: IntGauge,
     pub(super) quota: IntGauge,
@@ -46,6 +47,11 @@ impl Gauges {
                 "etcd_mvcc_db_total_size_in_bytes",
                 "Bytes of the store that count against the quota.",
             ),
+            db_file_in_use: gauge(
+                r,
+                "oxetcd_store_file_in_use_bytes",
+                "Bytes of the pages in use in the store's file, after compression.",
+            ),
             db_file: gauge(
                 r,
                 "oxetcd_store_file_size_bytes",
@@ -54,7 +60,7 @@ impl Gauges {
             db_in_use: gauge(
                 r,
                 "etcd_mvcc_db_total_size_in_use_in_bytes",
-                "Bytes of the store's file that hold data.",
+                "Bytes of the store that hold data, as if nothing were compressed.",
             ),
             quota: gauge(r, "etcd_server_quota_backend_bytes", "The quota of the store."),
             keys: gauge(r, "etcd_debugging_mvcc_keys_total", "Live keys."),

@@ -72,7 +72,7 @@ pub async fn run(handle: Handle, automatic: Automatic) {
     }
     while !handle.progress().stopping() {
         let (allocated, in_use) = handle.progress().db_size();
-        let size = Size { allocated, in_use, room: handle.progress().db_room() };
+        let size = Size { allocated, in_use, ..Size::default() };
         let is_requested = !handle.room().requests.lock().is_empty();
         let spare = |usual| if keeper::trouble(&handle).is_some() { COMMIT_BYTES } else { usual };
         if is_requested {

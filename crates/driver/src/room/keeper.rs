@@ -32,6 +32,7 @@ fn space(handle: &StoreHandle) -> Space {
         quota: handle.limits().quota,
         allocated,
         in_use,
+        counted: handle.progress().db_counted(),
         room: handle.progress().db_room(),
         log_room: handle.room().log_room(),
         waiting: (handle.window().pending_bytes() + handle.progress().unsynced()) as u64,

@@ -142,7 +142,7 @@ impl Around for Rest<'_> {
         // What it is asked for is whether to read: a put does not.
         let has_waiter =
             self.name == "Put" || self.handle.proposer().waiters().waits(apply::request_id(entry));
-        let (_, size_in_use) = self.handle.progress().db_size();
+        let size_in_use = self.handle.progress().db_counted();
         let BatchTime { now_ms, unix_ns, .. } = self.time;
         Context { now_ms, has_waiter, size_in_use, unix_ns }
     }

@@ -80,7 +80,9 @@ fn open_store(snap_dir: &Path, settings: &Settings) -> Result<Arc<dyn Backend>> 
     let mut progress = |done: u64, total: u64| {
         tracing::info!(path = %db.display(), done, total, "reading the database of etcd");
     };
-    let mut adopt = || engine::adopt(snap_dir, LmdbOptions::default(), &mut progress);
+    let options =
+        LmdbOptions { compress: settings.config.store_compression(), ..LmdbOptions::default() };
+    let mut adopt = || engine::adopt(snap_dir, options, &mut progress);
     let adopted = match adopt() {
         // Each restart during a downgrade exports and adopts, and `db` is newer than both copies.
         Err(storage::Error::Full(_)) if snap_dir.join(export::EXPORTED_NAME).exists() => {
@@ -104,7 +106,7 @@ fn open_store(snap_dir: &Path, settings: &Settings) -> Result<Arc<dyn Backend>> 
             "the database of etcd is now the store; the file is kept and may be removed"
         );
     }
-    let backend = LmdbBackend::open(&snap_dir.join(engine::STORE_NAME), LmdbOptions::default());
+    let backend = LmdbBackend::open(&snap_dir.join(engine::STORE_NAME), options);
     let backend = backend.context("failed to open the store")?;
     if let Some(quota) = settings.limits.quota.bytes()
         && backend.map_bytes() < quota

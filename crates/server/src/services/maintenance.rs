@@ -186,7 +186,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 pub(super) fn status(handle: &StoreHandle) -> StatusResponse {
-    let (_, in_use) = handle.progress().db_size();
+    let in_use = handle.progress().db_counted();
     let leader = handle.progress().leader();
     let mut errors = Vec::new();
     if leader == MemberId(0) {

@@ -43,7 +43,7 @@ impl Store {
         match self {
             Store::Memory(backend) => Ok(Arc::new(backend.clone())),
             Store::Engine(dir) => {
-                let options = LmdbOptions { map_size: MAP_BYTES, max_readers: 64 };
+                let options = LmdbOptions { map_size: MAP_BYTES, max_readers: 64, compress: true };
                 let opened = LmdbBackend::open(dir.path(), options);
                 Ok(Arc::new(opened.map_err(|error| error.to_string())?))
             }

@@ -68,7 +68,7 @@ impl Current {
     /// See [`Backend::commit`].
     pub(super) fn commit(&self, ops: &[Op]) -> Result<(), Error> {
         let _turn = self.turn()?;
-        let committed = self.file().commit(ops);
+        let committed = self.file().store(ops);
         // After the commit: the step that takes these rows must see them changed.
         let mut changes = self.changes.lock();
         if let Changes::Noted { rows, bytes } = &mut *changes {
@@ -76,11 +76,12 @@ impl Current {
             let puts = ops.iter().filter(|op| matches!(op, Op::Put { .. }));
             // An eighth more covers checksums and the keys of pieces.
             *bytes += puts.map(|op| op.bytes() * 9 / 8 + ROW_BYTES).sum::<usize>();
+            *bytes -= committed.as_ref().unwrap_or(&0);
             if rows.len() > CHANGED_ROWS_MAX {
                 *changes = Changes::TooMany;
             }
         }
-        committed
+        committed.map(drop)
     }
 
     /// See [`Backend::replace`].

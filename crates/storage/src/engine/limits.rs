@@ -29,6 +29,12 @@ pub(super) const DATABASES_MAX: u32 = 2 * (Bucket::ALL.len() as u32 + 2) + 1;
 /// LMDB searches its list of free pages: up to here five, which it finds at once.
 pub(super) const WHOLE_BYTES_MAX: usize = 16 << 10;
 
+/// A shorter value is not compressed: its key and its row of `revision` take as much as could be saved.
+pub(super) const COMPRESSED_BYTES_MIN: usize = 384;
+
+/// A value is stored compressed if it then takes at most this share of its room: every read pays for it.
+pub(super) const COMPRESSED_PERCENT_MAX: u64 = 75;
+
 /// The most that a step of a defragmentation copies beyond its own share, to keep up with commits: one
 /// transaction, which is held in memory and synced at once.
 pub(super) const CATCH_UP_BYTES_MAX: usize = 8 << 20;

@@ -11,6 +11,15 @@ use crate::Bucket;
 /// Length of the checksum.
 const SEAL_BYTES: usize = 4;
 
+/// The form of a stored value. Its number is added to the checksum by exclusive or, so a row says its
+/// form without a further byte, and rows of format 2 are plain ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u32)]
+pub(super) enum Encoding {
+    Plain = 0,
+    Compressed = 0x6c7a_3401,
+}
+
 /// For each generation, the key of its last row without a checksum.
 pub(super) const PLAIN_KEYS: [&[u8]; 2] = [b"plain", b"plain'"];
 
@@ -28,17 +37,41 @@ impl Seals {
         crc32c::crc32c_append(key, value)
     }
 
-    /// Puts a value and its checksum into `out`.
+    /// Puts a plain value and its checksum into `out`.
     pub(super) fn seal(&self, bucket: Bucket, key: &[u8], value: &[u8], out: &mut Vec<u8>) {
-        out.clear();
-        out.extend_from_slice(value);
-        out.extend_from_slice(&self.checksum(bucket, key, value).to_le_bytes());
+        self.seal_encoded(bucket, key, (value, Encoding::Plain), out);
     }
 
-    /// The value of a sealed row; `None` when the row is not what was written.
+    /// Puts a value of any form and its checksum into `out`.
+    pub(super) fn seal_encoded(
+        &self,
+        bucket: Bucket,
+        key: &[u8],
+        (value, encoding): (&[u8], Encoding),
+        out: &mut Vec<u8>,
+    ) {
+        out.clear();
+        out.extend_from_slice(value);
+        out.extend_from_slice(&(self.checksum(bucket, key, value) ^ encoding as u32).to_le_bytes());
+    }
+
+    /// The plain value of a sealed row; `None` when the row is not what was written.
     pub(super) fn open<'v>(&self, bucket: Bucket, key: &[u8], row: &'v [u8]) -> Option<&'v [u8]> {
+        let (value, encoding) = self.open_encoded(bucket, key, row)?;
+        (encoding == Encoding::Plain).then_some(value)
+    }
+
+    /// The value of a sealed row with its form; `None` when the row is not what was written.
+    pub(super) fn open_encoded<'v>(
+        &self,
+        bucket: Bucket,
+        key: &[u8],
+        row: &'v [u8],
+    ) -> Option<(&'v [u8], Encoding)> {
         let (value, seal) = row.split_last_chunk::<SEAL_BYTES>()?;
-        (u32::from_le_bytes(*seal) == self.checksum(bucket, key, value)).then_some(value)
+        let added = u32::from_le_bytes(*seal) ^ self.checksum(bucket, key, value);
+        let mut encodings = [Encoding::Plain, Encoding::Compressed].into_iter();
+        Some((value, encodings.find(|encoding| *encoding as u32 == added)?))
     }
 }
 

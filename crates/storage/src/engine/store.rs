@@ -1,5 +1,6 @@
 //! An open file of the store, and the views of it. Only the modules below see the file's fields.
 
+mod compressed;
 mod fetch;
 pub(super) mod file;
 pub(super) mod format;
@@ -26,6 +27,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use super::{
     error::engine,
+    lz4::Compressor,
     seal::{Seals, UnsealedUpTo},
 };
 use crate::{Bucket, Error, damage::DamageLog};
@@ -58,6 +60,8 @@ pub(super) struct DataFile {
     /// What is kept in memory; `None` for nothing.
     locked: Mutex<Option<Locked>>,
     seals: Seals,
+    /// `None` when new values are stored as they are.
+    compressor: Option<Box<Mutex<Compressor>>>,
     damage: Arc<DamageLog>,
     /// The name that it has as the store.
     data_file: PathBuf,

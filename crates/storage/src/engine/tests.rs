@@ -8,7 +8,7 @@ use super::*;
 use crate::{Backend, Bucket, Error, KEY_BYTES_MAX, Op, ReadTx, hash_all, mem::MemBackend};
 
 pub(super) fn options() -> LmdbOptions {
-    LmdbOptions { map_size: 1 << 20, max_readers: 16 }
+    LmdbOptions { map_size: 1 << 20, max_readers: 16, compress: false }
 }
 
 pub(super) fn put(bucket: Bucket, key: &[u8], value: &[u8]) -> Op {
@@ -205,7 +205,7 @@ fn numbered(count: u64, bytes: usize) -> impl Iterator<Item = Result<Op, Error>>
 fn a_replacement_is_seen_as_a_whole_or_not_at_all() {
     let dir = tempfile::tempdir().unwrap();
     // The map cannot grow while a view is open.
-    let options = LmdbOptions { map_size: 256 << 20, max_readers: 16 };
+    let options = LmdbOptions { map_size: 256 << 20, max_readers: 16, compress: false };
     let lmdb = LmdbBackend::open(dir.path(), options).unwrap();
     let backends: [&dyn Backend; 2] = [&lmdb, &MemBackend::new()];
     for backend in backends {

@@ -12,7 +12,7 @@ use crate::{
         LmdbOptions, compact,
         store::{
             DataFile,
-            format::{FORMAT_KEY, FORMAT_WITH_PIECES},
+            format::{FORMAT_COMPRESSED, FORMAT_KEY},
         },
     },
     hash_all,
@@ -21,7 +21,8 @@ use crate::{
 };
 
 fn open(dir: &Path) -> DataFile {
-    DataFile::open(dir, LmdbOptions { map_size: 1 << 20, max_readers: 16 }).unwrap()
+    DataFile::open(dir, LmdbOptions { map_size: 1 << 20, max_readers: 16, compress: false })
+        .unwrap()
 }
 
 fn put(bucket: Bucket, key: &[u8], value: &[u8]) -> Op {
@@ -200,10 +201,10 @@ fn a_store_of_a_later_format_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let backend = open(dir.path());
     let mut txn = backend.env().write_txn().unwrap();
-    backend.state().put(&mut txn, FORMAT_KEY, &[FORMAT_WITH_PIECES + 1]).unwrap();
+    backend.state().put(&mut txn, FORMAT_KEY, &[FORMAT_COMPRESSED + 1]).unwrap();
     txn.commit().unwrap();
     drop(backend);
-    let options = LmdbOptions { map_size: 1 << 20, max_readers: 16 };
+    let options = LmdbOptions { map_size: 1 << 20, max_readers: 16, compress: false };
     let error = DataFile::open(dir.path(), options).err().unwrap().to_string();
     assert!(error.contains("format"), "{error}");
 }

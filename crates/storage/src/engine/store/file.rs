@@ -17,10 +17,10 @@ use parking_lot::{Mutex, RwLock};
 use super::{DataFile, LmdbRead, format, long, pieces, replace, space};
 use crate::{
     Backend, Bucket, Damage, Error, Op, ReadTx, Size,
-    backend::check_key,
     engine::{
         error::{engine, io},
         limits::{DATABASES_MAX, MAP_BYTES, MAP_STEP_BYTES, READERS_MAX},
+        lz4::Compressor,
         seal::{Seals, UnsealedUpTo},
     },
 };
@@ -40,11 +40,13 @@ pub struct LmdbOptions {
     pub map_size: usize,
     /// How many views may be open at once; one more waits.
     pub max_readers: u32,
+    /// Whether new values are compressed where that saves pages. Compressed ones are read in any case.
+    pub compress: bool,
 }
 
 impl Default for LmdbOptions {
     fn default() -> LmdbOptions {
-        LmdbOptions { map_size: MAP_BYTES, max_readers: READERS_MAX }
+        LmdbOptions { map_size: MAP_BYTES, max_readers: READERS_MAX, compress: true }
     }
 }
 
@@ -53,7 +55,7 @@ impl DataFile {
     pub(in crate::engine) fn open(dir: &Path, options: LmdbOptions) -> Result<DataFile, Error> {
         let path = dir.join(DATA_NAME);
         let used = fs::metadata(&path).map_or(0, |file| file.len() as usize);
-        let file = DataFile::of(open_env(dir, EnvFlags::empty(), options, used)?, &path)?;
+        let file = DataFile::of(open_env(dir, EnvFlags::empty(), options, used)?, &path, options)?;
         // A process that was killed may have left a commit that is in the page cache alone.
         file.env.force_sync().map_err(engine)?;
         sync_directories(dir)?;
@@ -68,7 +70,8 @@ impl DataFile {
         path: &Path,
         options: LmdbOptions,
     ) -> Result<DataFile, Error> {
-        let mut file = DataFile::of(open_env(path, EnvFlags::NO_SUB_DIR, options, 0)?, path)?;
+        let mut file =
+            DataFile::of(open_env(path, EnvFlags::NO_SUB_DIR, options, 0)?, path, options)?;
         let own = self.data.metadata().map_err(io("stat", &self.data_file))?;
         // Some file systems have one mode for all files, and refuse.
         let _as_it_was_made = file.data.set_permissions(own.permissions());
@@ -86,7 +89,7 @@ impl DataFile {
         Ok(file)
     }
 
-    fn of(env: Env<WithoutTls>, path: &Path) -> Result<DataFile, Error> {
+    fn of(env: Env<WithoutTls>, path: &Path, options: LmdbOptions) -> Result<DataFile, Error> {
         let mut txn = env.write_txn().map_err(engine)?;
         let state = env.create_database(&mut txn, Some(STATE)).map_err(engine)?;
         let mut generations = [Vec::new(), Vec::new()];
@@ -114,6 +117,7 @@ impl DataFile {
             freed_until: AtomicU64::new(0),
             locked: Mutex::new(None),
             seals: Seals::new(),
+            compressor: options.compress.then(|| Box::new(Mutex::new(Compressor::new()))),
             damage: Arc::default(),
             data_file: path.to_owned(),
             data,
@@ -161,16 +165,7 @@ impl Backend for DataFile {
     }
 
     fn commit(&self, ops: &[Op]) -> Result<(), Error> {
-        ops.iter().try_for_each(check_key)?;
-        // Bucket by bucket, so that what is read together lies together: pages are taken from the file
-        // in the order in which they are filled. Within a bucket the order stays.
-        let mut ordered: Vec<&Op> = ops.iter().collect();
-        ordered.sort_by_key(|op| op.bucket() as usize);
-        let _one_writer = self.writer.lock();
-        self.write(|txn| {
-            let active = self.active(txn)?;
-            self.apply(txn, active, ordered.iter().copied())
-        })
+        self.store(ops).map(drop)
     }
 
     fn replace(&self, ops: &mut dyn Iterator<Item = Result<Op, Error>>) -> Result<(), Error> {
@@ -188,7 +183,8 @@ impl Backend for DataFile {
         let page_bytes = u64::from(main.page_size);
         // Two meta pages and the tree of databases; then what the databases have.
         let mut pages = 2 + main.branch_pages + main.leaf_pages + main.overflow_pages;
-        for bucket in self.databases(self.active(&txn).map_err(engine)?) {
+        let active = self.active(&txn).map_err(engine)?;
+        for bucket in self.databases(active) {
             let stat = bucket.stat(&txn).map_err(engine)?;
             let all = stat.branch_pages + stat.leaf_pages + stat.overflow_pages;
             // A bucket that fits into one page counts as nothing: in etcd's file it has none of its own.
@@ -197,7 +193,8 @@ impl Backend for DataFile {
         let file = self.data.metadata().map_err(io("stat", &self.data_file))?;
         let in_use = pages as u64 * page_bytes;
         let allocated = file.len().max(in_use);
-        Ok(Size { allocated, in_use, room: self.room(allocated) })
+        let saved = self.saved(&txn, active).map_err(engine)?;
+        Ok(Size { allocated, in_use, saved, room: self.room(allocated) })
     }
 }
 

@@ -3,8 +3,8 @@
 //! Format 1 had no checksums. The first open by a release that knows format 2 seals the small buckets,
 //! and notes the last revision that the two buckets by revision hold: rows up to that one stay without a
 //! checksum until they are compacted or the store is replaced. Revisions only grow, so the note alone
-//! says which rows are which. Format 3 is format 2 with values in pieces; a store without them stays one
-//! of format 2.
+//! says which rows are which. Format 3 adds values in pieces and format 4 compressed ones. A store gets
+//! these numbers with its first such value.
 
 use heed::{Database, PutFlags, RwTxn, types::Bytes};
 
@@ -17,20 +17,23 @@ use crate::{
     },
 };
 
-/// What this release writes.
+/// The format of a new store.
 pub(super) const FORMAT: u8 = 2;
 /// The format of a store that has, or had, values in pieces.
 pub(in crate::engine) const FORMAT_WITH_PIECES: u8 = 3;
+/// The format of a store that has, or had, compressed values.
+pub(in crate::engine) const FORMAT_COMPRESSED: u8 = 4;
 /// The key of the format among the engine's records.
 pub(in crate::engine) const FORMAT_KEY: &[u8] = b"format";
 
-/// Notes that there are values in pieces: releases that do not know them must not open the store.
-pub(super) fn note_pieces(
+/// Raises the format, unless it is higher: releases that do not know it must not open the store.
+pub(super) fn raise(
     state: Database<Bytes, Bytes>,
     txn: &mut RwTxn<'_>,
+    format: u8,
 ) -> Result<(), heed::Error> {
-    if state.get(txn, FORMAT_KEY)? != Some(&[FORMAT_WITH_PIECES]) {
-        state.put(txn, FORMAT_KEY, &[FORMAT_WITH_PIECES])?;
+    if state.get(txn, FORMAT_KEY)? < Some(&[format]) {
+        state.put(txn, FORMAT_KEY, &[format])?;
     }
     Ok(())
 }
@@ -42,11 +45,11 @@ pub(super) fn upgrade(backend: &DataFile) -> Result<(), Error> {
         backend.state.get(&txn, FORMAT_KEY).map_err(engine)?.map(<[u8]>::to_vec)
     };
     match format.as_deref() {
-        Some([FORMAT | FORMAT_WITH_PIECES]) => return Ok(()),
+        Some([FORMAT..=FORMAT_COMPRESSED]) => return Ok(()),
         None => {}
         Some(other) => {
             let text = format!(
-                "the store has format {other:?}; this release knows format {FORMAT_WITH_PIECES} and \
+                "the store has format {other:?}; this release knows format {FORMAT_COMPRESSED} and \
                  older ones: start the one that wrote it again, or replace the member by an empty one"
             );
             return Err(Error::Engine(text));

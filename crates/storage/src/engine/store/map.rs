@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn the_map_is_found_wherever_the_engine_puts_it() {
         let dir = tempfile::tempdir().unwrap();
-        let options = LmdbOptions { map_size: 1 << 20, ..LmdbOptions::default() };
+        let options = LmdbOptions { map_size: 1 << 20, compress: false, ..LmdbOptions::default() };
         let backend = DataFile::open(dir.path(), options).unwrap();
         assert_eq!(backend.map_start(), Some(listed(&backend)));
         // More than fits: the map grows, and the list of databases is on another page.

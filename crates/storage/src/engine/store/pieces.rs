@@ -18,7 +18,8 @@ use crate::{
     Bucket, Error,
     engine::{
         limits::WHOLE_BYTES_MAX,
-        seal::{Seals, UnsealedUpTo},
+        lz4,
+        seal::{Encoding, Seals},
     },
 };
 
@@ -26,7 +27,7 @@ use crate::{
 pub(super) const NAMES: [&str; 2] = ["pieces", "pieces'"];
 /// What LMDB itself puts in front of a value on pages of its own.
 const PAGE_HEADER_BYTES: usize = 16;
-/// Length of a head: of the value (8), its checksum (4), that of the head (4).
+/// Length of a head: the three numbers of [`Head`] and its own checksum.
 const HEAD_BYTES: usize = 16;
 /// Length of what a piece's key has beside the key of the row.
 const PLACE_BYTES: usize = 5;
@@ -44,14 +45,32 @@ pub(super) fn is_large(key: &[u8], value: &[u8]) -> bool {
 /// What the row of a value in pieces says of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
-    bytes: u64,
+    /// Of all pieces. No request can carry 4 GiB.
+    bytes: u32,
+    /// Of the value, if the pieces are its compressed form; else 0.
+    uncompressed: u32,
     checksum: u32,
 }
 
 impl Head {
-    /// The head of a value.
-    pub(in crate::engine) fn of(seals: &Seals, bucket: Bucket, key: &[u8], value: &[u8]) -> Head {
-        Head { bytes: value.len() as u64, checksum: seals.checksum(bucket, key, value) }
+    /// The head of a value as it is stored.
+    pub(super) fn of(
+        seals: &Seals,
+        bucket: Bucket,
+        key: &[u8],
+        (value, encoding): (&[u8], Encoding),
+    ) -> Head {
+        let uncompressed = lz4::length(value).filter(|_| encoding == Encoding::Compressed);
+        Head {
+            bytes: value.len() as u32,
+            uncompressed: uncompressed.unwrap_or(0) as u32,
+            checksum: seals.checksum(bucket, key, value),
+        }
+    }
+
+    /// The lengths of a compressed value: its own, and that of its pieces.
+    pub(super) fn compression(self) -> Option<(usize, usize)> {
+        (self.uncompressed > 0).then_some((self.uncompressed as usize, self.bytes as usize))
     }
 
     /// The row.
@@ -62,7 +81,8 @@ impl Head {
         key: &[u8],
     ) -> [u8; HEAD_BYTES] {
         let mut row = [0; HEAD_BYTES];
-        row[..8].copy_from_slice(&self.bytes.to_le_bytes());
+        row[..4].copy_from_slice(&self.bytes.to_le_bytes());
+        row[4..8].copy_from_slice(&self.uncompressed.to_le_bytes());
         row[8..12].copy_from_slice(&self.checksum.to_le_bytes());
         let own = !seals.checksum(bucket, key, &row[..12]);
         row[12..].copy_from_slice(&own.to_le_bytes());
@@ -77,10 +97,9 @@ impl Head {
         row: &[u8],
     ) -> Option<Head> {
         let row: &[u8; HEAD_BYTES] = row.try_into().ok()?;
-        let (bytes, rest) = row.split_first_chunk::<8>()?;
-        let (checksum, _) = rest.split_first_chunk::<4>()?;
-        let head =
-            Head { bytes: u64::from_le_bytes(*bytes), checksum: u32::from_le_bytes(*checksum) };
+        let [bytes, uncompressed, checksum] =
+            [0, 1, 2].map(|at| u32::from_le_bytes(row.as_chunks().0[at]));
+        let head = Head { bytes, uncompressed, checksum };
         (head.seal(seals, bucket, key) == *row).then_some(head)
     }
 }
@@ -122,7 +141,7 @@ impl DataFile {
         to: usize,
         (bucket, key, value): (Bucket, &[u8], &[u8]),
     ) -> Result<(), heed::Error> {
-        format::note_pieces(self.state, txn)?;
+        format::raise(self.state, txn, format::FORMAT_WITH_PIECES)?;
         for (number, piece) in (0..).zip(value.chunks(self.piece_bytes)) {
             let place = place(bucket, key, number);
             if !append(self.pieces[to], txn, &place, piece)? {
@@ -132,23 +151,15 @@ impl DataFile {
         Ok(())
     }
 
-    /// Removes the pieces of a row that is about to go, if it has any.
+    /// Removes the pieces of a row.
     pub(super) fn delete_pieces(
         &self,
         txn: &mut RwTxn<'_>,
         to: usize,
-        plain: &UnsealedUpTo,
         (bucket, key): (Bucket, &[u8]),
     ) -> Result<(), heed::Error> {
-        if self.pieces[to].is_empty(txn)? || plain.has(bucket, key) {
-            return Ok(());
-        }
-        let Some(row) = self.generations[to][bucket as usize].get(txn, key)? else { return Ok(()) };
-        if Head::open(&self.seals, bucket, key, row).is_some() {
-            let (first, last) = (place(bucket, key, 0), place(bucket, key, u32::MAX));
-            self.pieces[to].delete_range(txn, &between(&first, &last))?;
-        }
-        Ok(())
+        let (first, last) = (place(bucket, key, 0), place(bucket, key, u32::MAX));
+        self.pieces[to].delete_range(txn, &between(&first, &last)).map(drop)
     }
 }
 
@@ -164,12 +175,13 @@ impl LmdbRead<'_> {
             return Ok(Cow::Borrowed(row));
         }
         let seals = &self.backend.seals;
-        if let Some(value) = seals.open(bucket, key, row) {
-            return Ok(Cow::Borrowed(value));
-        }
-        let value = match Head::open(seals, bucket, key, row) {
-            Some(head) => self.assemble(bucket, key, head)?,
-            None => None,
+        let value = match seals.open_encoded(bucket, key, row) {
+            Some((value, Encoding::Plain)) => return Ok(Cow::Borrowed(value)),
+            Some((value, Encoding::Compressed)) => lz4::decompress(value),
+            None => match Head::open(seals, bucket, key, row) {
+                Some(head) => self.assemble(bucket, key, head)?,
+                None => None,
+            },
         };
         value.map(Cow::Owned).ok_or_else(|| self.backend.damage.add(bucket, key))
     }
@@ -177,7 +189,7 @@ impl LmdbRead<'_> {
     /// The value of a head; `None` when its pieces are not what was written.
     fn assemble(&self, bucket: Bucket, key: &[u8], head: Head) -> Result<Option<Vec<u8>>, Error> {
         let failed = |error| self.backend.read_error(bucket, key, error);
-        let Ok(bytes) = usize::try_from(head.bytes) else { return Ok(None) };
+        let bytes = head.bytes as usize;
         let mut value = Vec::with_capacity(bytes);
         let (first, last) = (place(bucket, key, 0), place(bucket, key, u32::MAX));
         let txn: &RoTxn<'_, WithoutTls> = &self.txn;
@@ -189,7 +201,10 @@ impl LmdbRead<'_> {
             value.extend_from_slice(piece);
         }
         let is_right = self.backend.seals.checksum(bucket, key, &value) == head.checksum;
-        Ok((value.len() == bytes && is_right).then_some(value))
+        if value.len() != bytes || !is_right {
+            return Ok(None);
+        }
+        Ok(if head.compression().is_some() { lz4::decompress(&value) } else { Some(value) })
     }
 }
 

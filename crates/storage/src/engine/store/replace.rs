@@ -5,6 +5,8 @@
 //! engine's own limit. A crash before the last one leaves a generation that the next start
 //! empties.
 
+use heed::RwTxn;
+
 use crate::{
     Error, Op,
     backend::check_key,
@@ -34,8 +36,7 @@ pub(in crate::engine) fn replace(
     }
     backend.write(|txn| {
         backend.state.put(txn, ACTIVE, &[spare as u8])?;
-        UnsealedUpTo::forget(backend.state, txn, 1 - spare)?;
-        backend.databases(1 - spare).try_for_each(|bucket| bucket.clear(txn))
+        backend.empty(txn, 1 - spare)
     })?;
     backend.damage.forget();
     Ok(())
@@ -65,10 +66,13 @@ impl DataFile {
     }
 
     fn clear(&self, generation: usize) -> Result<(), Error> {
-        self.write(|txn| {
-            UnsealedUpTo::forget(self.state, txn, generation)?;
-            self.databases(generation).try_for_each(|bucket| bucket.clear(txn))
-        })
+        self.write(|txn| self.empty(txn, generation))
+    }
+
+    fn empty(&self, txn: &mut RwTxn<'_>, generation: usize) -> Result<(), heed::Error> {
+        UnsealedUpTo::forget(self.state, txn, generation)?;
+        self.set_saved(txn, generation, 0)?;
+        self.databases(generation).try_for_each(|bucket| bucket.clear(txn))
     }
 
     fn fill(
@@ -89,7 +93,7 @@ impl DataFile {
                 None => ended = true,
             }
             if ended || bytes >= BATCH_BYTES || batch.len() >= BATCH_OPS {
-                self.write(|txn| self.apply(txn, generation, &batch))?;
+                self.write(|txn| self.apply(txn, generation, &batch).map(drop))?;
                 batch.clear();
                 bytes = 0;
             }

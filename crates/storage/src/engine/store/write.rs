@@ -3,10 +3,14 @@
 use heed::{MdbError, RwTxn};
 
 use super::{
-    DataFile, long,
+    DataFile, format, long,
     pieces::{self, Head, append},
 };
-use crate::{Error, Op, engine::seal::UnsealedUpTo};
+use crate::{
+    Bucket, Error, Op,
+    backend::check_key,
+    engine::seal::{Encoding, UnsealedUpTo},
+};
 
 impl DataFile {
     /// One write transaction, again in a larger map as long as that is full. The caller holds
@@ -33,48 +37,102 @@ impl DataFile {
         }
     }
 
-    /// Applies changes to a generation.
+    /// Commits changes. Returns the bytes by which compression has shortened their values.
+    pub(in crate::engine) fn store(&self, ops: &[Op]) -> Result<usize, Error> {
+        ops.iter().try_for_each(check_key)?;
+        // Bucket by bucket, so that what is read together lies together: pages are taken from the file
+        // in the order in which they are filled. Within a bucket the order stays.
+        let mut ordered: Vec<&Op> = ops.iter().collect();
+        ordered.sort_by_key(|op| op.bucket() as usize);
+        let _one_writer = self.writer.lock();
+        let mut shortened = 0;
+        self.write(|txn| {
+            let active = self.active(txn)?;
+            shortened = self.apply(txn, active, ordered.iter().copied())?;
+            Ok(())
+        })?;
+        Ok(shortened)
+    }
+
+    /// Applies changes to a generation. Returns the bytes by which compression has shortened their values.
     pub(super) fn apply<'o>(
         &self,
         txn: &mut RwTxn<'_>,
         to: usize,
         ops: impl IntoIterator<Item = &'o Op>,
-    ) -> Result<(), heed::Error> {
+    ) -> Result<usize, heed::Error> {
         let plain = UnsealedUpTo::read(self.state, txn, to)?;
-        let mut row = Vec::new();
+        let (mut row, mut compressed) = (Vec::new(), Vec::new());
+        let (mut saved, mut shortened) = (self.saved(txn, to)?, 0);
         for op in ops {
-            if long::is_long(op.key()) {
+            let (bucket, key) = (op.bucket(), &op.key()[..]);
+            if long::is_long(key) {
                 self.apply_long(txn, to, op)?;
                 continue;
             }
-            let database = self.generations[to][op.bucket() as usize];
-            let (bucket, key, value) = match op {
-                Op::Put { bucket, key, value } => (*bucket, key, value),
-                Op::Delete { bucket, key } => {
-                    self.delete_pieces(txn, to, &plain, (*bucket, key))?;
-                    database.delete(txn, key)?;
-                    continue;
-                }
-            };
+            let database = self.generations[to][bucket as usize];
             let is_plain = plain.has(bucket, key);
-            let in_pieces = !is_plain && pieces::is_large(key, value);
-            let head;
-            let row = if is_plain {
-                &value[..]
-            } else if in_pieces {
-                head = Head::of(&self.seals, bucket, key, value).seal(&self.seals, bucket, key);
-                &head[..]
-            } else {
-                self.seals.seal(bucket, key, value, &mut row);
-                &row[..]
+            let Op::Put { value, .. } = op else {
+                if !is_plain {
+                    self.retire(txn, to, (bucket, key), &mut saved)?;
+                }
+                database.delete(txn, key)?;
+                continue;
             };
-            if !bucket.is_append_only() || !append(database, txn, key, row)? {
-                self.delete_pieces(txn, to, &plain, (bucket, key))?;
-                database.put(txn, key, row)?;
+            if is_plain {
+                database.put(txn, key, value)?;
+                continue;
+            }
+            let mut stored = (&value[..], Encoding::Plain);
+            if self.compress(bucket, value, &mut compressed) {
+                stored = (&compressed, Encoding::Compressed);
+                saved += self.saving(value.len(), compressed.len());
+                shortened += value.len() - compressed.len();
+            }
+            let in_pieces = pieces::is_large(key, stored.0);
+            if in_pieces {
+                row.clear();
+                row.extend(Head::of(&self.seals, bucket, key, stored).seal(
+                    &self.seals,
+                    bucket,
+                    key,
+                ));
+            } else {
+                self.seals.seal_encoded(bucket, key, stored, &mut row);
+            }
+            if !bucket.is_append_only() || !append(database, txn, key, &row)? {
+                self.retire(txn, to, (bucket, key), &mut saved)?;
+                database.put(txn, key, &row)?;
             }
             if in_pieces {
-                self.put_pieces(txn, to, (bucket, key, value))?;
+                self.put_pieces(txn, to, (bucket, key, stored.0))?;
             }
+        }
+        if shortened > 0 {
+            format::raise(self.state, txn, format::FORMAT_COMPRESSED)?;
+        }
+        self.set_saved(txn, to, saved)?;
+        Ok(shortened)
+    }
+
+    /// Removes the pieces of a sealed row that is about to go, and its share of `saved`.
+    fn retire(
+        &self,
+        txn: &mut RwTxn<'_>,
+        to: usize,
+        (bucket, key): (Bucket, &[u8]),
+        saved: &mut u64,
+    ) -> Result<(), heed::Error> {
+        let may_count = bucket == Bucket::Key && *saved > 0;
+        if !may_count && self.pieces[to].is_empty(txn)? {
+            return Ok(());
+        }
+        let Some(row) = self.generations[to][bucket as usize].get(txn, key)? else { return Ok(()) };
+        if may_count {
+            *saved = saved.saturating_sub(self.saving_of_row(bucket, key, row).unwrap_or(0));
+        }
+        if Head::open(&self.seals, bucket, key, row).is_some() {
+            self.delete_pieces(txn, to, (bucket, key))?;
         }
         Ok(())
     }

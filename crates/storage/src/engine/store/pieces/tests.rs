@@ -11,7 +11,8 @@ use crate::{
 };
 
 fn open(dir: &Path) -> DataFile {
-    DataFile::open(dir, LmdbOptions { map_size: 64 << 20, max_readers: 16 }).unwrap()
+    DataFile::open(dir, LmdbOptions { map_size: 64 << 20, max_readers: 16, compress: false })
+        .unwrap()
 }
 
 fn revision(main: i64) -> Buf {
@@ -168,7 +169,7 @@ fn damage_in_a_piece_or_a_head_is_found() {
 fn no_row_is_both_whole_and_a_head() {
     let seals = Seals::new();
     let (key, value) = (revision(9), value(20_000, 0));
-    let head = Head::of(&seals, Bucket::Key, &key, &value);
+    let head = Head::of(&seals, Bucket::Key, &key, (&value, Encoding::Plain));
     let row = head.seal(&seals, Bucket::Key, &key);
     assert_eq!(Head::open(&seals, Bucket::Key, &key, &row), Some(head));
     assert_eq!(seals.open(Bucket::Key, &key, &row), None);

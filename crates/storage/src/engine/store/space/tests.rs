@@ -9,7 +9,7 @@ use super::*;
 use crate::{Backend, Bucket, Op, engine::LmdbOptions, schema::key::RevisionKey};
 
 fn open(dir: &Path, max_readers: u32) -> DataFile {
-    DataFile::open(dir, LmdbOptions { map_size: 64 << 20, max_readers }).unwrap()
+    DataFile::open(dir, LmdbOptions { map_size: 64 << 20, max_readers, compress: false }).unwrap()
 }
 
 fn put(main: i64, bytes: usize) -> Op {
@@ -97,7 +97,7 @@ fn one_view_too_many_waits() {
 #[test]
 fn a_view_in_the_way_of_the_map_is_told() {
     let dir = tempfile::tempdir().unwrap();
-    let options = LmdbOptions { map_size: 1 << 20, max_readers: 16 };
+    let options = LmdbOptions { map_size: 1 << 20, max_readers: 16, compress: false };
     let backend = DataFile::open(dir.path(), options).unwrap();
     let view = backend.read().unwrap();
     thread::scope(|scope| {
@@ -127,7 +127,7 @@ fn the_room_for_growth_is_that_of_the_disk() {
 #[ignore = "writes 700 MB"]
 fn a_commit_larger_than_the_engine_keeps_in_memory() {
     let dir = tempfile::tempdir().unwrap();
-    let options = LmdbOptions { map_size: 2 << 30, max_readers: 16 };
+    let options = LmdbOptions { map_size: 2 << 30, max_readers: 16, compress: false };
     let backend = DataFile::open(dir.path(), options).unwrap();
     backend.commit(&(1..=700).map(|n| put(n, 1_000_000)).collect::<Vec<_>>()).unwrap();
     let view = backend.read().unwrap();

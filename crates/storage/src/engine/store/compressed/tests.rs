@@ -1,0 +1,120 @@
+//! Compressed values beside the twin in memory, their count, the format, and damage.
+
+use std::path::Path;
+
+use api::ids::Revision;
+use bytes::Bytes;
+use sha2::{Digest as _, Sha256};
+
+use crate::{
+    Backend, Bucket, Defragmented, Op,
+    engine::{LmdbBackend, LmdbOptions, store::format::FORMAT_KEY},
+    hash_all,
+    image::Image,
+    mem::MemBackend,
+    schema::key::RevisionKey,
+};
+
+fn open(dir: &Path, compress: bool) -> LmdbBackend {
+    LmdbBackend::open(dir, LmdbOptions { map_size: 1 << 20, max_readers: 16, compress }).unwrap()
+}
+
+fn key(main: i64) -> Bytes {
+    RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes()
+}
+
+/// Puts a value that is noise for `percent` of its bytes.
+fn put(main: i64, bytes: usize, percent: usize) -> Op {
+    let noise = (0_u32..).flat_map(|n| Sha256::digest(n.to_le_bytes()));
+    let mut value: Vec<u8> = noise.take(bytes * percent / 100).collect();
+    value.resize(bytes, main as u8);
+    Op::Put { bucket: Bucket::Key, key: key(main), value: value.into() }
+}
+
+fn format(backend: &LmdbBackend) -> u8 {
+    let file = backend.file();
+    file.state.get(&file.env.read_txn().unwrap(), FORMAT_KEY).unwrap().unwrap()[0]
+}
+
+fn hash_and_image(backend: &dyn Backend) -> (u32, Vec<Bytes>) {
+    let (view, mut chunks) = (backend.read().unwrap(), Vec::new());
+    let mut keep = |chunk| {
+        chunks.push(chunk);
+        Ok(())
+    };
+    Image::plan(&*view).unwrap().write(&mut keep).unwrap();
+    (hash_all(&*view).unwrap(), chunks)
+}
+
+#[test]
+fn hashes_images_and_the_count_hold_through_every_kind_of_change() {
+    let (dir, twin) = (tempfile::tempdir().unwrap(), MemBackend::new());
+    let lengths = [0, 383, 384, 2100, 9000, 17_000, 90_000];
+    let mut kinds: Vec<_> = lengths.into_iter().flat_map(|n| [(n, 0), (n, 30), (n, 100)]).collect();
+    let mut counts = Vec::new();
+    for compress in [true, true, false, true] {
+        let store = open(dir.path(), compress);
+        assert!(hash_and_image(&store) == hash_and_image(&twin));
+        kinds.rotate_left(4);
+        let ops: Vec<_> = (1..).zip(&kinds).map(|(main, kind)| put(main, kind.0, kind.1)).collect();
+        store.commit(&ops).and_then(|()| twin.commit(&ops)).unwrap();
+        counts.push(store.size().unwrap().saved);
+        while store.defragment(50_000).unwrap() != Defragmented::Done {}
+        counts.push(store.size().unwrap().saved);
+        assert!(hash_and_image(&store) == hash_and_image(&twin));
+        store.replace(&mut ops.into_iter().map(Ok)).unwrap();
+        counts.push(store.size().unwrap().saved);
+    }
+    assert!(counts[0] > 150_000, "{counts:?}");
+    assert_eq!(counts, [1, 1, 0, 1].map(|on| [on * counts[0]; 3]).concat());
+    let store = open(dir.path(), false);
+    let delete = |main| Op::Delete { bucket: Bucket::Key, key: key(main) };
+    store.commit(&(1..30).map(delete).collect::<Vec<_>>()).unwrap();
+    let size = store.size().unwrap();
+    assert!(size.saved == 0 && size.in_use < 20_000, "{size:?}");
+}
+
+#[test]
+fn the_file_shrinks_and_the_quota_counts_as_before() {
+    for (bytes, percent) in [(1000, 0), (2100, 30), (4000, 35), (8100, 26), (100_000, 30)] {
+        let ops: Vec<_> = (1..=1_000_000 / bytes).map(|n| put(n as i64, bytes, percent)).collect();
+        let [plain, small] = [false, true].map(|compress| {
+            let dir = tempfile::tempdir().unwrap();
+            let store = open(dir.path(), compress);
+            store.commit(&ops).and_then(|()| store.size()).unwrap()
+        });
+        assert!(small.in_use < plain.in_use * 55 / 100, "{bytes}: {small:?} {plain:?}");
+        assert!(small.counted().abs_diff(plain.in_use) < plain.in_use / 25, "{bytes}: {small:?}");
+    }
+}
+
+#[test]
+fn the_format_rises_with_the_first_value_that_saves_pages() {
+    let dir = tempfile::tempdir().unwrap();
+    open(dir.path(), false).commit(&[put(1, 2000, 0)]).unwrap();
+    let store = open(dir.path(), true);
+    store.commit(&[put(2, 383, 0), put(3, 2000, 100), put(4, 3900, 60)]).unwrap();
+    assert_eq!(format(&store), 2);
+    store.commit(&[put(5, 2000, 0)]).unwrap();
+    store.commit(&[put(6, 50_000, 100)]).unwrap();
+    assert_eq!(format(&store), 4);
+}
+
+#[test]
+fn a_changed_byte_of_a_compressed_row_is_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), true);
+    store.commit(&[put(1, 1000, 1), put(2, 100_000, 30)]).unwrap();
+    let file = store.file();
+    let rows = file.buckets(0)[Bucket::Key as usize];
+    for key in [key(1), key(2)] {
+        let row = rows.get(&file.env.read_txn().unwrap(), &key).unwrap().unwrap().to_vec();
+        assert!(row.len() < 50);
+        for at in 0..row.len() {
+            let mut changed = row.clone();
+            changed[at] ^= 1;
+            file.write(|txn| rows.put(txn, &key, &changed)).unwrap();
+            assert!(store.read().unwrap().get(Bucket::Key, &key).unwrap_err().is_damage());
+        }
+    }
+}
