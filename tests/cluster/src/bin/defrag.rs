@@ -92,12 +92,27 @@ async fn run(
     let (stop, stopped) = watch::channel(false);
     let measured = tokio::spawn(measure::steady(connection.clone(), arguments.rate, 256, stopped));
     let began = Instant::now();
+    let watched = file.clone();
+    let swapped = tokio::spawn(async move {
+        while watched.metadata().is_ok_and(|found| found.len() >= before) {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        began.elapsed()
+    });
     connection.maintenance.defragment(pb::DefragmentRequest {}).await?;
     let (took, after) = (began.elapsed(), file.metadata()?.len());
     stop.send_replace(true);
     let during = measured.await?;
     println!("  defragmenting: {}", during.line());
-    println!("  the longest began at {:.1?}", during.longest(10));
+    if after < before {
+        let swapped = swapped.await?;
+        println!(
+            "  until the swap after {swapped:.1?}: {}",
+            during.between(Duration::ZERO, swapped).line()
+        );
+    }
+    let limit = quiet.quantile(0.99).mul_f64(GOAL);
+    println!("  puts above {limit:.1?}, by second: {:?}", during.slower_than(limit));
     ensure!(connection.hash_kv(revision).await?.hash == hash, "the keys have changed");
 
     let (p99, quiet_p99) = (during.quantile(0.99), quiet.quantile(0.99));
