@@ -25,8 +25,8 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::writes::pass_writes_on;
 use scanner::{LOOKAHEAD_MAX, Scanner};
+use tls::pass_writes_on;
 
 /// A byte stream whose HTTP/2 requests carry a valid `:authority`.
 pub(crate) struct AuthorityShim<S> {

@@ -17,7 +17,6 @@ mod http1;
 pub mod payload;
 mod preface;
 pub mod reply;
-mod writes;
 
 pub use self::h2::{call::Call, client::connect, exchange::has_room};
 pub use application::{Application, Next};

@@ -20,8 +20,10 @@ use crate::{
     notes::{CertificateNames, Notes, OneCertificate, noting},
     parts,
     policy::Policy,
+    read_ahead::ReadAhead,
     reload::{INTERVAL, Part, Reloading, Source},
     remote,
+    stream::UNSENT_BYTES_MAX,
     stream::{Socket, Stream},
     verifier::{Allowed, Checks, OfClients},
 };
@@ -195,14 +197,17 @@ impl Tls {
             Some(_) => return Err((Error::not_tls().into(), Some(socket))),
         }
         let config = self.config.current().await;
-        let accepting = TlsAcceptor::from(config.config.clone()).accept(socket);
+        let accepting = TlsAcceptor::from(config.config.clone())
+            .accept_with(ReadAhead::new(socket), |connection| {
+                connection.set_buffer_limit(Some(UNSENT_BYTES_MAX))
+            });
         let (accepted, mut notes) = noting(accepting.into_fallible()).await;
         let stream = match accepted {
             Ok(stream) => stream,
             Err((error, socket)) => {
                 let error = Error::of_handshake(error, &mut notes);
                 let Notes { server_name, names, .. } = notes;
-                return Err((Rejected { error, server_name, names }, Some(socket)));
+                return Err((Rejected { error, server_name, names }, Some(socket.into_socket())));
             }
         };
         let identity = identify(&stream, config.verifies_clients);
@@ -234,10 +239,10 @@ async fn linger(mut socket: Socket) {
 }
 
 fn identify(
-    stream: &tokio_rustls::server::TlsStream<Socket>,
+    stream: &tokio_rustls::server::TlsStream<ReadAhead<Socket>>,
     verified: bool,
 ) -> Result<PeerIdentity, Error> {
-    let (socket, connection) = stream.get_ref();
+    let (socket, connection) = (stream.get_ref().0.socket(), stream.get_ref().1);
     let leaf = connection.peer_certificates().and_then(|chain| chain.first());
     let certificate = match leaf.filter(|_| verified) {
         None => None,

@@ -28,6 +28,7 @@ use crate::{
     notes::noting,
     parts,
     policy::Policy,
+    read_ahead::ReadAhead,
     reload::{INTERVAL, Part, Reloading, Source},
     stream::{Socket, Stream},
     verifier::{Allowed, Checks, OfServers},
@@ -219,7 +220,7 @@ impl Inner {
             .map_err(|_| Error::Options(format!("tls: {name:?} is no name of a server")))?;
         let shake_hands = async {
             let config = config.current().await.config.clone();
-            let connecting = TlsConnector::from(config).connect(name, socket);
+            let connecting = TlsConnector::from(config).connect(name, ReadAhead::new(socket));
             let (connected, mut notes) = noting(connecting).await;
             connected.map_err(|error| Error::of_handshake(error, &mut notes))
         };

@@ -28,6 +28,7 @@ mod notes;
 mod p521;
 mod parts;
 mod policy;
+mod read_ahead;
 mod reload;
 mod remote;
 pub mod self_signed;
@@ -35,6 +36,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 mod verifier;
+mod writes;
 mod x509;
 
 pub use accept::{Acceptor, ServerOptions};
@@ -46,6 +48,7 @@ pub use lookup::look_up;
 pub use notes::CertificateNames;
 pub use parts::{check_key_pair, common_name};
 pub use policy::Policy;
+pub use read_ahead::ReadAhead;
 pub use stream::{Socket, Stream};
 pub use verifier::Allowed;
 

@@ -14,6 +14,12 @@ use tokio::{
 };
 use tokio_rustls::{client, server};
 
+use crate::read_ahead::ReadAhead;
+
+/// Encrypted bytes that may wait for the kernel: all that a server's connection sends at once. With the
+/// library's 64 KiB that takes three system calls, and wakes the client for each.
+pub(crate) const UNSENT_BYTES_MAX: usize = 160 << 10;
+
 /// The socket below a connection.
 #[derive(Debug)]
 pub enum Socket {
@@ -145,9 +151,9 @@ pub enum Stream {
     /// Without TLS.
     Plain(Socket),
     /// With TLS, accepted.
-    Accepted(Box<server::TlsStream<Socket>>),
+    Accepted(Box<server::TlsStream<ReadAhead<Socket>>>),
     /// With TLS, opened.
-    Opened(Box<client::TlsStream<Socket>>),
+    Opened(Box<client::TlsStream<ReadAhead<Socket>>>),
 }
 
 forward!(Stream: Plain | Accepted | Opened);
@@ -157,8 +163,8 @@ impl Stream {
     pub fn socket(&self) -> &Socket {
         match self {
             Stream::Plain(socket) => socket,
-            Stream::Accepted(stream) => stream.get_ref().0,
-            Stream::Opened(stream) => stream.get_ref().0,
+            Stream::Accepted(stream) => stream.get_ref().0.socket(),
+            Stream::Opened(stream) => stream.get_ref().0.socket(),
         }
     }
 

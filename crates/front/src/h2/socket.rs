@@ -42,6 +42,10 @@ const BUFFERED_MAX_BYTES: usize = 128 * 1024;
 const KEPT_BYTES: usize = 16 * 1024;
 /// The memory of a buffer that outgrows this: room for the limit and what one write may add to it.
 const ROOM_BYTES: usize = BUFFERED_MAX_BYTES + 32 * 1024;
+/// Unused bytes at the start of a large buffer. Large blocks all begin at a page, and frames and TLS
+/// records have heads of a few bytes. AMD's Zen 3 copies several times slower when the target lies just
+/// behind the source within their pages.
+const SKEW_BYTES: usize = 2048;
 /// Bytes before the first frame of a client.
 const PREFACE_BYTES: usize = 24;
 
@@ -149,9 +153,14 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
     /// step by step, it would be copied more than it is filled.
     fn add(&mut self, bytes: &[u8]) {
         let length = self.buffer.len() + bytes.len();
-        if length > KEPT_BYTES && length > self.buffer.capacity() && length <= ROOM_BYTES {
+        if length > KEPT_BYTES
+            && length > self.buffer.capacity()
+            && length <= ROOM_BYTES - SKEW_BYTES
+        {
             let spare = SPARE.take();
             let mut roomy = spare.unwrap_or_else(|| BytesMut::with_capacity(ROOM_BYTES));
+            roomy.resize(SKEW_BYTES, 0);
+            roomy.advance(SKEW_BYTES);
             roomy.extend_from_slice(&self.buffer);
             self.buffer = roomy;
         }

@@ -1,6 +1,7 @@
 //! Reads that are looked at on their way, above writes that are not.
 
 /// Passes writes on to the field that has the connection.
+#[macro_export]
 macro_rules! pass_writes_on {
     ($wrapper:ident.$stream:ident) => {
         impl<S: AsyncWrite + Unpin> AsyncWrite for $wrapper<S> {
@@ -37,5 +38,3 @@ macro_rules! pass_writes_on {
         }
     };
 }
-
-pub(crate) use pass_writes_on;
