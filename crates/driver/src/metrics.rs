@@ -10,6 +10,7 @@ mod network;
 mod oversight;
 mod process;
 pub mod request_name;
+pub mod sent;
 pub mod series;
 mod v2;
 

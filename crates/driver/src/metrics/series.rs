@@ -135,7 +135,7 @@ series! {
         progress: histogram "etcd_debugging_server_watch_send_loop_progress_duration_seconds"
             "Time to make ready a notification of progress." (DISK);
         events: histogram "etcd_debugging_server_watch_send_loop_watch_stream_duration_seconds"
-            "Time to make ready one response with events." (DISK);
+            "Time to hand one response with events to its connection." (DISK);
         event: histogram
             "etcd_debugging_server_watch_send_loop_watch_stream_duration_per_event_seconds"
             "The same, divided by the number of events." (DISK);
@@ -256,19 +256,6 @@ impl Leases {
     pub fn grant(&self, ttl: i64) {
         self.granted.inc();
         self.ttl.observe(ttl as f64);
-    }
-}
-
-impl Sends {
-    /// Counts a response with `events` events that took so long to make ready.
-    pub fn observe(&self, events: usize, took: Duration) {
-        let seconds = took.as_secs_f64();
-        if events == 0 {
-            self.progress.observe(seconds);
-            return;
-        }
-        self.events.observe(seconds);
-        self.event.observe(seconds / events as f64);
     }
 }
 

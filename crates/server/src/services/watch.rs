@@ -11,7 +11,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
     time::Instant,
 };
 
@@ -35,6 +35,7 @@ use driver::{
     auth::{Authenticator, Caller},
     failure::Failure,
     inbox::Inbox,
+    metrics::sent::SentEvents,
     observers::Observers,
     threads::{
         WatchCommand,
@@ -82,6 +83,7 @@ impl Watch for WatchService {
             items,
             ended: Some(ended),
             fragments: VecDeque::new(),
+            sent: SentEvents::new(self.observers().metrics()),
         }))
     }
 }
@@ -233,6 +235,7 @@ pub(crate) struct Responses {
     ended: Option<oneshot::Receiver<Status>>,
     /// The rest of a response that is sent in parts.
     fragments: VecDeque<WatchResponse>,
+    sent: SentEvents,
 }
 
 impl Responses {
@@ -244,17 +247,23 @@ impl Responses {
         response
     }
 
+    fn publish(&mut self) {
+        self.sent.publish(self.ports.observers().metrics());
+    }
+
     /// Turns a delivery into responses; the first is returned, the rest waits in `fragments`.
     fn unpack(&mut self, delivery: Delivery) -> WatchResponse {
         let fragmented = matches!(delivery, Delivery::Events { fragment: true, .. });
-        let began = Instant::now();
+        let metrics = self.ports.observers().metrics();
+        let _timed = match &delivery {
+            Delivery::Events { events, .. } => {
+                self.sent.add(events.len(), metrics);
+                None
+            }
+            Delivery::Progress { .. } => Some(metrics.sends.progress.start_timer()),
+            Delivery::Compacted { .. } => None,
+        };
         let whole = self.complete(response::response(delivery));
-        let (metrics, events) = (self.ports.observers().metrics(), whole.events.len());
-        metrics.watch_events.inc_by(events as u64);
-        metrics.events_taken.inc_by(events as u64);
-        if events > 0 || !whole.canceled {
-            metrics.sends.observe(events, began.elapsed());
-        }
         if !fragmented {
             return whole;
         }
@@ -279,7 +288,13 @@ impl Stream for Responses {
                 return Poll::Ready(Some(Err(status)));
             }
         }
-        let Some(item) = ready!(self.items.poll_recv(cx)) else { return Poll::Ready(None) };
+        let item = match self.items.poll_recv(cx) {
+            Poll::Ready(Some(item)) => item,
+            none => {
+                self.publish();
+                return none.map(|_| None);
+            }
+        };
         if self.outlet.taken(&item, self.items.len()) {
             self.ports.watch().push_always(WatchCommand::Room(self.stream));
         }
@@ -306,6 +321,7 @@ impl Stream for Responses {
 
 impl Drop for Responses {
     fn drop(&mut self) {
+        self.publish();
         // What nobody will take does not wait any more.
         self.items.close();
         while let Ok(item) = self.items.try_recv() {

@@ -1,0 +1,54 @@
+//! Counts the responses of a watch stream in batches: a clock and shared counters for each would take a
+//! tenth of its time.
+
+use std::time::Instant;
+
+use prometheus::local::LocalHistogram;
+
+use super::Metrics;
+
+/// Responses that may be missing from the metrics while their client takes no more.
+const BATCH_MAX: u32 = 64;
+
+/// The responses with events that one stream has taken and the metrics do not show yet.
+pub struct SentEvents {
+    began: Option<Instant>,
+    responses: u32,
+    events: u64,
+    per_response: LocalHistogram,
+    per_event: LocalHistogram,
+}
+
+impl SentEvents {
+    /// Begins with none.
+    pub fn new(metrics: &Metrics) -> SentEvents {
+        let (per_response, per_event) = (metrics.sends.events.local(), metrics.sends.event.local());
+        SentEvents { began: None, responses: 0, events: 0, per_response, per_event }
+    }
+
+    /// Adds a response that is about to be encoded.
+    pub fn add(&mut self, events: usize, metrics: &Metrics) {
+        if self.responses == BATCH_MAX {
+            self.publish(metrics);
+        }
+        self.began.get_or_insert_with(Instant::now);
+        self.responses += 1;
+        self.events += events as u64;
+    }
+
+    /// Ends the batch, before the stream waits. Its responses share its time equally, which includes
+    /// waits for the client, as in etcd.
+    pub fn publish(&mut self, metrics: &Metrics) {
+        let Some(began) = self.began.take() else { return };
+        let seconds = began.elapsed().as_secs_f64();
+        for _ in 0..self.responses {
+            self.per_response.observe(seconds / f64::from(self.responses));
+            self.per_event.observe(seconds / self.events.max(1) as f64);
+        }
+        self.per_response.flush();
+        self.per_event.flush();
+        metrics.watch_events.inc_by(self.events);
+        metrics.events_taken.inc_by(self.events);
+        (self.responses, self.events) = (0, 0);
+    }
+}
