@@ -24,7 +24,8 @@ pub struct RecentLimits {
 
 impl Default for RecentLimits {
     fn default() -> RecentLimits {
-        RecentLimits { bytes: 32 << 20, revisions: 20_000 }
+        // One commit of the largest size. With twice as much a busy member takes more memory than etcd.
+        RecentLimits { bytes: 16 << 20, revisions: 10_000 }
     }
 }
 
