@@ -127,21 +127,18 @@ impl Home {
 
     /// Has the kernel drop what it caches of the data folder's files.
     pub(crate) fn drop_cached(&self) -> Result<()> {
-        fn walk(dir: &Path) -> std::io::Result<()> {
-            for entry in fs::read_dir(dir)? {
-                let entry = entry?;
-                if entry.metadata()?.is_dir() {
-                    walk(&entry.path())?;
-                    continue;
-                }
-                let file = File::open(entry.path())?;
-                // What is not written back cannot be dropped.
-                file.sync_all()?;
-                rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
-            }
-            Ok(())
-        }
-        self.folders().try_for_each(|dir| walk(&dir)).context("drop cached files")
+        let forget = |file: File| {
+            // What is not written back cannot be dropped.
+            file.sync_all()?;
+            Ok(rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?)
+        };
+        self.folders().try_for_each(|dir| each_file(&dir, forget)).context("drop the page cache")
+    }
+
+    /// Reads the files into the page cache: some virtual machines drop from it with memory to spare.
+    pub(crate) fn warm(&self) -> Result<()> {
+        let read = |mut file: File| std::io::copy(&mut file, &mut std::io::sink()).map(drop);
+        self.folders().try_for_each(|dir| each_file(&dir, read)).context("read the data folder")
     }
 
     /// Bytes of all files of the server, its write-ahead log included.
@@ -160,6 +157,19 @@ impl Home {
         let lines: Vec<_> = log.lines().collect();
         lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")
     }
+}
+
+/// Does `work` on each file below `dir`. A running server may remove some meanwhile.
+fn each_file(dir: &Path, work: fn(File) -> std::io::Result<()>) -> std::io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        let done =
+            if path.is_dir() { each_file(&path, work) } else { File::open(path).and_then(work) };
+        if done.as_ref().is_err_and(|error| error.kind() != std::io::ErrorKind::NotFound) {
+            return done;
+        }
+    }
+    Ok(())
 }
 
 /// Sums up the blocks of the files below `dir`. A running server may remove some meanwhile.

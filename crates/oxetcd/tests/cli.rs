@@ -110,7 +110,7 @@ fn bench(line: &str) -> Output {
 
 #[test]
 fn bench_scale_has_every_figure_at_every_size() {
-    let output = bench("scale --keys=50,120 --pods --list --duration=100ms --warmup=0 --rest=0");
+    let output = bench("scale --keys=50,120 --pods --list --duration=600ms --warmup=0 --rest=0");
     let table = text(&output.stdout);
     assert!(output.status.success(), "{table}{}", text(&output.stderr));
     for figure in ["kill -9 to read", "bytes a key", "store on disk", "first answer", "per put"] {

@@ -133,6 +133,8 @@ const LOADS: &[(&str, &str)] = &[
          --connections 1",
     ),
     ("tls-list-pods", "tls range --fill --key-space-size 5000 --pods --span 5000"),
+    // The lists above find their values among the recent ones in memory; this one reads the file.
+    ("tls-list-stored", "tls range --fill --key-space-size 50000 --pods --span 5000"),
 ];
 
 /// Names of the workloads that are no loads.

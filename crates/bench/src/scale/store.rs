@@ -38,6 +38,8 @@ const SINGLE_PUTS: u64 = 15_000;
 const STALL: Duration = Duration::from_secs(60);
 /// Time between two readings of memory during a list: the kernel keeps no peak of private memory.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(1);
+/// A load is cut into so many, between those of a store of the first size.
+const TURNS: u32 = 6;
 const MIB: f64 = 1024.0 * 1024.0;
 
 /// A server with the keys that it has so far.
@@ -78,8 +80,11 @@ impl<'a> Store<'a> {
             self.list(figures).await.context("list the keys")?;
         }
         if has_loads {
+            let mut first = Store::start(&self.program, self.args).await?;
+            first.fill(self.args.keys[0], &mut Figures::default()).await?;
+            first.restart(&mut Figures::default()).await?;
             for (name, verb) in [("get", "range"), ("put", "put")] {
-                self.load(name, verb, figures).await?;
+                self.load_in_turn(&first, (name, verb), figures).await?;
             }
         }
         Ok(())
@@ -115,6 +120,7 @@ impl<'a> Store<'a> {
     }
 
     async fn restart(&mut self, figures: &mut Figures) -> Result<()> {
+        self.home.warm()?;
         let killed = Instant::now();
         self.server.kill()?;
         self.server = Server::start(&self.program, &self.home, self.ports)?;
@@ -171,29 +177,51 @@ impl<'a> Store<'a> {
         Ok(())
     }
 
-    /// Runs a verb on keys drawn from all that there are.
-    async fn load(&self, name: &str, verb: &str, figures: &mut Figures) -> Result<()> {
+    /// Loads this store and one of the first size in turn: a machine's speed wanders by more during a
+    /// fill than the cost grows with the size.
+    async fn load_in_turn(
+        &self,
+        first: &Self,
+        (name, verb): (&str, &str),
+        figures: &mut Figures,
+    ) -> Result<()> {
+        let (mut cpu, mut rate, mut cpu_of_first) = (0.0, 0.0, 0.0);
+        for turn in 0..TURNS {
+            let own = self.load(verb, turn).await?;
+            (cpu, rate) = (cpu + own.0, rate + own.1);
+            cpu_of_first += first.load(verb, turn).await?.0;
+        }
+        figures.push(&format!("CPU per {name}, us"), cpu / f64::from(TURNS), Better::Lower);
+        if cpu_of_first > 0.0 {
+            let title = format!("CPU per {name}, % of first size");
+            figures.push(&title, 100.0 * cpu / cpu_of_first, Better::Lower);
+        }
+        figures.push(&format!("{name}s/s"), rate / f64::from(TURNS), Better::Higher);
+        Ok(())
+    }
+
+    /// Runs one turn of a verb on keys drawn from all; returns microseconds of CPU a call, and calls a second.
+    async fn load(&self, verb: &str, turn: u32) -> Result<(f64, f64)> {
         let values = match self.args.values.pods {
             true => "--pods".to_owned(),
             false => format!("--val-size {}", self.value_bytes),
         };
         let mut verb = workloads::verb(&format!(
             "{verb} --clients 100 --connections 10 --key-prefix {PREFIX} --key-size {KEY_BYTES} \
-             --key-space-size {} {values}",
+             --key-space-size {} --seed {turn} {values}",
             self.keys
         ))?;
         let load = verb.load_mut();
         load.endpoints = vec![self.server.endpoint().clone()];
         load.server_pid = vec![self.server.pid()];
-        (load.warmup, load.duration) = (self.args.warmup, Some(self.args.duration));
+        let warmup = if turn == 0 { self.args.warmup } else { Duration::ZERO };
+        (load.warmup, load.duration) = (warmup, Some(self.args.duration / TURNS));
         let report = verbs::run(&verb).await?;
         if let Some(error) = report.outcome.errors.first() {
-            bail!("{name}: {} x {}: {}", error.count, error.code, error.text);
+            bail!("{} x {}: {}", error.count, error.code, error.text);
         }
         let cpu = report.costs.server_cpu_ms_per_1000_ops.context("read the processor time")?;
-        figures.push(&format!("CPU per {name}, us"), cpu, Better::Lower);
-        figures.push(&format!("{name}s/s"), report.outcome.ops_per_second, Better::Higher);
-        Ok(())
+        Ok((cpu, report.outcome.ops_per_second))
     }
 }
 

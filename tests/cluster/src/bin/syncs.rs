@@ -5,11 +5,16 @@
 //! The load is that of `oxetcd bench`, so this program needs no optimized build.
 
 use std::{
+    fs::File,
     io::{self, BufReader, Read as _, Write as _},
     net::{TcpListener, TcpStream},
     os::unix::fs::FileExt as _,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Command, ExitCode},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -50,9 +55,12 @@ enum Trial {
     },
     /// Set the put of one client beside a bare sync and an empty HTTP/2 round trip.
     Floor {
-        /// How often the three are measured in turn.
+        /// How often they are measured in turn.
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
         rounds: u32,
+        /// Put the logs on a disk whose syncs take so many milliseconds (needs FUSE).
+        #[arg(long)]
+        sync_ms: Option<u64>,
     },
 }
 
@@ -77,7 +85,7 @@ fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
     match &arguments.trial {
         Trial::Slow { sync_ms, workloads } => slow(&arguments, sync_ms, workloads),
-        Trial::Floor { rounds } => floor(&arguments, *rounds),
+        Trial::Floor { rounds, sync_ms } => floor(&arguments, *rounds, *sync_ms),
     }
 }
 
@@ -110,14 +118,19 @@ fn figure(run: &Value, name: &str) -> Option<f64> {
     run["figures"].as_array()?.iter().find(|figure| figure["name"] == name)?["value"].as_f64()
 }
 
+fn slow_disk(folder: &Path, sync_ms: u64) -> Result<Volatile> {
+    let disk = Volatile::make(folder, "log", 1)?;
+    disk.slow(Duration::from_millis(sync_ms));
+    Ok(disk)
+}
+
 fn slow(arguments: &Arguments, sync_ms: &[u64], workloads: &str) -> Result<ExitCode> {
     let folder = tempfile::tempdir()?;
     println!("| disk, ms | workload | server | {} |", COLUMNS.map(|(name, _)| name).join(" | "));
     println!("|{}", "---|".repeat(3 + COLUMNS.len()));
     let mut ratios = Vec::new();
     for &ms in sync_ms {
-        let disk = Volatile::make(folder.path(), "log", 1)?;
-        disk.slow(Duration::from_millis(ms));
+        let disk = slow_disk(folder.path(), ms)?;
         let log = format!("--wal-dir={}", disk.path().display());
         let runs = arguments.compare(&["--workloads", workloads, &log])?;
         for run in &runs {
@@ -138,21 +151,24 @@ fn slow(arguments: &Arguments, sync_ms: &[u64], workloads: &str) -> Result<ExitC
     Ok(ExitCode::SUCCESS)
 }
 
-fn floor(arguments: &Arguments, rounds: u32) -> Result<ExitCode> {
-    let listener = TcpListener::bind("127.0.0.1:0")?;
-    let endpoint = listener.local_addr()?.to_string();
-    std::thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            std::thread::spawn(move || answer_empty(&stream));
-        }
-    });
+fn floor(arguments: &Arguments, rounds: u32, sync_ms: Option<u64>) -> Result<ExitCode> {
+    let folder = tempfile::tempdir()?;
+    let disk = sync_ms.map(|ms| slow_disk(folder.path(), ms)).transpose()?;
+    let dir = disk.as_ref().map_or(arguments.dir.clone(), |disk| disk.path().to_owned());
+    let log = Arc::new(BareLog::create(&dir)?);
+    let wal_dir = format!("--wal-dir={}", dir.display());
+    let (empty, syncing) = (serve(Weak::new())?, serve(Arc::downgrade(&log))?);
+    let call = |endpoint: &str| {
+        let report = arguments.bench(&["put", "--val-size=0", "--endpoints", endpoint])?;
+        report["outcome"]["latency"]["p50_us"].as_f64().context("no round trip")
+    };
     let mut ratios = Vec::new();
     for round in 1..=rounds {
-        let report = arguments.bench(&["put", "--val-size=0", "--endpoints", &endpoint])?;
-        let trip = report["outcome"]["latency"]["p50_us"].as_f64().context("no round trip")?;
-        let sync = bare_sync(arguments)?.as_secs_f64() * 1e6;
+        let (trip, both) = (call(&empty)?, call(&syncing)?);
+        let sync = bare_sync(arguments, &log)?.as_secs_f64() * 1e6;
         print!("round {round}, p50: round trip {trip:.0} us, sync {sync:.0} us");
-        for run in arguments.compare(&["--workloads=put-1"])? {
+        print!(", both in one call {both:.0} us ({:.2}x)", both / (sync + trip));
+        for run in arguments.compare(&["--workloads=put-1", &wal_dir])? {
             let put = figure(&run, "p50, us").context("no put")?;
             let (server, ratio) = (run["server"].as_str().unwrap_or("-"), put / (sync + trip));
             print!(", put of {server} {put:.0} us ({ratio:.2}x)");
@@ -167,28 +183,58 @@ fn floor(arguments: &Arguments, rounds: u32) -> Result<ExitCode> {
     Ok(if ratio <= GOAL { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Measures the median of a write and `fdatasync` where they are cheapest: in blocks that were written
-/// before, so that the file system has nothing of its own to record.
-fn bare_sync(arguments: &Arguments) -> Result<Duration> {
-    let mut file = tempfile::tempfile_in(&arguments.dir).context("create a file in --dir")?;
-    for _ in 0..PAGES {
-        file.write_all(&[0; PAGE_BYTES])?;
+/// A file for syncs where they are cheapest: in blocks that were written before, so that the file
+/// system has nothing of its own to record.
+struct BareLog {
+    file: File,
+    records: AtomicUsize,
+}
+
+impl BareLog {
+    fn create(dir: &Path) -> Result<BareLog> {
+        let mut file = tempfile::tempfile_in(dir).context("create a file in --dir")?;
+        for _ in 0..PAGES {
+            file.write_all(&[0; PAGE_BYTES])?;
+        }
+        file.sync_all()?;
+        Ok(BareLog { file, records: AtomicUsize::new(0) })
     }
-    file.sync_all()?;
+
+    fn append(&self) -> io::Result<()> {
+        let written = self.records.fetch_add(1, Ordering::Relaxed) * RECORD_BYTES;
+        self.file
+            .write_all_at(&[1; RECORD_BYTES], (written % ((PAGES - 1) * PAGE_BYTES)) as u64)?;
+        self.file.sync_data()
+    }
+}
+
+/// Measures the median of a write and `fdatasync`.
+fn bare_sync(arguments: &Arguments, log: &BareLog) -> Result<Duration> {
     let (begun, mut times) = (Instant::now(), Vec::new());
     while begun.elapsed().as_secs() < arguments.seconds {
-        let offset = times.len() * RECORD_BYTES % ((PAGES - 1) * PAGE_BYTES);
         let start = Instant::now();
-        file.write_all_at(&[1; RECORD_BYTES], offset as u64)?;
-        file.sync_data()?;
+        log.append()?;
         times.push(start.elapsed());
     }
     Ok(Samples::of(times).quantile(0.5))
 }
 
+/// Starts a server that does nothing, or nothing but append to `log`, and returns its address.
+fn serve(log: Weak<BareLog>) -> Result<String> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let endpoint = listener.local_addr()?.to_string();
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let log = log.clone();
+            std::thread::spawn(move || answer_empty(&stream, log.upgrade().as_deref()));
+        }
+    });
+    Ok(endpoint)
+}
+
 /// Answers every call of a connection with status OK and no message, by one read and one write. The
 /// frames (RFC 9113) are constants: the time of a library would count towards the floor.
-fn answer_empty(mut stream: &TcpStream) -> io::Result<()> {
+fn answer_empty(mut stream: &TcpStream, log: Option<&BareLog>) -> io::Result<()> {
     const DATA: u8 = 0;
     const SETTINGS: u8 = 4;
     const END_STREAM: u8 = 1;
@@ -212,7 +258,10 @@ fn answer_empty(mut stream: &TcpStream) -> io::Result<()> {
         reader.read_exact(&mut head)?;
         reader.read_exact(&mut payload[..u16::from_be_bytes([head[1], head[2]]).into()])?;
         match (head[3], head[4]) {
-            (DATA, END_STREAM) => stream.write_all(&ANSWER.join(&head[5..]))?,
+            (DATA, END_STREAM) => {
+                log.map(BareLog::append).transpose()?;
+                stream.write_all(&ANSWER.join(&head[5..]))?;
+            }
             (SETTINGS, 0) => stream.write_all(SETTINGS_ACK)?,
             _ => {}
         }
