@@ -11,7 +11,7 @@ pub const STEP_BYTES: usize = 256 << 10;
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// The longest: on a machine that is always busy the copy must still end.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// The least pause after a part of the old file was freed, which makes 20 MB/s at most. Disks discard
+/// The least pause after a part of the old file was freed, which makes 40 MB/s at most. Disks discard
 /// the blocks and virtual machines hand the page cache back to their host, and syncs wait for both.
 const RELEASE_PAUSE_MIN: Duration = Duration::from_millis(25);
 /// Fewer free bytes are not worth a copy that nobody asked for.
