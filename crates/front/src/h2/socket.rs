@@ -43,7 +43,7 @@ const KEPT_BYTES: usize = 16 * 1024;
 /// The memory of a buffer that outgrows this: room for the limit and what one write may add to it.
 const ROOM_BYTES: usize = BUFFERED_MAX_BYTES + 32 * 1024;
 /// Unused bytes at the start of a large buffer. Large blocks all begin at a page, and frames and TLS
-/// records have heads of a few bytes. AMD's Zen 3 copies several times slower when the target lies just
+/// records have heads of a few bytes. Some AMD processors copy much slower when the target lies just
 /// behind the source within their pages.
 const SKEW_BYTES: usize = 2048;
 /// Bytes before the first frame of a client.
