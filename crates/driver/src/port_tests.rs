@@ -182,6 +182,22 @@ async fn the_store_reports_a_full_disk_and_still_admits_deletes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn writes_measure_the_disk_again_before_any_commit() {
+    let (proposer, observers) = ports(|_| {});
+    let dir = tempfile::tempdir().unwrap();
+    let store = store_port(&proposer, observers, dir.path());
+    let outdated = 1 << 60;
+    for _ in 0..2 {
+        store.progress().set_db_size(storage::Size { room: outdated, ..storage::Size::default() });
+        for _ in 0..4 {
+            assert_eq!(store.progress().db_room(), outdated);
+            assert_eq!(store.check_quota(1 << 20).await, Ok(()));
+        }
+        assert!(store.progress().db_room() < outdated);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_first_renewal_waits_for_a_quorum_and_the_next_does_not() {
     let (port, proposer, reader) = leases_port();
     let mut first = pin!(leases::renew_one_here(&port, LeaseId(1)));

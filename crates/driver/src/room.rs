@@ -28,6 +28,11 @@ use volume::Volumes;
 /// free one commit later.
 const COMMIT_BYTES: u64 = 8 << 20;
 
+/// Bytes of writes after which the disks are measured again, also before a commit has ended: another
+/// program may have filled them. Only one write waits for that; if those beside it do not fit, their
+/// commit waits for room.
+const MEASURE_EVERY_BYTES: u64 = COMMIT_BYTES / 2;
+
 /// Freed pages that a view may keep without a quota, or as many bytes as the store has.
 const PINNED_BYTES_WITHOUT_QUOTA: u64 = 2 << 30;
 /// A disk that has less than this left is needed for commits: views that keep something are given up.
@@ -50,6 +55,8 @@ pub struct Room {
     store_free: AtomicU64,
     /// Bytes by which puts may let the log grow.
     log_room: AtomicU64,
+    /// The sum of the costs of all writes that have asked for room.
+    asked: AtomicU64,
     log_pulse: Pulse,
     store_pulse: Pulse,
     requests: Mutex<Vec<Request>>,
@@ -66,6 +73,7 @@ impl Room {
             volumes: Mutex::new(Volumes::new(store, log)),
             store_free: AtomicU64::new(u64::MAX),
             log_room: AtomicU64::new(u64::MAX),
+            asked: AtomicU64::new(0),
             log_pulse: Pulse::default(),
             store_pulse: Pulse::default(),
             requests: Mutex::default(),
@@ -86,6 +94,12 @@ impl Room {
     /// The commits of the store.
     pub(crate) fn store_pulse(&self) -> &Pulse {
         &self.store_pulse
+    }
+
+    /// Counts a write, and tells whether it is the one that has to measure the disks.
+    fn count_write(&self, cost: u64) -> bool {
+        let before = self.asked.fetch_add(cost, Ordering::Relaxed);
+        cost >= MEASURE_EVERY_BYTES - before % MEASURE_EVERY_BYTES
     }
 
     fn is_disk_full(&self) -> bool {

@@ -52,11 +52,16 @@ async fn a_member_on_a_full_disk_reads_deletes_and_recovers() -> Result<()> {
     fs::write(&ballast, vec![1; 65 << 20])?;
 
     let value = noise(1_000_000);
-    let mut taken = 0;
+    let (mut taken, mut committed) = (0, 0);
     let refused = loop {
         match client.put(format!("k{taken}"), value.clone()).await {
             Ok(_) => taken += 1,
-            Err(status) => break status,
+            Err(status) if committed == taken => break status,
+            // Puts that wait for a slow commit count twice. A hash commits them.
+            Err(_) => {
+                client.maintenance.hash(pb::HashRequest {}).await?;
+                committed = taken;
+            }
         }
         assert!(taken < 30, "more than the disk has");
     };

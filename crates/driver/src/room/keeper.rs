@@ -44,12 +44,25 @@ impl StoreHandle {
     /// request. That of the quota raises the alarm for it; a full disk is this member's own matter, and
     /// over once there is room.
     pub async fn check_quota(&self, cost: u64) -> Result<(), Failure> {
+        if self.room().count_write(cost) {
+            Box::pin(measure_aside(self)).await;
+        }
         if cost == 0 || space(self).lacks(cost).is_none() {
             return Ok(());
         }
         // Rare: it is not to make the futures of all puts larger.
         Box::pin(look_again(self, cost)).await
     }
+}
+
+/// Measures on another thread, for a disk may hang. Then it keeps one thread, not one for each call.
+async fn measure_aside(handle: &StoreHandle) {
+    if handle.room().volumes.is_locked() {
+        return;
+    }
+    let handle = handle.clone();
+    let work = cores::blocking(move || storage_loop::refresh_size(&handle));
+    let _in_time = tokio::time::timeout(PATIENCE, work).await;
 }
 
 async fn look_again(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
