@@ -109,7 +109,7 @@ pub trait ReadTx {
         Ok(rows)
     }
 
-    /// Says that what was read so far is not read again soon: its memory may go. Allowed in a visit.
+    /// Says that the rows scanned so far are not read again soon: their memory may go. Allowed in a visit.
     fn forget(&self) {}
 
     /// Bytes that were given back since the view was opened, and that it keeps from being used again:

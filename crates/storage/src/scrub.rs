@@ -64,6 +64,7 @@ pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<St
         let behind = match scanned {
             Err(Error::Damaged(damage)) => {
                 step.damaged += 1;
+                tx.forget();
                 // A view that has met a page which cannot be read answers nothing more.
                 tx = backend.read()?;
                 // A page that cannot be read is told as the place where the scan began: there is no way

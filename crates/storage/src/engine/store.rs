@@ -14,6 +14,7 @@ mod view;
 mod write;
 
 use std::{
+    cell::RefCell,
     fs::File,
     path::PathBuf,
     sync::{
@@ -92,6 +93,7 @@ pub(super) struct LmdbRead<'a> {
     pub(super) plain: UnsealedUpTo,
     /// What commits had given back before.
     pub(super) freed_before: u64,
+    scanned: RefCell<map::Scanned>,
     pub(super) txn: RoTxn<'a, WithoutTls>,
     pub(super) _gate: RwLockReadGuard<'a, ()>,
     /// Keeps `backend` open. It must be the last field.

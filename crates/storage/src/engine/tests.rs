@@ -393,7 +393,7 @@ fn locked_memory_grows_with_the_file() {
     }
     assert!(locked_bytes() > 2 << 20);
     // A view that lets go of its pages lets go of none that are locked.
-    lmdb.read().unwrap().forget();
+    crate::scrub::step(&lmdb, &Default::default(), u64::MAX).unwrap();
     assert_eq!(entries(&*lmdb.read().unwrap(), Bucket::Key, b"").len(), 40);
     drop(lmdb);
     assert_eq!(locked_bytes(), 0);

@@ -146,6 +146,7 @@ impl DataFile {
             pieces: self.pieces[active],
             plain,
             freed_before,
+            scanned: Default::default(),
             txn,
             _gate: gate,
             file: None,

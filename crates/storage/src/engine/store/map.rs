@@ -1,33 +1,62 @@
 //! The memory that a view has read: pages of the file that the process has mapped.
 
+use std::{collections::BTreeSet, ops::Range};
+
 use heed::{Database, types::Bytes};
 
-use super::DataFile;
+use super::{DataFile, LmdbRead};
 
-impl DataFile {
-    /// Lets go of the pages of the file that were read, as far as only this mapping holds them. What is
-    /// touched again comes from the page cache. The caller holds the gate, so the map stays where it is.
-    /// Pages that are locked in memory stay.
-    pub(super) fn forget_pages(&self) {
-        self.advise(libc::MADV_DONTNEED);
+/// The addresses of one page table. A fault maps pages around the one that is read, but none beyond.
+const REGION_BYTES: usize = 2 << 20;
+
+/// The regions of the map in which the scans of a view have found rows, by their numbers.
+#[derive(Default)]
+pub(super) struct Scanned {
+    regions: BTreeSet<usize>,
+    /// The one that was added last; most rows lie in it.
+    last: Option<usize>,
+}
+
+impl LmdbRead<'_> {
+    /// Notes bytes of the map for [`LmdbRead::forget_pages`].
+    pub(super) fn note_scanned(&self, bytes: &[u8]) {
+        let (start, mut scanned) = (bytes.as_ptr().addr(), self.scanned.borrow_mut());
+        for region in start / REGION_BYTES..(start + bytes.len()).div_ceil(REGION_BYTES) {
+            if scanned.last.replace(region) != Some(region) {
+                scanned.regions.insert(region);
+            }
+        }
     }
 
+    /// Unmaps the pages around the rows that were scanned; the page cache keeps them, and locked ones
+    /// stay. The rest of the map stays too: a get that must map its pages again costs twice as much.
+    pub(super) fn forget_pages(&self) {
+        let regions = Vec::from_iter(self.scanned.take().regions);
+        let runs = regions.chunk_by(|one, next| one + 1 == *next);
+        let addresses = |run: &[usize]| run[0] * REGION_BYTES..(run[0] + run.len()) * REGION_BYTES;
+        self.backend.advise(runs.map(addresses), libc::MADV_DONTNEED);
+    }
+}
+
+impl DataFile {
     /// Whether what lies around a page that is read and not in memory is read with it, as it is at
     /// first. The caller holds the gate.
     pub(super) fn read_around(&self, around: bool) {
-        self.advise(if around { libc::MADV_NORMAL } else { libc::MADV_RANDOM });
+        let advice = if around { libc::MADV_NORMAL } else { libc::MADV_RANDOM };
+        self.advise(std::iter::once(0..usize::MAX), advice);
     }
 
-    fn advise(&self, advice: libc::c_int) {
+    /// Advises the kernel on addresses, as far as the file is mapped there. The caller holds the gate.
+    fn advise(&self, addresses: impl Iterator<Item = Range<usize>>, advice: libc::c_int) {
         let info = self.env.info();
         let used = (info.last_page_number + 1) * self.env.stat().page_size as usize;
         let Some(start) = self.map_start() else { return };
-        // SAFETY: `start` is where the file is mapped, shared and only read, with `map_size` bytes:
-        // neither dropping pages of such a mapping nor how they are read changes a byte that can be
-        // read through it. A failure leaves everything as it was.
-        unsafe {
-            let start = start as *mut libc::c_void;
-            libc::madvise(start, used.min(info.map_size), advice);
+        let end = start + used.min(info.map_size);
+        for part in addresses.map(|part| part.start.max(start)..part.end.min(end)) {
+            // SAFETY: the part is empty or lies where the file is mapped, shared and only read: neither
+            // dropping pages of such a mapping nor how they are read changes a byte that can be read
+            // through it. A failure leaves everything as it was.
+            unsafe { libc::madvise(part.start as *mut libc::c_void, part.len(), advice) };
         }
     }
 
@@ -56,7 +85,7 @@ impl DataFile {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::MetadataExt;
+    use std::{ops::ControlFlow, os::unix::fs::MetadataExt};
 
     use super::{super::file::LmdbOptions, *};
     use crate::{Backend, Bucket, Op};
@@ -68,6 +97,39 @@ mod tests {
         let mut lines = maps.lines().map(|line| line.split_ascii_whitespace().collect::<Vec<_>>());
         let line = lines.find(|line| line[4] == inode && line[2] == "00000000").unwrap();
         usize::from_str_radix(line[0].split('-').next().unwrap(), 16).unwrap()
+    }
+
+    /// The MiB of the file that the process has mapped.
+    fn mapped_mib(backend: &DataFile) -> usize {
+        let maps = std::fs::read_to_string("/proc/self/smaps").unwrap();
+        let own = maps.split_once(&format!("\n{:x}-", listed(backend))).unwrap().1;
+        let kib = own.split_ascii_whitespace().skip_while(|word| *word != "Rss:").nth(1);
+        kib.unwrap().parse::<usize>().unwrap() >> 10
+    }
+
+    #[test]
+    fn a_scan_unmaps_its_own_pages_and_leaves_those_of_gets() {
+        // Rows in their leaves, on pages of their own, and in pieces.
+        for bytes in [1000, 12_000, 4 << 20] {
+            let dir = tempfile::tempdir().unwrap();
+            let options = LmdbOptions { compress: false, ..LmdbOptions::default() };
+            let backend = DataFile::open(dir.path(), options).unwrap();
+            let keys = || (0..(32_usize << 20) / bytes).map(usize::to_be_bytes);
+            let (bucket, value) = (Bucket::Key, bytes::Bytes::from(vec![9; bytes]));
+            let put =
+                |key: [u8; 8]| Op::Put { bucket, key: key.to_vec().into(), value: value.clone() };
+            backend.commit(&keys().map(put).collect::<Vec<_>>()).unwrap();
+            for key in keys() {
+                assert!(backend.read().unwrap().get(bucket, &key).unwrap().is_some());
+            }
+            let view = backend.read().unwrap();
+            view.scan(bucket, b"", &mut |_, _| ControlFlow::Break(())).unwrap();
+            view.forget();
+            assert!(mapped_mib(&backend) > 16, "{bytes}");
+            view.scan(bucket, b"", &mut |_, _| ControlFlow::Continue(())).unwrap();
+            view.forget();
+            assert!(mapped_mib(&backend) < 4, "{bytes}");
+        }
     }
 
     #[test]

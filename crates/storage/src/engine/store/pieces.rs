@@ -195,6 +195,7 @@ impl LmdbRead<'_> {
         let txn: &RoTxn<'_, WithoutTls> = &self.txn;
         for entry in self.pieces.range(txn, &between(&first, &last)).map_err(failed)? {
             let (_, piece) = entry.map_err(failed)?;
+            self.note_scanned(piece);
             if value.len() + piece.len() > bytes {
                 return Ok(None);
             }

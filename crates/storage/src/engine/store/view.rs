@@ -27,6 +27,8 @@ impl ReadTx for LmdbRead<'_> {
         let entries = self.buckets[bucket as usize].range(&self.txn, &(start, Bound::Unbounded));
         for entry in entries.map_err(failed)? {
             let (key, row) = entry.map_err(failed)?;
+            self.note_scanned(key);
+            self.note_scanned(row);
             if key < from {
                 continue;
             }
@@ -61,7 +63,7 @@ impl ReadTx for LmdbRead<'_> {
     }
 
     fn forget(&self) {
-        self.backend.forget_pages();
+        self.forget_pages();
     }
 
     fn pinned_bytes(&self) -> u64 {
