@@ -20,8 +20,19 @@ pub(crate) struct Parts<'a> {
 impl Parts<'_> {
     /// The encoded form, in one allocation.
     pub(crate) fn encode(&self) -> RawKeyValue {
-        // Four numbers of at most 11 bytes, two lengths of at most 11 bytes.
-        let mut out = Vec::with_capacity(66 + self.key.len() + self.value.len());
+        let (key, value) = (self.key.len(), self.value.len());
+        let numbers = [
+            key as i64,
+            self.create_revision,
+            self.mod_revision,
+            self.version,
+            value as i64,
+            self.lease,
+        ];
+        // Each has a tag of one byte. Spare bytes would stay in memory with the ring.
+        let heads: usize =
+            numbers.iter().map(|number| 1 + encoded_len_varint(*number as u64)).sum();
+        let mut out = Vec::with_capacity(heads + key + value);
         put_bytes(1, self.key, &mut out);
         put_number(2, self.create_revision, &mut out);
         put_number(3, self.mod_revision, &mut out);

@@ -56,11 +56,17 @@ impl Recent {
         }
         self.bytes += cost(&changes);
         self.transactions.push_back(changes);
+        // Not only at commits: the ring would hold its limit and all that waits for the next one.
+        self.trim();
     }
 
     /// Notes what the backend has, and lets go of what is beyond the limits.
     pub(crate) fn committed(&mut self, revision: i64) {
         self.committed = self.committed.max(revision);
+        self.trim();
+    }
+
+    fn trim(&mut self) {
         while self.bytes > self.limits.bytes || self.transactions.len() > self.limits.revisions {
             match self.transactions.front() {
                 Some(oldest) if oldest.revision <= self.committed => {
