@@ -11,7 +11,7 @@ use crate::{
         target::Target,
     },
     launch::{Home, Ports, Program, Server},
-    load::{payload::KeySpace, unary::UnaryLoad},
+    load::{payload::KeySpace, record::Outcome, unary::UnaryLoad},
     probe::procfs,
     report::figures::{Better, Figures},
     verbs::{self, Filling, beside, txn},
@@ -40,6 +40,8 @@ const STALL: Duration = Duration::from_secs(60);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(1);
 /// A load is cut into so many, between those of a store of the first size.
 const TURNS: u32 = 6;
+/// Time for the commit that follows a load: both servers begin it within 100 ms.
+const SETTLE: Duration = Duration::from_millis(200);
 const MIB: f64 = 1024.0 * 1024.0;
 
 /// A server with the keys that it has so far.
@@ -83,6 +85,8 @@ impl<'a> Store<'a> {
             let mut first = Store::start(&self.program, self.args).await?;
             first.fill(self.args.keys[0], &mut Figures::default()).await?;
             first.restart(&mut Figures::default()).await?;
+            // Some machines drop pages that were not used for seconds.
+            self.home.warm()?;
             for (name, verb) in [("get", "range"), ("put", "put")] {
                 self.load_in_turn(&first, (name, verb), figures).await?;
             }
@@ -120,12 +124,16 @@ impl<'a> Store<'a> {
     }
 
     async fn restart(&mut self, figures: &mut Figures) -> Result<()> {
-        self.home.warm()?;
         let killed = Instant::now();
         self.server.kill()?;
+        let dying = killed.elapsed();
+        // Not before the kill: the server would get time to put its files in order.
+        self.home.warm()?;
+        let started = Instant::now();
         self.server = Server::start(&self.program, &self.home, self.ports)?;
         self.server.ready(&self.home).await?;
-        figures.push("kill -9 to read, ms", killed.elapsed().as_secs_f64() * 1e3, Better::Lower);
+        let took = dying + started.elapsed();
+        figures.push("kill -9 to read, ms", took.as_secs_f64() * 1e3, Better::Lower);
         sleep(self.args.rest).await;
         let private = private(&self.server)?;
         for (name, value) in [
@@ -185,43 +193,58 @@ impl<'a> Store<'a> {
         (name, verb): (&str, &str),
         figures: &mut Figures,
     ) -> Result<()> {
-        let (mut cpu, mut rate, mut cpu_of_first) = (0.0, 0.0, 0.0);
-        for turn in 0..TURNS {
-            let own = self.load(verb, turn).await?;
-            (cpu, rate) = (cpu + own.0, rate + own.1);
-            cpu_of_first += first.load(verb, turn).await?.0;
+        let stores = [self, first];
+        for store in stores.iter().filter(|_| !self.args.warmup.is_zero()) {
+            store.load(verb, TURNS, self.args.warmup).await?;
         }
-        figures.push(&format!("CPU per {name}, us"), cpu / f64::from(TURNS), Better::Lower);
+        // Around all turns: commits and collections of garbage go on during the other's turn.
+        sleep(SETTLE).await;
+        let before = [self.cpu_us()?, first.cpu_us()?];
+        let (mut ops, mut seconds) = ([0.0; 2], [0.0; 2]);
+        for turn in 0..TURNS {
+            for (at, store) in stores.iter().enumerate() {
+                let outcome = store.load(verb, turn, self.args.duration / TURNS).await?;
+                ops[at] += outcome.ops as f64;
+                seconds[at] += outcome.seconds;
+            }
+        }
+        sleep(SETTLE).await;
+        let cpu = (self.cpu_us()? - before[0]) / ops[0];
+        let cpu_of_first = (first.cpu_us()? - before[1]) / ops[1];
+        figures.push(&format!("CPU per {name}, us"), cpu, Better::Lower);
         if cpu_of_first > 0.0 {
             let title = format!("CPU per {name}, % of first size");
             figures.push(&title, 100.0 * cpu / cpu_of_first, Better::Lower);
         }
-        figures.push(&format!("{name}s/s"), rate / f64::from(TURNS), Better::Higher);
+        figures.push(&format!("{name}s/s"), ops[0] / seconds[0], Better::Higher);
         Ok(())
     }
 
-    /// Runs one turn of a verb on keys drawn from all; returns microseconds of CPU a call, and calls a second.
-    async fn load(&self, verb: &str, turn: u32) -> Result<(f64, f64)> {
+    /// Reads the microseconds of processor time that the server has used.
+    fn cpu_us(&self) -> Result<f64> {
+        let time = procfs::cpu_time(self.server.pid()).context("read the processor time")?;
+        Ok(time.0.as_secs_f64() * 1e6)
+    }
+
+    /// Runs a verb on keys drawn from all.
+    async fn load(&self, verb: &str, seed: u32, duration: Duration) -> Result<Outcome> {
         let values = match self.args.values.pods {
             true => "--pods".to_owned(),
             false => format!("--val-size {}", self.value_bytes),
         };
         let mut verb = workloads::verb(&format!(
             "{verb} --clients 100 --connections 10 --key-prefix {PREFIX} --key-size {KEY_BYTES} \
-             --key-space-size {} --seed {turn} {values}",
+             --key-space-size {} --seed {seed} {values}",
             self.keys
         ))?;
         let load = verb.load_mut();
         load.endpoints = vec![self.server.endpoint().clone()];
-        load.server_pid = vec![self.server.pid()];
-        let warmup = if turn == 0 { self.args.warmup } else { Duration::ZERO };
-        (load.warmup, load.duration) = (warmup, Some(self.args.duration / TURNS));
+        (load.warmup, load.duration) = (Duration::ZERO, Some(duration));
         let report = verbs::run(&verb).await?;
         if let Some(error) = report.outcome.errors.first() {
             bail!("{} x {}: {}", error.count, error.code, error.text);
         }
-        let cpu = report.costs.server_cpu_ms_per_1000_ops.context("read the processor time")?;
-        Ok((cpu, report.outcome.ops_per_second))
+        Ok(report.outcome)
     }
 }
 
