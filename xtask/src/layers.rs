@@ -15,6 +15,7 @@ pub(crate) const LAYERS: &[&[&str]] = &[
         "datadir",
         "http-limits",
         "http1",
+        "loopback",
         "profile",
         "protojson",
         "telemetry",

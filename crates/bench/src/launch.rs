@@ -19,7 +19,6 @@ use bytes::{Bytes, BytesMut};
 use client::endpoint::Security;
 use std::{
     fs::{self, File},
-    net::TcpListener,
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -208,11 +207,10 @@ impl Ports {
         self.client
     }
 
-    /// Two ports that are free now.
+    /// Reserves two ports, which stay a server's own across its restarts.
     pub(crate) fn free() -> Result<Self> {
-        let listen = || TcpListener::bind(("127.0.0.1", 0)).context("find a free port");
-        let (client, peer) = (listen()?, listen()?);
-        Ok(Self { client: client.local_addr()?.port(), peer: peer.local_addr()?.port() })
+        let port = || anyhow::Ok(loopback::reserve().context("reserve a port")?.port());
+        Ok(Self { client: port()?, peer: port()? })
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::{
     io::{Read as _, Write as _},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     process::{Child, Command, Stdio},
     time::Duration,
 };
@@ -23,9 +23,7 @@ impl Drop for Moto {
 
 /// A running `moto_server` with a bucket, and the address of it.
 fn moto() -> Option<(Moto, String)> {
-    let free = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = free.local_addr().expect("its address");
-    drop(free);
+    let address = loopback::reserve().expect("a port");
     let child = Command::new("moto_server")
         .args(["-H", "127.0.0.1", "-p", &address.port().to_string()])
         .stdout(Stdio::null())

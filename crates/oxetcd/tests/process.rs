@@ -4,7 +4,7 @@
 use std::{
     fs::{self, File},
     io::{self, Read, Write},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
@@ -18,11 +18,9 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// What a member logs when it serves.
 const SERVES: &str = "ready to serve client requests";
 
-/// Ports that were free a moment ago, all different.
+/// Reserves ports of loopback.
 pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
-    let listeners: [TcpListener; N] =
-        std::array::from_fn(|_| TcpListener::bind("127.0.0.1:0").unwrap());
-    listeners.map(|listener| listener.local_addr().unwrap().port())
+    std::array::from_fn(|_| loopback::reserve().unwrap().port())
 }
 
 /// A file of `crates/tls/testdata`.

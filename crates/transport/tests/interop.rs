@@ -11,7 +11,7 @@ use api::{
     raftpb::{Message, MessageType, Snapshot, SnapshotMetadata},
 };
 use harness::{Member, plain, until};
-use reference::{Etcd, binary, free_address};
+use reference::{Etcd, binary};
 use tokio::{runtime::Handle, task::JoinHandle};
 use transport::{SnapshotBody, Timing};
 
@@ -76,7 +76,7 @@ fn has_entry(messages: &[Message], data: &[u8]) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_real_etcd_leads_a_cluster_of_itself_and_us() {
     let Some(binary) = binary() else { return };
-    let address = free_address();
+    let address = loopback::reserve().unwrap();
     let url = format!("http://{address}");
     let etcd = Etcd::start(&binary, &[("fake", url.clone())], &[]);
     let real_urls = [format!("http://{}", etcd.peer)];
@@ -133,7 +133,7 @@ async fn a_real_etcd_sends_its_database() {
     for _ in 0..if is_new { 130 } else { 40 } {
         etcd.call("/v3/kv/put", r#"{"key":"a2V5","value":"dmFsdWU="}"#).await;
     }
-    let address = free_address();
+    let address = loopback::reserve().unwrap();
     let json = format!(r#"{{"peerURLs":["http://{address}"],"isLearner":true}}"#);
     let added = etcd.call("/v3/cluster/member/add", &json).await;
     let id = |value: &serde_json::Value| value.as_str().unwrap().parse::<u64>().unwrap();

@@ -49,16 +49,8 @@ enum Kind {
 impl Network {
     /// Free ports on 127.0.0.1 for so many members.
     pub fn loopback(slots: usize) -> Result<Network> {
-        // All are held at once, so that they differ.
-        let free = || TcpListener::bind("127.0.0.1:0").context("find a free port");
-        let held: Vec<(TcpListener, TcpListener)> =
-            (0..slots).map(|_| Ok((free()?, free()?))).collect::<Result<_>>()?;
-        let ports = held
-            .iter()
-            .map(|(client, peer)| {
-                Ok((client.local_addr()?.to_string(), peer.local_addr()?.to_string()))
-            })
-            .collect::<Result<_>>()?;
+        let free = || anyhow::Ok(loopback::reserve().context("reserve a port")?.to_string());
+        let ports = (0..slots).map(|_| Ok((free()?, free()?))).collect::<Result<_>>()?;
         Ok(Network { kind: Kind::Loopback(ports) })
     }
 

@@ -7,7 +7,6 @@ mod crash;
 
 use std::{
     fs::OpenOptions,
-    net::TcpListener,
     os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -68,25 +67,18 @@ impl Member {
         extra: &[&str],
         fill: impl Fn(&Path) -> Result<()>,
     ) -> Result<Member> {
-        let mut attempts = 0;
-        loop {
-            let mut member = Member {
-                binary: binary.clone(),
-                extra: extra.iter().map(ToString::to_string).collect(),
-                directory: TempDir::with_prefix("conformance-").context("create a directory")?,
-                ports: Ports::free()?,
-                child: None,
-                log_judged: false,
-            };
-            fill(&member.data_dir())?;
-            attempts += 1;
-            let Err(error) = member.spawn().await else { return Ok(member) };
-            // A port that was free a moment ago can be taken by now: try again with others.
-            member.log_judged = true;
-            if attempts == 3 || !member.log().contains("address already in use") {
-                return Err(error);
-            }
-        }
+        let port = || anyhow::Ok(loopback::reserve().context("reserve a port")?.port());
+        let mut member = Member {
+            binary: binary.clone(),
+            extra: extra.iter().map(ToString::to_string).collect(),
+            directory: TempDir::with_prefix("conformance-").context("create a directory")?,
+            ports: Ports { client: port()?, peer: port()? },
+            child: None,
+            log_judged: false,
+        };
+        fill(&member.data_dir())?;
+        member.spawn().await.inspect_err(|_| member.log_judged = true)?;
+        Ok(member)
     }
 
     /// Starts the process again on the same directory and ports, and waits until it serves.
@@ -265,15 +257,6 @@ impl Member {
             log.lines().filter(|line| !line.contains("\"level\":\"info\"")).collect();
         let tail = &lines[lines.len().saturating_sub(20)..];
         format!("last lines of {}:\n{}", self.binary.path().display(), tail.join("\n"))
-    }
-}
-
-impl Ports {
-    /// Two ports that nobody listens on at this moment.
-    fn free() -> Result<Ports> {
-        let client = TcpListener::bind("127.0.0.1:0").context("find a free port")?;
-        let peer = TcpListener::bind("127.0.0.1:0").context("find a free port")?;
-        Ok(Ports { client: client.local_addr()?.port(), peer: peer.local_addr()?.port() })
     }
 }
 

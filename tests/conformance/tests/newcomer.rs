@@ -2,7 +2,6 @@
 
 use std::{
     fs::File,
-    net::TcpListener,
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
@@ -29,9 +28,7 @@ async fn a_newcomer_that_would_found_the_cluster_is_told_how_to_join_it() -> Res
     let listed = call(&running, "/v3/cluster/member/list", "{}").await?.body;
     let listed: serde_json::Value = serde_json::from_str(&listed)?;
     let first = listed["members"][0]["peerURLs"][0].as_str().context("a peer URL")?;
-    let url = || -> Result<String> {
-        Ok(format!("http://{}", TcpListener::bind("127.0.0.1:0")?.local_addr()?))
-    };
+    let url = || -> Result<String> { Ok(format!("http://{}", loopback::reserve()?)) };
     let (client, peer) = (url()?, url()?);
     let folder = tempfile::tempdir()?;
     let log = folder.path().join("log");

@@ -23,7 +23,7 @@ impl MutualTls {
     /// Picks the port and makes the certificate.
     pub(crate) fn new() -> Result<Self> {
         let folder = tempfile::tempdir().context("create a folder for certificates")?;
-        let url = format!("https://127.0.0.1:{}", Ports::free()?.client());
+        let url = format!("https://{}", loopback::reserve().context("reserve a port")?);
         let (cert, key) = (folder.path().join("cert.pem"), folder.path().join("key.pem"));
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
         fs::write(&cert, made.cert.pem())?;

@@ -9,7 +9,6 @@ use crate::{
     report::figures::{Better, Figures},
 };
 use anyhow::{Context as _, Result, ensure};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{
     cell::RefCell,
     rc::Rc,
@@ -24,9 +23,7 @@ const STALL: Duration = Duration::from_secs(60);
 /// and a linearizable read, and stays connected. A client that fails, fails the run.
 pub(crate) async fn measure(program: &Program, host: &HostArgs, clients: usize) -> Result<Figures> {
     ensure!(clients > 0, "--reconnect-clients must be above zero");
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
-        .context("raise the limit of open files")?;
+    loopback::raise_open_files().context("raise the limit of open files")?;
     let (home, ports, tls) = (Home::create(host)?, Ports::free()?, MutualTls::new()?);
     let mut program = program.clone();
     tls.serve(&mut program, ports);

@@ -133,9 +133,7 @@ fn a_stream_gives_its_messages_and_then_its_end() {
 #[test]
 fn nobody_listening_is_an_error() {
     let outcome = block_on(async {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("loopback");
-        let endpoint = listener.local_addr().expect("bound").to_string();
-        drop(listener);
+        let endpoint = loopback::reserve().expect("a port").to_string();
         Channel::connect(&target(&endpoint)).await.map(|_| ())
     });
     assert!(outcome.expect("runtime").is_err());

@@ -70,9 +70,7 @@ async fn a_server_that_hangs_is_given_up() {
 
 #[tokio::test]
 async fn nobody_at_the_address_is_named() {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    drop(listener);
+    let address = loopback::reserve().unwrap();
     let url = format!("s3://b?endpoint=http://{address}&timeout=2s");
     let bucket = Bucket::open(&url, &options()).unwrap();
     let error = bucket.list("").await.unwrap_err();

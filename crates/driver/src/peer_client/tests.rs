@@ -113,7 +113,7 @@ async fn long_late_or_malformed_answers_are_errors() {
     assert!(matches!(error, PeerError::Http(_)), "{error}");
     let error = client.ask(ask("ftp://a:1", SECOND)).await.err().unwrap();
     assert!(matches!(error, PeerError::Url(_)), "{error}");
-    let free = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let free = loopback::reserve().unwrap();
     let error = client.ask(ask(&format!("http://{free}"), SECOND)).await.err().unwrap();
     assert!(matches!(error, PeerError::Dial(_)), "{error}");
 }

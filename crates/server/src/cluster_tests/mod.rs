@@ -53,15 +53,9 @@ struct Rig {
     client_ports: Vec<u16>,
 }
 
-/// Ports that were free a moment ago, below those that the kernel gives to outgoing connections:
-/// while a member is stopped nobody takes its own.
+/// Reserves ports: while a member is stopped nobody takes its own.
 fn free_ports(count: usize) -> Vec<u16> {
-    let mut listeners = Vec::new();
-    while listeners.len() < count {
-        let port = rand::random_range(10_000..32_000);
-        listeners.extend(std::net::TcpListener::bind(("127.0.0.1", port)));
-    }
-    listeners.iter().map(|listener| listener.local_addr().unwrap().port()).collect()
+    (0..count).map(|_| loopback::reserve().unwrap().port()).collect()
 }
 
 /// Waits until a condition holds.

@@ -2,7 +2,7 @@
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
 
 use std::{
-    net::{SocketAddr, TcpListener},
+    net::SocketAddr,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
@@ -26,11 +26,6 @@ pub fn binary() -> Option<PathBuf> {
     None
 }
 
-/// An address that was free a moment ago.
-pub fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
-}
-
 /// A running etcd; killed when dropped.
 pub struct Etcd {
     process: Child,
@@ -43,7 +38,7 @@ impl Etcd {
     /// Starts `binary` as member `real` of the cluster that `others` (name, peer URL) complete.
     pub fn start(binary: &Path, others: &[(&str, String)], flags: &[&str]) -> Etcd {
         let folder = tempfile::tempdir().unwrap();
-        let (client, peer) = (free_address(), free_address());
+        let (client, peer) = (loopback::reserve().unwrap(), loopback::reserve().unwrap());
         let mut cluster = format!("real=http://{peer}");
         for (name, url) in others {
             cluster.push_str(&format!(",{name}={url}"));

@@ -1,6 +1,6 @@
 //! An S3 server on loopback: moto, from `pip install 'moto[s3]' flask flask-cors`.
 
-use std::{net::TcpListener, path::Path};
+use std::path::Path;
 
 use anyhow::{Result, ensure};
 
@@ -12,7 +12,7 @@ use crate::{
 
 /// Starts `moto_server` with its log and keys in a folder. Returns it, and the URL of a new bucket.
 pub fn start(program: &Path, folder: &Path) -> Result<(Process, String)> {
-    let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+    let address = loopback::reserve()?;
     let arguments = vec![format!("--host={}", address.ip()), format!("--port={}", address.port())];
     let (path, log) = (program.to_owned(), folder.join("moto.log"));
     let process = Process::start(Program { path, arguments, log, namespace: None })?;
