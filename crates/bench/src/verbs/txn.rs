@@ -46,12 +46,11 @@ impl Puts {
         let ops = args.txn_ops as u64;
         ensure!(ops > 0, "--txn-ops must be above zero");
         ensure!(ops <= args.put.keys.key_space_size, "--txn-ops is more than the key space holds");
-        Ok(Self {
-            space: args.put.keys.space()?,
-            picker: args.put.picker(),
-            values: args.put.values(),
-            ops,
-        })
+        let (space, values) = (args.put.keys.space()?, args.put.values());
+        if args.put.keys.sequential {
+            return Ok(Self::filling(space, values, ops));
+        }
+        Ok(Self { space, picker: args.put.picker(), values, ops })
     }
 
     /// Transactions that put every key of `space` in order, `ops` at a time.

@@ -108,3 +108,13 @@ fn a_fill_goes_on_from_any_key() {
     let keys: Vec<_> = (0..2).flat_map(|_| keys_put(&sent(&mut puts).1)).collect();
     assert_eq!(keys, ["07", "08", "09", "10"]);
 }
+
+#[test]
+fn sequential_transactions_put_each_key_once() {
+    let line = "bench txn-put --sequential --txn-ops 3 --key-size 2 --key-space-size 20";
+    let cli = Cli::try_parse_from(line.split(' ')).expect("parses");
+    let Command::Verb(Verb::TxnPut(args)) = cli.command else { panic!("txn-put") };
+    let mut puts = Puts::new(&args).expect("valid");
+    let keys: Vec<_> = (0..2).flat_map(|_| keys_put(&sent(&mut puts).1)).collect();
+    assert_eq!(keys, ["00", "01", "02", "03", "04", "05"]);
+}
