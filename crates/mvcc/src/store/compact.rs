@@ -5,7 +5,7 @@
 //!   backend has `scheduledCompactRev`, and with it every revision up to there.
 //! - Phases: history since the last compaction is hashed, for `HashKV` serves that later; the index is
 //!   walked under short locks, and what goes is noted; then that is deleted from the backend in the
-//!   order of revisions, so that whole pages come free. Only the hash reads values.
+//!   order of revisions, so that whole pages come free. Only the hash reads long values.
 //! - `finishedCompactRev` goes with the last delete. A crash before it leaves the scheduled mark, and
 //!   the compaction begins again when the store is opened.
 //! - One runs, a few wait. Each has the hash that it would have if the one before had finished first,

@@ -4,7 +4,8 @@
 //! within its quota must fit into that of a member which does not compress, such as etcd.
 //!
 //! Invariant: the count of a generation is the sum of [`DataFile::saving`] over its compressed rows.
-//! A row that is damaged when it goes stays counted until the store is replaced.
+//! A row that is damaged when it goes stays counted until the store is replaced. A count that is damaged
+//! is made anew from the rows, by the next commit.
 
 use heed::{RoTxn, RwTxn, WithoutTls};
 
@@ -12,7 +13,7 @@ use super::{DataFile, pieces::Head};
 use crate::{
     Bucket,
     engine::{
-        limits::{COMPRESSED_BYTES_MIN, COMPRESSED_PERCENT_MAX},
+        limits::{COMPRESSED_BYTES_MIN, COMPRESSED_PERCENT_MAX, WHOLE_BYTES_MAX},
         lz4,
         seal::Encoding,
     },
@@ -51,6 +52,11 @@ impl DataFile {
 
     /// The [`DataFile::saving`] of a stored row; `None` unless it is compressed.
     pub(super) fn saving_of_row(&self, bucket: Bucket, key: &[u8], row: &[u8]) -> Option<u64> {
+        // A compressed value of this length is in pieces. So a delete reads neither the megabytes of a
+        // value of format 2, nor as far as a damaged length says.
+        if row.len() > WHOLE_BYTES_MAX + ROW_BYTES {
+            return None;
+        }
         let (length, stored) = match self.seals.open_encoded(bucket, key, row) {
             Some((_, Encoding::Plain)) => return None,
             Some((stored, Encoding::Compressed)) => (lz4::length(stored)?, stored.len()),
@@ -59,16 +65,26 @@ impl DataFile {
         Some(self.saving(length, stored))
     }
 
-    /// Reads the count of a generation.
+    /// Reads the count of a generation; `None` if it is damaged.
     pub(super) fn saved(
         &self,
         txn: &RoTxn<'_, WithoutTls>,
         generation: usize,
+    ) -> Result<Option<u64>, heed::Error> {
+        let Some(row) = self.state.get(txn, SAVED_KEYS[generation])? else { return Ok(Some(0)) };
+        let count = self.seals.open(Bucket::Key, SAVED_KEYS[generation], row);
+        Ok(count.and_then(|count| count.try_into().ok()).map(u64::from_le_bytes))
+    }
+
+    /// Adds up the count of a generation from its rows.
+    pub(super) fn count_saved(
+        &self,
+        txn: &RoTxn<'_, WithoutTls>,
+        generation: usize,
     ) -> Result<u64, heed::Error> {
-        let row = self.state.get(txn, SAVED_KEYS[generation])?;
-        let count = row.and_then(|row| self.seals.open(Bucket::Key, SAVED_KEYS[generation], row));
-        // A damaged count begins anew: it must not make a store seem full.
-        Ok(count.and_then(|count| count.try_into().ok()).map_or(0, u64::from_le_bytes))
+        let rows = self.generations[generation][Bucket::Key as usize].iter(txn)?;
+        rows.map(|row| row.map(|(key, row)| self.saving_of_row(Bucket::Key, key, row).unwrap_or(0)))
+            .sum()
     }
 
     /// Writes the count of a generation, if it has changed.
@@ -78,7 +94,7 @@ impl DataFile {
         generation: usize,
         bytes: u64,
     ) -> Result<(), heed::Error> {
-        if self.saved(txn, generation)? == bytes {
+        if self.saved(txn, generation)? == Some(bytes) {
             return Ok(());
         }
         let (key, mut row) = (SAVED_KEYS[generation], Vec::new());

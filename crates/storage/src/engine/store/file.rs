@@ -194,7 +194,7 @@ impl Backend for DataFile {
         let file = self.data.metadata().map_err(io("stat", &self.data_file))?;
         let in_use = pages as u64 * page_bytes;
         let allocated = file.len().max(in_use);
-        let saved = self.saved(&txn, active).map_err(engine)?;
+        let saved = self.saved(&txn, active).map_err(engine)?.unwrap_or(0);
         Ok(Size { allocated, in_use, saved, room: self.room(allocated) })
     }
 }

@@ -63,7 +63,8 @@ impl DataFile {
     ) -> Result<usize, heed::Error> {
         let plain = UnsealedUpTo::read(self.state, txn, to)?;
         let (mut row, mut compressed) = (Vec::new(), Vec::new());
-        let (mut saved, mut shortened) = (self.saved(txn, to)?, 0);
+        let mut saved = self.saved(txn, to)?.map_or_else(|| self.count_saved(txn, to), Ok)?;
+        let mut shortened = 0;
         for op in ops {
             let (bucket, key) = (op.bucket(), &op.key()[..]);
             if long::is_long(key) {

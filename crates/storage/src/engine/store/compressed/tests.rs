@@ -118,3 +118,39 @@ fn a_changed_byte_of_a_compressed_row_is_damage() {
         }
     }
 }
+
+#[test]
+fn a_damaged_count_is_made_anew_by_the_next_commit() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), true);
+    store.commit(&[put(1, 3000, 10), put(2, 100_000, 30), put(3, 3000, 100)]).unwrap();
+    let (file, saved) = (store.file(), store.size().unwrap().saved);
+    assert!(saved > 50_000);
+    file.write(|txn| file.state.put(txn, super::SAVED_KEYS[0], b"twelve bytes")).unwrap();
+    assert_eq!(store.size().unwrap().saved, 0);
+    store.commit(&[put(4, 10, 0)]).unwrap();
+    assert_eq!(store.size().unwrap().saved, saved);
+}
+
+#[test]
+fn the_longest_whole_row_leaves_the_count_when_it_goes() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), true);
+    let noise = |bytes| match put(0, bytes, 100) {
+        Op::Put { value, .. } => [&value[..], &[0; 20_000]].concat(),
+        Op::Delete { .. } => unreachable!(),
+    };
+    // Compressed, these have every length around that of the longest whole value.
+    for (main, bytes) in (1..).zip(super::WHOLE_BYTES_MAX - 250..super::WHOLE_BYTES_MAX - 100) {
+        let value = noise(bytes).into();
+        store.commit(&[Op::Put { bucket: Bucket::Key, key: key(main), value }]).unwrap();
+    }
+    let file = store.file();
+    let (txn, rows) = (file.env.read_txn().unwrap(), file.buckets(0)[Bucket::Key as usize]);
+    let longest = rows.iter(&txn).unwrap().map(|row| row.unwrap().1.len()).max();
+    assert_eq!(longest, Some(super::WHOLE_BYTES_MAX + 4));
+    drop(txn);
+    let delete = |main| Op::Delete { bucket: Bucket::Key, key: key(main) };
+    store.commit(&(1..=150).map(delete).collect::<Vec<_>>()).unwrap();
+    assert_eq!(store.size().unwrap().saved, 0);
+}
