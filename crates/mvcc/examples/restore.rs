@@ -170,7 +170,13 @@ fn checkpoint(
     dir: &std::path::Path,
     keys: u64,
 ) -> Result<(), Box<dyn Error>> {
-    let dir = CheckpointDir::new(Arc::new(vfs::os::OsFs), dir.to_owned());
+    let two_threads = mvcc::Threads::new(|work| {
+        std::thread::scope(|scope| {
+            scope.spawn(work);
+            work();
+        });
+    });
+    let dir = CheckpointDir::new(Arc::new(vfs::os::OsFs), dir.to_owned()).opened_on(two_threads);
     let mut checkpointer = Checkpointer::new(store, dir.clone(), CheckpointRules::default());
     let last = report("write a checkpoint", || {
         loop {

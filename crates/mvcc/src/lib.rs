@@ -21,6 +21,7 @@ mod raw;
 mod recent;
 mod runs;
 mod store;
+mod threads;
 
 pub use checkpoint::{CheckpointDir, CheckpointError, Origin, rules::CheckpointRules};
 pub use error::ReadError;
@@ -32,3 +33,4 @@ pub use store::{
     CheckpointStep, Checkpointer, Compaction, Deleted, HashKv, Opened, Replaced, Stats, Store,
     WriteTxn, revision_of,
 };
+pub use threads::Threads;

@@ -5,17 +5,33 @@
 use std::{
     path::Path,
     sync::{Arc, mpsc},
+    thread,
     time::{Duration, Instant},
 };
 
-use mvcc::{CheckpointDir, CheckpointRules, CheckpointStep, Checkpointer, Origin};
+use mvcc::{CheckpointDir, CheckpointRules, CheckpointStep, Checkpointer, Origin, Threads};
 use storage::engine::{STORE_NAME, disk_room};
 
 use crate::handle::Handle;
 
+/// Threads that build the index at a start. One at a time reads the checkpoint, which is an eighth of
+/// the work: more would wait.
+const OPENING_THREADS_MAX: usize = 8;
+
 /// The place of checkpoints: the folder of the store, so that they go where that goes.
 pub fn dir(fs: &Arc<dyn vfs::Fs>, snap_dir: &Path) -> CheckpointDir {
-    CheckpointDir::new(fs.clone(), snap_dir.join(STORE_NAME))
+    CheckpointDir::new(fs.clone(), snap_dir.join(STORE_NAME)).opened_on(Threads::new(on_all_cores))
+}
+
+/// Calls `work` once for each core, at the same time. A thread that cannot be had is done without.
+fn on_all_cores(work: &(dyn Fn() + Sync)) {
+    let cores = thread::available_parallelism().map_or(1, usize::from).min(OPENING_THREADS_MAX);
+    thread::scope(|scope| {
+        for _ in 1..cores {
+            let _started = thread::Builder::new().name("open".to_owned()).spawn_scoped(scope, work);
+        }
+        work();
+    });
 }
 
 /// Runs until the sender of `ended` is dropped.

@@ -65,29 +65,50 @@ impl Writer {
     }
 }
 
-/// Gives `take` the blocks of the sealed file. They count only if no error follows.
-pub(crate) fn read(
-    dir: &CheckpointDir,
-    seal: &Seal,
-    take: &mut dyn FnMut(&[u8]) -> Option<()>,
-) -> Result<(), CheckpointError> {
-    let ensure = |holds: bool| if holds { Ok(()) } else { Err(CheckpointError::Mismatch) };
-    let file = dir.fs.open(&path(dir, seal.is_second), OpenMode::Read)?;
-    ensure(file.len()? == seal.bytes)?;
-    let (mut at, mut checksum, mut block) = (0, first_checksum(seal.revision), Vec::new());
-    while at < seal.bytes {
-        let mut header = [[0; 4]; 2];
-        file.read_full_at(header.as_flattened_mut(), at)?;
-        let [length, expected] = header.map(u32::from_le_bytes);
-        let from = at + HEADER_BYTES;
-        at = from + u64::from(length);
-        ensure(at <= seal.bytes)?;
-        block.resize(length as usize, 0);
-        ensure(file.read_full_at(&mut block, from)? == block.len())?;
-        checksum = crc32c::crc32c_append(checksum, &block);
-        ensure(checksum == expected && take(&block).is_some())?;
+/// The blocks of the sealed file. They count only if none of them is an error, which is the last.
+pub(crate) struct Blocks {
+    file: Box<dyn File>,
+    seal: Seal,
+    /// The place of the next block.
+    at: u64,
+    /// Of the blocks before it.
+    checksum: u32,
+}
+
+impl Blocks {
+    pub(crate) fn open(dir: &CheckpointDir, seal: Seal) -> Result<Blocks, CheckpointError> {
+        let file = dir.fs.open(&path(dir, seal.is_second), OpenMode::Read)?;
+        let checksum = first_checksum(seal.revision);
+        ensure(file.len()? == seal.bytes && (seal.bytes > 0 || checksum == seal.checksum))?;
+        Ok(Blocks { file, seal, at: 0, checksum })
     }
-    ensure(checksum == seal.checksum)
+
+    fn read(&mut self) -> Result<Vec<u8>, CheckpointError> {
+        let mut header = [[0; 4]; 2];
+        self.file.read_full_at(header.as_flattened_mut(), self.at)?;
+        let [length, expected] = header.map(u32::from_le_bytes);
+        let from = self.at + HEADER_BYTES;
+        self.at = from + u64::from(length);
+        ensure(self.at <= self.seal.bytes)?;
+        let mut block = vec![0; length as usize];
+        ensure(self.file.read_full_at(&mut block, from)? == block.len())?;
+        self.checksum = crc32c::crc32c_append(self.checksum, &block);
+        ensure(self.checksum == expected)?;
+        ensure(self.at < self.seal.bytes || self.checksum == self.seal.checksum)?;
+        Ok(block)
+    }
+}
+
+impl Iterator for Blocks {
+    type Item = Result<Vec<u8>, CheckpointError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        (self.at < self.seal.bytes).then(|| self.read().inspect_err(|_| self.at = self.seal.bytes))
+    }
+}
+
+fn ensure(holds: bool) -> Result<(), CheckpointError> {
+    if holds { Ok(()) } else { Err(CheckpointError::Mismatch) }
 }
 
 /// Removes both files, as far as they are there.

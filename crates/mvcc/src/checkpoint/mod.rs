@@ -18,17 +18,29 @@ pub(crate) mod seal;
 
 use std::{path::PathBuf, sync::Arc};
 
+use crate::Threads;
+
 /// The folder that has the checkpoints of a store.
 #[derive(Clone)]
 pub struct CheckpointDir {
     fs: Arc<dyn vfs::Fs>,
     path: PathBuf,
+    threads: Threads,
 }
 
 impl CheckpointDir {
     /// Names a folder that exists.
     pub fn new(fs: Arc<dyn vfs::Fs>, path: PathBuf) -> CheckpointDir {
-        CheckpointDir { fs, path }
+        CheckpointDir { fs, path, threads: Threads::default() }
+    }
+
+    /// Has a start build the index on these threads, from a checkpoint or without one.
+    pub fn opened_on(self, threads: Threads) -> CheckpointDir {
+        CheckpointDir { threads, ..self }
+    }
+
+    pub(crate) fn threads(&self) -> Threads {
+        self.threads
     }
 }
 

@@ -12,6 +12,7 @@
 //! - No chunk is empty; keys ascend within and across chunks.
 //! - Versions in the index may be newer than the current revision: the entry under way.
 
+mod batch;
 mod bounds;
 mod chunk;
 mod count;
@@ -32,7 +33,7 @@ pub(crate) use bounds::Bounds;
 use chunk::Chunk;
 pub(crate) use chunk::Entry;
 use first::First;
-pub(crate) use restore::Loader;
+pub(crate) use restore::{Loader, Run};
 pub use version::KeyMeta;
 pub(crate) use version::Version;
 

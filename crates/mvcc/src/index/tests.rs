@@ -9,6 +9,7 @@ use super::{
     chunk::{CHUNK_KEYS_MAX, COPIES},
     *,
 };
+use crate::Threads;
 
 /// A small generator, so that a failure repeats.
 struct Random(u64);
@@ -150,7 +151,7 @@ fn load(index: &Index) -> (Index, Vec<(i64, Bytes)>) {
         versions.push((entry.head(), entry.lease(), entry));
     }
     versions.sort_by_key(|(version, ..)| version.revision());
-    let mut loader = Loader::default();
+    let mut loader = Loader::new([], Threads::three());
     for (version, lease, entry) in versions {
         let (key, create_revision) = (&entry.key()[..], version.create);
         let record = Record { key, create_revision, version: version.version, lease };
@@ -346,9 +347,9 @@ fn numbers_of_every_width_and_keys_of_every_length_are_kept() {
             assert!(entry.key() == *key && (entry.head(), entry.lease()) == *expected);
         }
     }
-    let (mut stored, mut loader) = (Vec::new(), Loader::default());
+    let mut stored = Vec::new();
     index.piece(&Bounds::all(), 1000).encode(1000, &mut stored);
-    loader.add_stored(&stored).unwrap();
+    let loader = Loader::new(Run::decode(&stored), Threads::three());
     assert!(loader.finish().0.is_like(&index) && load(&index).0.is_like(&index));
 }
 
@@ -386,12 +387,12 @@ fn stored_chunks_with_any_bytes_are_refused_or_can_be_read() {
     }
     index.piece(&Bounds::all(), 100).encode(100, &mut stored);
     for at in 1..stored.len() {
-        assert!(Loader::default().add_stored(&stored[..at]).is_none());
+        assert!(Run::decode(&stored[..at]).is_none());
         for byte in [0, 1, 9, 0x7f, 0xff] {
-            let (mut changed, mut loader) = (stored.clone(), Loader::default());
+            let mut changed = stored.clone();
             changed[at - 1] = byte;
-            if loader.add_stored(&changed).is_some() {
-                contents(&loader.finish().0);
+            if let Some(run) = Run::decode(&changed) {
+                contents(&Loader::new([run], Threads::default()).finish().0);
             }
         }
     }

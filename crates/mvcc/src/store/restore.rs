@@ -12,8 +12,10 @@ use storage::{
 
 use super::{Opened, Store, compact};
 use crate::{
-    checkpoint::{CheckpointDir, CheckpointError, Origin, file, removals::Removals, seal::Seal},
-    index::Loader,
+    checkpoint::{
+        CheckpointDir, CheckpointError, Origin, file::Blocks, removals::Removals, seal::Seal,
+    },
+    index::{Loader, Run},
     recent::{Recent, RecentLimits},
 };
 
@@ -46,7 +48,8 @@ impl Store {
                 // A view that has met a page which cannot be read answers nothing more.
                 drop(tx);
                 tx = backend.read()?;
-                let mut loader = Loader::default();
+                let mut loader =
+                    Loader::new([], dir.map(CheckpointDir::threads).unwrap_or_default());
                 load_rows(&*tx, 0, &mut loader)?;
                 (loader, unused.err().map_or(Origin::Rows, Origin::Refused), None)
             }
@@ -93,13 +96,17 @@ struct Resumed {
 /// Reads the checkpoint that the store names, and what has changed since.
 fn resume(tx: &dyn ReadTx, dir: &CheckpointDir) -> Result<Option<Resumed>, CheckpointError> {
     let Some(seal) = Seal::read(tx)? else { return Ok(None) };
-    let mut loader = Loader::default();
-    file::read(dir, &seal, &mut |block| loader.add_stored(block))?;
     let removals = Removals::read(tx)?;
     let removed = removals.len() as u64;
-    if removed > 0 {
-        loader.remove(|revision| removals.has(revision));
-    }
+    let runs = dir.threads().map(Blocks::open(dir, seal)?, |block| {
+        let mut run = Run::decode(&block?).ok_or(CheckpointError::Mismatch)?;
+        if removed > 0 {
+            run.remove(|revision| removals.has(revision));
+        }
+        Ok(run)
+    });
+    let runs = runs.into_iter().collect::<Result<Vec<_>, CheckpointError>>()?;
+    let mut loader = Loader::new(runs, dir.threads());
     drop(removals);
     let added = load_rows(tx, seal.revision.saturating_add(1), &mut loader)?;
     let (versions, rows) = (loader.versions(), tx.count_revisions()?);
