@@ -78,7 +78,7 @@ fn set_slice(nanos: u64) {
     let _same_as_before = unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const own, 0) };
 }
 
-/// What this thread has asked of the scheduler.
+/// Reads the scheduling attributes of this thread.
 fn attributes() -> Option<libc::sched_attr> {
     let mut own = libc::sched_attr {
         size: size_of::<libc::sched_attr>() as u32,
@@ -109,7 +109,7 @@ mod tests {
         attributes().map(|own| own.sched_runtime)
     }
 
-    /// What a thread that is started here has after `work`.
+    /// Runs `work` on a new thread and returns that thread's time slice afterwards.
     fn there(work: fn()) -> Option<u64> {
         let thread = thread::spawn(move || {
             work();

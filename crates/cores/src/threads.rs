@@ -177,7 +177,7 @@ mod tests {
                 tokio::task::yield_now().await;
                 told.send((name(), held.len())).unwrap();
             }
-            // What it waits for while it moves is not missed.
+            // A wake-up that comes while the task moves to another thread is not lost.
             let (sender, receiver) = tokio::sync::oneshot::channel();
             tokio::spawn(async move {
                 tokio::task::yield_now().await;

@@ -77,7 +77,7 @@ pub struct Metrics {
     pub grpc: GrpcMetrics,
     pub(crate) leases: Leases,
     pub(crate) compactions: Compactions,
-    /// What watch streams send.
+    /// Timings of the responses that watch streams send.
     pub sends: Sends,
     pub(crate) snapshots: Snapshots,
     /// Work on the store.

@@ -131,7 +131,7 @@ impl Progress {
         self.log_held_from.store(from.map_or(u64::MAX, |from| from.0), Ordering::Release);
     }
 
-    /// What the log is to keep.
+    /// The first entry that the log must keep, if it is held.
     pub(crate) fn log_held_from(&self) -> Option<RaftIndex> {
         let from = self.log_held_from.load(Ordering::Acquire);
         (from < u64::MAX).then_some(RaftIndex(from))

@@ -24,8 +24,8 @@ use crate::failure::Failure;
 use pulse::Pulse;
 use volume::Volumes;
 
-/// What the next commit may need beside what waits for it: pages are written anew, and those before are
-/// free one commit later.
+/// Bytes that the next commit may need beyond the pending writes: it writes pages anew, and the old
+/// ones are free only one commit later.
 const COMMIT_BYTES: u64 = 8 << 20;
 
 /// Bytes of writes after which the disks are measured again, also before a commit has ended: another
@@ -43,7 +43,7 @@ const PINNED_BYTES_MIN: u64 = 8 << 20;
 /// A request for a defragmentation: the revision that was compacted to by then, and its answer.
 type Request = (i64, oneshot::Sender<Result<(), Failure>>);
 
-/// What is shared by those who look for room.
+/// State shared by the writes that check for free space.
 pub struct Room {
     /// One counts, the others take what it found.
     counting: tokio::sync::Mutex<()>,
@@ -131,7 +131,7 @@ struct Space {
 }
 
 impl Space {
-    /// What a write of this cost lacks.
+    /// Names the space, quota or disk, that is too small for a write of this cost.
     fn lacks(&self, cost: u64) -> Option<Short> {
         if !self.quota.has_room(cost, self.counted) {
             return Some(Short::Quota);

@@ -10,7 +10,7 @@ use hyper::body::{Body as HttpBody, Frame, SizeHint};
 
 use crate::h2::exchange::Received;
 
-/// What a client sends with a request.
+/// The body of a request.
 pub enum Incoming {
     /// Over HTTP/1.
     Http1(hyper::body::Incoming),

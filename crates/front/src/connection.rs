@@ -27,7 +27,7 @@ pub enum Versions {
 /// How a connection is served.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// What its client may speak.
+    /// Versions of HTTP that the client may speak.
     pub versions: Versions,
     /// Streams of HTTP/2 that may be open.
     pub concurrent_streams_max: u32,

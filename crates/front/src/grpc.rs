@@ -11,7 +11,7 @@ pub const PREFIX_BYTES: usize = 5;
 /// The header that says how the messages of a call are compressed.
 pub const ENCODING: &str = "grpc-encoding";
 
-/// What a call gets whose path names no service that there is.
+/// Answers a call whose path names no known service.
 pub fn unknown_service(path: &str) -> Response<Body> {
     let text = match path.trim_start_matches('/').contains('/') {
         true => format!("unknown service {}", split_path(path).0),
@@ -67,7 +67,7 @@ pub fn is_call<B>(request: &Request<B>) -> bool {
     of_grpc && request.version() == Version::HTTP_2
 }
 
-/// What a call says that is not made by POST.
+/// Answers a call whose method is not POST.
 pub fn not_post(method: &Method) -> Response<Body> {
     let method = method.as_str();
     let text = format!("Received a HEADERS frame with :method {method:?} which should be POST");
@@ -76,7 +76,7 @@ pub fn not_post(method: &Method) -> Response<Body> {
     response
 }
 
-/// What a listener for gRPC alone says to anything else.
+/// Answers a request that is not gRPC, on a listener for gRPC alone.
 pub fn not_grpc(content_type: Option<&HeaderValue>) -> Response<Body> {
     let kind = content_type.map_or(&b""[..], HeaderValue::as_bytes);
     let kind = String::from_utf8_lossy(kind);

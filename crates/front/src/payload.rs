@@ -11,7 +11,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 /// Parts shorter than this are put together: looking at one takes as long as copying so much.
 pub const SHARED_MIN_BYTES: usize = 512;
 
-/// What the processor fetches at once.
+/// Size of a cache line, which the processor fetches at once.
 #[cfg(target_arch = "x86_64")]
 const LINE_BYTES: usize = 64;
 
@@ -21,7 +21,7 @@ pub enum Payload {
     Whole(Bytes),
     /// Several.
     Parts {
-        /// What is left of them.
+        /// The parts that are not consumed yet.
         parts: VecDeque<Bytes>,
         /// The bytes of that.
         remaining: usize,
@@ -60,7 +60,7 @@ impl Buf for Payload {
                 for (slice, part) in slices.iter_mut().zip(parts) {
                     *slice = IoSlice::new(part);
                 }
-                // What comes after them is asked for next, when these are copied.
+                // Prefetches the following parts: they are asked for as soon as these are copied.
                 parts.iter().skip(count).take(count).for_each(|part| fetch(part));
                 count
             }
@@ -105,7 +105,7 @@ fn fetch(_: &[u8]) {}
 /// A payload in the making.
 pub struct Builder {
     parts: VecDeque<Bytes>,
-    /// What was put together since the last part.
+    /// Short pieces gathered since the last part.
     short: BytesMut,
     /// Bytes of the parts.
     length: usize,
@@ -138,7 +138,7 @@ impl Builder {
         self.push(bytes);
     }
 
-    /// What was added.
+    /// Returns everything added as one payload.
     pub fn build(mut self) -> Payload {
         self.end_short();
         Payload::Parts { parts: self.parts, remaining: self.length }

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
 use tls::pass_writes_on;
 
-/// What every HTTP/2 client says first.
+/// The bytes that every HTTP/2 client sends first.
 const HTTP2: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// As many first bytes of a connection as it takes to tell.

@@ -84,7 +84,7 @@ pub trait Hands {
     fn work(&mut self, job: Job) -> Result<(), Self::Error>;
 }
 
-/// What became of a tick.
+/// The outcome of a tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ticked {
     /// Raft has it.

@@ -9,7 +9,7 @@
 
 use std::collections::VecDeque;
 
-/// What to do about a stuck disk.
+/// The action to take about a disk that may be stuck.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// It works.

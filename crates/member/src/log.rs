@@ -94,7 +94,7 @@ pub struct Keep {
 /// The disk failed: nothing may be written to the log after this, and the member must stop.
 #[derive(Debug)]
 pub struct LogError {
-    /// What was tried.
+    /// The operation that failed.
     pub what: &'static str,
     /// Why it failed.
     pub error: Box<dyn Error + Send + Sync>,
@@ -126,7 +126,7 @@ pub struct Log<T> {
     keep: Keep,
     /// Readies that share the next sync.
     gathered: Gathered,
-    /// What comes after the step that was taken last.
+    /// The remaining steps of the current job.
     then: Option<Then<T>>,
     /// The snapshot of the leader that the next ready makes count.
     restoring: Option<(RaftIndex, T)>,

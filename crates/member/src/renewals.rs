@@ -21,7 +21,7 @@ use parking_lot::MutexGuard;
 /// Leases that are looked at before others have their turn at the lock: every write needs it.
 const TURN: usize = 256;
 
-/// What became of a lease that was to be renewed.
+/// The outcome of renewing one lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewed {
     /// It lives for so many seconds from now on.

@@ -74,7 +74,7 @@ pub fn cut(shared: &apply::Shared, at: (RaftIndex, Term)) -> Box<Snapshot> {
     Box::new(Snapshot { data, metadata: Some(metadata) })
 }
 
-/// What consensus keeps in mind of snapshots.
+/// The state that consensus keeps about snapshots.
 #[derive(Debug)]
 pub struct Snapshots {
     limits: Limits,

@@ -9,7 +9,7 @@ const WARN_EVERY: u64 = 10;
 /// Seconds that a member that is to stop waits for a disk that hangs: within the 30 that Kubernetes gives.
 const STOP_PATIENCE: u64 = 10;
 
-/// What follows from a look.
+/// The result of one look at the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
     /// The disk hangs, which is to be told.

@@ -39,7 +39,7 @@ pub struct Config {
     /// Bytes a second at which followers far behind are sent what a quorum already has, all of them
     /// together; more under load (see `pace`). 0 for as fast as they take it.
     pub catch_up_rate: u64,
-    /// What election timeouts are drawn from.
+    /// Seed of the random election timeouts.
     pub seed: u64,
 }
 
@@ -65,7 +65,7 @@ impl Config {
     }
 }
 
-/// What a member starts from.
+/// The saved state that a member starts from.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Recovered {
     /// Where the log begins (index and term of the snapshot before the first entry; 0 and 0 for a

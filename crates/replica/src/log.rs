@@ -18,14 +18,14 @@ use crate::convert::{
 };
 use crate::pace::{self, Pace};
 
-/// What an entry is taken to weigh beside its payload.
+/// Bytes counted for an entry beside its payload.
 const ENTRY_OVERHEAD: u64 = 24;
 
 /// The log.
 pub(crate) struct Log {
     compacted: (u64, u64),
     entries: VecDeque<Entry>,
-    /// What the entries weigh.
+    /// Bytes of all entries, overhead included.
     bytes: u64,
     snapshot: SnapshotMetadata,
     initial: RaftState,
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn what_entries_weigh_is_kept_in_mind() {
+    fn the_log_counts_the_bytes_of_its_entries() {
         let mut log = log((1..=10).map(|index| entry(index, 1, 76)).collect());
         assert_eq!(log.bytes, 1000);
         assert_eq!((log.index_above(1000), log.index_above(999), log.index_above(0)), (0, 1, 10));

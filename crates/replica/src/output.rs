@@ -5,7 +5,7 @@ use api::{
     raftpb::{ConfState, Entry, HardState, Message, Snapshot},
 };
 
-/// What a member is at the moment.
+/// The current role of a member in raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
     /// Follows a leader, or waits for one.
@@ -89,9 +89,9 @@ pub enum Output {
     },
     /// A message of another member was not acted upon.
     Refused {
-        /// Who sent it, as far as it says.
+        /// The sender that the message names.
         from: MemberId,
-        /// What was wrong.
+        /// The reason for refusing it.
         refusal: Refusal,
     },
 }

@@ -17,7 +17,7 @@ pub(crate) const NEAR_BYTES: u64 = 256 << 10;
 /// The most bytes of entries in a message that is paced; one entry always fits. Each costs its
 /// receiver a sync.
 pub(crate) const MESSAGE_BYTES: u64 = 256 << 10;
-/// What a byte that is appended earns for each follower that waits.
+/// Bytes that each appended byte adds to the bucket, for each follower that waits.
 const EARNED: i64 = 2;
 /// A bucket holds what so many milliseconds fill.
 const BURST_MS: u64 = 100;
@@ -57,7 +57,7 @@ impl Pace {
         self.appended = self.appended.saturating_add(bytes);
     }
 
-    /// What of the log a quorum has, and whether nobody is to be paced for now.
+    /// Records the commit index, and whether pacing is suspended for now.
     pub(crate) fn observe(&mut self, committed: u64, suspended: bool) {
         self.committed = committed;
         self.suspended = suspended;
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_taken_comes_back_with_time_and_with_appends() {
+    fn the_bucket_refills_with_time_and_with_appends() {
         let mut pace = Pace::new(10_000_000);
         assert!(!pace.fill(5, 0));
         assert!(pace.admits());
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_paced_where_that_is_not_wanted() {
+    fn pacing_is_off_while_suspended_or_without_a_rate() {
         let mut pace = Pace::new(1000);
         pace.observe(50, false);
         assert_eq!(pace.paces_up_to(), 50);

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 
 use crate::convert::{Entry, payload_len};
 
-/// What waits, oldest first.
+/// The waiting proposals, oldest first.
 #[derive(Debug)]
 pub(crate) struct Proposals {
     normal: VecDeque<Waiting>,

@@ -207,7 +207,7 @@ fn cve_2026_33343_nested_transactions_are_checked_at_every_level() {
     guarded.check("alice", txn(vec![], vec![allowed], vec![]), "then@2");
 }
 
-/// The same judgement serves read-only transactions, which never come here through raft.
+/// Read-only transactions never go through raft, but are judged by the same code.
 #[test]
 fn read_only_transactions_are_judged_alike() {
     let guarded = Guarded::new();

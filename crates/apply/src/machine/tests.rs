@@ -306,7 +306,7 @@ fn the_quota_decides_the_answer_but_not_the_state() {
     assert_eq!(full.hash_kv(), roomy.hash_kv());
 
     full.context.size_in_use = 10_000;
-    // What fails anyway says why; what costs nothing passes.
+    // A request that would fail anyway gets its own error; one that takes no space passes.
     assert_eq!(full.run(put_lease("k", 9)), "etcdserver: requested lease not found");
     assert_eq!(full.run(del("k", "")), "del@3 1[k=v:2/2v1]");
     assert_eq!(full.run(txn(vec![], vec![del("k", "")], vec![])), "then@3(del@3 0[])");

@@ -198,7 +198,7 @@ fn a_put_cannot_keep_what_the_transaction_has_deleted() {
 }
 
 #[test]
-fn what_cannot_be_done_leaves_nothing_done() {
+fn a_failing_operation_leaves_the_transaction_without_effect() {
     let future = "etcdserver: mvcc: required revision is a future revision";
     let no_lease = "etcdserver: requested lease not found";
     for (bad, error) in

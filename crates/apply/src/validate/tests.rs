@@ -153,7 +153,7 @@ fn inner_transactions() {
 }
 
 #[test]
-fn what_is_let_through_can_be_read_back_from_the_log() {
+fn the_deepest_accepted_transaction_can_be_decoded_from_the_log() {
     let nested =
         |depth: usize| (1..depth).fold(then(vec![put("k", "v")]), |txn, _| then(vec![txn]));
     check(nested(TXN_DEPTH_MAX), 1000, Ok(()));

@@ -27,8 +27,8 @@ const CANCELED: usize = 1;
 const UNKNOWN: usize = 2;
 /// The methods of the health service, and what they stream.
 const HEALTH: [(&str, &str); 2] = [("Check", "unary"), ("Watch", "server_stream")];
-/// What client versions are told apart; those of clients that say something else again and again
-/// are counted as unknown.
+/// Number of client versions that are counted apart. Further ones are counted as unknown: a client may
+/// name a new version in every call.
 const VERSIONS_MAX: usize = 64;
 
 /// Counters of one method.

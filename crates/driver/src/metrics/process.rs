@@ -7,7 +7,7 @@ use std::{
     fs,
 };
 
-/// What etcd's own exporter shows of the process, read at one time.
+/// The page of process metrics that etcd's own exporter has, all read at one time.
 #[derive(Default)]
 struct Page(String);
 
@@ -123,5 +123,5 @@ fn runtime(page: &mut Page, tasks: &tokio::runtime::Handle) {
     }
 }
 
-/// What `etcd_server_go_version` and `go_info` name in the place of a Go release.
+/// The toolchain that `etcd_server_go_version` and `go_info` name in place of a Go release.
 pub(super) const TOOLCHAIN: &str = concat!("rust", env!("CARGO_PKG_RUST_VERSION"));

@@ -127,7 +127,7 @@ series! {
 }
 
 series! {
-    /// What watch streams send.
+    /// Timings of the responses that watch streams send.
     Sends {
         control: histogram
             "etcd_debugging_server_watch_send_loop_control_stream_duration_seconds"
@@ -205,7 +205,7 @@ series! {
 }
 
 series! {
-    /// What is so about this member, set when a scrape reads it.
+    /// Gauges of this member's state, set when a scrape reads them.
     State {
         cluster_version: gauges "etcd_cluster_version" "1 at the cluster's version."
             (&["cluster_version"]);

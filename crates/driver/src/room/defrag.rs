@@ -18,7 +18,7 @@ use crate::{failure::Failure, handle::Handle, store_handle::StoreHandle, threads
 
 /// Between two looks at the size of the file.
 const LOOK: Duration = Duration::from_secs(1);
-/// What a copy that nobody asked for leaves free, unless puts are refused already: the reserve, and two
+/// Bytes that an automatic copy leaves free, unless puts are refused already: the reserve, and two
 /// segments of the log.
 const SPARE_BYTES: u64 = 160 << 20;
 /// Bytes that a requested copy leaves free, so that puts are not refused because of it.

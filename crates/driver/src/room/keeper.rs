@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 const FULL_PAUSE: Duration = Duration::from_millis(100);
 /// Between two warnings of one.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
-/// What the log and `Status` say of it.
+/// The message about a full disk, in the log and in `Status`.
 const FULL: &str = "no space left on device, or no address space: writes are refused until there is some; \
                     reads and deletes go on; make room on the disk, or delete keys, then run `etcdctl \
                     compact` and `etcdctl defrag`";

@@ -29,7 +29,7 @@ use crate::{
     slow,
 };
 
-/// What can happen to the apply thread.
+/// An event in the inbox of the apply thread.
 pub(crate) enum ApplyEvent {
     /// Raft has committed these entries.
     Committed(Vec<Entry>),
@@ -56,7 +56,7 @@ pub(crate) struct ApplyLoop {
     pub(crate) outlets: Outlets,
 }
 
-/// What an entry holds beside its data.
+/// Bytes of memory that an entry takes beside its data.
 const ENTRY_BYTES: usize = std::mem::size_of::<Entry>();
 
 /// About what entries hold in memory.
@@ -139,7 +139,7 @@ impl<'a> Rest<'a> {
 impl Around for Rest<'_> {
     fn context(&mut self, entry: &Entry) -> Context {
         self.name = request_name::of(&entry.data);
-        // What it is asked for is whether to read: a put does not.
+        // A waiter only decides whether the entry reads; a put reads nothing, so it skips the lookup.
         let has_waiter =
             self.name == "Put" || self.handle.proposer().waiters().waits(apply::request_id(entry));
         let size_in_use = self.handle.progress().db_counted();
@@ -248,7 +248,7 @@ impl BatchTime {
         BatchTime { now_ms, unix_ns, last: Instant::now() }
     }
 
-    /// What passed since the last call.
+    /// Returns the time since the last call.
     fn lap(&mut self) -> Duration {
         let now = Instant::now();
         now - std::mem::replace(&mut self.last, now)

@@ -10,7 +10,7 @@ use crate::inbox::Inbox;
 /// Bytes of changes that wait while nobody has a stream; beyond, the watch thread is woken for them.
 const LAZY_BYTES_MAX: usize = 256 << 10;
 
-/// What apply has handed over and the watch thread has not taken yet, in bytes.
+/// Bytes of changes that apply has handed over and the watch thread has not taken yet.
 #[derive(Default)]
 pub(crate) struct Backlog {
     bytes: AtomicUsize,

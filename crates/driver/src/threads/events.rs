@@ -51,7 +51,7 @@ pub(crate) enum NodeEvent {
     Messages {
         /// In the order they came.
         messages: Vec<raftpb::Message>,
-        /// What they count for in the bound on such messages.
+        /// Their size, as counted against the limit on waiting messages.
         bytes: usize,
     },
     /// A message to this member was not delivered.
@@ -111,7 +111,7 @@ pub struct Inspection {
     pub peers: Vec<PeerProgress>,
 }
 
-/// What can happen to the watch thread.
+/// A command in the inbox of the watch thread.
 pub enum WatchCommand {
     /// Apply changed this.
     Changed(Vec<Changes>),

@@ -26,7 +26,7 @@ pub async fn run(handle: Handle) {
         }
         let mut actions = Vec::new();
         let now = handle.clock().now_ms();
-        // What the lessor says holds in its own term: after a change of leaders it is dropped.
+        // The lessor's actions hold only in its term: they are dropped after a change of leaders.
         let Some(term) = tick(&handle, now, &mut actions) else { continue };
         for action in actions {
             match action {
@@ -48,7 +48,7 @@ pub async fn run(handle: Handle) {
     }
 }
 
-/// What the lessor wants done, and the term in which it is the primary.
+/// Collects the lessor's due actions, and returns the term in which it is the primary.
 fn tick(handle: &Handle, now: u64, actions: &mut Vec<LeaseAction>) -> Option<Term> {
     let mut lessor = handle.shared().lessor().lock();
     let term = lessor.primary_term()?;

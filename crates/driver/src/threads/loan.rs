@@ -14,7 +14,7 @@ pub(crate) struct Loan<W, E> {
     own: Option<W>,
     lend: mpsc::Sender<W>,
     back: mpsc::Receiver<W>,
-    /// What the other thread is to do; `None` is the end of the loan.
+    /// Work for the other thread; `None` ends the loan.
     inbox: Arc<Inbox<Option<E>>>,
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn loan<W, E>(work: W) -> (Loan<W, E>, Borrower<W, E>) {
 const ENDED: &str = "a thread that panics ends the process";
 
 impl<W, E> Loan<W, E> {
-    /// What is lent, while this thread has it.
+    /// Returns the lent object while this thread has it.
     pub(crate) fn own(&mut self) -> Option<&mut W> {
         self.own.as_mut()
     }

@@ -12,13 +12,13 @@ use watch::delivery::{Delivery, Full};
 /// Bytes of events that may wait for one slow stream.
 const STREAM_BYTES_MAX: usize = 4 << 20;
 
-/// What the queue of a stream carries, in the order that the client sees.
+/// An item in the queue of a stream. The client sees items in the queue's order.
 pub enum Item {
     /// From the hub.
     Delivery(Delivery),
     /// The answer to a request of the client.
     Reply(Box<WatchResponse>),
-    /// What comes next cannot be read: the stream ends.
+    /// The next events cannot be read: the stream ends.
     Damaged,
 }
 

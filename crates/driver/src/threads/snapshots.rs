@@ -6,7 +6,7 @@ use std::{fs, io, path::Path, time::Duration};
 use api::ids::RaftIndex;
 use storage::engine::{DbSum, SUM_SUFFIX};
 
-/// What the names of databases of the leader end with.
+/// Suffix of the files that hold a database of the leader.
 const DATABASE: &str = ".snap.db";
 
 /// Removes the oldest databases beyond `keep`. Only those go that are older than `index`, where the log
@@ -57,7 +57,7 @@ pub fn remove_covered(snap_dir: &Path, applied: RaftIndex) {
     }
 }
 
-/// What a file that goes is called; a start removes what is left under such names.
+/// Prefix of a file that is being removed; a start removes leftovers with this prefix.
 const GOING: &str = "tmp-";
 /// So much of it goes at a time.
 const GOING_BYTES: u64 = 4 << 20;

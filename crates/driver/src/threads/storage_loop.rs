@@ -22,7 +22,7 @@ const IDLE_LOOK: Duration = Duration::from_secs(1);
 /// A commit that takes longer is worth a warning.
 const COMMIT_SLOW: Duration = Duration::from_secs(1);
 
-/// What can happen to the storage thread.
+/// An event in the inbox of the storage thread.
 pub(crate) enum StorageEvent {
     /// There is something in the window that no flush is planned for.
     Filled,
@@ -166,7 +166,7 @@ pub fn flush(handle: &StoreHandle) {
         }
         Err(error) => fatal("failed to commit to the store", &error),
     }
-    // What a compaction removed is committed without an index of its own.
+    // A compaction's removals are committed without an index of their own.
     refresh_size(handle);
 }
 
@@ -188,7 +188,7 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
         spread.pass(handle.progress().stopping(), op.as_ref().map_or(0, Op::bytes));
     });
     let store = handle.shared().store();
-    // What a planned flush was for is dropped with the window: the next changes need one of their own.
+    // The changes of a planned flush are dropped with the window: the next ones must plan their own.
     handle.progress().disarm_flush();
     let replaced = parts(handle).install(at, imported, v2);
     let replaced = replaced.unwrap_or_else(|error| broken(&error));

@@ -15,7 +15,7 @@ pub(crate) const LOOKAHEAD_MAX: usize = 8;
 /// HEADERS frames without a value to rewrite after which a connection is no longer followed.
 pub(crate) const LOOKED_AT_MAX: u8 = 8;
 
-/// What a client sends first on an HTTP/2 connection.
+/// The bytes that a client sends first on an HTTP/2 connection.
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const FRAME_HEAD: usize = 9;
 const TYPE_HEADERS: u8 = 1;
@@ -64,7 +64,7 @@ impl Scheme {
     }
 }
 
-/// What the next byte is.
+/// The part of the connection that the next byte belongs to.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Preface {
@@ -370,7 +370,7 @@ fn start_field(first: u8) -> Field {
     }
 }
 
-/// What comes when `left` bytes of a string remain.
+/// Returns the next state when `left` bytes of a string remain.
 fn after_text(string: Kind, left: u32) -> Field {
     match (left, string) {
         (0, Kind::Name) => Field::Length { string: Kind::Value },

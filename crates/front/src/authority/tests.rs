@@ -74,7 +74,7 @@ impl AsyncRead for Pieces {
     }
 }
 
-/// What a caller with buffers of `room` bytes reads of `pieces`.
+/// Reads `pieces` through the shim, with buffers of `room` bytes.
 fn through(pieces: impl IntoIterator<Item = Vec<u8>>, room: usize) -> Vec<u8> {
     let pieces = pieces.into_iter().filter(|piece| !piece.is_empty()).collect();
     let mut shim = AuthorityShim::new(Pieces { pieces, ready: false });

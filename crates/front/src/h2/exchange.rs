@@ -81,7 +81,7 @@ impl Rest {
                 }
             }
         };
-        // Who takes longer is told by the reset.
+        // A client that takes longer has its stream reset.
         let _late = tokio::time::timeout(REST_PATIENCE, all).await;
     }
 }

@@ -13,7 +13,7 @@ const GOAWAY: u8 = 7;
 /// Of a PING that answers one.
 pub(super) const ACK: u8 = 1;
 
-/// What the head of a frame says.
+/// The fields of a frame's head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
     pub(super) kind: u8,

@@ -53,7 +53,7 @@ const TURN: usize = 256;
 /// How long a client that is sent away may take to go.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// What goes on beside reading: answers that are not ready yet, and streams.
+/// Futures that are polled beside reading: answers that are not ready yet, and streams.
 type Work = FuturesUnordered<Pin<Box<dyn Future<Output = ()> + Send>>>;
 
 /// Serves a connection whose client speaks HTTP/2. `known` goes with each of its requests.
@@ -72,7 +72,7 @@ where
     if let Err(Broken::TooManyPings) = ended {
         outgoing.lock().say_too_many_pings();
         let leave = poll_fn(|cx| outgoing.lock().poll_leave(cx));
-        // What the client makes of it is its own affair.
+        // The connection ends whether or not the client takes the GOAWAY.
         let _gone = tokio::time::timeout(FAREWELL, leave).await;
     }
     ended
@@ -127,7 +127,7 @@ struct Connection<S, A: Application> {
     library: h2::server::Connection<Socket<S>, Payload>,
     outgoing: Arc<Mutex<Outgoing<S>>>,
     application: A,
-    /// What is known of the client: its certificate's name, that the connection is encrypted.
+    /// Facts about the client: its certificate's name, and whether the connection is encrypted.
     known: Extensions,
     /// Unary calls whose message has not come as a whole.
     calls: Vec<Receiving<A::Method>>,
@@ -161,7 +161,7 @@ where
                 return Poll::Ready(Err(Broken::Silent));
             }
         }
-        // What these answer wakes the task again; only then the library has its frames.
+        // Answers made here wake the task again; the library gets their frames only in that turn.
         while let Poll::Ready(Some(())) = Pin::new(&mut this.work).poll_next(cx) {}
         let has_calls = !(this.calls.is_empty() && this.work.is_empty());
         let mut outgoing = this.outgoing.lock();

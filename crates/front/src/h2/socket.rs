@@ -38,7 +38,7 @@ use super::{
 
 /// A buffer this long is sent before more is taken.
 const BUFFERED_MAX_BYTES: usize = 128 * 1024;
-/// What an empty buffer may keep of its memory.
+/// Bytes of capacity that an empty buffer may keep.
 const KEPT_BYTES: usize = 16 * 1024;
 /// The memory of a buffer that outgrows this: room for the limit and what one write may add to it.
 const ROOM_BYTES: usize = BUFFERED_MAX_BYTES + 32 * 1024;
@@ -68,7 +68,7 @@ pub(super) struct Outgoing<S> {
     pings: Option<Pings>,
 }
 
-/// What tells whether a client pings too much.
+/// State for deciding whether a client pings too often.
 struct Pings {
     limit: PingLimit,
     received: Frames,

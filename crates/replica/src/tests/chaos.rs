@@ -21,11 +21,11 @@ struct Chaos {
     /// Whether members are added and removed.
     reconfigures: bool,
     proposed: u64,
-    /// Who led each term.
+    /// The leader of each term.
     leaders: BTreeMap<u64, u64>,
-    /// What was applied first, anywhere: what everybody must apply.
+    /// Entries as they were first applied on any member; all members must apply the same.
     history: Vec<String>,
-    /// What had been applied somewhere when each read was asked for.
+    /// For each read, how much had been applied on any member when it was asked for.
     read_floors: BTreeMap<u64, u64>,
     /// How much of each trace has been checked, and the term at its end.
     checked: BTreeMap<u64, (usize, u64)>,

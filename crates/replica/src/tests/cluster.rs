@@ -202,7 +202,7 @@ fn proposals_wait_out_a_transfer() {
 }
 
 #[test]
-fn what_was_forwarded_to_a_leader_that_gives_way_reaches_the_next() {
+fn a_proposal_forwarded_during_a_transfer_reaches_the_new_leader() {
     let mut network = Network::led(&[1, 2, 3], 8);
     let leader = network.leader().expect("elected");
     let heir = network.follower();
@@ -228,7 +228,7 @@ fn the_log_begins_with_the_founding_members() {
 }
 
 #[test]
-fn what_a_leader_decides_by_its_clock_goes_to_no_other() {
+fn a_proposal_bound_to_a_leaders_term_is_dropped_elsewhere() {
     let mut network = Network::led(&[1, 2, 3], 3);
     let old = network.leader().expect("elected");
     let term = network.members[&old].node.status().term;
@@ -238,7 +238,7 @@ fn what_a_leader_decides_by_its_clock_goes_to_no_other() {
     let follower = network.follower();
     network.act(follower, decided(term));
     assert_eq!(network.members[&follower].trace.last(), Some(&Output::Dropped { ticket: 7 }));
-    // The same member in another term, and in that term as a follower.
+    // The old leader drops it for another term, and for its own term once it is a follower.
     network.act(old, decided(Term(term.0 - 1)));
     assert_eq!(network.members[&old].trace.last(), Some(&Output::Dropped { ticket: 7 }));
     network.act(old, Input::TransferLeader(MemberId(follower)));

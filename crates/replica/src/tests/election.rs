@@ -1,4 +1,4 @@
-//! Who leads, and when not.
+//! Elections, and the conditions under which no leader is elected.
 
 use api::{ids::MemberId, raftpb::MessageType};
 
@@ -118,7 +118,7 @@ fn votes_wait_for_the_disk() {
 }
 
 #[test]
-fn nobody_leads_while_votes_are_lost() {
+fn no_leader_is_elected_while_votes_are_lost() {
     let mut network = Network::found(&[1, 2, 3], 5);
     network.lose(MessageType::MsgVoteResp);
     network.ticks(100);

@@ -19,7 +19,7 @@ fn behind(count: usize, seed: u64) -> (Network, u64, u64, u64) {
     let other = 6 - leader - away;
     network.isolate(away);
     write(&mut network, leader, count);
-    // What was sent while it was away is lost.
+    // Messages sent while the member was away are lost.
     network.act(leader, Input::Unreachable(MemberId(away)));
     assert_eq!(network.members[&other].machine.payloads.len(), count);
     (network, leader, other, away)
@@ -37,7 +37,7 @@ fn received(network: &Network, member: u64) -> u64 {
 }
 
 #[test]
-fn what_was_missed_comes_at_a_pace() {
+fn missed_entries_arrive_at_a_limited_rate() {
     let (mut network, leader, _, away) = behind(320, 1);
     network.heal();
     let mut ticks = 0;
@@ -98,7 +98,7 @@ fn a_follower_that_the_quorum_needs_is_not_paced() {
 }
 
 #[test]
-fn who_is_to_lead_is_not_paced() {
+fn the_target_of_a_transfer_is_not_paced() {
     let (mut network, leader, _, away) = behind(1600, 5);
     network.heal();
     network.tick();

@@ -191,7 +191,7 @@ fn a_member_without_others_serves_reads_once_it_has_applied_in_its_term() {
     member.unstall();
     assert_eq!(member.payloads(), ["a", "b"]);
     assert!(member.node.serves_reads_alone());
-    // Whoever joins may hear of commits, and acknowledge them, before they are applied here.
+    // A member that joins may hear of commits, and acknowledge them, before they are applied here.
     let kind = ConfChangeType::ConfChangeAddLearnerNode as i32;
     let change = ConfChange { r#type: kind, node_id: 2, ..ConfChange::default() };
     member.step(Input::ProposeConfChange { ticket: 1, change });

@@ -95,7 +95,7 @@ fn a_lost_snapshot_is_sent_again_when_it_is_reported() {
 }
 
 #[test]
-fn what_a_snapshot_on_its_way_needs_is_kept() {
+fn entries_after_a_snapshot_in_flight_are_kept() {
     let (mut network, leader, follower) = behind(5);
     network.heal();
     network.lose(MessageType::MsgSnap);

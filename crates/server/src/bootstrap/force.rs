@@ -59,7 +59,7 @@ pub(super) fn make_alone(
     Ok(())
 }
 
-/// Who is a member once the entries are applied; of each whether it is a learner.
+/// Returns the members after the entries are applied, each with whether it is a learner.
 fn effective_members<'a>(
     members: &Membership,
     entries: impl Iterator<Item = &'a Entry>,

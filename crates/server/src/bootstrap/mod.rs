@@ -31,7 +31,7 @@ use driver::peers;
 
 use crate::settings::Settings;
 
-/// Who this member is in a cluster that it has no log of.
+/// The identity of this member in a cluster that it has no log of.
 struct Identity {
     member: MemberId,
     cluster: ClusterId,

@@ -66,7 +66,7 @@ pub(super) fn recover(
         "the store is at index {}, but the write-ahead log ends at {last}",
         applied.0
     );
-    // What the store has applied was committed, even if that word of the log was lost.
+    // Entries that the store has applied were committed, even if the log lost the record of that.
     hard_state.commit = hard_state.commit.max(applied.0);
     hard_state.term = hard_state.term.max(applied_term.0);
     if settings.config.force_new_cluster() {

@@ -163,7 +163,7 @@ async fn a_follower_whose_disk_hangs_keeps_no_more_than_it_may() {
     }
     let progress = &rig.handle(stuck).progress();
     let backlog = progress.peer_bytes() + progress.unsynced() + progress.unapplied();
-    // What came together when there still was room.
+    // Messages that arrived together while there was still room may exceed the limit.
     assert!(backlog <= BACKLOG + (1 << 20), "{backlog} bytes wait");
     switches[stuck - 1].store(false, Ordering::SeqCst);
     rig.put(leader, "after", "1").await;

@@ -47,7 +47,7 @@ struct Rig {
     dir: tempfile::TempDir,
     ports: Vec<u16>,
     members: Vec<Option<Running>>,
-    /// What all members are started with.
+    /// The configuration that all members start with.
     config: Config,
     /// The client port of each member, where clients are served.
     client_ports: Vec<u16>,

@@ -58,7 +58,7 @@ async fn a_member_far_behind_gets_the_store() {
     rig.assert_equal().await;
     assert!(has_snapshot_file(&rig, follower), "it came as a snapshot");
     assert_eq!(rig.value(follower, "k49").as_deref(), Some("399"));
-    // What it took over is its own: it restarts from it, leads and is followed.
+    // The received store is fully usable: the member restarts from it, leads and is followed.
     rig.stop(follower).await;
     rig.start(follower).await;
     rig.wait_ready().await;
@@ -136,7 +136,7 @@ async fn a_start_finishes_what_a_crash_cut_off() {
     wal.save(Some(&hard_state), &[]).unwrap();
     wal.sync().unwrap();
     drop(wal);
-    // What has changed since it arrived does not become the store.
+    // A database that was altered after it arrived does not become the store.
     let path = received_path(&rig.data_dir(follower).join("member/snap"), index);
     DbSum::of(&path).unwrap().save(&path).unwrap();
     let whole = std::fs::read(&path).unwrap();

@@ -105,7 +105,7 @@ async fn joining_that_was_cut_off_goes_on() {
     let learner = driver::members::new_member(&[rig.peer_url(2)], true).unwrap();
     driver::members::add(&rig.handle(1).into(), &learner).await.unwrap();
     leave_empty_log(&rig, 2, learner.id, rig.handle(1).cluster());
-    // Whatever the flags say by now: the log says who this is.
+    // The member's identity comes from the log, even if the flags have changed.
     rig.try_start(2, rig.settings_of(2, [1, 2], "new")).await.unwrap();
     eventually("the learner has the key", || rig.value(2, "a").is_some()).await;
     rig.assert_equal().await;

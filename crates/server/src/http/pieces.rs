@@ -64,12 +64,12 @@ impl Outgoing for RangeResponse {
 /// A long range answer that is not encoded yet.
 pub(super) struct Pieces {
     length: usize,
-    /// What comes first, until it is sent.
+    /// The bytes before the keys, until they are sent.
     head: Vec<u8>,
     kvs: IntoIter<RawKeyValue>,
-    /// What comes last; `None` once all is sent.
+    /// The bytes after the keys; `None` once all is sent.
     tail: Option<Vec<u8>>,
-    /// What it takes of the room for long answers.
+    /// This answer's share of the budget for long answers.
     share: Option<Reservation>,
 }
 

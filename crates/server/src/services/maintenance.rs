@@ -138,7 +138,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<SnapshotRequest>,
     ) -> Result<Response<Snapshots>, Status> {
-        // What `etcdutl rebuild` asks for: a member cannot do without them.
+        // `etcdutl rebuild` asks for the v2 keys, too: a member cannot do without them.
         let with_v2 = request.metadata().contains_key("oxetcd-v2-keys");
         self.auth().require_admin(&Caller::split(request).0).await?;
         let messages = super::snapshot::stream(self.store(), with_v2).await;
@@ -212,7 +212,7 @@ pub(super) fn status(handle: &StoreHandle) -> StatusResponse {
     StatusResponse {
         header: Some(handle.header(0)),
         version: version::SERVER.to_owned(),
-        // What the quota counts: free pages of the file are used again, and cost nothing.
+        // Reports the size that the quota counts: free pages are used again, and cost nothing.
         db_size: in_use as i64,
         leader: leader.0,
         raft_index: handle.progress().committed().0,

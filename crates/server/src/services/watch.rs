@@ -322,7 +322,7 @@ impl Stream for Responses {
 impl Drop for Responses {
     fn drop(&mut self) {
         self.publish();
-        // What nobody will take does not wait any more.
+        // Events that will never be sent no longer count as pending.
         self.items.close();
         while let Ok(item) = self.items.try_recv() {
             if let Item::Delivery(Delivery::Events { events, .. }) = item {
