@@ -10,8 +10,8 @@ use gotext::duration::GoDuration;
 use gotext::error;
 use gotext::quote::{quote, quote_list};
 
+use crate::Url;
 use crate::settings::{Config, DEFAULT_NAME};
-use crate::url::Url;
 use crate::urls::{UrlList, UrlsMap};
 
 /// How long a host name may be unknown.

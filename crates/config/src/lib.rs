@@ -25,7 +25,6 @@ mod parse;
 mod settings;
 mod similar;
 mod systemd;
-mod url;
 mod urls;
 mod validate;
 
@@ -33,6 +32,7 @@ pub use bootstrap::{Retention, same_addresses};
 pub use compat::{compat_page, compat_rows};
 pub use gates::{FeatureGates, GATES, Gate, Stage};
 pub use gotext::duration::GoDuration;
+pub use gotext::url::Url;
 pub use help::{GIT_SHA, go_arch, go_os};
 pub use host::default_host;
 pub use parse::{Exit, Parsed, parse, start};
@@ -41,6 +41,5 @@ pub use settings::{
     MAX_SUGGESTED_QUOTA_BYTES, TlsConfig, TracingConfig,
 };
 pub use systemd::{notify_supervisor, watchdog_limit};
-pub use url::Url;
 pub use urls::{UrlList, UrlsMap, parse_urls};
 pub use validate::check_autopilot_time;

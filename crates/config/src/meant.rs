@@ -11,10 +11,10 @@ use std::path::Path;
 use gotext::duration::GoDuration;
 use gotext::number::{int, uint};
 
+use crate::Url;
 use crate::flags::Kind;
 use crate::log::{Notice, Severity};
 use crate::settings::Config;
-use crate::url::Url;
 
 /// Flags whose text counts to the letter: ids are made of the token, and a password may have quotes.
 const VERBATIM: [&str; 6] = [

@@ -9,8 +9,8 @@ mod sections;
 use gotext::duration::GoDuration;
 
 pub use self::sections::{DiscoveryConfig, LogConfig, TlsConfig, TracingConfig};
+use crate::Url;
 use crate::gates::FeatureGates;
-use crate::url::Url;
 use crate::urls::UrlList;
 
 /// The quota when `--quota-backend-bytes` is 0: 2 GiB.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
-use crate::url::Url;
+use crate::Url;
 
 /// Reads URLs with etcd's rules and sorts them by their text. Nothing is removed.
 pub fn parse_urls<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Vec<Url>, String> {

@@ -6,10 +6,10 @@ use std::time::Duration;
 use gotext::duration::GoDuration;
 use gotext::quote::{quote, quote_list};
 
+use crate::Url;
 use crate::log::rotate_options::Options;
 use crate::log::{JOURNAL, Notice, Severity};
 use crate::settings::{Config, DEFAULT_NAME, LogConfig};
-use crate::url::Url;
 
 /// The error after which etcd repeats its reason.
 pub(crate) const ADVERTISE_MISSING: &str =

@@ -7,7 +7,12 @@ use std::{
     time::Duration,
 };
 
-use gotext::{json, quote::quote};
+use gotext::{
+    escape::{Part, escape},
+    json,
+    path::{canonical, clean},
+    quote::quote,
+};
 use rand::seq::SliceRandom;
 use tokio::time::Instant;
 
@@ -68,13 +73,13 @@ impl Request {
         let mut url = endpoint.clone();
         url.path = match &self.place {
             Place::Key(key) => {
-                let slash: &[u8] = if key.is_empty() || key.starts_with(b"/") { b"" } else { b"/" };
-                url::canonical(&[&url.path[..], b"/v2/keys", slash, key].concat())
+                let slash = if key.is_empty() { "" } else { "/" };
+                canonical(&format!("{}/v2/keys{slash}{}", url.path, escape(key, Part::Path)))
             }
-            Place::Path(path) => url::clean(&[&url.path[..], b"/", path].concat()),
+            Place::Path(path) => clean(&format!("{}/{}", url.path, escape(path, Part::Path))),
         };
         if !self.query.is_empty() {
-            url.query = url::form(&self.query);
+            url.query = Some(url::form(&self.query));
         }
         url
     }
@@ -115,7 +120,7 @@ impl Cluster {
     pub(crate) fn sync(&self) -> Result<(), Error> {
         let members = members::list(self, self.deadline())?;
         let urls = members.iter().flat_map(|member| &member.client_urls);
-        let parsed = urls.map(|text| Url::parse(text).map_err(Error::Other));
+        let parsed = urls.map(|text| url::parse(text).map_err(Error::Other));
         let found = parsed.collect::<Result<Vec<Url>, Error>>()?;
         if found.is_empty() {
             return Err(Error::NoEndpoints);
@@ -198,7 +203,7 @@ impl Cluster {
             let Some(location) = answer.header("Location").filter(|text| !text.is_empty()) else {
                 return Err(Error::other("location header not set"));
             };
-            ask.url = Url::parse(location)
+            ask.url = url::parse(location)
                 .map_err(|_| Error::Other(format!("location header not valid URL: {location}")))?;
         }
         Err(Error::other("client: too many redirects"))
@@ -237,7 +242,7 @@ mod tests {
 
     #[test]
     fn places_have_urls() {
-        let endpoint = Url::parse("http://h:1/base").unwrap();
+        let endpoint = url::parse("http://h:1/base").unwrap();
         for (place, expected) in [
             (Place::Key(b"/a//b/".to_vec()), "http://h:1/base/v2/keys/a/b/"),
             (Place::Key(b"a".to_vec()), "http://h:1/base/v2/keys/a"),

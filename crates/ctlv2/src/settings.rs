@@ -10,7 +10,7 @@ use crate::{
     command::Context,
     error::{Code, Ended, Error},
     transport::Transport,
-    url::Url,
+    url::{self, Url},
 };
 
 /// Endpoints when there are none.
@@ -99,11 +99,11 @@ fn endpoints(context: &Context) -> Result<Vec<Url>, String> {
         endpoints = given(context).split(',').map(str::to_owned).collect();
     }
     let parsed = endpoints.iter().map(|text| {
-        let mut url = Url::parse(text)?;
+        let mut url = url::parse(text)?;
         if url.scheme.is_empty() {
             "http".clone_into(&mut url.scheme);
         }
-        Url::parse(&url.to_string())
+        url::parse(&url.to_string())
     });
     parsed.collect()
 }

@@ -10,7 +10,10 @@ use hyper::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use crate::{error::Error, url::Url};
+use crate::{
+    error::Error,
+    url::{Url, request_target},
+};
 
 /// More than any answer of a member has.
 const BODY_BYTES_MAX: usize = 1 << 30;
@@ -123,7 +126,7 @@ async fn send(connector: &tls::Connector, ask: &Ask) -> Result<hyper::Response<I
     let stream = connect(connector, &ask.url).await?;
     let failed = |error: hyper::Error| Error::other(hyper_text(&error));
     let mut sender = Connection::over(Box::new(stream)).await.map_err(failed)?.spawn();
-    let mut request = Request::builder().method(ask.method).uri(ask.url.request_target());
+    let mut request = Request::builder().method(ask.method).uri(request_target(&ask.url));
     request = request.header(HOST, &ask.host).header(USER_AGENT, "etcdctl");
     if !ask.content_type.is_empty() {
         request = request.header("Content-Type", ask.content_type);

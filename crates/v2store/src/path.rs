@@ -1,19 +1,6 @@
 //! Paths as Go's `path` package treats them.
 
-/// The shortest path that is the same, from the root: without empty parts, `.` and `..`.
-pub fn clean(path: &str) -> String {
-    let mut parts: Vec<&str> = Vec::new();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => {
-                parts.pop();
-            }
-            part => parts.push(part),
-        }
-    }
-    format!("/{}", parts.join("/"))
-}
+pub use gotext::path::clean;
 
 /// `path` below `prefix`, cleaned.
 pub fn join(prefix: &str, path: &str) -> String {
@@ -52,12 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_cleaned() {
-        for (path, expected) in
-            [("", "/"), ("/", "/"), ("a//b/", "/a/b"), ("/a/./b/../c", "/a/c"), ("/../..", "/")]
-        {
-            assert_eq!(clean(path), expected);
-        }
+    fn paths_are_joined_and_split() {
         assert_eq!(join("/1", "/a/"), "/1/a");
         assert_eq!(join("/1", ""), "/1");
         assert_eq!(join("/1", "/../0/x"), "/0/x");

@@ -17,7 +17,7 @@ use super::line_file::LineFile;
 use super::queue::{Entry, Queue};
 use super::rotate::Rotating;
 use super::rotate_options::Options;
-use crate::url::Url;
+use crate::Url;
 
 /// One place for lines.
 pub(crate) enum Output {

@@ -12,7 +12,7 @@ use crate::{
     output::say,
     settings::{cluster_as_given, transport},
     transport::{Ask, Bounds, Transport},
-    url::Url,
+    url,
 };
 
 /// The time between two rounds.
@@ -92,7 +92,7 @@ fn is_healthy(transport: &Transport, member: &Member) -> Result<bool, Ended> {
 /// What a member says of its health, as a text or a truth value.
 fn health(transport: &Transport, client_url: &str) -> Result<bool, String> {
     let place = format!("{client_url}/health");
-    let url = Url::parse(&place)?;
+    let url = url::parse(&place)?;
     let ask = Ask {
         method: "GET",
         host: url.host.clone(),

@@ -10,7 +10,6 @@ use crate::{
     command::Context,
     error::{Ended, Outcome},
     output::{print, say},
-    url,
 };
 
 fn role(context: &Context) -> Result<(Cluster, String), Ended> {
@@ -66,7 +65,7 @@ fn change(context: &Context, grant: bool) -> Outcome {
     if path.is_empty() {
         return Err(Ended::line("No path specified; please use `--path`"));
     }
-    let canonical = String::from_utf8_lossy(&url::canonical(path.as_bytes())).into_owned();
+    let canonical = gotext::path::canonical(path);
     if canonical != path {
         return Err(Ended::line(format_args!(
             "Not canonical path; please use `--path={canonical}`"

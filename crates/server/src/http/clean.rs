@@ -1,37 +1,21 @@
 //! Paths as Go's router wants them: without empty parts, `.` and `..`, whether these are written
 //! plainly or as escapes. Rights are judged by paths, so what is asked for must be what is judged.
 
-use gotext::escape::{Part, escape, unescape};
+use gotext::{
+    escape::{Part, escape, unescape},
+    path::canonical,
+};
 
 /// The path that a client is sent to when its own is not clean, escaped. `None` for one that is, and
 /// for one whose escapes are none.
 pub(super) fn other_path(path: &str) -> Option<String> {
     if !path.contains('%') {
-        let clean = clean_path(path.as_bytes());
-        return (clean != path.as_bytes()).then(|| escape(&clean, Part::Path));
+        let clean = canonical(path);
+        return (clean != path).then(|| escape(&clean, Part::Path));
     }
-    let plain = unescape(path, Part::Path).ok()?;
-    let clean = clean_path(&plain);
-    (clean != plain).then(|| escape(&clean, Part::Path))
-}
-
-/// A path without empty parts, `.` and `..`.
-fn clean_path(path: &[u8]) -> Vec<u8> {
-    let mut parts: Vec<&[u8]> = Vec::new();
-    for part in path.split(|byte| *byte == b'/') {
-        match part {
-            b"" | b"." => {}
-            b".." => {
-                parts.pop();
-            }
-            part => parts.push(part),
-        }
-    }
-    let mut clean = [b"/", &parts.join(&b'/')[..]].concat();
-    if path.ends_with(b"/") && clean != b"/" {
-        clean.push(b'/');
-    }
-    clean
+    // Escaped anew, slashes and dots stand plainly.
+    let plain = escape(unescape(path, Part::Path).ok()?, Part::Path);
+    Some(canonical(&plain)).filter(|clean| *clean != plain)
 }
 
 #[cfg(test)]

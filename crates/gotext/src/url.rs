@@ -1,27 +1,80 @@
 //! One URL, read and shown as Go's `net/url` does, because etcd's errors, sorting and member ids
 //! are made of that text.
 //!
-//! Only what a listener or a member address can hold is kept apart (scheme, user, host, path);
-//! query and fragment are carried so that the URL shows itself as it was given.
+//! [`Parts`] cuts a text into the parts of a URL and joins them again. [`Url`] also checks each part, as
+//! Go does today.
 
+use core::net::{IpAddr, Ipv6Addr};
 use std::fmt;
-use std::net::{IpAddr, Ipv6Addr};
 
-use gotext::escape::{self, Part, escape};
-use gotext::quote::quote;
+use crate::escape::{self, Part, escape};
+use crate::quote::quote;
 
-/// A parsed URL.
+/// The parts of a URL as they are written, escapes included.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Url {
-    scheme: String,
+pub struct Parts {
+    /// The scheme in lower case; empty when there is none.
+    pub scheme: String,
+    /// The text after a scheme that no slash follows.
     opaque: String,
     user: Option<String>,
+    /// The host, with its port if there is one.
+    pub host: String,
+    /// The path.
+    pub path: String,
+    /// The query, without its question mark.
+    pub query: Option<String>,
+    fragment: String,
+    /// Whether the path follows the scheme without `//`.
+    pub omit_host: bool,
+}
+
+impl Parts {
+    /// Cuts a text into parts, without checking them. The error is Go's reason.
+    pub fn split(text: &str) -> Result<Parts, String> {
+        if text.bytes().any(|b| b < b' ' || b == 0x7f) {
+            return Err("net/url: invalid control character in URL".to_string());
+        }
+        let (text, fragment) = text.split_once('#').unwrap_or((text, ""));
+        let (scheme, rest) = split_scheme(text)?;
+        let (mut rest, query) = match rest.split_once('?') {
+            Some((rest, query)) => (rest, Some(query.to_string())),
+            None => (rest, None),
+        };
+        let (scheme, fragment) = (scheme.to_ascii_lowercase(), fragment.to_string());
+        let mut url = Parts { scheme, query, fragment, ..Parts::default() };
+        if !rest.starts_with('/') {
+            if !url.scheme.is_empty() {
+                url.opaque = rest.to_string();
+                return Ok(url);
+            }
+            if rest.split('/').next().is_some_and(|segment| segment.contains(':')) {
+                return Err("first path segment in URL cannot contain colon".to_string());
+            }
+        }
+        let has_authority = !url.scheme.is_empty() || !rest.starts_with("///");
+        if let Some(after) = rest.strip_prefix("//").filter(|_| has_authority) {
+            let (authority, path) = after.split_at(after.find('/').unwrap_or(after.len()));
+            (url.user, url.host) = match authority.rsplit_once('@') {
+                Some((user, host)) => (Some(user.to_string()), host.to_string()),
+                None => (None, authority.to_string()),
+            };
+            rest = path;
+        } else {
+            url.omit_host = !url.scheme.is_empty();
+        }
+        url.path = rest.to_string();
+        Ok(url)
+    }
+}
+
+/// A checked URL.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Url {
+    /// The parts as Go shows them.
+    shown: Parts,
     host: String,
     path: String,
-    raw_path: String,
-    query: Option<String>,
-    fragment: String,
-    omit_host: bool,
 }
 
 impl Url {
@@ -30,18 +83,21 @@ impl Url {
         let (main, fragment) = text.split_once('#').unwrap_or((text, ""));
         let named = |whole: &str, error: String| format!("parse {}: {error}", quote(whole));
         let mut url = parse_main(main).map_err(|e| named(main, e))?;
-        url.fragment = unescape(fragment, Part::Fragment).map_err(|e| named(text, e))?;
+        let fragment = unescape(fragment, Part::Fragment).map_err(|e| named(text, e))?;
+        url.shown.fragment = escape(fragment, Part::Fragment);
         Ok(url)
     }
 
     /// A URL of only a scheme and a `host:port`.
     pub fn from_parts(scheme: &str, host: &str) -> Url {
-        Url { scheme: scheme.to_string(), host: host.to_string(), ..Url::default() }
+        let scheme = scheme.to_string();
+        let shown = Parts { scheme, host: escape(host, Part::Host), ..Parts::default() };
+        Url { shown, host: host.to_string(), path: String::new() }
     }
 
     /// The scheme in lower case; empty when there is none.
     pub fn scheme(&self) -> &str {
-        &self.scheme
+        &self.shown.scheme
     }
 
     /// The `host:port` part; for a unix URL the first part of the socket's path.
@@ -66,12 +122,12 @@ impl Url {
 
     /// Whether traffic on this URL is encrypted (`https` and `unixs`).
     pub fn is_tls(&self) -> bool {
-        matches!(self.scheme.as_str(), "https" | "unixs")
+        matches!(self.scheme(), "https" | "unixs")
     }
 
     /// Whether this names a unix socket (`unix` and `unixs`).
     pub fn is_unix(&self) -> bool {
-        matches!(self.scheme.as_str(), "unix" | "unixs")
+        matches!(self.scheme(), "unix" | "unixs")
     }
 
     /// The file of a unix URL's socket: `unix://a:1` and `unix:///run/x` mean `a:1` and `/run/x`.
@@ -81,46 +137,12 @@ impl Url {
 }
 
 fn parse_main(raw: &str) -> Result<Url, String> {
-    if raw.bytes().any(|b| b < b' ' || b == 0x7f) {
-        return Err("net/url: invalid control character in URL".to_string());
-    }
-    let mut url = Url::default();
-    if raw == "*" {
-        url.path = "*".to_string();
-        return Ok(url);
-    }
-    let (scheme, rest) = split_scheme(raw)?;
-    url.scheme = scheme.to_ascii_lowercase();
-    let (mut rest, query) = match rest.split_once('?') {
-        Some((rest, query)) => (rest, Some(query.to_string())),
-        None => (rest, None),
-    };
-    url.query = query;
-    if !rest.starts_with('/') {
-        if !url.scheme.is_empty() {
-            url.opaque = rest.to_string();
-            return Ok(url);
-        }
-        if rest.split('/').next().is_some_and(|segment| segment.contains(':')) {
-            return Err("first path segment in URL cannot contain colon".to_string());
-        }
-    }
-    let authority = rest.strip_prefix("//");
-    if let Some(authority) =
-        authority.filter(|_| !url.scheme.is_empty() || !rest.starts_with("///"))
-    {
-        let end = authority.find('/').unwrap_or(authority.len());
-        let (authority, path) = authority.split_at(end);
-        rest = path;
-        set_authority(&mut url, authority)?;
-    } else if !url.scheme.is_empty() && rest.starts_with('/') {
-        url.omit_host = true;
-    }
-    url.path = unescape(rest, Part::Path)?;
-    if escape(&url.path, Part::Path) != rest {
-        url.raw_path = rest.to_string();
-    }
-    Ok(url)
+    let mut shown = Parts::split(if raw == "*" { "%2A" } else { raw })?;
+    let host = parse_host(&shown.scheme, &shown.host)?;
+    shown.host = escape(&host, Part::Host);
+    shown.user = shown.user.as_deref().map(parse_user).transpose()?;
+    let path = unescape(&shown.path, Part::Path)?;
+    Ok(Url { shown, host, path })
 }
 
 fn split_scheme(raw: &str) -> Result<(&str, &str), String> {
@@ -136,13 +158,8 @@ fn split_scheme(raw: &str) -> Result<(&str, &str), String> {
     Ok(("", raw))
 }
 
-fn set_authority(url: &mut Url, authority: &str) -> Result<(), String> {
-    let (user, host) = match authority.rsplit_once('@') {
-        Some((user, host)) => (Some(user), host),
-        None => (None, authority),
-    };
-    url.host = parse_host(&url.scheme, host)?;
-    let Some(user) = user else { return Ok(()) };
+/// Checks a user and its password, and returns them as Go shows them.
+fn parse_user(user: &str) -> Result<String, String> {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || b"-._:~!$&'()*+,;=%@".contains(&b);
     if !user.bytes().all(allowed) {
         return Err("net/url: invalid userinfo".to_string());
@@ -150,8 +167,7 @@ fn set_authority(url: &mut Url, authority: &str) -> Result<(), String> {
     let parts = user.splitn(2, ':').map(|part| unescape(part, Part::User));
     let parts = parts.collect::<Result<Vec<_>, _>>()?;
     let shown: Vec<String> = parts.iter().map(|part| escape(part, Part::User)).collect();
-    url.user = Some(shown.join(":"));
-    Ok(())
+    Ok(shown.join(":"))
 }
 
 fn parse_host(scheme: &str, host: &str) -> Result<String, String> {
@@ -193,7 +209,8 @@ fn parse_ip_literal(host: &str) -> Result<String, String> {
     Ok(format!("[{name}]{port}"))
 }
 
-fn check_port(colon_port: &str) -> Result<(), String> {
+/// Checks the text behind a host: nothing, or a colon and digits. The error is Go's reason.
+pub fn check_port(colon_port: &str) -> Result<(), String> {
     let digits = colon_port.strip_prefix(':');
     if colon_port.is_empty() || digits.is_some_and(|d| d.bytes().all(|b| b.is_ascii_digit())) {
         return Ok(());
@@ -219,6 +236,12 @@ fn unescape(text: &str, part: Part) -> Result<String, String> {
 
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.shown.fmt(f)
+    }
+}
+
+impl fmt::Display for Parts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.scheme.is_empty() {
             write!(f, "{}:", self.scheme)?;
         }
@@ -233,19 +256,15 @@ impl fmt::Display for Url {
                 if let Some(user) = &self.user {
                     write!(f, "{user}@")?;
                 }
-                f.write_str(&escape(&self.host, Part::Host))?;
+                f.write_str(&self.host)?;
             }
-            if self.raw_path.is_empty() {
-                f.write_str(&escape(&self.path, Part::Path))?;
-            } else {
-                f.write_str(&self.raw_path)?;
-            }
+            f.write_str(&self.path)?;
         }
         if let Some(query) = &self.query {
             write!(f, "?{query}")?;
         }
         if !self.fragment.is_empty() {
-            write!(f, "#{}", escape(&self.fragment, Part::Fragment))?;
+            write!(f, "#{}", self.fragment)?;
         }
         Ok(())
     }

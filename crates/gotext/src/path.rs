@@ -1,0 +1,49 @@
+//! Paths as Go's `path` package and its HTTP router clean them.
+
+/// Returns the path from the root, without empty parts, `.` and `..`.
+pub fn clean(path: &str) -> String {
+    let mut parts: Vec<&str> = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => {
+                parts.pop();
+            }
+            part => parts.push(part),
+        }
+    }
+    format!("/{}", parts.join("/"))
+}
+
+/// Cleans a path, but keeps a slash at its end.
+pub fn canonical(path: &str) -> String {
+    let mut clean = clean(path);
+    if path.ends_with('/') && clean != "/" {
+        clean.push('/');
+    }
+    clean
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_are_cleaned() {
+        for (path, expected) in
+            [("", "/"), ("/", "/"), ("a//b/", "/a/b"), ("/a/./b/../c", "/a/c"), ("/../..", "/")]
+        {
+            assert_eq!(clean(path), expected);
+        }
+        for (path, canonical_path) in [
+            ("", "/"),
+            ("/", "/"),
+            ("a", "/a"),
+            ("/../..", "/"),
+            ("//a//b//", "/a/b/"),
+            ("/a/.", "/a"),
+        ] {
+            assert_eq!(canonical(path), canonical_path, "{path}");
+        }
+    }
+}
