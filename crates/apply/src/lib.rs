@@ -42,5 +42,4 @@ pub use shared::Shared;
 pub use v2::V2Request;
 
 #[cfg(test)]
-#[cfg(test)]
 mod harness;

@@ -3,6 +3,8 @@
 
 use std::fmt::{Display, Write as _};
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+
 /// An object under construction. Plain methods leave out zero values, as `omitempty` does; those
 /// named `_always` write them.
 pub struct Object<'a> {
@@ -100,16 +102,7 @@ pub fn bytes(out: &mut String, bytes: &[u8]) {
 
 /// Appends `bytes` in base 64 with padding (RFC 4648).
 pub fn base64(out: &mut String, bytes: &[u8]) {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    for chunk in bytes.chunks(3) {
-        let mut three = [0; 3];
-        three[..chunk.len()].copy_from_slice(chunk);
-        let bits = u32::from_be_bytes([0, three[0], three[1], three[2]]);
-        for at in 0..4 {
-            let index = (bits >> (18 - 6 * at)) & 63;
-            out.push(if at <= chunk.len() { char::from(ALPHABET[index as usize]) } else { '=' });
-        }
-    }
+    STANDARD.encode_string(bytes, out);
 }
 
 impl Object<'_> {

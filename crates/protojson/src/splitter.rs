@@ -5,6 +5,7 @@
 //! strings, which nobody has looked at.
 
 use bytes::{Buf, Bytes, BytesMut};
+use gotext::quote::quote;
 
 use crate::Error;
 
@@ -298,16 +299,7 @@ fn unexpected(byte: u8, place: &str) -> Error {
 fn quoted(byte: u8) -> String {
     match byte {
         b'\'' => "'\\''".to_owned(),
-        b'\\' => "'\\\\'".to_owned(),
-        7 => "'\\a'".to_owned(),
-        8 => "'\\b'".to_owned(),
-        b'\t' => "'\\t'".to_owned(),
-        b'\n' => "'\\n'".to_owned(),
-        11 => "'\\v'".to_owned(),
-        12 => "'\\f'".to_owned(),
-        b'\r' => "'\\r'".to_owned(),
-        0..=0x1f | 0x7f => format!("'\\x{byte:02x}'"),
-        0x80..=0xa0 | 0xad => format!("'\\u{byte:04x}'"),
-        _ => format!("'{}'", char::from(byte)),
+        b'"' => "'\"'".to_owned(),
+        _ => quote(char::from(byte).to_string()).replace('"', "'"),
     }
 }

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use bytes::Bytes;
 use config::TracingConfig;
+use gotext::hex;
 use http::{HeaderMap, Response};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::{body::Frame, service::service_fn};
@@ -44,10 +45,6 @@ pub struct Collector {
     address: String,
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn words(attributes: &[KeyValue]) -> BTreeMap<String, String> {
     let word = |pair: &KeyValue| match pair.value.as_ref().and_then(|value| value.value.as_ref()) {
         Some(Value::Text(text)) => text.clone(),
@@ -67,9 +64,9 @@ fn read(message: &[u8]) -> Vec<Seen> {
             seen.push(Seen {
                 service: about["service.name"].clone(),
                 name: span.name,
-                trace: hex(&span.trace_id),
-                id: hex(&span.span_id),
-                parent: hex(&span.parent_span_id),
+                trace: hex::encode(&span.trace_id),
+                id: hex::encode(&span.span_id),
+                parent: hex::encode(&span.parent_span_id),
                 is_server: span.kind == SpanKind::Server as i32,
                 attributes: words(&span.attributes),
                 events: span.events.into_iter().map(|event| event.name).collect(),

@@ -106,7 +106,7 @@ async fn add(v2: &V2, request: Request<Incoming>) -> Answer {
     permit(v2).await?;
     match members::add(v2.ports.members(), &new).await {
         Ok(_) => Ok(json(StatusCode::CREATED, go_json(&MemberJson::from(&new)) + "\n")),
-        Err(failure) if is(&failure, Error::MemberExist) => {
+        Err(failure) if failure.is(Error::MemberExist) => {
             Err(message(StatusCode::CONFLICT, "membership: ID exists"))
         }
         Err(failure) => Err(conflict_or_other(&failure)),
@@ -122,7 +122,7 @@ async fn remove(v2: &V2, below: &str) -> Answer {
     }
     match members::remove(v2.ports.members(), id).await {
         Ok(_) => Ok(no_content()),
-        Err(failure) if is(&failure, Error::MemberNotFound) => Err(no_such_member(&id)),
+        Err(failure) if failure.is(Error::MemberNotFound) => Err(no_such_member(&id)),
         Err(failure) => Err(other(&failure)),
     }
 }
@@ -133,7 +133,7 @@ async fn update(v2: &V2, request: Request<Incoming>, below: &str) -> Answer {
     permit(v2).await?;
     match members::update(v2.ports.members(), id, peer_urls).await {
         Ok(_) => Ok(no_content()),
-        Err(failure) if is(&failure, Error::MemberNotFound) => Err(no_such_member(&id)),
+        Err(failure) if failure.is(Error::MemberNotFound) => Err(no_such_member(&id)),
         Err(failure) => Err(conflict_or_other(&failure)),
     }
 }
@@ -151,12 +151,8 @@ fn no_content() -> Response<Body> {
     response
 }
 
-fn is(failure: &Failure, error: Error) -> bool {
-    failure.message() == error.message()
-}
-
 fn conflict_or_other(failure: &Failure) -> Response<Body> {
-    match is(failure, Error::PeerUrlExist) {
+    match failure.is(Error::PeerUrlExist) {
         true => message(StatusCode::CONFLICT, "membership: peerURL exists"),
         false => other(failure),
     }
