@@ -10,20 +10,19 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
 use tls::pass_writes_on;
 
-/// The bytes that every HTTP/2 client sends first.
-const HTTP2: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+use crate::h2::frames::PREFACE;
 
 /// As many first bytes of a connection as it takes to tell.
 #[derive(Default)]
 pub(crate) struct Preface {
-    bytes: [u8; HTTP2.len()],
+    bytes: [u8; PREFACE.len()],
     len: usize,
 }
 
 impl Preface {
     /// Reads until it is clear what the client speaks, or it has nothing more to say.
     pub(crate) async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
-        while self.len < HTTP2.len() && HTTP2.starts_with(&self.bytes[..self.len]) {
+        while self.len < PREFACE.len() && PREFACE.starts_with(&self.bytes[..self.len]) {
             match stream.read(&mut self.bytes[self.len..]).await? {
                 0 => return Ok(()),
                 count => self.len += count,
@@ -34,7 +33,7 @@ impl Preface {
 
     /// Whether the client speaks HTTP/2.
     pub(crate) fn is_http2(&self) -> bool {
-        self.bytes[..self.len] == HTTP2[..]
+        self.bytes[..self.len] == PREFACE[..]
     }
 }
 
@@ -89,10 +88,10 @@ mod tests {
 
     #[tokio::test]
     async fn no_byte_is_lost_in_telling() {
-        let http2 = [&HTTP2[..], b"frames"].concat();
+        let http2 = [&PREFACE[..], b"frames"].concat();
         for (bytes, is_http2) in [
             (&http2[..], true),
-            (&HTTP2[..], true),
+            (&PREFACE[..], true),
             (b"GET / HTTP/1.1\r\n\r\n", false),
             (b"PRI * HTTP/1.1\r\n\r\nmore than the preface", false),
             (b"PRI", false),

@@ -10,15 +10,13 @@
 //! have pushed it out of the dynamic table. So a connection that had a value to rewrite is
 //! followed to its end; one whose first [`LOOKED_AT_MAX`] HEADERS frames had none is left alone.
 
+use crate::h2::frames::{HEAD_BYTES, HEADERS, PREFACE};
+
 /// Most bytes the scanner leaves for the next call, plus one.
 pub(crate) const LOOKAHEAD_MAX: usize = 8;
 /// HEADERS frames without a value to rewrite after which a connection is no longer followed.
 pub(crate) const LOOKED_AT_MAX: u8 = 8;
 
-/// The bytes that a client sends first on an HTTP/2 connection.
-const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const FRAME_HEAD: usize = 9;
-const TYPE_HEADERS: u8 = 1;
 const FLAG_PADDED: u8 = 0x08;
 const FLAG_PRIORITY: u8 = 0x20;
 /// Stream dependency and weight of a HEADERS frame with the PRIORITY flag.
@@ -71,7 +69,7 @@ enum Step {
         matched: usize,
     },
     Head {
-        head: [u8; FRAME_HEAD],
+        head: [u8; HEAD_BYTES],
         have: usize,
     },
     /// Bytes of a frame that are of no interest.
@@ -170,10 +168,10 @@ impl Scanner {
             Step::Off => data.len(),
             Step::Preface { matched } => self.preface(matched, data),
             Step::Head { mut head, have } => {
-                let count = data.len().min(FRAME_HEAD - have);
+                let count = data.len().min(HEAD_BYTES - have);
                 head[have..have + count].copy_from_slice(&data[..count]);
                 self.step = Step::Head { head, have: have + count };
-                if have + count == FRAME_HEAD {
+                if have + count == HEAD_BYTES {
                     self.start_frame(&head);
                 }
                 count
@@ -219,10 +217,10 @@ impl Scanner {
         count
     }
 
-    fn start_frame(&mut self, head: &[u8; FRAME_HEAD]) {
+    fn start_frame(&mut self, head: &[u8; HEAD_BYTES]) {
         let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
         let (kind, flags) = (head[3], head[4]);
-        if kind != TYPE_HEADERS {
+        if kind != HEADERS {
             return self.skip(length);
         }
         if !self.found && self.looked_at == LOOKED_AT_MAX {
@@ -341,7 +339,7 @@ fn fitting(left: u32, data: &[u8]) -> usize {
 }
 
 fn next_frame() -> Step {
-    Step::Head { head: [0; FRAME_HEAD], have: 0 }
+    Step::Head { head: [0; HEAD_BYTES], have: 0 }
 }
 
 fn schemes(huffman: bool) -> &'static [Scheme; 2] {

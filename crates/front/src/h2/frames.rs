@@ -2,12 +2,14 @@
 //!
 //! Invariant: nothing here fails or holds bytes; what is no proper HTTP/2 is for the library to judge.
 
+/// The bytes that every HTTP/2 client sends before its first frame.
+pub(crate) const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Bytes of a frame's head.
-const HEAD_BYTES: usize = 9;
+pub(crate) const HEAD_BYTES: usize = 9;
 
 /// Frame types (RFC 9113 section 6).
 pub(super) const DATA: u8 = 0;
-pub(super) const HEADERS: u8 = 1;
+pub(crate) const HEADERS: u8 = 1;
 pub(super) const PING: u8 = 6;
 const GOAWAY: u8 = 7;
 /// Of a PING that answers one.

@@ -11,7 +11,7 @@
 pub(crate) mod call;
 pub(crate) mod client;
 pub(crate) mod exchange;
-mod frames;
+pub(crate) mod frames;
 mod keep_alive;
 mod ping_limit;
 mod socket;

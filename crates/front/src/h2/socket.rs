@@ -32,7 +32,7 @@ use tokio::{
 };
 
 use super::{
-    frames::{ACK, DATA, Frames, HEADERS, PING, go_away},
+    frames::{ACK, DATA, Frames, HEADERS, PING, PREFACE, go_away},
     ping_limit::PingLimit,
 };
 
@@ -46,8 +46,6 @@ const ROOM_BYTES: usize = BUFFERED_MAX_BYTES + 32 * 1024;
 /// records have heads of a few bytes. Some AMD processors copy much slower when the target lies just
 /// behind the source within their pages.
 const SKEW_BYTES: usize = 2048;
-/// Bytes before the first frame of a client.
-const PREFACE_BYTES: usize = 24;
 
 thread_local! {
     /// The memory of a large buffer that is empty: for the next connection of this thread that has
@@ -85,7 +83,7 @@ impl Pings {
     fn new(limit: PingLimit) -> Pings {
         Pings {
             limit,
-            received: Frames::after(PREFACE_BYTES),
+            received: Frames::after(PREFACE.len()),
             sent: Frames::after(0),
             last_stream: 0,
             has_calls: false,
