@@ -2,14 +2,14 @@
 
 use cli::exit::Failure;
 use client::endpoint::{Address, Endpoint as Parsed, Security};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use http::{Request, header::HOST};
 
 use crate::global::Spec;
 
 /// The series to read.
 const SERIES: &str = "process_resident_memory_bytes";
 /// More than any member's metrics page has.
-const MAX_PAGE: u64 = 64 << 20;
+const MAX_PAGE: usize = 64 << 20;
 
 /// Where a member's metrics page is.
 pub(super) struct Endpoint {
@@ -42,19 +42,17 @@ pub(super) async fn resident_memory(endpoint: &Endpoint) -> Result<f64, String> 
     if bytes > 0.0 { Ok(bytes) } else { Err(format!("could not find: {SERIES}")) }
 }
 
-/// The page. HTTP/1.0, so that its end is the end of the connection.
-async fn fetch(endpoint: &Endpoint) -> Result<String, String> {
+/// Fetches the metrics page.
+async fn fetch(endpoint: &Endpoint) -> Result<String, Box<dyn std::error::Error + Send + Sync>> {
     let (host, port) = endpoint.authority.rsplit_once(':').ok_or("no port in the endpoint")?;
     let port = port.parse().map_err(|_| "no port in the endpoint")?;
-    let connected = endpoint.connector.connect(endpoint.scheme, host, port).await;
-    let mut stream = connected.map_err(|error| error.to_string())?;
-    let request = format!("GET /metrics HTTP/1.0\r\nHost: {}\r\n\r\n", endpoint.authority);
-    let failed = |error: std::io::Error| error.to_string();
-    stream.write_all(request.as_bytes()).await.map_err(failed)?;
-    let mut answer = Vec::new();
-    stream.take(MAX_PAGE).read_to_end(&mut answer).await.map_err(failed)?;
-    let answer = String::from_utf8_lossy(&answer);
-    let (head, page) = answer.split_once("\r\n\r\n").ok_or("not an HTTP response")?;
-    let status = head.split(' ').nth(1).unwrap_or_default();
-    if status == "200" { Ok(page.to_owned()) } else { Err(format!("HTTP status {status}")) }
+    let stream = endpoint.connector.connect(endpoint.scheme, host, port).await?;
+    let mut connection = http1::Connection::over(Box::new(stream)).await?;
+    let request = Request::get("/metrics").header(HOST, &endpoint.authority);
+    let answer = connection.send(request.body(http1::empty())?).await?;
+    if answer.status() != 200 {
+        return Err(format!("HTTP status {}", answer.status().as_u16()).into());
+    }
+    let page = connection.collect(answer.into_body(), MAX_PAGE).await?;
+    Ok(String::from_utf8_lossy(&page).into_owned())
 }
