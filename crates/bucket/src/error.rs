@@ -59,11 +59,6 @@ impl Error {
         self.kind
     }
 
-    /// Whether the same operation may succeed in a while without anybody doing anything.
-    pub fn may_pass(&self) -> bool {
-        matches!(self.kind, Kind::Unreachable | Kind::Timeout | Kind::Busy)
-    }
-
     pub(crate) fn new(kind: Kind, text: String) -> Error {
         Error { kind, text }
     }

@@ -40,7 +40,7 @@ pub use dial::Dial;
 pub use handler::{Body, Served};
 pub use listener::serve_connection;
 pub use sink::{JOIN_ADVICE, Sink, SnapshotReceiver};
-pub use snapshot::{ChunkWriter, SnapshotBody};
+pub use snapshot::SnapshotBody;
 pub use stats::Stats;
 pub use transport::Transport;
 pub use version::{Version, Versions};

@@ -8,11 +8,11 @@ use std::{
 };
 
 use api::raftpb::Message;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_core::Stream;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
 use crate::{
     codec::{Output, encode_message},
@@ -23,10 +23,6 @@ use crate::{
 };
 
 const PATH: &str = "/raft/snapshot";
-/// Chunks between the thread that reads the store and the connection.
-const CHUNKS_WAITING_MAX: usize = 4;
-/// What a writer collects before it hands on a chunk.
-const CHUNK_BYTES: usize = 128 * 1024;
 
 /// A database as a stream of chunks, read no faster than the peer takes them.
 pub struct SnapshotBody {
@@ -37,71 +33,6 @@ impl SnapshotBody {
     /// A body from any stream of chunks.
     pub fn new(chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> SnapshotBody {
         SnapshotBody { chunks: Box::pin(chunks) }
-    }
-
-    /// A body that `write` writes on a thread which may block. An error it returns breaks the
-    /// transfer; once the transfer is over, writing fails with `BrokenPipe`.
-    pub fn from_writer(
-        runtime: &tokio::runtime::Handle,
-        write: impl FnOnce(&mut ChunkWriter) -> io::Result<()> + Send + 'static,
-    ) -> SnapshotBody {
-        let (sender, receiver) = mpsc::channel(CHUNKS_WAITING_MAX);
-        runtime.spawn_blocking(move || {
-            let mut writer = ChunkWriter { open: BytesMut::new(), sender };
-            let written = write(&mut writer).and_then(|()| io::Write::flush(&mut writer));
-            if let Err(error) = written {
-                let _nobody_listens = writer.sender.blocking_send(Err(error));
-            }
-        });
-        SnapshotBody::new(Chunks(receiver))
-    }
-}
-
-struct Chunks(mpsc::Receiver<io::Result<Bytes>>);
-
-impl Stream for Chunks {
-    type Item = io::Result<Bytes>;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_recv(cx)
-    }
-}
-
-/// The writing end of a [`SnapshotBody`], for a thread that may block.
-pub struct ChunkWriter {
-    open: BytesMut,
-    sender: mpsc::Sender<io::Result<Bytes>>,
-}
-
-impl ChunkWriter {
-    /// Hands on a chunk as it is.
-    pub fn write_chunk(&mut self, chunk: Bytes) -> io::Result<()> {
-        io::Write::flush(self)?;
-        self.send(chunk)
-    }
-
-    fn send(&mut self, chunk: Bytes) -> io::Result<()> {
-        self.sender.blocking_send(Ok(chunk)).map_err(|_| io::ErrorKind::BrokenPipe.into())
-    }
-}
-
-impl io::Write for ChunkWriter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = bytes.len().min(CHUNK_BYTES - self.open.len());
-        self.open.extend_from_slice(&bytes[..taken]);
-        if self.open.len() == CHUNK_BYTES {
-            self.flush()?;
-        }
-        Ok(taken)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        if self.open.is_empty() {
-            return Ok(());
-        }
-        let chunk = self.open.split().freeze();
-        self.open.reserve(CHUNK_BYTES);
-        self.send(chunk)
     }
 }
 

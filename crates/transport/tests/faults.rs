@@ -4,7 +4,7 @@
 mod harness;
 
 use std::{
-    io::{self, Write as _},
+    io,
     net::SocketAddr,
     pin::Pin,
     sync::{
@@ -20,13 +20,10 @@ use api::{
     raftpb::{Message, MessageType, Snapshot, SnapshotMetadata},
 };
 use bytes::Bytes;
-use harness::{CLUSTER, Member, append, message, plain, timing, until};
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    runtime::Handle,
-};
+use harness::{CLUSTER, Member, append, body_of, message, plain, timing, until};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use transport::{
-    Dial, SnapshotBody, Timing,
+    Dial, Timing,
     dial::{BoxIo, Dialing},
     url::PeerUrl,
 };
@@ -182,9 +179,7 @@ async fn a_database_arrives_whole_or_not_at_all() {
     let snapshot = Some(Snapshot { metadata: Some(metadata), ..Snapshot::default() });
     let message = Message { snapshot, ..message(MessageType::MsgSnap, &a, &b, 0) };
     for sent in 1..=24 {
-        let written = bytes.clone();
-        let body =
-            SnapshotBody::from_writer(&Handle::current(), move |out| out.write_all(&written));
+        let body = body_of(&bytes);
         a.transport.send_snapshot(message.clone(), bytes.len() as u64, body);
         until("the end", || a.sink.statuses.lock().len() == sent).await;
     }

@@ -4,16 +4,16 @@ mod harness;
 #[path = "harness/reference.rs"]
 mod reference;
 
-use std::{io::Write as _, net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use api::{
     ids::{ClusterId, MemberId},
     raftpb::{Message, MessageType, Snapshot, SnapshotMetadata},
 };
-use harness::{Member, plain, until};
+use harness::{Member, body_of, plain, until};
 use reference::{Etcd, binary};
-use tokio::{runtime::Handle, task::JoinHandle};
-use transport::{SnapshotBody, Timing};
+use tokio::task::JoinHandle;
+use transport::Timing;
 
 const TOKEN: &str = "etcd-cluster";
 /// What the file format of a database starts with, behind the header of its first page.
@@ -109,7 +109,7 @@ async fn a_real_etcd_leads_a_cluster_of_itself_and_us() {
     let r#type = MessageType::MsgSnap as i32;
     let message =
         Message { r#type, from: ours.0, to: real.0, term, snapshot, ..Message::default() };
-    let body = SnapshotBody::from_writer(&Handle::current(), |out| out.write_all(&[7; 3_000_000]));
+    let body = body_of(&[7; 3_000_000]);
     member.transport.send_snapshot(message, 3_000_000, body);
     until("the end of the transfer", || !member.sink.statuses.lock().is_empty()).await;
     assert_eq!(*member.sink.statuses.lock(), [(real, true)]);

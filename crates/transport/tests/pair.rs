@@ -2,23 +2,17 @@
 
 mod harness;
 
-use std::{
-    io::{self, Write as _},
-    net::SocketAddr,
-    sync::atomic::Ordering::Relaxed,
-    time::Duration,
-};
+use std::{io, net::SocketAddr, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use api::{
     ids::{ClusterId, MemberId, RaftIndex},
     raftpb::{Message, MessageType, Snapshot, SnapshotMetadata},
 };
 use bytes::Bytes;
-use harness::{CLUSTER, Member, append, message, pair, until};
+use harness::{CLUSTER, Member, append, body_of, chunks, message, pair, until};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    runtime::Handle,
 };
 use transport::{
     SnapshotBody,
@@ -230,12 +224,7 @@ fn database(size: usize) -> Vec<u8> {
 async fn a_database_arrives_whole_before_its_message() {
     let (a, b) = pair().await;
     let bytes = database(5_000_001);
-    let written = bytes.clone();
-    let body = SnapshotBody::from_writer(&Handle::current(), move |out| {
-        out.write_all(&written[..1_000_000])?;
-        out.write_chunk(Bytes::copy_from_slice(&written[1_000_000..2_000_000]))?;
-        out.write_all(&written[2_000_000..])
-    });
+    let body = body_of(&bytes);
     let sent = snapshot_message(&a, &b, 99);
     a.transport.send_snapshot(sent.clone(), bytes.len() as u64, body);
     until("status", || *a.sink.statuses.lock() == [(b.id, true)]).await;
@@ -251,10 +240,9 @@ async fn a_database_arrives_whole_before_its_message() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_database_that_breaks_off_leaves_nothing() {
     let (a, b) = pair().await;
-    let body = SnapshotBody::from_writer(&Handle::current(), move |out| {
-        out.write_all(&database(1_000_000))?;
-        Err(io::Error::other("the store went away"))
-    });
+    let mut chunks = chunks(&database(1_000_000));
+    chunks.push(Err(io::Error::other("the store went away")));
+    let body = SnapshotBody::new(tokio_stream::iter(chunks));
     a.transport.send_snapshot(snapshot_message(&a, &b, 7), 2_000_000, body);
     until("status", || *a.sink.statuses.lock() == [(b.id, false)]).await;
     until("discard", || b.sink.discarded.load(Relaxed) == 1).await;
@@ -268,8 +256,7 @@ async fn a_database_that_breaks_off_leaves_nothing() {
 async fn a_full_disk_is_told_to_the_sender() {
     let (a, b) = pair().await;
     *b.sink.disk_fails_after.lock() = Some(100_000);
-    let body =
-        SnapshotBody::from_writer(&Handle::current(), move |out| out.write_all(&database(400_000)));
+    let body = body_of(&database(400_000));
     a.transport.send_snapshot(snapshot_message(&a, &b, 7), 400_000, body);
     until("status", || *a.sink.statuses.lock() == [(b.id, false)]).await;
     assert!(b.received().is_empty() && b.sink.discarded.load(Relaxed) == 1);
@@ -279,12 +266,7 @@ async fn a_full_disk_is_told_to_the_sender() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_transfer_reports_its_end() {
     let (a, b) = pair().await;
-    let body = || {
-        SnapshotBody::from_writer(&Handle::current(), |_| {
-            std::thread::sleep(Duration::from_millis(300));
-            Ok(())
-        })
-    };
+    let body = || SnapshotBody::new(tokio_stream::pending());
     a.transport.send_snapshot(snapshot_message(&a, &b, 7), 0, body());
     a.transport.remove_peer(b.id);
     until("the end by removal", || *a.sink.statuses.lock() == [(b.id, false)]).await;
@@ -316,8 +298,7 @@ async fn everything_works_over_tls() {
         .map(|(index, size)| append(&a, &b, index, Bytes::from(database(size))))
         .collect();
     a.transport.send(messages.clone());
-    let body =
-        SnapshotBody::from_writer(&Handle::current(), |out| out.write_all(&database(900_000)));
+    let body = body_of(&database(900_000));
     until("all entries", || b.received().len() == 4).await;
     assert_eq!(b.received(), messages);
     a.transport.send_snapshot(snapshot_message(&a, &b, 5), 900_000, body);
@@ -354,7 +335,7 @@ async fn strangers_cannot_keep_a_database_of_a_member_away() {
     let failures = &b.transport.stats().unknown_snapshot_failures;
     let held = hold_places(b.address, SNAPSHOTS_OF_STRANGERS_MAX + 1).await;
     until("the last of them is refused", || failures.get() == 1).await;
-    let body = SnapshotBody::from_writer(&Handle::current(), |out| out.write_all(&database(1000)));
+    let body = body_of(&database(1000));
     a.transport.send_snapshot(snapshot_message(&a, &b, 9), 1000, body);
     until("status", || *a.sink.statuses.lock() == [(b.id, true)]).await;
     assert!(*b.sink.saved.lock() == [(RaftIndex(9), database(1000))]);

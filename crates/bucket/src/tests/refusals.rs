@@ -46,7 +46,7 @@ async fn a_busy_server_is_tried_again_and_then_named() {
         server.fail("GET", Fault::Answer(503, "SlowDown", "Please reduce your request rate."));
     }
     let error = bucket.list("").await.unwrap_err();
-    assert!(error.may_pass() && error.kind() == Kind::Busy);
+    assert_eq!(error.kind(), Kind::Busy);
     let text = "cannot list s3://b/etcd: the server asks to try again later (503 Service Unavailable, \
                 SlowDown: Please reduce your request rate.)";
     assert_eq!(error.to_string(), text);

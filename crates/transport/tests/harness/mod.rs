@@ -17,7 +17,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::{net::TcpListener, runtime::Handle, task::JoinHandle};
 use transport::{
-    Body, Config, Dial, Served, Sink, SnapshotReceiver, Timing, Transport, Versions,
+    Body, Config, Dial, Served, Sink, SnapshotBody, SnapshotReceiver, Timing, Transport, Versions,
     serve_connection,
 };
 
@@ -257,4 +257,14 @@ pub fn append(from: &Member, to: &Member, index: u64, data: Bytes) -> Message {
     let entry = Entry { term: 1, index: index + 1, data, ..Entry::default() };
     let message = message(MessageType::MsgApp, from, to, index);
     Message { log_term: 1, entries: vec![entry], commit: index, ..message }
+}
+
+/// Cuts a database into the chunks of a transfer.
+pub fn chunks(database: &[u8]) -> Vec<io::Result<Bytes>> {
+    database.chunks(128 << 10).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect()
+}
+
+/// Makes the body of a transfer that sends a whole database.
+pub fn body_of(database: &[u8]) -> SnapshotBody {
+    SnapshotBody::new(tokio_stream::iter(chunks(database)))
 }
