@@ -21,7 +21,7 @@ pub async fn watch_streams(status: Arc<MemberStatus>) {
         without = if status.progress().leader() == MemberId(0) { without + 1 } else { 0 };
         // Reconnecting costs a client much more than a refused request: streams wait longer.
         if without >= LEADERLESS_MAX {
-            status.signals().leaderless();
+            status.events().leaderless();
         }
     }
 }

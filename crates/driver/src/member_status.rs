@@ -13,8 +13,8 @@ use membership::Member;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::{
-    clock::Clock, failure::Failure, limits::Limits, peers::connections::Connections,
-    progress::Progress, reconfig::Links, signals::Signals,
+    clock::Clock, failure::Failure, limits::Limits, member_events::MemberEvents,
+    peers::connections::Connections, progress::Progress, reconfig::Links,
 };
 
 /// Ticks of raft that may be missing before a leader has to ask whether it still is one.
@@ -27,7 +27,7 @@ pub struct MemberStatus {
     progress: Progress,
     shared: Shared,
     limits: Limits,
-    signals: Signals,
+    events: MemberEvents,
     clock: Clock,
     network: Connections,
 }
@@ -41,9 +41,9 @@ impl MemberStatus {
         shared: Shared,
         limits: Limits,
     ) -> MemberStatus {
-        let signals = Signals::new(TICKS_MISSED_MAX * limits.heartbeat);
+        let events = MemberEvents::new(TICKS_MISSED_MAX * limits.heartbeat);
         let (clock, network) = (Clock::start(), Connections::default());
-        MemberStatus { member, cluster, progress, shared, limits, signals, clock, network }
+        MemberStatus { member, cluster, progress, shared, limits, events, clock, network }
     }
 
     /// This member's id.
@@ -72,8 +72,8 @@ impl MemberStatus {
     }
 
     /// Events that streams and monitors wait for.
-    pub fn signals(&self) -> &Signals {
-        &self.signals
+    pub fn events(&self) -> &MemberEvents {
+        &self.events
     }
 
     /// The time since this member's start.

@@ -72,7 +72,7 @@ impl Renewals {
         let mut checkpointed = Vec::new();
         let mut lessor = shared.lessor().lock();
         for (at, id) in ids.iter().enumerate() {
-            give_way(&mut lessor, at);
+            yield_lock(&mut lessor, at);
             all.push(match lessor.renew(*id, now_ms) {
                 Ok(ttl) => Renewed::Alive(ttl),
                 Err(RenewError::NotFound) => Renewed::Gone,
@@ -115,7 +115,7 @@ impl Renewals {
         self.trusted_until_ms.fetch_max(asked_ms + self.trust_ms, Ordering::AcqRel);
         let mut lessor = shared.lessor().lock();
         for (at, (id, renewed)) in ids.iter().zip(all).enumerate() {
-            give_way(&mut lessor, at);
+            yield_lock(&mut lessor, at);
             *renewed = match (&renewed, lessor.time_to_live(*id, now_ms)) {
                 (Renewed::Alive(_), Some(found)) => Renewed::Alive(found.granted_ttl),
                 (_, None) => Renewed::Gone,
@@ -125,7 +125,8 @@ impl Renewals {
     }
 }
 
-fn give_way(lessor: &mut MutexGuard<'_, Lessor>, at: usize) {
+/// Lets waiting threads take the lessor's lock, once every [`TURN`] leases.
+fn yield_lock(lessor: &mut MutexGuard<'_, Lessor>, at: usize) {
     if at % TURN == TURN - 1 {
         MutexGuard::bump(lessor);
     }

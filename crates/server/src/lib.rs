@@ -23,7 +23,7 @@ mod peer_listener;
 mod publish;
 mod services;
 mod settings;
-mod starting;
+mod startup_log;
 mod sync_times;
 mod systemd;
 mod tls_setup;

@@ -19,7 +19,7 @@ use crate::{
     listen::{Bound, Listener},
     mending, monitors, peer_listener, publish,
     settings::Settings,
-    starting, systemd,
+    startup_log, systemd,
 };
 
 /// A member that runs.
@@ -34,7 +34,7 @@ impl Member {
         let dial = Arc::new(dialer(settings));
         let client = PeerClient::new(dial.clone(), tokio::runtime::Handle::current());
         let initialized = wal::Wal::exists(&*settings.fs, &settings.wal_dir);
-        starting::announce(&settings.config, initialized.unwrap_or(false));
+        startup_log::announce(&settings.config, initialized.unwrap_or(false));
         let is_damaged = mending::prepare(settings, &client).await?;
         let mut parts = bootstrap::open(settings, &client).await.inspect_err(|error| {
             tracing::error!(error = %format!("{error:#}"), "bootstrap failed");
@@ -72,7 +72,7 @@ impl Member {
         stop: impl Future<Output = ()>,
     ) {
         let handle = self.handle.clone();
-        starting::serving(&settings.config, &handle);
+        startup_log::serving(&settings.config, &handle);
         let mut peer_tasks = tokio::task::JoinSet::new();
         for (listener, acceptor) in listeners.peer {
             peer_tasks.spawn(peer_listener::serve(

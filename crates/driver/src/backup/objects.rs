@@ -38,8 +38,8 @@ pub(super) struct Objects {
     end: Instant,
 }
 
-/// Has this thread give way to those that serve clients, and keep a processor from them for moments only.
-pub(super) fn give_way() {
+/// Puts this thread behind those that serve clients, and shortens its time slice.
+pub(super) fn lower_priority() {
     priority::set_background();
     priority::set_short_slice();
 }
@@ -53,7 +53,10 @@ fn threads() -> io::Result<runtime::Handle> {
     }
     let mut builder = runtime::Builder::new_multi_thread();
     builder.worker_threads(1).thread_name("backup-io").max_blocking_threads(FILE_THREADS_MAX);
-    Ok(runtime.insert(builder.on_thread_start(give_way).enable_all().build()?).handle().clone())
+    Ok(runtime
+        .insert(builder.on_thread_start(lower_priority).enable_all().build()?)
+        .handle()
+        .clone())
 }
 
 impl Objects {

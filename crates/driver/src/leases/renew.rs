@@ -63,7 +63,7 @@ pub async fn renew(
 pub fn renew_at_once(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     let (progress, now_ms) = (ports.progress(), ports.clock().now_ms());
     let is_ready = ports.leads()
-        && !ports.signals().is_tick_late(now_ms)
+        && !ports.events().is_tick_late(now_ms)
         && progress.applied() >= progress.committed()
         && !ports.shared().auth().is_enabled();
     if !is_ready || ids.len() > STEP {

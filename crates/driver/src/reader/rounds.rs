@@ -39,7 +39,7 @@ impl Reader {
     /// Whether this member still leads. One whose ticks stalled may have been replaced without
     /// knowing: it asks a quorum.
     pub(crate) async fn ensure_leadership(self: &Arc<Self>) -> bool {
-        if !self.status.signals().is_tick_late(self.status.clock().now_ms()) {
+        if !self.status.events().is_tick_late(self.status.clock().now_ms()) {
             return true;
         }
         if let Err(failure) = self.linearizable().await {
@@ -139,7 +139,7 @@ impl Events {
         let (sender, answers) = mpsc::unbounded_channel();
         *reader.answers.lock() = Some(sender);
         let leader = reader.status.progress().watch_leader();
-        Events { answers, leader, first_commit: reader.status.signals().watch_first_commit() }
+        Events { answers, leader, first_commit: reader.status.events().watch_first_commit() }
     }
 
     /// Forgets changes of before the round that is about to begin.

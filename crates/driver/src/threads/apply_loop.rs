@@ -175,7 +175,7 @@ impl Around for Rest<'_> {
             }
             Effect::LeaderElected { term } => {
                 promote(handle, term);
-                handle.signals().first_commit();
+                handle.events().first_commit();
             }
             Effect::RaiseNoSpace => {
                 let handle = handle.clone();
@@ -185,7 +185,7 @@ impl Around for Rest<'_> {
             }
             Effect::ClusterVersion { version, last } => {
                 say_version(handle, version, last);
-                handle.signals().cluster_version();
+                handle.events().cluster_version();
             }
             Effect::UnknownRequest => tracing::warn!("passed over an entry of an unknown kind"),
             Effect::AddPeer { id, peer_urls } => handle.network().add(id, &peer_urls),

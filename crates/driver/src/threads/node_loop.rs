@@ -69,7 +69,7 @@ impl NodeLoop {
             for event in batch.drain(..) {
                 match event {
                     NodeEvent::Stop => stop = true,
-                    event => self.handle(handle, event, now_ms),
+                    event => self.on_event(handle, event, now_ms),
                 }
             }
             let Ok(()) =
@@ -100,7 +100,7 @@ impl NodeLoop {
             }
             Ticked::Kept => return,
         }
-        handle.signals().ticked(now_ms);
+        handle.events().ticked(now_ms);
     }
 
     /// A leader whose heartbeats are late may be deposed: that is worth a warning.
@@ -123,7 +123,7 @@ impl NodeLoop {
         }
     }
 
-    fn handle(&mut self, handle: &Handle, event: NodeEvent, now_ms: u64) {
+    fn on_event(&mut self, handle: &Handle, event: NodeEvent, now_ms: u64) {
         let input = match event {
             NodeEvent::Propose { id, data, as_leader_of } => {
                 handle.progress().remove_unsynced(data.len());

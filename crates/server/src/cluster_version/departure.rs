@@ -12,7 +12,7 @@ use driver::{handle::Handle, versions as decide};
 /// The downgrade itself may be over by then: a leader that runs etcd 3.5 ends it without waiting for the
 /// other members to be replaced.
 pub(crate) async fn follow(handle: Handle) -> Option<Version> {
-    let mut changes = handle.signals().watch_cluster_version();
+    let mut changes = handle.events().watch_cluster_version();
     let mut seen = None;
     loop {
         seen = destination(&handle, seen);

@@ -14,7 +14,7 @@ use driver::versions as decide;
 /// Decides the cluster version at the beginning of a leadership and each `interval` of it, until the
 /// member stops.
 pub(crate) async fn watch_cluster(handle: Handle, interval: Duration) {
-    let mut first_commit = handle.signals().watch_first_commit();
+    let mut first_commit = handle.events().watch_first_commit();
     loop {
         tokio::select! {
             changed = first_commit.changed() => changed.expect("the sender is in the handle"),
@@ -121,7 +121,7 @@ pub(crate) async fn watch_downgrade(handle: Handle, interval: Duration) {
 
 /// Takes the store to the version of the cluster, when that changes and each `interval`.
 pub(crate) async fn watch_storage(handle: Handle, interval: Duration) {
-    let mut cluster_version = handle.signals().watch_cluster_version();
+    let mut cluster_version = handle.events().watch_cluster_version();
     loop {
         tokio::select! {
             changed = cluster_version.changed() => changed.expect("the sender is in the handle"),

@@ -187,7 +187,7 @@ async fn sickness(ports: &Probes, query: &Form) -> Option<String> {
     Some(format!("RANGE ERROR:{error}"))
 }
 
-/// Reads one key, through the read gate unless `serializable`.
+/// Reads one key, linearizably unless `serializable`.
 async fn probe(ports: &Probes, serializable: bool) -> Result<(), String> {
     let read = async {
         if !serializable {

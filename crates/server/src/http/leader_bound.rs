@@ -26,7 +26,7 @@ pub(super) struct LeaderBound {
 impl LeaderBound {
     /// Bounds `stream` by the leaders that this member sees from now on.
     pub(super) fn new(status: &MemberStatus, stream: Body) -> LeaderBound {
-        let mut leaderless = status.signals().watch_leaderless();
+        let mut leaderless = status.events().watch_leaderless();
         let lost = async move {
             // The sender lives as long as the member; without it streams end by themselves.
             if leaderless.changed().await.is_err() {

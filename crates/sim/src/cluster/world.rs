@@ -29,10 +29,10 @@ use rand::rngs::StdRng;
 use super::{
     client::Client,
     disk::Disk,
-    gate::Gate,
     history::{History, Who},
     member::{Identity, Letter, Live},
     pilots::Pilots,
+    readers::Readers,
     swarm::{FaultKind, Swarm},
     watcher::Watcher,
 };
@@ -111,7 +111,7 @@ pub(super) struct Slot {
     pub(super) tick_pace: u64,
     /// Its monotonic clock runs at so many per mille.
     pub(super) clock_pace: u64,
-    pub(super) gate: Gate,
+    pub(super) readers: Readers,
     /// What it had applied when it stopped in order.
     pub(super) kept: RaftIndex,
     /// Its disk was damaged: it may refuse to start or to go on, and is then replaced.

@@ -14,8 +14,8 @@ use super::{Event, World};
 use crate::{
     cluster::{
         client::{Client, LOCK_LEASES},
-        gate::Waits,
         history::{Asked, Expiry, Told, Who},
+        readers::Waits,
     },
     requests,
 };

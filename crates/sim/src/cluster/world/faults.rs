@@ -10,8 +10,8 @@ use vfs::fault::{Fault, Operation};
 
 use super::{Event, World, member_of};
 use crate::cluster::{
-    gate::Gate,
     member::{Died, Ended, wal_dir},
+    readers::Readers,
     swarm::FaultKind,
 };
 
@@ -163,7 +163,7 @@ impl World {
             return Err(format!("member {member}: {what}"));
         }
         (slot.live, slot.disk) = (None, None);
-        slot.gate = Gate::default();
+        slot.readers = Readers::default();
         self.lose_watchers(member);
         self.count("damaged members replaced");
         self.after(1_000_000, Event::Replace { member });
@@ -239,7 +239,7 @@ impl World {
         let slot = self.slot(member);
         let Some(live) = slot.live.take() else { return Ok(off_us) };
         slot.disk = Some(live.crash(seed));
-        slot.gate = Gate::default();
+        slot.readers = Readers::default();
         slot.paused_until_us = 0;
         self.lose_watchers(member);
         self.after(off_us, Event::Start { member });
@@ -278,7 +278,7 @@ impl World {
             Err(died) if is_planned(&died) => {}
             Err(died) => return self.found_damage(member, &died.0),
         }
-        slot.gate = Gate::default();
+        slot.readers = Readers::default();
         slot.paused_until_us = 0;
         self.lose_watchers(member);
         self.after(off_us, Event::Start { member });
@@ -381,7 +381,7 @@ impl World {
         slot.live = None;
         slot.disk = None;
         slot.gone = true;
-        slot.gate = Gate::default();
+        slot.readers = Readers::default();
         self.lose_watchers(member);
     }
 }

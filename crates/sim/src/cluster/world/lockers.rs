@@ -15,8 +15,8 @@ use rand::Rng;
 use super::{Event, World};
 use crate::cluster::{
     client::{COUNT, Claim, LOCK, Locker, Step},
-    gate::Waits,
     history::{Asked, Told, Who},
+    readers::Waits,
 };
 
 impl World {

@@ -13,8 +13,8 @@ use replica::Input;
 
 use super::{Event, World};
 use crate::cluster::{
-    gate::Waits,
     history::{Asked, Renewal, Told, Who},
+    readers::Waits,
 };
 
 impl World {
@@ -25,7 +25,7 @@ impl World {
         if let (Waits::Read(operation), true) = (&waits, alone) {
             return self.answer_read(member, *operation);
         }
-        if self.slot(member).gate.reads.join(waits) { self.run_rounds(member) } else { Ok(()) }
+        if self.slot(member).readers.reads.join(waits) { self.run_rounds(member) } else { Ok(()) }
     }
 
     /// Does what the rounds of a member ask for, until they wait for something.
@@ -35,15 +35,15 @@ impl World {
             let slot = self.slot(member);
             let Some(live) = &slot.live else { return Ok(()) };
             let life = slot.life;
-            slot.gate.reads.applied(live.applied());
-            match slot.gate.reads.step(now_ms) {
+            slot.readers.reads.applied(live.applied());
+            match slot.readers.reads.step(now_ms) {
                 Step::Ask { .. } => {
                     let id = self.id();
-                    self.slot(member).gate.reads.asked(id, now_ms);
+                    self.slot(member).readers.reads.asked(id, now_ms);
                     self.feed(member, Input::ReadIndex { id })?;
                 }
                 Step::Wait { until_ms, .. } => {
-                    if std::mem::replace(&mut slot.gate.due_ms, until_ms) != until_ms {
+                    if std::mem::replace(&mut slot.readers.due_ms, until_ms) != until_ms {
                         let delay_us = until_ms * 1000 - self.now_us;
                         self.after(delay_us, Event::Reads { member, life });
                     }
@@ -65,7 +65,7 @@ impl World {
         member: u64,
         tell: impl FnOnce(&mut Reads<Waits>),
     ) -> Result<(), String> {
-        tell(&mut self.slot(member).gate.reads);
+        tell(&mut self.slot(member).readers.reads);
         self.run_rounds(member)
     }
 
@@ -87,7 +87,7 @@ impl World {
         let mut all = [Renewed::Undecided];
         if served && led {
             all = [renewed];
-            let renewals = &self.slots[&member].gate.renewals;
+            let renewals = &self.slots[&member].readers.renewals;
             let times = (asked_ms, now_ms);
             renewals.confirm(&shared, &[LeaseId(renewal.lease)], times, &mut all);
         }
@@ -105,12 +105,13 @@ impl World {
         let renewal = Renewal { lease, at_us, position: live.applied().0 };
         let mut all = Vec::new();
         // Checkpoints are off.
-        let Ok(_) = slot.gate.renewals.renew(&shared, &[LeaseId(lease)], now_ms, &mut all) else {
+        let Ok(_) = slot.readers.renewals.renew(&shared, &[LeaseId(lease)], now_ms, &mut all)
+        else {
             self.end(operation, Told::Refused);
             return Ok(());
         };
         let renewed = all[0];
-        match slot.gate.renewals.proof(MemberId(member), &shared, &all, now_ms) {
+        match slot.readers.renewals.proof(MemberId(member), &shared, &all, now_ms) {
             Proof::Given => self.renewed(operation, renewal, renewed),
             Proof::Quorum => {
                 let asked_ms = now_ms;

@@ -10,10 +10,10 @@ use crate::cluster::{
     CLUSTER,
     client::{Client, LOCK_LEASES},
     disk::Disk,
-    gate::Gate,
     history::History,
     member::Identity,
     older,
+    readers::Readers,
     swarm::Swarm,
 };
 
@@ -125,7 +125,7 @@ impl World {
             clock_ahead_ms: self.rng.random_range(0..100_000),
             tick_pace: 1000,
             clock_pace: drift,
-            gate: Gate::default(),
+            readers: Readers::default(),
             kept: RaftIndex(0),
             damaged: false,
             gone: false,

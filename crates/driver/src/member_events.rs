@@ -9,7 +9,7 @@ use std::{
 use tokio::sync::watch;
 
 /// The events of one member.
-pub struct Signals {
+pub struct MemberEvents {
     /// A leader's first entry of its term was applied.
     first_commit: watch::Sender<u64>,
     /// The cluster version was set.
@@ -22,10 +22,10 @@ pub struct Signals {
     late_from_ms: u64,
 }
 
-impl Signals {
+impl MemberEvents {
     /// Nothing has happened. A tick is late when it comes `late_from` after the one before.
-    pub fn new(late_from: Duration) -> Signals {
-        Signals {
+    pub fn new(late_from: Duration) -> MemberEvents {
+        MemberEvents {
             first_commit: watch::Sender::new(0),
             cluster_version: watch::Sender::new(0),
             leaderless: watch::Sender::new(0),
@@ -39,7 +39,7 @@ impl Signals {
         self.first_commit.send_modify(|count| *count += 1);
     }
 
-    /// Sees every [`Signals::first_commit`] from now on.
+    /// Sees every [`MemberEvents::first_commit`] from now on.
     pub fn watch_first_commit(&self) -> watch::Receiver<u64> {
         self.first_commit.subscribe()
     }
@@ -49,7 +49,7 @@ impl Signals {
         self.cluster_version.send_modify(|count| *count += 1);
     }
 
-    /// Sees every [`Signals::cluster_version`] from now on.
+    /// Sees every [`MemberEvents::cluster_version`] from now on.
     pub fn watch_cluster_version(&self) -> watch::Receiver<u64> {
         self.cluster_version.subscribe()
     }
@@ -59,7 +59,7 @@ impl Signals {
         self.leaderless.send_modify(|count| *count += 1);
     }
 
-    /// Sees every [`Signals::leaderless`] from now on.
+    /// Sees every [`MemberEvents::leaderless`] from now on.
     pub fn watch_leaderless(&self) -> watch::Receiver<u64> {
         self.leaderless.subscribe()
     }
@@ -81,10 +81,10 @@ mod tests {
 
     #[test]
     fn a_tick_is_late_after_its_limit() {
-        let signals = Signals::new(Duration::from_millis(300));
-        signals.ticked(4000);
-        assert!(!signals.is_tick_late(4299) && signals.is_tick_late(4300));
-        signals.ticked(9000);
-        assert!(!signals.is_tick_late(9000));
+        let events = MemberEvents::new(Duration::from_millis(300));
+        events.ticked(4000);
+        assert!(!events.is_tick_late(4299) && events.is_tick_late(4300));
+        events.ticked(9000);
+        assert!(!events.is_tick_late(9000));
     }
 }

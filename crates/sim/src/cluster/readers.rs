@@ -25,14 +25,14 @@ pub(super) enum Waits {
 }
 
 /// The readers of a member, the time at which their round is looked at next, and its renewals.
-pub(super) struct Gate {
+pub(super) struct Readers {
     pub(super) reads: Reads<Waits>,
     pub(super) due_ms: u64,
     pub(super) renewals: Renewals,
 }
 
-impl Default for Gate {
-    fn default() -> Gate {
-        Gate { reads: Reads::new(LIMITS), due_ms: 0, renewals: Renewals::new(ELECTION_MS) }
+impl Default for Readers {
+    fn default() -> Readers {
+        Readers { reads: Reads::new(LIMITS), due_ms: 0, renewals: Renewals::new(ELECTION_MS) }
     }
 }
