@@ -3,6 +3,8 @@
 //!
 //! A write without an answer has a revision nobody was told. Such a revision is 0 here until a
 //! read tells it; every comparison with it may go either way.
+//!
+//! Kept apart from crate `model` and `checker/src/store.rs`: shared code would share its bugs.
 
 use std::cmp::Ordering;
 

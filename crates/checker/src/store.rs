@@ -1,5 +1,7 @@
 //! A keyspace as etcd defines it, in its simplest form: a map and a revision. The oracle of
 //! [`crate::serial`].
+//!
+//! Kept apart from crate `model` and `checker/src/model.rs`: shared code would share its bugs.
 
 use std::collections::BTreeMap;
 

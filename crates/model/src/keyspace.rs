@@ -2,6 +2,8 @@
 //!
 //! A change belongs to a transaction; all changes of one transaction share its main revision. A
 //! transaction that changes nothing has no revision of its own.
+//!
+//! Kept apart from the two oracles of `checker`: a checker that shares this code would share its bugs.
 
 use std::{cmp::Ordering, collections::BTreeMap};
 
