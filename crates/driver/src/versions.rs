@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn an_undecided_cluster_takes_what_it_knows() {
+    fn the_first_cluster_version_is_the_lowest_known() {
         let decide = |lowest| cluster_version(None, lowest, &Downgrade::default());
         assert_eq!(decide(Some(v("3.5.30"))), Ok(Some(v("3.5.0"))));
         assert_eq!(decide(Some(v("3.7.1"))), Ok(Some(v("3.7.0"))));

@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn answers_reach_who_waits_and_no_one_else() {
+    async fn an_answer_reaches_only_the_waiter_of_its_id() {
         let waiters = Waiters::new();
         let mut wait = waiters.register(7, 100);
         assert!(waiters.waits(7));

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_are_what_was_added_however_they_are_taken() {
+    fn a_payload_yields_its_bytes_in_steps_of_any_size() {
         for step in [1, 2, 13, 511, 5000, 1 << 20] {
             let (mut payload, all) = payload();
             let mut taken = Vec::new();

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_misses_much_of_what_is_committed_is_paced() {
+    fn only_reads_far_behind_the_commit_index_are_paced() {
         let mut log = log((1..=1000).map(|index| entry(index, 1, 1000)).collect());
         let last = 1001;
         let read = |log: &Log, low, can_async| {

@@ -358,7 +358,7 @@ fn entries_of_raft_itself_have_effects_only() {
 }
 
 #[test]
-fn a_range_is_read_only_where_somebody_waits() {
+fn a_range_is_read_only_on_the_member_with_its_waiter() {
     let mut member = Member::new();
     assert_eq!(member.run(get("a", "")), "get@1 0[]");
     member.context.has_waiter = false;

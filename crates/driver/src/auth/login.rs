@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn those_who_come_together_share_one_comparison() {
+    async fn concurrent_logins_share_one_comparison() {
         let passwords = Arc::new(Passwords::new(4, 1).unwrap());
         let turn = passwords.inner.turns.acquire().await.unwrap();
         let waiting: Vec<_> = (0..100)

@@ -84,7 +84,7 @@ fn a_new_leader_ends_only_a_round_that_is_not_confirmed() {
 }
 
 #[test]
-fn an_index_that_is_not_applied_in_time_serves_nobody() {
+fn reads_fail_when_their_index_is_not_applied_in_time() {
     let mut reads = reads();
     begin(&mut reads, "a", 1, 0);
     reads.confirmed(1, RaftIndex(5));

@@ -134,7 +134,7 @@ async fn leadership_leaves_a_disk_that_hangs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_whose_disk_hangs_is_waited_for_by_nobody() {
+async fn a_follower_whose_disk_hangs_does_not_stall_writes() {
     let (rig, switches) = with_switches().await;
     let (leader, stuck) = (rig.leader().await, rig.follower().await);
     let term = rig.handle(leader).progress().term();

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_target_is_judged_before_what_is_under_way() {
+    fn an_invalid_target_is_reported_before_a_running_downgrade() {
         let v = |text| Version::parse(text).expect("a version");
         let none = Downgrade::default();
         let under_way = Downgrade { enabled: true, target_version: "3.6.0".into() };

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn an_origin_is_told_only_what_it_may() {
+    fn only_allowed_origins_get_cors_headers() {
         let asked = |access: &Access, origin: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::ORIGIN, HeaderValue::from_static(origin));
