@@ -17,8 +17,8 @@ use tokio_rustls::{client, server};
 use crate::read_ahead::ReadAhead;
 
 /// Encrypted bytes that may wait for the kernel: all that a server's connection sends at once. With the
-/// library's 64 KiB that takes three system calls, and wakes the client for each.
-pub(crate) const UNSENT_BYTES_MAX: usize = 160 << 10;
+/// library's 64 KiB that takes five system calls, and wakes the client for each.
+pub(crate) const UNSENT_BYTES_MAX: usize = 288 << 10;
 
 /// The socket below a connection.
 #[derive(Debug)]
