@@ -17,7 +17,7 @@ use crate::{
     backup::view::Backup,
     inbox::Inbox,
     leases::waiting::Waiting,
-    lists::Lists,
+    lists::RangeReaders,
     member_status::MemberStatus,
     observers::Observers,
     peer_client::PeerClient,
@@ -43,7 +43,7 @@ pub(crate) struct Inner {
     pub(crate) forwards: Arc<Waiting>,
     pub(crate) watch: Arc<Inbox<WatchCommand>>,
     pub(crate) oversight: Arc<crate::oversight::Oversight>,
-    pub(crate) lists: Arc<Lists>,
+    pub(crate) lists: Arc<RangeReaders>,
     pub(crate) auth: Arc<Authenticator>,
     pub(crate) watch_backlog: Backlog,
     pub(crate) watch_stats: Arc<Mutex<Option<watch::hub::Stats>>>,
@@ -103,7 +103,7 @@ impl Handle {
     }
 
     /// The threads and the budget of long reads.
-    pub fn lists(&self) -> &Lists {
+    pub fn lists(&self) -> &RangeReaders {
         &self.inner.lists
     }
 
@@ -153,7 +153,7 @@ hands_out! {
     handle;
     Arc<Authenticator> = handle.inner.auth,
     Arc<Inbox<WatchCommand>> = handle.inner.watch,
-    Arc<Lists> = handle.inner.lists,
+    Arc<RangeReaders> = handle.inner.lists,
     Arc<Mutex<Option<watch::hub::Stats>>> = handle.inner.watch_stats,
     Arc<Observers> = handle.observers(),
     Arc<OnceLock<Backup>> = handle.inner.backup,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use config::Config;
 
-/// What gRPC allows a message above the largest proposal.
+/// Bytes by which a gRPC message may exceed the largest proposal.
 const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 
 /// Passwords that may wait to be compared or hashed.

@@ -30,7 +30,7 @@ use crate::{
     handle::{Handle, Inner},
     inbox::Inbox,
     limits::Limits,
-    lists::Lists,
+    lists::RangeReaders,
     member_status::MemberStatus,
     observers::Observers,
     peer_client::PeerClient,
@@ -258,7 +258,7 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
         peers: Arc::new(peers),
         snap_dir: options.snap_dir.clone(),
         fs: options.fs.clone(),
-        lists: Arc::new(Lists::start().context("start threads that read")?),
+        lists: Arc::new(RangeReaders::start().context("start threads that read")?),
         backup: Arc::default(),
     }))
 }

@@ -1,4 +1,4 @@
-//! What a range read asks, and its answer.
+//! The query of a range read, and its answer.
 
 use api::{
     etcdserverpb::{RangeRequest, range_request},
@@ -19,7 +19,7 @@ pub enum SortOrder {
     Descend,
 }
 
-/// What is sorted by.
+/// The field to sort by.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortTarget {
     /// The key.
@@ -46,7 +46,7 @@ pub struct RangeQuery {
     pub limit: i64,
     /// The direction of sorting.
     pub order: SortOrder,
-    /// What is sorted by.
+    /// The field to sort by.
     pub target: SortTarget,
     /// Answer only how many keys there are.
     pub count_only: bool,

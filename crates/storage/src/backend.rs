@@ -1,4 +1,4 @@
-//! What every engine offers: consistent reads, and one kind of write.
+//! The interface of an engine: consistent reads, and one kind of write.
 
 use std::{borrow::Cow, ops::ControlFlow};
 
@@ -39,7 +39,7 @@ pub trait Backend: Send + Sync {
     fn abandon_defragmentation(&self) {}
 }
 
-/// What a step of a defragmentation did.
+/// The outcome of a step of a defragmentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defragmented {
     /// It copied so many bytes.
@@ -68,7 +68,7 @@ pub(crate) fn start_of(main: i64) -> Vec<u8> {
     if main > 0 { main.to_be_bytes().to_vec() } else { Vec::new() }
 }
 
-/// What a scan calls with each key and its value.
+/// The function that a scan calls with each key and its value.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
 /// The value that a view has answered, to be kept for longer.

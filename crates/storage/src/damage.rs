@@ -43,7 +43,7 @@ impl fmt::Display for Damage {
     }
 }
 
-/// What a backend has found so far.
+/// The damaged rows that a backend has found so far.
 #[derive(Default)]
 pub(crate) struct DamageLog(Mutex<Found>);
 

@@ -1,4 +1,4 @@
-//! What can go wrong below: fatal to the member, all of it.
+//! Errors of the store, all of them fatal to the member.
 
 use std::path::PathBuf;
 
@@ -21,7 +21,7 @@ pub enum Error {
     Corrupt {
         /// The bucket that was read.
         bucket: &'static str,
-        /// What was wrong, for the operator.
+        /// The defect, for the operator.
         what: &'static str,
     },
     /// A row that is not what was written: the disk, or the memory it went through, is at fault.
@@ -30,7 +30,7 @@ pub enum Error {
     /// The file system refused.
     #[error("storage {action} {}: {source}", .path.display())]
     Io {
-        /// What was attempted.
+        /// The action that failed.
         action: &'static str,
         /// The file or directory.
         path: PathBuf,
@@ -57,7 +57,7 @@ pub enum Error {
     MemoryLock {
         /// The bytes of the file.
         bytes: usize,
-        /// What the system said.
+        /// The system's error.
         source: std::io::Error,
     },
     /// The store is that of a later release, whose schema is not known here.

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_is_dropped_when_the_store_is_replaced() {
+    fn replacing_the_store_drops_pending_changes() {
         let (window, backend) = (Window::new(), MemBackend::new());
         window.append(vec![put("a", "1")], at(5), 2);
         window.replace(at(9), || Ok(((), 7))).unwrap();

@@ -35,7 +35,7 @@ pub enum Operation {
     Lock,
 }
 
-/// What happens to a planned operation.
+/// The way in which a planned operation fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// It does nothing and gives this error of the operating system (`libc::EIO`, ...).

@@ -49,7 +49,7 @@ impl MemFs {
         MemFs::default()
     }
 
-    /// What a power loss at this moment may leave. The same seed gives the same state. Locks are
+    /// Copies a state that a power loss now may leave. The same seed gives the same state. Locks are
     /// gone; this file system and its open files are not touched.
     pub fn crash_clone(&self, seed: u64) -> MemFs {
         let tree = self.tree.lock().after_crash(&mut Random(seed));

@@ -1,4 +1,4 @@
-//! What can go wrong with a log, in etcd's words where etcd has them.
+//! Errors of a log, in etcd's words where etcd has them.
 
 use std::{io, path::Path};
 
@@ -39,7 +39,7 @@ pub enum Error {
         file: String,
         /// Where the record begins.
         position: u64,
-        /// What the decoder said.
+        /// The decoder's error.
         source: prost::DecodeError,
     },
     /// A record is of a type that no etcd writes.
@@ -103,7 +103,7 @@ pub enum Error {
     /// The file system refused.
     #[error("wal: failed to {action} {path}: {source}")]
     Io {
-        /// What was tried.
+        /// The action that failed.
         action: &'static str,
         /// On which file or directory.
         path: String,

@@ -31,7 +31,7 @@ use crate::{
     segment,
 };
 
-/// What came of reading on.
+/// The outcome of reading on.
 #[derive(Debug, PartialEq)]
 pub enum Followed {
     /// Committed entries, without gaps; none when there is nothing new.

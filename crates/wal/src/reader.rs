@@ -17,7 +17,7 @@ use crate::{
     segment::{self, Segment},
 };
 
-/// What a disk writes whole or not at all.
+/// Bytes that a disk writes whole or not at all.
 const SECTOR_BYTES: u64 = 512;
 
 /// The least that a record takes: its type and a checksum of one byte.
@@ -53,7 +53,7 @@ pub(crate) struct TurnedBit {
     pub(crate) segment: segment::Name,
     /// Where the word is in the segment.
     pub(crate) position: u64,
-    /// What it should be.
+    /// The corrected word.
     pub(crate) word: u64,
 }
 

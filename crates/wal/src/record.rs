@@ -23,7 +23,7 @@ use prost::encoding::encode_varint;
 /// Bytes of the length word; frames are a multiple of it.
 pub(crate) const FRAME_BYTES: u64 = 8;
 
-/// What a record is.
+/// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Metadata = 1,

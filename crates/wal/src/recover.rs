@@ -1,4 +1,4 @@
-//! What a log says: its owner, the last state, the entries after a snapshot.
+//! Reads a log: its owner, the last state, the entries after a snapshot.
 
 use std::{
     io::ErrorKind,
@@ -20,7 +20,7 @@ use crate::{
     segment::{self, Segment},
 };
 
-/// What a log holds after the snapshot it was read at.
+/// The contents of a log after the snapshot it was read at.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Recovered {
     /// Whose log it is.
@@ -30,7 +30,7 @@ pub struct Recovered {
     /// The entries after the snapshot, without gaps. Those that were overwritten are gone; those
     /// above `hard_state.commit` may yet be.
     pub entries: Vec<Entry>,
-    /// What was cut off the end, if the last write was torn.
+    /// The part that was cut off the end, if the last write was torn.
     pub repaired: Option<Repaired>,
     /// The length words that had one bit turned over, by segment and position. They were read as
     /// they should be; [`crate::Wal::open`] has also written them so.

@@ -14,7 +14,7 @@ use crate::{
     segment::{self, Segment},
 };
 
-/// What a repair did.
+/// The outcome of a repair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Repaired {
     /// The segment that was cut.

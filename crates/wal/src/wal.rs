@@ -56,7 +56,7 @@ impl Default for Options {
     }
 }
 
-/// What a log did since it was opened.
+/// Counts of a log's work since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Syncs of segments.
@@ -89,7 +89,7 @@ pub struct Wal {
     /// Alive while a preparation is.
     in_work: Weak<()>,
     stats: Stats,
-    /// What was done before the last segment was begun, or opened.
+    /// The counts before the last segment was begun, or opened.
     stats_before: Stats,
     /// Entries from here on stay, whatever a log that is opened reads.
     held_from: Option<RaftIndex>,
@@ -388,7 +388,7 @@ impl Wal {
         self.prepared = Some(prepared);
     }
 
-    /// What was done since the log was opened.
+    /// The counts since the log was opened.
     pub fn stats(&self) -> Stats {
         self.stats
     }

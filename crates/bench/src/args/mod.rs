@@ -105,7 +105,7 @@ impl Verb {
         }
     }
 
-    /// The same options, to be changed.
+    /// The options of the load, to be changed.
     pub(crate) fn load_mut(&mut self) -> &mut load::LoadArgs {
         match self {
             Self::Put(args) | Self::TxnK8s(args) => &mut args.load,

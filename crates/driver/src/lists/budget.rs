@@ -84,7 +84,7 @@ impl ResponseBudget {
             }
         }
         for (bytes, sender) in let_in {
-            // Whoever is gone gives back what it would have had.
+            // The share of a reader that has gone is dropped, and so given back.
             drop(sender.send(self.share(bytes)));
         }
     }

@@ -31,7 +31,7 @@ const TURN_KEYS: i64 = 250;
 const STEP_TURNS: i64 = 40;
 
 /// See the module.
-pub struct Lists {
+pub struct RangeReaders {
     budget: Arc<ResponseBudget>,
     /// The threads that read; they end with this.
     readers: Workers,
@@ -45,12 +45,12 @@ struct Reading {
     bytes: usize,
 }
 
-impl Lists {
+impl RangeReaders {
     /// Reads on one thread for two cores.
-    pub fn start() -> io::Result<Lists> {
+    pub fn start() -> io::Result<RangeReaders> {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         let readers = Workers::start("range", (cores / 2).max(1), priority::set_background)?;
-        Ok(Lists { budget: ResponseBudget::new(LONG_ANSWERS_BYTES), readers })
+        Ok(RangeReaders { budget: ResponseBudget::new(LONG_ANSWERS_BYTES), readers })
     }
 
     /// Does work that reads much, when it is its turn.
@@ -163,7 +163,7 @@ fn bytes_of(kvs: &[RawKeyValue]) -> usize {
     kvs.iter().map(|kv| kv.0.len() + size_of::<RawKeyValue>()).sum()
 }
 
-/// What of a range comes after a key.
+/// The part of a range after a key.
 fn after(range: &KeyRange, last: &RawKeyValue) -> KeyRange {
     let start = next_key(last);
     match range {

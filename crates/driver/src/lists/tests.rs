@@ -35,7 +35,7 @@ fn all() -> RangeQuery {
 
 #[tokio::test]
 async fn the_steps_are_what_one_read_answers() {
-    let (lists, store) = (Lists::start().unwrap(), store(KEYS));
+    let (lists, store) = (RangeReaders::start().unwrap(), store(KEYS));
     let revision = store.revision();
     let some = KeyRange::Span(key(10), key(KEYS - 10));
     let few = KeyRange::Span(key(10), key(20));
@@ -57,7 +57,7 @@ async fn the_steps_are_what_one_read_answers() {
 
 #[tokio::test]
 async fn ranges_not_sorted_by_key_are_read_in_one_step() {
-    let (lists, store) = (Lists::start().unwrap(), store(2000));
+    let (lists, store) = (RangeReaders::start().unwrap(), store(2000));
     let reads = [
         RangeQuery { order: SortOrder::Descend, ..all() },
         RangeQuery { order: SortOrder::Ascend, target: SortTarget::Value, ..all() },
@@ -75,7 +75,7 @@ fn poll<F: Future>(future: std::pin::Pin<&mut F>) -> Poll<F::Output> {
 }
 
 /// Keeps all threads that read busy until the senders are dropped.
-async fn occupied(lists: &Lists) -> Vec<mpsc::Sender<()>> {
+async fn occupied(lists: &RangeReaders) -> Vec<mpsc::Sender<()>> {
     let count = thread::available_parallelism().map_or(1, usize::from) / 2;
     let (told, began) = mpsc::channel();
     let mut held = Vec::new();
@@ -95,7 +95,7 @@ async fn occupied(lists: &Lists) -> Vec<mpsc::Sender<()>> {
 
 #[tokio::test]
 async fn the_thread_that_asks_reads_what_is_short_and_no_more() {
-    let (lists, store) = (Lists::start().unwrap(), store(2000));
+    let (lists, store) = (RangeReaders::start().unwrap(), store(2000));
     let held = occupied(&lists).await;
     let short = RangeQuery { range: KeyRange::Span(key(0), key(200)), ..all() };
     let mut short = pin!(lists.range(&store, short));
@@ -113,7 +113,7 @@ async fn the_thread_that_asks_reads_what_is_short_and_no_more() {
 
 #[tokio::test]
 async fn a_read_that_a_compaction_overtakes_is_taken_again() {
-    let (lists, store) = (Lists::start().unwrap(), store(2000));
+    let (lists, store) = (RangeReaders::start().unwrap(), store(2000));
     let held = occupied(&lists).await;
     let began = store.revision();
     let mut now = pin!(lists.range(&store, all()));

@@ -13,7 +13,7 @@ pub(crate) struct Count {
     known: usize,
     /// Chunks to walk, and from where to where.
     open: Vec<(Arc<Chunk>, usize, usize)>,
-    /// What of the bounds is still to be counted.
+    /// The part of the bounds that is still to be counted.
     pub(crate) rest: Option<Bounds>,
 }
 

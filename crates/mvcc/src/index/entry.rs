@@ -55,7 +55,7 @@ impl Entry<'_> {
         since.take_while(|version| version.main == main).any(|version| version.deleted)
     }
 
-    /// What etcd's hash takes for the newest version at main revision `main`: it does not count a
+    /// The version that etcd's hash takes for the newest at main revision `main`: it does not count a
     /// put that follows a delete of the key in the same transaction.
     pub(crate) fn hashed_at(&self, main: i64) -> Option<Version> {
         self.at(main).filter(|version| version.main < main || !self.is_deleted_in(main))
@@ -79,7 +79,7 @@ impl Entry<'_> {
         (!version.deleted).then(|| version.revision())
     }
 
-    /// What a watcher is shown as replaced by the change at `revision`: the version before its
+    /// The previous value that a watcher gets with the change at `revision`: the version before its
     /// transaction, as etcd shows it. None when there was none, or when the change creates the key.
     pub(crate) fn replaced_by(&self, revision: Revision) -> Option<Revision> {
         let before = self.before(revision)?;

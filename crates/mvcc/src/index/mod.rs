@@ -40,7 +40,7 @@ pub(crate) use version::Version;
 /// How many chunks one step of a compaction looks at under one lock.
 const COMPACT_CHUNKS: usize = 32;
 
-/// What is known of a chunk without walking it.
+/// The summary of a chunk, which saves walking it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Info {
     /// Keys that exist now.

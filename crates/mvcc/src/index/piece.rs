@@ -19,7 +19,7 @@ pub(crate) struct Piece {
     from: usize,
     /// Where it ends in its highest chunk.
     to: usize,
-    /// What of the bounds lies behind it.
+    /// The part of the bounds behind this piece.
     pub(crate) rest: Option<Bounds>,
 }
 

@@ -312,7 +312,7 @@ fn only_chunks_that_are_read_are_copied_and_once() {
     assert!(read == 3, "{read}");
     (3000..3500).for_each(|number| put(&mut index, number));
     assert_eq!(copied(), 0);
-    // What changes nothing copies nothing.
+    // A delete that changes nothing copies no chunk.
     assert_eq!(index.delete(&7999_u64.to_be_bytes(), Revision { main: 20_000, sub: 0 }), None);
     assert_eq!(copied(), 0);
     (7990..8000).for_each(|number| put(&mut index, number));

@@ -38,7 +38,7 @@ fn sub(revision: Revision) -> u32 {
     u32::try_from(revision.sub).expect("a transaction has less than 2^32 changes")
 }
 
-/// What the index knows of the current version of a key.
+/// The current version of a key, without its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyMeta {
     /// Main revision of the put that began this generation of the key.

@@ -46,7 +46,7 @@ pub enum Compaction {
     Done,
 }
 
-/// What waits and what runs.
+/// The compactions that wait, and the one that runs.
 #[derive(Default)]
 pub(super) struct State {
     queue: Mutex<Queue>,

@@ -170,7 +170,7 @@ pub(super) struct Kept {
     counts_deletes: bool,
     any: bool,
     found: Runs<Revision>,
-    /// What the compaction has left.
+    /// The revisions that the compaction has left.
     left: Runs<Revision>,
     rest: Option<Bounds>,
 }

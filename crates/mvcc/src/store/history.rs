@@ -39,7 +39,7 @@ impl Piece {
 }
 
 impl Store {
-    /// What happened at main revision `from` and after, in order, oldest first: whole transactions,
+    /// Reads the events of main revision `from` and after, oldest first: whole transactions,
     /// at least one if there is any, until one of the limits is reached. The rest is asked for with
     /// the revision after the last. Fails when `from` is below the compact revision.
     pub fn events(

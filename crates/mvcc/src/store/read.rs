@@ -178,7 +178,7 @@ impl View<'_> {
     /// backend that is opened afterwards.
     fn fetch_piece(&self, piece: &mut [Chosen]) -> Result<bool, ReadError> {
         let mut missing = Vec::new();
-        // What is older has been let go of for good.
+        // Older revisions have left the ring for good.
         let mut oldest = i64::MIN;
         for few in piece.chunks_mut(RING_KEYS) {
             let is_gone = |chosen: &Chosen| chosen.version.main < oldest;

@@ -23,7 +23,7 @@ use crate::{
     recent::Recent,
 };
 
-/// What became of a replacement.
+/// The outcome of a replacement.
 #[derive(Debug)]
 pub struct Replaced {
     /// The keys that exist with a lease, in the order of keys.

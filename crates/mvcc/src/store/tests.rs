@@ -149,7 +149,7 @@ fn marks_raise_the_current_revision() {
 }
 
 #[test]
-fn what_no_store_wrote_is_an_error_and_not_a_panic() {
+fn foreign_rows_are_an_error_and_not_a_panic() {
     let good = key::RevisionKey::new(Revision { main: 2, sub: 0 }, false).to_bytes();
     let record = revision::Record { key: b"a", create_revision: 2, version: 1, lease: 0 };
     let raw = |bucket, key: &Bytes, value: &'static [u8]| Op::Put {

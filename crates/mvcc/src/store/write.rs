@@ -52,7 +52,7 @@ pub struct WriteTxn<'a> {
 pub struct Deleted {
     /// The key.
     pub key: Bytes,
-    /// What it was. Its value is at `meta.modified`.
+    /// The key's last version. Its value is at `meta.modified`.
     pub meta: KeyMeta,
 }
 
@@ -72,12 +72,12 @@ impl WriteTxn<'_> {
         }
     }
 
-    /// What a key is now; `None` when it does not exist.
+    /// The current version of a key; `None` when it does not exist.
     pub fn key_meta(&self, key: &[u8]) -> Option<KeyMeta> {
         self.store.index.read().get(key)?.current()
     }
 
-    /// What the keys of a range are now, in the order of keys.
+    /// The current versions of the keys of a range, in the order of keys.
     pub fn metas(&self, range: &KeyRange) -> Vec<KeyMeta> {
         if let KeyRange::Single(key) = range {
             return self.key_meta(key).into_iter().collect();
@@ -185,7 +185,7 @@ impl WriteTxn<'_> {
         Some(before)
     }
 
-    /// What a watcher is shown as replaced by a change that found the key as `before`.
+    /// The previous value that a watcher gets with a change that found the key as `before`.
     fn replaced(&self, key: &[u8], revision: Revision, before: KeyMeta) -> Option<Revision> {
         if before.modified.main < self.main {
             return Some(before.modified);

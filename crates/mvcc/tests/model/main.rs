@@ -139,7 +139,7 @@ impl Pair {
         assert_eq!(self.member.store.compact_revision(), self.model.compacted);
     }
 
-    /// What a reopened store says of leases is what the model says.
+    /// Checks that a reopened store attaches keys to leases as the model does.
     fn check_attachments(&mut self) {
         self.member.flush();
         let member = Member::open(self.member.backend.clone());

@@ -188,7 +188,7 @@ pub fn outcome<T>(result: Result<T, ReadError>) -> Result<T, Outcome> {
     })
 }
 
-/// What is expected of a query that need not count: 0, where the limit cuts its keys off in their own
+/// The count expected of a query that need not count: 0, where the limit cuts its keys off in their own
 /// order, else what it tells if that is right.
 pub fn counted_as(
     got: &Result<RangeAnswer, Outcome>,

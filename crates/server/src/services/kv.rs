@@ -23,7 +23,7 @@ use driver::{
     auth::{Authenticator, Caller},
     describe,
     failure::Failure,
-    lists::{Lists, Reservation},
+    lists::{RangeReaders, Reservation},
     observers::Observers,
     proposal::Proposal,
     reader::Reader,
@@ -35,7 +35,7 @@ driver::ports! {
     /// Serves `KV`.
     pub(crate) struct KvService {
         auth: Arc<Authenticator>,
-        lists: Arc<Lists>,
+        lists: Arc<RangeReaders>,
         observers: Arc<Observers>,
         reader: Arc<Reader>,
         store: StoreHandle,

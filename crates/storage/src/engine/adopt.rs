@@ -14,7 +14,7 @@ use super::{DbFile, LmdbBackend, LmdbOptions, Share, error::io};
 
 /// The name of etcd's store in `member/snap`.
 pub const DB_NAME: &str = "db";
-/// What it is called once its content has been taken over.
+/// The name of etcd's file once its content has been taken over.
 pub const ADOPTED_NAME: &str = "db.adopted";
 /// The name of our store in `member/snap`, a directory.
 pub const STORE_NAME: &str = "oxetcd";
@@ -24,7 +24,7 @@ const UNFINISHED_NAME: &str = "oxetcd.adopting";
 /// Progress is told each time that so many bytes are done.
 const PROGRESS_BYTES: u64 = 64 << 20;
 
-/// What was taken over.
+/// The summary of a database that was taken over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Adopted {
     /// The last entry that the store has applied; `None` when it does not say.

@@ -23,7 +23,7 @@ use crate::{Bucket, Error};
 const LONG: usize = Bucket::ALL.len();
 const PIECES: usize = LONG + 1;
 
-/// What a row costs beside its bytes, so that a step of tiny rows takes no longer than others.
+/// Bytes that are counted for a row beside its own, so that a step of tiny rows takes no longer than others.
 pub(super) const ROW_BYTES: usize = 64;
 
 /// The bucket and key of a row.

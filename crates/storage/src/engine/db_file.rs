@@ -15,7 +15,7 @@ pub struct DbFile {
     len: u64,
 }
 
-/// Who else may have a file open.
+/// The lock of a file: which other processes may have it open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Share {
     /// Others who read.

@@ -13,7 +13,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What the name of the file with the checksum ends with, after that of the database.
+/// Appended to the name of a database, names the file with its checksum.
 pub const SUM_SUFFIX: &str = ".crc32c";
 
 /// How the name of one that is being written begins, as those of databases that are arriving do: a

@@ -17,7 +17,7 @@ pub(super) struct Freed {
     pub(super) pages: u64,
 }
 
-/// What the last commit gave back. Nobody may commit meanwhile.
+/// Reads the pages that the last commit freed. Nobody may commit meanwhile.
 pub(super) fn by_last_commit(file: &File, page_bytes: usize) -> Option<Freed> {
     let metas = [0, 1].map(|number| Page::read(file, page_bytes, number));
     let metas = metas.into_iter().flatten().filter_map(|page| page.meta());

@@ -1,4 +1,4 @@
-//! What stands where in the store's file: the layout of LMDB's data version 1.
+//! The layout of the store's file, which is LMDB's data version 1.
 //!
 //! Two pages of metadata, of which the later transaction counts, name two trees, that of free pages and
 //! that of databases; the records of the latter are the trees of the databases. A page of a tree has a

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::Error;
 
-/// What is wrong with a page, or how reading the file failed.
+/// The defect of a page, or the failure to read the file.
 enum Fault {
     Page(String),
     Io(io::Error),

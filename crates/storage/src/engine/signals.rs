@@ -14,9 +14,9 @@ use std::{
     },
 };
 
-/// What is said. The handler allocates nothing.
+/// The message before the end. The handler allocates nothing.
 static TEXT: OnceLock<String> = OnceLock::new();
-/// What was done about SIGSEGV before: the runtime tells of stacks that have overflowed.
+/// The earlier handler of SIGSEGV: the runtime tells of stacks that have overflowed.
 static BEFORE: OnceLock<libc::sigaction> = OnceLock::new();
 /// Whether the store is all that is read.
 static READS_ALONE: AtomicBool = AtomicBool::new(false);
@@ -74,7 +74,7 @@ extern "C" fn on_signal(signal: libc::c_int) {
         if signal == libc::SIGBUS || READS_ALONE.load(Ordering::Relaxed) {
             libc::_exit(1);
         }
-        // The same place is read again, and the signal comes again.
+        // On return the read is repeated, and raises the signal again.
         match BEFORE.get() {
             Some(before) => libc::sigaction(signal, before, ptr::null_mut()),
             None => libc::_exit(1),
@@ -110,11 +110,11 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_told_before_the_end() {
+    fn a_fault_in_the_map_is_reported_before_the_end() {
         if let Ok(how) = std::env::var(CHILD) {
             return read_nothing(&how);
         }
-        let name = "engine::signals::tests::what_cannot_be_read_is_told_before_the_end";
+        let name = "engine::signals::tests::a_fault_in_the_map_is_reported_before_the_end";
         for (how, code) in [("behind the end", Some(1)), ("nowhere", Some(1)), ("later", None)] {
             let mut child = Command::new(std::env::current_exe().unwrap());
             let ended = child.args(["--exact", name, "--nocapture"]).env(CHILD, how).output();

@@ -58,7 +58,7 @@ pub(super) struct DataFile {
     freed: AtomicU64,
     /// The last commit that was counted in it.
     freed_until: AtomicU64,
-    /// What is kept in memory; `None` for nothing.
+    /// The part of the map that is locked in memory, if any.
     locked: Mutex<Option<Locked>>,
     seals: Seals,
     /// `None` when new values are stored as they are.
@@ -91,7 +91,7 @@ pub(super) struct LmdbRead<'a> {
     pub(super) pieces: Database<Bytes, Bytes>,
     /// The rows of it that have no checksum.
     pub(super) plain: UnsealedUpTo,
-    /// What commits had given back before.
+    /// Bytes that commits had freed when the view was opened.
     pub(super) freed_before: u64,
     scanned: RefCell<map::Scanned>,
     pub(super) txn: RoTxn<'a, WithoutTls>,

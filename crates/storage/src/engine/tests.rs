@@ -174,7 +174,7 @@ fn keys_longer_than_the_engine_takes_are_in_their_order() {
     for backend in backends {
         let ops: Vec<Op> = keys.iter().map(|key| put(Bucket::AuthUsers, key, &key[..3])).collect();
         backend.commit(&ops).unwrap();
-        // The same in another bucket is another row.
+        // An equal key in another bucket is another row.
         backend.commit(&[put(Bucket::AuthRoles, &keys[1], b"role")]).unwrap();
         backend
             .commit(&[Op::Delete { bucket: Bucket::AuthUsers, key: keys[3].clone().into() }])
@@ -252,7 +252,7 @@ fn a_replacement_makes_the_map_grow() {
 }
 
 #[test]
-fn what_an_unfinished_replacement_left_is_gone_at_the_next_start() {
+fn a_start_removes_an_unfinished_replacement() {
     let dir = tempfile::tempdir().unwrap();
     let backend = LmdbBackend::open(dir.path(), options()).unwrap();
     backend.commit(&[put(Bucket::Lease, b"a", b"1")]).unwrap();
@@ -352,7 +352,7 @@ fn a_broken_db_is_not_adopted() {
 }
 
 #[test]
-fn what_is_forgotten_in_a_visit_is_still_there() {
+fn rows_stay_readable_when_a_scan_unmaps_their_pages() {
     let dir = tempfile::tempdir().unwrap();
     let backend = LmdbBackend::open(dir.path(), options()).unwrap();
     backend.replace(&mut numbered(2000, 1000)).unwrap();

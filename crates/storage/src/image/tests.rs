@@ -132,7 +132,7 @@ fn a_key_bucket_that_no_etcd_wrote_is_refused_and_nothing_changes() {
         assert!(matches!(error, Error::Corrupt { bucket: "key", .. }), "{error}");
         assert_eq!(all(&backend), before);
     }
-    // What `--bump-revision` leaves.
+    // The row that `--bump-revision` leaves.
     let db = bbolt::Db::open(with_key(&good, b"")).unwrap();
     let backend = MemBackend::new();
     restore(&backend, &db).unwrap();

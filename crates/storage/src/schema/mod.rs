@@ -1,4 +1,4 @@
-//! What each bucket holds: one file per bucket, with the encoding of its keys and values.
+//! The contents of the buckets: one file per bucket, with the encoding of its keys and values.
 //!
 //! Writers take values and return [`Op`]s; readers take a [`ReadTx`]. The formats are etcd's
 //! (`server/storage/schema`), but for [`revision`].

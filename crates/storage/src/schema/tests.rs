@@ -1,4 +1,4 @@
-//! What is put is read back, and bytes that no encoder wrote are errors.
+//! Encoded rows are read back, and bytes that no encoder wrote are errors.
 
 use api::{
     authpb::{Role, User},
@@ -32,7 +32,7 @@ fn a_new_store_has_nothing() {
 }
 
 #[test]
-fn what_is_put_is_read_back() {
+fn encoded_rows_are_read_back() {
     let lease = Lease { id: -2, ttl: 10, remaining_ttl: 3 };
     let alarm = AlarmMember { member_id: 5, alarm: 1 };
     let user = User { name: "root".into(), ..User::default() };
@@ -91,7 +91,7 @@ fn what_is_put_is_read_back() {
 }
 
 #[test]
-fn what_no_encoder_wrote_is_an_error() {
+fn malformed_rows_are_an_error() {
     let bad = |bucket, key: &'static str| put(bucket, key, "\u{7f}");
     let backend = backend([
         bad(Bucket::Meta, "consistent_index"),

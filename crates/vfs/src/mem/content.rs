@@ -68,7 +68,7 @@ impl Content {
         }
     }
 
-    /// What the disk may hold after a power loss; all of it durable.
+    /// Content that the disk may hold after a power loss; all of it durable.
     pub(super) fn after_crash(&self, random: &mut Random) -> Content {
         let len = if random.coin() { self.data.len() } else { self.durable_len };
         let mut data = self.data.clone();

@@ -227,7 +227,7 @@ impl Tree {
             let known = together.len();
             for change in &self.waiting {
                 let touched = change.touches();
-                // What is in a new directory is not synced with its parent, so a link ties nothing.
+                // The entries of a new directory are not synced with its parent, so a link ties nothing.
                 if touched.iter().any(|dir| together.contains(dir)) {
                     together.extend(touched);
                 }
@@ -246,7 +246,7 @@ impl Tree {
         Ok(())
     }
 
-    /// What the disk may hold after a power loss; all of it durable.
+    /// A tree that the disk may hold after a power loss; all of it durable.
     pub(super) fn after_crash(&self, random: &mut Random) -> Tree {
         let names = |(id, directory): (&DirId, &Directory)| {
             (*id, Directory { now: directory.durable.clone(), durable: Names::new() })

@@ -45,7 +45,7 @@ fn at(index: u64, term: u64) -> (RaftIndex, Term) {
     (RaftIndex(index), Term(term))
 }
 
-/// What is read at once, up to an applied entry.
+/// Reads the entries that are there, up to an applied entry.
 fn read(follower: &mut Follower, index: u64, term: u64) -> Vec<Entry> {
     match follower.read(at(index, term), RaftIndex(u64::MAX), usize::MAX).unwrap() {
         Followed::Entries(entries) => entries,
@@ -87,7 +87,7 @@ fn an_answer_has_the_size_that_is_asked_for() {
 }
 
 #[test]
-fn what_was_overwritten_is_never_given_out() {
+fn overwritten_entries_are_never_given_out() {
     let (fs, mut wal) = log(2000);
     let mut follower = follower(&fs, 1);
     wal.save(Some(&state(1, 2)), &entries(1..=30, 1)).unwrap();

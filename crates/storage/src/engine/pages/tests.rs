@@ -45,7 +45,7 @@ fn a_sound_store_has_no_fault() {
 /// The engine reads a store in which no fault was found to its end, whichever bit of a header or an entry
 /// has turned over: otherwise a signal ends this test.
 #[test]
-fn what_passes_does_not_lead_the_engine_astray() {
+fn a_file_that_passes_the_check_can_be_read() {
     let dir = tempfile::tempdir().unwrap();
     store(dir.path());
     let path = dir.path().join("data.mdb");

@@ -35,7 +35,7 @@ impl LmdbRead<'_> {
         work: impl FnOnce() -> T,
     ) -> T {
         let database = self.buckets[bucket as usize];
-        // What cannot be read is for the work to find.
+        // Errors are ignored here: the work meets them itself.
         let ends = [database.first(&self.txn), database.last(&self.txn)];
         let [first, last] = ends.map(|row| {
             let (revision, _) = key::decode(row.ok().flatten()?.0)?;

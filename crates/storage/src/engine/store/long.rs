@@ -25,7 +25,7 @@ pub(in crate::engine) fn is_long(key: &[u8]) -> bool {
     key.len() > SHORT_BYTES_MAX
 }
 
-/// What a row is found by.
+/// The short key under which the row of a long key is stored.
 pub(in crate::engine) fn place(bucket: Bucket, key: &[u8]) -> Vec<u8> {
     let mut place = vec![bucket as u8];
     place.extend_from_slice(&Sha256::digest(key));

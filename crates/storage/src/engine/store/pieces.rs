@@ -25,7 +25,7 @@ use crate::{
 
 /// The names of the databases, one a generation.
 pub(super) const NAMES: [&str; 2] = ["pieces", "pieces'"];
-/// What LMDB itself puts in front of a value on pages of its own.
+/// Bytes that LMDB itself puts in front of a value on pages of its own.
 const PAGE_HEADER_BYTES: usize = 16;
 /// Length of a head: the three numbers of [`Head`] and its own checksum.
 const HEAD_BYTES: usize = 16;
@@ -42,7 +42,7 @@ pub(super) fn is_large(key: &[u8], value: &[u8]) -> bool {
     value.len() > WHOLE_BYTES_MAX && key.len() + PLACE_BYTES <= SHORT_BYTES_MAX
 }
 
-/// What the row of a value in pieces says of it.
+/// The row that describes a value in pieces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
     /// Of all pieces. No request can carry 4 GiB.

@@ -30,7 +30,7 @@ pub(in crate::engine) fn replace(
     backend.clear(spare)?;
     let filled = backend.fill(spare, ops);
     if filled.is_err() {
-        // What is left of it takes room; the error of the content says more than one of this.
+        // The unfinished generation takes room; the error of the content says more than one of this.
         let _ = backend.clear(spare);
         return filled;
     }

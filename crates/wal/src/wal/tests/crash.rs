@@ -118,7 +118,7 @@ struct History {
     faults: FaultFs,
     wal: Option<Wal>,
     segment_bytes: u64,
-    /// What may be found after a crash, oldest first: the first is what was synced, the last has
+    /// States that may be found after a crash, oldest first: the first was synced, the last has
     /// all that was asked for.
     images: Vec<Image>,
     /// The snapshot saved last, or opened at.
@@ -155,7 +155,7 @@ impl History {
         self.images.push(image);
     }
 
-    /// What was asked for is safe now.
+    /// Notes that all saves so far are durable.
     fn synced(&mut self) {
         self.images.drain(..self.images.len() - 1);
     }
@@ -217,7 +217,7 @@ impl History {
         let fixed = image.state.commit.max(image.base).max(snapshot.index);
         let first = image.last() + 1 - overwritten.min(image.last().saturating_sub(fixed));
         let term = image.term() + overwritten;
-        // What a snapshot covers was committed, so it cannot be of another term.
+        // Entries that a snapshot covers were committed, so they cannot be of another term.
         let term_at = |index| if index <= snapshot.index { snapshot.term } else { term };
         let batch: Vec<Entry> =
             (first..).zip(sizes).map(|(index, size)| entry(index, term_at(index), *size)).collect();
@@ -314,7 +314,7 @@ impl History {
         let Some(found) = found else {
             panic!("none of {:#?}\nis {recovered:#?}\nat {at:?}", self.images)
         };
-        // What was read is written; the next crash must not take it back if it was synced, and may
+        // The state that was read is written; the next crash must not take it back if it was synced, and may
         // if it was not. A save that syncs decides that.
         self.images.drain(found + 1..);
         self.wal = Some(wal);

@@ -48,7 +48,7 @@ fn a_failure_is_final() {
                     }
                 }
                 assert!(saved == 4 || fs.exhausted());
-                // Whatever the disk holds: what was acknowledged is there.
+                // Acknowledged entries are there in every state of the disk.
                 for seed in 0..6 {
                     let crashed = disk.crash_clone(seed);
                     let (_, recovered) = open(&crashed, &snapshot(0, 0)).unwrap();
@@ -97,7 +97,7 @@ fn a_failed_preparation_can_be_tried_again() {
 
 /// A process that was killed between a write and its sync: what the next one finds, it relies on.
 #[test]
-fn what_is_found_at_the_start_is_durable() {
+fn opening_makes_the_found_entries_durable() {
     let disk = disk();
     let fs = FaultFs::new(Arc::new(disk.clone()));
     let mut wal = Wal::create(Arc::new(fs.clone()), dir(), &METADATA, options(1 << 20)).unwrap();

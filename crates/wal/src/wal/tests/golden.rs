@@ -134,7 +134,7 @@ fn etcd_logs_are_continued() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
-    /// Whatever happens to the bytes, reading them ends with an answer, and without gaps. (The
+    /// Reading damaged bytes ends with an answer, and without gaps. (The
     /// format does not protect the type of a record, so more cannot be asked.)
     #[test]
     fn damage_never_panics(

@@ -1,4 +1,4 @@
-//! What is saved comes back, from the segments it should be in.
+//! Saved entries come back, from the segments that they should be in.
 
 use super::*;
 use vfs::os::OsFs;
@@ -263,7 +263,7 @@ fn released_segments_are_purged() {
 }
 
 #[test]
-fn what_is_held_stays() {
+fn held_segments_are_not_purged() {
     let fs = disk();
     let mut wal = long_log(&fs);
     wal.release_to(RaftIndex(90));

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// What etcd's rule says of a record that begins at `start` and ends at `end`, in a file of which
+/// The verdict of etcd's rule on a record that begins at `start` and ends at `end`, in a file of which
 /// `bytes` are left. Written apart from the reader, byte by byte.
 #[derive(Debug, PartialEq)]
 enum Verdict {

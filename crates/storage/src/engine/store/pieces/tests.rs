@@ -158,7 +158,7 @@ fn damage_in_a_piece_or_a_head_is_found() {
     for change in changes {
         write(change);
         assert!(is_damaged());
-        // What is written again is right again, whatever was left.
+        // A value that is written again is whole, whichever pieces were left.
         write(&|txn| pieces.clear(txn).unwrap());
         commit();
         assert!(!is_damaged());
