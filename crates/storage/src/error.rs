@@ -1,4 +1,4 @@
-//! Errors of the store, all of them fatal to the member.
+//! Errors of the store.
 
 use std::path::PathBuf;
 

@@ -4,15 +4,16 @@
 //! within its quota must fit into that of a member which does not compress, such as etcd.
 //!
 //! Invariant: the count of a generation is the sum of [`DataFile::saving`] over its compressed rows.
-//! A row that is damaged when it goes stays counted until the store is replaced. A count that is damaged
-//! is made anew from the rows, by the next commit.
+//! A row that is damaged when it goes stays counted until the store is replaced. A count that fails its
+//! checksum stands at 0 until the next start makes it anew: a commit must not wait for a walk of all rows.
 
 use heed::{RoTxn, RwTxn, WithoutTls};
 
 use super::{DataFile, pieces::Head};
 use crate::{
-    Bucket,
+    Bucket, Error,
     engine::{
+        error::engine,
         limits::{COMPRESSED_BYTES_MIN, COMPRESSED_PERCENT_MAX, WHOLE_BYTES_MAX},
         lz4,
         seal::Encoding,
@@ -76,15 +77,19 @@ impl DataFile {
         Ok(count.and_then(|count| count.try_into().ok()).map(u64::from_le_bytes))
     }
 
-    /// Adds up the count of a generation from its rows.
-    pub(super) fn count_saved(
-        &self,
-        txn: &RoTxn<'_, WithoutTls>,
-        generation: usize,
-    ) -> Result<u64, heed::Error> {
-        let rows = self.generations[generation][Bucket::Key as usize].iter(txn)?;
-        rows.map(|row| row.map(|(key, row)| self.saving_of_row(Bucket::Key, key, row).unwrap_or(0)))
-            .sum()
+    /// Adds up the count from the rows, if it is damaged. The file is not shared yet.
+    pub(super) fn mend_saved(&self) -> Result<(), Error> {
+        let txn = self.env.read_txn().map_err(engine)?;
+        let active = self.active(&txn).map_err(engine)?;
+        if self.saved(&txn, active).map_err(engine)?.is_some() {
+            return Ok(());
+        }
+        let rows = self.generations[active][Bucket::Key as usize].iter(&txn).map_err(engine)?;
+        // A page that cannot be read is for readers and the scrub to report.
+        let rows = rows.map_while(Result::ok);
+        let saved = rows.filter_map(|(key, row)| self.saving_of_row(Bucket::Key, key, row)).sum();
+        drop(txn);
+        self.write(|txn| self.set_saved(txn, active, saved))
     }
 
     /// Writes the count of a generation, if it has changed.

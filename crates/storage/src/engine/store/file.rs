@@ -61,6 +61,7 @@ impl DataFile {
         sync_directories(dir)?;
         file.clear_unfinished()?;
         format::upgrade(&file)?;
+        file.mend_saved()?;
         Ok(file)
     }
 

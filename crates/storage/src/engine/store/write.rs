@@ -63,8 +63,8 @@ impl DataFile {
     ) -> Result<usize, heed::Error> {
         let plain = UnsealedUpTo::read(self.state, txn, to)?;
         let (mut row, mut compressed) = (Vec::new(), Vec::new());
-        let mut saved = self.saved(txn, to)?.map_or_else(|| self.count_saved(txn, to), Ok)?;
-        let mut shortened = 0;
+        let intact = self.saved(txn, to)?;
+        let (mut saved, mut shortened) = (intact.unwrap_or(0), 0);
         for op in ops {
             let (bucket, key) = (op.bucket(), &op.key()[..]);
             if long::is_long(key) {
@@ -112,7 +112,9 @@ impl DataFile {
         if shortened > 0 {
             format::raise(self.state, txn, format::FORMAT_COMPRESSED)?;
         }
-        self.set_saved(txn, to, saved)?;
+        if intact.is_some() {
+            self.set_saved(txn, to, saved)?;
+        }
         Ok(shortened)
     }
 

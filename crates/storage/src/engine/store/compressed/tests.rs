@@ -120,7 +120,7 @@ fn a_changed_byte_of_a_compressed_row_is_damage() {
 }
 
 #[test]
-fn a_damaged_count_is_made_anew_by_the_next_commit() {
+fn a_damaged_count_is_made_anew_by_the_next_start() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path(), true);
     store.commit(&[put(1, 3000, 10), put(2, 100_000, 30), put(3, 3000, 100)]).unwrap();
@@ -128,8 +128,9 @@ fn a_damaged_count_is_made_anew_by_the_next_commit() {
     assert!(saved > 50_000);
     file.write(|txn| file.state.put(txn, super::SAVED_KEYS[0], b"twelve bytes")).unwrap();
     assert_eq!(store.size().unwrap().saved, 0);
-    store.commit(&[put(4, 10, 0)]).unwrap();
-    assert_eq!(store.size().unwrap().saved, saved);
+    store.commit(&[put(4, 100_000, 30), Op::Delete { bucket: Bucket::Key, key: key(2) }]).unwrap();
+    drop((file, store));
+    assert_eq!(open(dir.path(), true).size().unwrap().saved, saved);
 }
 
 #[test]
