@@ -35,7 +35,13 @@ impl Endpoint {
 
 /// Bytes of memory that the member has resident, or why that is not known.
 pub(super) async fn resident_memory(endpoint: &Endpoint) -> Result<f64, String> {
-    let page = fetch(endpoint).await.map_err(|why| format!("fetch error: {why}"))?;
+    let page = fetch(endpoint).await.map_err(|why| match why.source() {
+        // The HTTP library says "connection error", and keeps the system's words below that.
+        Some(cause) if !why.to_string().contains(&cause.to_string()) => {
+            format!("fetch error: {why}: {cause}")
+        }
+        _ => format!("fetch error: {why}"),
+    })?;
     let line = page.lines().find_map(|line| line.strip_prefix(SERIES));
     let value = line.map(str::trim).ok_or_else(|| format!("could not find: {SERIES}"))?;
     let bytes: f64 = value.parse().map_err(|error| format!("parse error: {error}"))?;
