@@ -198,7 +198,7 @@ def evaluate(port):
 
 def main():
     prometheus, server = sys.argv[1], sys.argv[2]
-    port = int(sys.argv[3]) if len(sys.argv) > 3 else 34200
+    port = int(sys.argv[3]) if len(sys.argv) > 3 else 24200
     folder = tempfile.mkdtemp(prefix="dashboards-")
     stop = threading.Event()
     processes = []

@@ -279,7 +279,7 @@ def main():
     server, api = sys.argv[1], sys.argv[2]
     if api not in ("etcd3", "etcd"):
         raise SystemExit(__doc__)
-    rig = Rig(server, api, int(sys.argv[3]) if len(sys.argv) > 3 else 34100)
+    rig = Rig(server, api, int(sys.argv[3]) if len(sys.argv) > 3 else 24100)
     say(f"Patroni over {api} on {server}")
     failed = True
     try:

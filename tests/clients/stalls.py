@@ -22,7 +22,7 @@ TTL = 25
 
 def main():
     bench, server = sys.argv[1].split(), sys.argv[2].split()
-    port = int(sys.argv[3]) if len(sys.argv) > 3 else 34001
+    port = int(sys.argv[3]) if len(sys.argv) > 3 else 24001
     scale = int(sys.argv[4]) if len(sys.argv) > 4 else 1
     client, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{port + 11}"
 

@@ -35,7 +35,13 @@ impl Node {
     /// Opens a store both ways, and compares.
     fn open(backend: Arc<dyn Backend>, fs: MemFs, chunk_keys: usize) -> Node {
         let faults = FaultFs::new(Arc::new(fs.clone()));
-        let dir = CheckpointDir::new(Arc::new(faults.clone()), "/".into());
+        let two_threads = mvcc::Threads::new(|work| {
+            std::thread::scope(|scope| {
+                scope.spawn(work);
+                work();
+            });
+        });
+        let dir = CheckpointDir::new(Arc::new(faults.clone()), "/".into()).opened_on(two_threads);
         let member = Member::open_from(backend.clone(), RecentLimits::default(), Some(&dir));
         let rebuilt = Member::open(backend);
         assert!(member.store.has_index_of(&rebuilt.store), "{:?}", member.store.origin());

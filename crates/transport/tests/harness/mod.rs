@@ -140,7 +140,7 @@ impl Member {
     }
 
     pub async fn start_in(id: u64, cluster: ClusterId) -> Member {
-        let bind = SocketAddr::from(([127, 0, 0, 1], 0));
+        let bind = loopback::reserve().unwrap();
         Member::start_with(MemberId(id), cluster, bind, timing(), (plain(), None)).await
     }
 
