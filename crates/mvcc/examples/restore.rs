@@ -262,7 +262,11 @@ fn compact(
 fn report<T, E>(what: &str, run: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
     let (begun, used) = (Instant::now(), processor_time());
     let result = run();
-    println!("{what}: {:.1?}, processor of this thread {:.1?}", begun.elapsed(), processor_time() - used);
+    println!(
+        "{what}: {:.1?}, processor of this thread {:.1?}",
+        begun.elapsed(),
+        processor_time() - used
+    );
     result
 }
 
