@@ -169,7 +169,8 @@ async fn a_follower_whose_disk_hangs_keeps_no_more_than_it_may() {
     rig.put(leader, "after", "1").await;
     rig.assert_equal().await;
     let progress = &rig.handle(stuck).progress();
-    assert_eq!(progress.unapplied(), 0);
+    // The applied index moves before the bytes of its batch are taken off.
+    eventually("no entry waits to be applied", || progress.unapplied() == 0).await;
     assert_eq!(rig.value(stuck, "after").as_deref(), Some("1"));
     rig.end().await;
 }
