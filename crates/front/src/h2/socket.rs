@@ -37,7 +37,7 @@ use super::{
 };
 
 /// A buffer this long is sent before more is taken. Each write wakes the client: with half of this a list
-/// over TLS takes a fifth longer, and with twice as much the copies no longer fit the processor's cache.
+/// over TLS takes a fifth longer, and twice as much gains nothing.
 const BUFFERED_MAX_BYTES: usize = 256 * 1024;
 /// Bytes of capacity that an empty buffer may keep.
 const KEPT_BYTES: usize = 16 * 1024;
