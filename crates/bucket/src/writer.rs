@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 use bytes::BytesMut;
 use object_store::{Attribute, Attributes, GetOptions, MultipartUpload, PutMultipartOptions};
-use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::{runtime::Handle, task::JoinSet};
 
 use crate::{

@@ -25,9 +25,9 @@ use webpki::{
 };
 
 use crate::{
-    algorithms::ALGORITHMS,
     error::{Error, Refusal},
     key_pair,
+    policy::ALGORITHMS,
     x509::{ANY_PURPOSE, Certificate, Purpose},
 };
 

@@ -5,7 +5,7 @@
 use std::{path::Path, sync::Arc};
 
 use rustls::{
-    crypto::ring::sign::any_supported_type,
+    crypto::aws_lc_rs::sign::any_supported_type,
     pki_types::{
         CertificateDer, PrivateKeyDer,
         pem::{PemObject, SectionKind},
@@ -13,7 +13,7 @@ use rustls::{
     sign::{CertifiedKey, SigningKey},
 };
 
-use crate::{error::Error, p521, x509::Certificate};
+use crate::{error::Error, x509::Certificate};
 
 /// What PEM says of a key with a password, in the label or, in the older form, in a header.
 const ENCRYPTED: &[u8] = b"ENCRYPTED";
@@ -79,9 +79,6 @@ fn parse_key(pem: &[u8]) -> Result<Arc<dyn SigningKey>, String> {
             false => "tls: failed to find any PEM data in key input".to_owned(),
         });
     };
-    if let Some(key) = p521::PrivateKey::parse(&der) {
-        return Ok(Arc::new(key));
-    }
     let failed = || "tls: failed to parse private key".to_owned();
     let key = PrivateKeyDer::try_from(der).map_err(|_| failed())?;
     any_supported_type(&key).map_err(|_| failed())

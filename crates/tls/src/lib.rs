@@ -1,4 +1,4 @@
-//! TLS for listeners and connections, by etcd's rules (`client/pkg/transport`), on rustls and ring.
+//! TLS for listeners and connections, by etcd's rules (`client/pkg/transport`), on rustls and AWS-LC.
 //!
 //! [`Acceptor`] turns accepted sockets into [`Stream`]s and says who is at the other end
 //! ([`PeerIdentity`]); [`Connector`] opens connections. Both read certificates, keys, authorities
@@ -10,12 +10,10 @@
 //! bounded number of places; nothing that a stranger sends can panic.
 
 mod accept;
-mod algorithms;
 mod chain;
 mod connect;
 mod crl;
 pub mod der;
-mod ecdsa;
 mod error;
 pub mod expiry;
 mod handshakes;
@@ -25,7 +23,6 @@ mod key_pair;
 mod listen;
 mod lookup;
 mod notes;
-mod p521;
 mod parts;
 mod policy;
 mod read_ahead;

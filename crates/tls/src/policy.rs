@@ -5,15 +5,19 @@
 //! always on. Suites that Go has and rustls has not (CBC, RSA key exchange, RC4, 3DES) are names
 //! that are known; they are left out with a warning.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use rustls::{
     CipherSuite, SupportedCipherSuite, SupportedProtocolVersion,
-    crypto::{CryptoProvider, ring},
+    crypto::{CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs},
     version::{TLS12, TLS13},
 };
 
-use crate::{algorithms::ALGORITHMS, error::Error};
+use crate::error::Error;
+
+/// The signature algorithms that certificates and handshakes may use.
+pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
+    LazyLock::new(|| aws_lc_rs::default_provider().signature_verification_algorithms);
 
 /// Go's names of suites that there are, with their numbers.
 const BUILT: [(&str, CipherSuite); 8] = [
@@ -96,8 +100,7 @@ impl Policy {
             let text = "cipher suites cannot be configured when only TLS1.3 is enabled";
             return Err(Error::Options(text.to_owned()));
         }
-        let mut provider = ring::default_provider();
-        provider.signature_verification_algorithms = ALGORITHMS;
+        let mut provider = aws_lc_rs::default_provider();
         // TLS 1.3 offers AES-128 before AES-256, as Go does: it has fewer rounds.
         provider.cipher_suites.swap(0, 1);
         if !suites.is_empty() {

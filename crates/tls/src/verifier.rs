@@ -11,12 +11,12 @@ use rustls::{
 };
 
 use crate::{
-    algorithms::ALGORITHMS,
     chain::{Roots, other},
     crl::RevocationList,
     error::Refusal,
     host_name::{names_host, why_not},
     notes,
+    policy::ALGORITHMS,
     x509::{Certificate, Purpose},
 };
 

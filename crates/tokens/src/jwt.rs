@@ -10,19 +10,18 @@ mod tests;
 use std::{collections::BTreeMap, io, time::Duration};
 
 use auth::Identity;
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use p521::ecdsa::signature::{Signer as _, Verifier as _};
-use ring::{
+use aws_lc_rs::{
     digest, hmac,
     rand::SystemRandom,
     signature::{
-        ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256,
-        RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512, RSA_PKCS1_SHA256, RSA_PKCS1_SHA384,
-        RSA_PKCS1_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384,
-        RSA_PSS_2048_8192_SHA512, RSA_PSS_SHA256, RSA_PSS_SHA384, RSA_PSS_SHA512, RsaEncoding,
-        UnparsedPublicKey, VerificationAlgorithm,
+        ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ECDSA_P521_SHA512_FIXED, ED25519,
+        RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512,
+        RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RSA_PSS_2048_8192_SHA256,
+        RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512, RSA_PSS_SHA256, RSA_PSS_SHA384,
+        RSA_PSS_SHA512, RsaEncoding, UnparsedPublicKey, VerificationAlgorithm,
     },
 };
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Map, Value, json};
 
 use crate::keys::{self, Curve, PublicKey, Signer};
@@ -204,7 +203,7 @@ impl Jwt {
         };
         match signer {
             Signer::Rsa(key) => {
-                let mut signature = vec![0; key.public().modulus_len()];
+                let mut signature = vec![0; key.public_modulus_len()];
                 key.sign(rsa_encoding(self.method), &self.random, signed, &mut signature)
                     .expect("the key was checked, the buffer has its size");
                 signature
@@ -212,10 +211,6 @@ impl Jwt {
             Signer::Ec(key) => {
                 let signature = key.sign(&self.random, signed);
                 signature.expect("the system gives random numbers").as_ref().to_vec()
-            }
-            Signer::P521(key) => {
-                let signature: p521::ecdsa::Signature = key.sign(signed);
-                signature.to_bytes().to_vec()
             }
             Signer::Ed25519(key) => key.sign(signed).as_ref().to_vec(),
         }
@@ -226,13 +221,6 @@ impl Jwt {
             Keys::Secret(key) => return hmac::verify(key, signed, signature).is_ok(),
             Keys::Pair { public, .. } => public,
         };
-        if self.method == Method::Es(Curve::P521) {
-            let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(public);
-            let signature = p521::ecdsa::Signature::from_slice(signature);
-            return key.is_ok_and(|key| {
-                signature.is_ok_and(|signature| key.verify(signed, &signature).is_ok())
-            });
-        }
         let algorithm = verification(self.method);
         UnparsedPublicKey::new(algorithm, public).verify(signed, signature).is_ok()
     }
@@ -282,7 +270,7 @@ fn load_keys(
         return Ok(Keys::Pair { signer: None, public });
     }
     let pair = match method {
-        Method::Es(curve) => keys::ec_private(private, curve, given.as_ref()),
+        Method::Es(curve) => keys::ec_private(private, curve),
         Method::EdDsa => keys::ed_private(private),
         _ => keys::rsa_private(private),
     };
@@ -321,8 +309,9 @@ fn verification(method: Method) -> &'static dyn VerificationAlgorithm {
         Method::Ps(Hash::Sha512) => &RSA_PSS_2048_8192_SHA512,
         Method::Es(Curve::P256) => &ECDSA_P256_SHA256_FIXED,
         Method::Es(Curve::P384) => &ECDSA_P384_SHA384_FIXED,
+        Method::Es(Curve::P521) => &ECDSA_P521_SHA512_FIXED,
         Method::EdDsa => &ED25519,
-        Method::Es(Curve::P521) | Method::Hs(_) => {
+        Method::Hs(_) => {
             unreachable!("{method:?} is verified by other means")
         }
     }

@@ -1,14 +1,11 @@
 //! Keys of signed tokens, read from PEM files in every form that etcd takes: private keys as PKCS #1
 //! (RSA), SEC 1 (EC) or PKCS #8, public keys as SubjectPublicKeyInfo, certificate, or PKCS #1.
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use ring::{
-    rand::SystemRandom,
-    signature::{
-        ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair,
-        EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, RsaKeyPair,
-    },
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING,
+    ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair, RsaKeyPair,
 };
+use base64::{Engine, engine::general_purpose::STANDARD};
 
 use tls::der::{Malformed, Reader, Tag, TagNumber, context};
 
@@ -38,7 +35,6 @@ impl Curve {
 pub(crate) enum Signer {
     Rsa(Box<RsaKeyPair>),
     Ec(Box<EcdsaKeyPair>),
-    P521(Box<p521::ecdsa::SigningKey>),
     Ed25519(Box<Ed25519KeyPair>),
 }
 
@@ -49,7 +45,7 @@ pub(crate) type PublicKey = Vec<u8>;
 pub(crate) fn rsa_private(file: &[u8]) -> Option<(Signer, PublicKey)> {
     let der = first_pem(file)?;
     let key = RsaKeyPair::from_der(&der).or_else(|_| RsaKeyPair::from_pkcs8(&der)).ok()?;
-    let public = key.public().as_ref().to_vec();
+    let public = key.public_key().as_ref().to_vec();
     Some((Signer::Rsa(Box::new(key)), public))
 }
 
@@ -61,37 +57,16 @@ pub(crate) fn ed_private(file: &[u8]) -> Option<(Signer, PublicKey)> {
     Some((Signer::Ed25519(Box::new(key)), public))
 }
 
-/// The private key of a file for an elliptic curve, and its public part. `public` stands in for the
-/// latter where the file leaves it out.
-pub(crate) fn ec_private(
-    file: &[u8],
-    curve: Curve,
-    public: Option<&PublicKey>,
-) -> Option<(Signer, PublicKey)> {
-    let der = first_pem(file)?;
-    let parts = sec1(&der, None).or_else(|_| {
-        let (parameters, key) = pkcs8(&der, EC)?;
-        sec1(key, Some(parameters))
-    });
-    let parts = parts.ok()?;
-    if parts.curve != curve.oid() {
-        return None;
-    }
-    let algorithm: &EcdsaSigningAlgorithm = match curve {
+/// The private key of a file for an elliptic curve, and its public part.
+pub(crate) fn ec_private(file: &[u8], curve: Curve) -> Option<(Signer, PublicKey)> {
+    let algorithm = match curve {
         Curve::P256 => &ECDSA_P256_SHA256_FIXED_SIGNING,
         Curve::P384 => &ECDSA_P384_SHA384_FIXED_SIGNING,
-        Curve::P521 => {
-            let key = p521::ecdsa::SigningKey::from_slice(parts.private).ok()?;
-            let public = p521::ecdsa::VerifyingKey::from(&key);
-            let public = public.to_encoded_point(false).as_bytes().to_vec();
-            return Some((Signer::P521(Box::new(key)), public));
-        }
+        Curve::P521 => &ECDSA_P521_SHA512_FIXED_SIGNING,
     };
-    let public = parts.public.or(public.map(Vec::as_slice))?;
-    let random = SystemRandom::new();
-    let key =
-        EcdsaKeyPair::from_private_key_and_public_key(algorithm, parts.private, public, &random);
-    Some((Signer::Ec(Box::new(key.ok()?)), public.to_vec()))
+    let key = EcdsaKeyPair::from_private_key_der(algorithm, &first_pem(file)?).ok()?;
+    let public = key.public_key().as_ref().to_vec();
+    Some((Signer::Ec(Box::new(key)), public))
 }
 
 /// The public RSA key of a file.
@@ -130,35 +105,6 @@ pub(crate) fn first_pem(file: &[u8]) -> Option<Vec<u8>> {
     // Headers, as encrypted keys have them, are refused by the letters that they hold.
     let body: String = body.chars().filter(|letter| !letter.is_ascii_whitespace()).collect();
     STANDARD.decode(body).ok()
-}
-
-/// The parts of an EC private key.
-struct Sec1<'a> {
-    curve: &'a [u8],
-    private: &'a [u8],
-    public: Option<&'a [u8]>,
-}
-
-/// RFC 5915. Within PKCS #8 the curve stands outside.
-fn sec1<'a>(der: &'a [u8], outside: Option<Reader<'a>>) -> Result<Sec1<'a>, Malformed> {
-    let mut key = Reader::new(der)?.inside(Tag::Sequence)?;
-    key.expect(Tag::Integer)?;
-    let private = key.expect(Tag::OctetString)?;
-    let mut parameters = match key.optional(context(TagNumber::N0, true))? {
-        Some(inside) => Reader::new(inside)?,
-        None => outside.ok_or(Malformed)?,
-    };
-    let curve = parameters.expect(Tag::ObjectIdentifier)?;
-    let public = key.optional(context(TagNumber::N1, true))?;
-    let public = public.map(|public| Reader::new(public)?.bits()).transpose()?;
-    Ok(Sec1 { curve, private, public })
-}
-
-/// RFC 5208: the parameters of the algorithm, and the key in its own form.
-fn pkcs8<'a>(der: &'a [u8], algorithm: &[u8]) -> Result<(Reader<'a>, &'a [u8]), Malformed> {
-    let mut info = Reader::new(der)?.inside(Tag::Sequence)?;
-    info.expect(Tag::Integer)?;
-    Ok((parameters(&mut info, algorithm)?, info.expect(Tag::OctetString)?))
 }
 
 /// The key of a SubjectPublicKeyInfo, or of a certificate, with the algorithm's parameters.

@@ -18,10 +18,10 @@ use api::{
     raftpb::{Entry, EntryType, HardState, Snapshot},
     walpb,
 };
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 use bbolt::{Db, Source};
 use cli::exit::Failure;
 use prost::Message;
-use ring::rand::{SecureRandom, SystemRandom};
 use storage::{
     Backend, Bucket, Op,
     engine::{LmdbBackend, LmdbOptions, Share, open_db},

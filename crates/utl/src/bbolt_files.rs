@@ -8,6 +8,7 @@ use std::{
     path::Path,
 };
 
+use aws_lc_rs::digest::{SHA256, digest};
 use bbolt::{Bucket, Db, Error};
 use cli::{
     exit::Failure,
@@ -17,7 +18,6 @@ use gotext::{
     hex,
     quote::{is_printable_text, quote},
 };
-use ring::digest::{SHA256, digest};
 use serde_json::json;
 use storage::engine::{DbFile, Share};
 

@@ -2,9 +2,9 @@
 
 use anyhow::{Result, ensure};
 use api::etcdserverpb as pb;
+use aws_lc_rs::digest;
 use bbolt::Db;
 use conformance::{client::Client, member::Member, watching::WatchStream};
-use ring::digest;
 use tonic::Streaming;
 
 /// Pieces of the file are this long, but for the last.

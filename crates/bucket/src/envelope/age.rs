@@ -10,14 +10,14 @@
 
 use std::io::{self, BufRead};
 
-use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD as BASE64};
-use curve25519_dalek::MontgomeryPoint;
-use ring::{
+use aws_lc_rs::{
     aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey},
     hkdf::{HKDF_SHA256, Salt},
     hmac,
     rand::{SecureRandom as _, SystemRandom},
 };
+use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD as BASE64};
+use curve25519_dalek::MontgomeryPoint;
 
 use super::{Keys, damaged};
 use crate::error::{Error, Kind};

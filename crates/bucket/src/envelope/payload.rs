@@ -3,7 +3,7 @@
 
 use std::io::{self, BufRead, Read, Write};
 
-use ring::aead::{Aad, LessSafeKey, Nonce};
+use aws_lc_rs::aead::{Aad, LessSafeKey, Nonce};
 
 use super::{
     Keys,

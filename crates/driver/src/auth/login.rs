@@ -12,11 +12,11 @@ use std::{collections::HashMap, io, sync::Arc};
 
 use api::error::{Code, Error};
 use auth::password;
+use aws_lc_rs::hmac;
 use bytes::Bytes;
 use cores::{Workers, priority};
 use parking_lot::Mutex;
 use rand::Rng;
-use ring::hmac;
 use tokio::{
     runtime::Handle,
     sync::{Semaphore, watch},

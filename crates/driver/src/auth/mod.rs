@@ -24,8 +24,8 @@ use api::{
 };
 use apply::{Permit, Response};
 use auth::Identity;
+use aws_lc_rs::digest;
 use rand::Rng;
-use ring::digest;
 use tokens::Provider;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},

@@ -7,12 +7,12 @@ use ::backup::{
     names::{Base, History, Object},
 };
 use anyhow::{Context, Result, bail, ensure};
+use aws_lc_rs::digest::{self, SHA256};
 use bucket::{
     Put,
     envelope::{LEVEL, Sealer},
 };
 use mvcc::HashKv;
-use ring::digest::{self, SHA256};
 use storage::{ReadTx, image::Image, schema};
 
 use super::objects::Objects;

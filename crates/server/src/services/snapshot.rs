@@ -15,11 +15,11 @@ use std::{
 };
 
 use api::{etcdserverpb::SnapshotResponse, ids::RaftIndex};
+use aws_lc_rs::digest;
 use bytes::Bytes;
 use config::GoDuration;
 use cores::{LongAnswer, priority};
 use gotext::size;
-use ring::digest;
 use storage::{image::Image, schema};
 use tokio::sync::mpsc::{self, error::SendTimeoutError};
 use tokio_stream::{Stream, wrappers::ReceiverStream};

@@ -32,7 +32,7 @@ fn an_authority_may_issue_and_an_old_certificate_too() {
     let (ca, old) = (Certificate::parse(&ca).unwrap(), Certificate::parse(&old).unwrap());
     assert!(ca.may_issue());
     assert!(!old.is_v3 && old.may_issue());
-    let algorithms = crate::algorithms::ALGORITHMS.all;
+    let algorithms = crate::policy::ALGORITHMS.all;
     assert!(ca.is_signed_by(&ca, algorithms) && old.is_signed_by(&ca, algorithms));
     assert!(!ca.is_signed_by(&old, algorithms));
     // etcd's own authority says that it may not sign certificates: its key usage lacks that.
@@ -45,7 +45,7 @@ fn an_authority_may_issue_and_an_old_certificate_too() {
 
 #[test]
 fn a_changed_byte_breaks_the_signature() {
-    let algorithms = crate::algorithms::ALGORITHMS.all;
+    let algorithms = crate::policy::ALGORITHMS.all;
     for (ca, leaf) in [
         ("ca-p521.crt", "p521-server.crt"),
         ("ca-ec.crt", "sha512-client.crt"),

@@ -7,6 +7,7 @@ use std::{
     sync::mpsc,
 };
 
+use aws_lc_rs::digest::{Context, SHA256};
 use backup::{
     catalog::Catalog,
     info::Info,
@@ -21,7 +22,6 @@ use bucket::{
 };
 use bytes::Bytes;
 use cli::exit::Failure;
-use ring::digest::{Context, SHA256};
 use tokio::runtime::Runtime;
 
 use crate::{exit, progress::Progress};

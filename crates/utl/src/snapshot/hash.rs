@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use aws_lc_rs::digest::{self, Context, SHA256, SHA256_OUTPUT_LEN};
 use bbolt::{Db, Source};
 use cli::exit::Failure;
-use ring::digest::{self, Context, SHA256, SHA256_OUTPUT_LEN};
 use storage::engine::DbFile;
 
 use crate::{exit::io, open, progress::Progress};

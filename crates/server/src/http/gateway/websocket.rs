@@ -74,7 +74,7 @@ pub(super) fn accept(gateway: &Gateway, mut request: Request<Incoming>) -> Respo
 
 /// The proof that a key was understood.
 fn accept_value(key: &[u8]) -> HeaderValue {
-    let mut digest = ring::digest::Context::new(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY);
+    let mut digest = aws_lc_rs::digest::Context::new(&aws_lc_rs::digest::SHA1_FOR_LEGACY_USE_ONLY);
     digest.update(key);
     digest.update(KEY_SUFFIX.as_bytes());
     let text = STANDARD.encode(digest.finish());
