@@ -12,7 +12,7 @@ pub(crate) fn check(findings: &mut Vec<String>) -> Result<()> {
     let read =
         |page: &str| fs::read_to_string(root().join(page)).with_context(|| format!("read {page}"));
     let text = read("COMPAT.md")?;
-    for page in ["COMPAT.md", "docs/compat/proxy.md"] {
+    for page in ["COMPAT.md", "docs/reference/proxy.md"] {
         for (file, test) in references(&read(page)?) {
             let Ok(source) = fs::read_to_string(root().join(&file)) else {
                 findings.push(format!("{page} names {file}, which does not exist"));

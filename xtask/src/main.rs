@@ -31,8 +31,8 @@ cargo xtask TASK
                     and back, under load; options are those of `cargo run -p cluster --bin upgrade`
   sim [OPTION..]    run seeds of the simulator; options: --seeds N, --from SEED, --threads N, --release
   mutants [--seeds N] [--threads N] [--mutant NAME,..]
-                    look for the first seed that catches each mutant; of all, write docs/mutants.md
-  bench [OPTION..]  compare a release build with a real etcd 3.5 and write docs/performance.md from it;
+                    look for the first seed that catches each mutant; of all, write docs/internals/mutants.md
+  bench [OPTION..]  compare a release build with a real etcd 3.5 and write docs/reference/performance.md from it;
                     options are those of `oxetcd bench compare`
   dist [OPTION..]   the files of a release: images, archives, deb, rpm, chart, checksums; options:
                     --arch amd64|arm64, --binary PATH, --out DIR, --repository HOST/PATH,

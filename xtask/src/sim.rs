@@ -25,7 +25,7 @@ pub(crate) fn mutants(args: &[String]) -> Result<()> {
         cargo.args(["--seeds", "3000"]);
     }
     if !args.iter().any(|arg| arg == "--mutant") {
-        cargo.arg("--table").arg(root().join("docs/mutants.md"));
+        cargo.arg("--table").arg(root().join("docs/internals/mutants.md"));
     }
     sh(cargo.args(args))
 }

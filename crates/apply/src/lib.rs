@@ -13,8 +13,8 @@
 //!   checked before its first write.
 //! - An entry at or below the index that is already applied has no effect.
 //!
-//! Source: etcd's apply chain (`docs/spec/grpc.md`, sections 3.5, 4, 6, 8;
-//! `docs/spec/raft-server.md`, section 5).
+//! Source: etcd's apply chain (`docs/internals/spec/grpc.md`, sections 3.5, 4, 6, 8;
+//! `docs/internals/spec/raft-server.md`, section 5).
 
 mod alarm;
 mod auth;

@@ -1,4 +1,4 @@
-//! Whether the sender of a request has the right to it (`docs/spec/grpc.md`, section 9).
+//! Whether the sender of a request has the right to it (`docs/internals/spec/grpc.md`, section 9).
 //!
 //! A request is judged as a whole before any of it runs, transactions with all that is nested in
 //! them, in both branches, whichever is taken. Requests through raft are judged here when they are

@@ -1,4 +1,4 @@
-//! Transactions: guards, the chosen branches, execution (`docs/spec/grpc.md`, section 4.4).
+//! Transactions: guards, the chosen branches, execution (`docs/internals/spec/grpc.md`, section 4.4).
 //!
 //! In three steps. All guards of the tree are evaluated on the state before, which fixes a [`Plan`];
 //! so guards of an inner transaction do not see what came before them in the outer one. Then

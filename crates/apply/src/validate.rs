@@ -1,5 +1,5 @@
 //! Validates a request before it is proposed or read, in etcd's order, so that a request
-//! with several faults is answered with the same one (`docs/spec/grpc.md`, sections 4.2 to 4.4).
+//! with several faults is answered with the same one (`docs/internals/spec/grpc.md`, sections 4.2 to 4.4).
 
 mod overlap;
 

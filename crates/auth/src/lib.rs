@@ -12,7 +12,7 @@
 //!   change that touches them.
 //! - No password is kept or compared here but as a bcrypt hash.
 //!
-//! Source: etcd's auth store (`docs/spec/grpc.md`, section 9; `docs/spec/storage.md`, section 2).
+//! Source: etcd's auth store (`docs/internals/spec/grpc.md`, section 9; `docs/internals/spec/storage.md`, section 2).
 
 mod change;
 mod check;

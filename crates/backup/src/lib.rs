@@ -15,7 +15,7 @@
 //! - [`shipper`]: who brings what into the bucket when, on every member.
 //! - [`merge`], [`retention`]: fewer and larger segments, and what nobody needs any more.
 //!
-//! `docs/backup-format.md` has the format of both, for readers that are not ours.
+//! `docs/internals/backup-format.md` has the format of both, for readers that are not ours.
 //!
 //! **Invariants**
 //! - Nothing here knows a thread, a clock, a socket or a file: time and bytes are arguments.

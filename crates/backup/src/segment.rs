@@ -1,5 +1,5 @@
 //! The format of a segment: raft entries that follow each other, with marks of time and hashes of the
-//! store between them. `docs/backup-format.md` draws the bytes.
+//! store between them. `docs/internals/backup-format.md` draws the bytes.
 //!
 //! **Invariants**
 //! - A mark or a hash belongs to the place where it stands: after the entry before it, and before the

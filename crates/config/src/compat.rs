@@ -78,7 +78,7 @@ mod tests {
     /// The page in the tree is the one that the table makes; `UPDATE=1` writes it.
     #[test]
     fn the_page_is_fresh() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/compat/flags.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/flags.md");
         let page = compat_page();
         if std::env::var_os("UPDATE").is_some() {
             let folder = std::path::Path::new(path).parent().expect("a folder");
@@ -86,6 +86,6 @@ mod tests {
             std::fs::write(path, &page).expect("the page is written");
         }
         let written = std::fs::read_to_string(path).unwrap_or_default();
-        assert!(written == page, "docs/compat/flags.md is stale: UPDATE=1 cargo test -p config");
+        assert!(written == page, "docs/reference/flags.md is stale: UPDATE=1 cargo test -p config");
     }
 }

@@ -4,7 +4,7 @@
 //! What a script reads (standard output, standard error, exit codes) is that of etcdctl 3.4 to the
 //! byte; descriptions in help pages are our own. `cargo xtask interop ctl-v2` compares them.
 //!
-//! Source: behaviour of etcdctl 3.4 (`docs/spec/ctl.md`, section 5).
+//! Source: behaviour of etcdctl 3.4 (`docs/internals/spec/ctl.md`, section 5).
 
 mod app;
 mod auth;

@@ -1,4 +1,4 @@
-//! Finding the other members of a new cluster before the first start (`docs/spec/raft-server.md`,
+//! Finding the other members of a new cluster before the first start (`docs/internals/spec/raft-server.md`,
 //! section 8): by SRV records of a DNS domain (`srv`), or by keys in another etcd (`registry`).
 //!
 //! Either ends in what `--initial-cluster` would have said; everything after that is as if it had.

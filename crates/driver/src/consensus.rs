@@ -1,5 +1,5 @@
 //! Requests to consensus itself: changes of members, transfer of leadership, how far
-//! followers are (`docs/spec/raft-server.md`, sections 6 and 7).
+//! followers are (`docs/internals/spec/raft-server.md`, sections 6 and 7).
 //!
 //! Nothing here checks whether a change is wise: the callers do, in etcd's order.
 

@@ -1,4 +1,4 @@
-//! Keep-alives ([`renew`]) and times to live (`docs/spec/raft-server.md`, section 11): answered by
+//! Keep-alives ([`renew`]) and times to live (`docs/internals/spec/raft-server.md`, section 11): answered by
 //! the leader from memory, asked of the leader by everybody else, over and over until the request's
 //! time is up.
 //!

@@ -1,5 +1,5 @@
 //! Changes of members, as clients and other members ask for them: whether they are safe now
-//! (`reconfig`), then through raft (`docs/spec/grpc.md`, section 7; `docs/spec/raft-server.md`,
+//! (`reconfig`), then through raft (`docs/internals/spec/grpc.md`, section 7; `docs/internals/spec/raft-server.md`,
 //! section 7).
 //!
 //! Only the leader knows how far a learner is. A promotion asked of another member is passed on to

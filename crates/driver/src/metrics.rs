@@ -1,4 +1,4 @@
-//! The Prometheus series of a member, with etcd's names (`docs/compat/metrics.md`). Only this
+//! The Prometheus series of a member, with etcd's names (`docs/reference/metrics.md`). Only this
 //! module names them. What lower layers count is read from their `stats` when a scrape comes.
 
 mod backup;

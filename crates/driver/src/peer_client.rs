@@ -1,4 +1,4 @@
-//! Requests to other members over HTTP/1.1 on their peer URLs (`docs/spec/http.md`, section 4):
+//! Requests to other members over HTTP/1.1 on their peer URLs (`docs/internals/spec/http.md`, section 4):
 //! members, versions, hashes, leases, promotion. Raft messages go through `transport`.
 //!
 //! A few idle connections per URL are kept, for a follower forwards every keep-alive of its clients.

@@ -184,7 +184,7 @@ impl Proposer {
     }
 
     /// Takes a request through raft and returns what applying it answered
-    /// (`docs/spec/raft-server.md`, section 4): backpressure, size, propose, wait.
+    /// (`docs/internals/spec/raft-server.md`, section 4): backpressure, size, propose, wait.
     pub fn propose(
         &self,
         request: InternalRaftRequest,
@@ -310,7 +310,7 @@ impl Proposer {
         Ok(())
     }
 
-    /// The failure of a proposal whose time has passed (`docs/spec/raft-server.md`, section 2). One
+    /// The failure of a proposal whose time has passed (`docs/internals/spec/raft-server.md`, section 2). One
     /// that never met a leader has not been proposed at all.
     fn timed_out(&self, began_ms: u64, had_leader: bool) -> Failure {
         if !had_leader && self.status.progress().leader() == MemberId(0) {

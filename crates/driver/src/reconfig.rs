@@ -1,4 +1,4 @@
-//! Which changes of members are safe now (`docs/spec/raft-server.md`, section 7): the checks that
+//! Which changes of members are safe now (`docs/internals/spec/raft-server.md`, section 7): the checks that
 //! etcd makes before it proposes one, under `--strict-reconfig-check`.
 //!
 //! Pure: connections are given as a function from a member to the time since when it is connected.

@@ -1,5 +1,5 @@
 //! Exploring the keys of a cluster: `ls`, `tree`, `du`, `history`, `diff`, values decoded, and a shell to
-//! walk around in (docs/shell.md). etcdctl of etcd has none of it.
+//! walk around in (docs/operate/shell.md). etcdctl of etcd has none of it.
 //!
 //! The commands are tables without a function: etcdctl adds its own, which opens a [`View`] as its flags
 //! say and calls [`read`] or [`shell`]. What the shell needs of etcdctl in turn is [`Etcdctl`].

@@ -1,4 +1,4 @@
-//! Makes the data dir of a stopped member one that etcd starts from, in place (docs/way-back.md).
+//! Makes the data dir of a stopped member one that etcd starts from, in place (docs/start/rollback.md).
 //!
 //! The log is etcd's already and stays, so the member keeps its id, its vote and every entry that it has
 //! acknowledged. Each step is durable before the next:

@@ -9,7 +9,7 @@
 //! - A lease expires on the primary no earlier than its time to live after its last renewal.
 //! - A key is attached to at most one lease. mvcc knows which; apply tells both.
 //!
-//! Source: etcd's lease semantics (`docs/spec/grpc.md`, section 6; `docs/spec/raft-server.md`,
+//! Source: etcd's lease semantics (`docs/internals/spec/grpc.md`, section 6; `docs/internals/spec/raft-server.md`,
 //! section 11).
 
 mod expiry;

@@ -1,4 +1,4 @@
-//! The autopilot's rules: the next change of members that a leader makes by itself (docs/operations.md).
+//! The autopilot's rules: the next change of members that a leader makes by itself (docs/operate/doctor.md).
 //!
 //! - Nothing changes unless a quorum of the voters has been in sync for [`STABLE_MS`] and answers now.
 //! - A voter that has run is removed only for a learner that is ready, and before that is promoted: of

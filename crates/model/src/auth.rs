@@ -6,7 +6,7 @@
 //! Not here: the order in which etcd keeps more than twelve permissions of a role, and what it says of
 //! ranges that end before they start. Both hang on how etcd sorts and searches.
 //!
-//! Source: `docs/spec/grpc.md`, section 9.
+//! Source: `docs/internals/spec/grpc.md`, section 9.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -8,7 +8,7 @@
 //! Time is what the caller says it is, in milliseconds. Members, raft and disks do not exist here:
 //! the model is what a client may believe of the cluster as a whole.
 //!
-//! Source: `docs/spec/grpc.md`, sections 4 (keys), 5 (watch), 6 (leases), 9 (users and roles).
+//! Source: `docs/internals/spec/grpc.md`, sections 4 (keys), 5 (watch), 6 (leases), 9 (users and roles).
 
 mod auth;
 mod keyspace;

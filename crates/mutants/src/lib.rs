@@ -6,7 +6,7 @@
 //! `false`: there is no cost, and no way to turn a mutant on in what is shipped. Only the simulator
 //! has the feature (`cargo xtask tidy` looks after that), and a mutant is on for one thread.
 
-/// Declares the mutants with what `docs/mutants.md` says of them.
+/// Declares the mutants with what `docs/internals/mutants.md` says of them.
 macro_rules! mutants {
     ($($name:ident = $text:literal, $origin:literal, $place:literal, $what:literal;)*) => {
         /// One defect.

@@ -4,7 +4,7 @@
 //!
 //! Works on encoded messages and tables of their fields ([`METHODS`], generated from the `.proto`
 //! files), with no type of its own for any message. Pure: no clock, thread or socket. The texts of
-//! errors are those that etcd's clients get from Go's JSON libraries (`docs/spec/http.md`,
+//! errors are those that etcd's clients get from Go's JSON libraries (`docs/internals/spec/http.md`,
 //! section 3.2).
 //!
 //! Invariants: what [`decode`] gives is a well-formed encoded message; [`encode`] gives one line.

@@ -1,4 +1,4 @@
-//! The rules by which a cluster gets its quorum back and a damaged member heals (`docs/recovery.md`).
+//! The rules by which a cluster gets its quorum back and a damaged member heals (`docs/operate/recovery.md`).
 //!
 //! Disks and random numbers are arguments: `etcdutl recover`, the server and the simulator run the same code.
 //!

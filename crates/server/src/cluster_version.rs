@@ -1,5 +1,5 @@
 //! The version that the cluster agrees on, the version of the storage schema that follows it, and
-//! downgrades (`docs/spec/raft-server.md`, section 10).
+//! downgrades (`docs/internals/spec/raft-server.md`, section 10).
 //!
 //! `driver::versions` is pure: what the versions of all members mean for the cluster. `monitor` asks the other
 //! members and proposes what was decided; `downgrade` answers the RPC; `storage` keeps the schema's

@@ -1,5 +1,5 @@
 //! Automatic compaction: what `--auto-compaction-mode` and `--auto-compaction-retention` ask for
-//! (`docs/spec/raft-server.md`, section 12).
+//! (`docs/internals/spec/raft-server.md`, section 12).
 //!
 //! When and at which revision is decided by two pure clocks, [`Periodic`] and [`ByRevision`], which
 //! are told the time; here they are waited for. Only the leader compacts, through raft; the others

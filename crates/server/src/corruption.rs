@@ -1,4 +1,4 @@
-//! Looking for members whose data differs (`docs/spec/raft-server.md`, section 13). What hashes
+//! Looking for members whose data differs (`docs/internals/spec/raft-server.md`, section 13). What hashes
 //! mean is decided in `judge`; here they are collected, and alarms raised.
 //!
 //! Three looks: once before a member with data serves anybody, against its peers; at intervals by

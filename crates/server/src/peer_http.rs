@@ -1,4 +1,4 @@
-//! Serves members' requests other than raft's, on the peer listener (`docs/spec/http.md`,
+//! Serves members' requests other than raft's, on the peer listener (`docs/internals/spec/http.md`,
 //! section 4): the members, promotion, hashes, leases, versions.
 //!
 //! Texts and statuses are etcd's: members of other releases read them.

@@ -1,5 +1,5 @@
 //! `sh` for an image that has nothing but this binary: runs the lines of tutorials, probes and runbooks
-//! (docs/shell.md).
+//! (docs/operate/shell.md).
 //!
 //! `syntax` reads a script as a whole, `shell` runs it, `tools` stands in for a few programs that such
 //! an image lacks. It is no POSIX shell: a script with syntax that is missing here is refused by the name

@@ -1,4 +1,4 @@
-//! The headers by which members know each other (`docs/spec/http.md`, section 4.1).
+//! The headers by which members know each other (`docs/internals/spec/http.md`, section 4.1).
 
 use api::ids::{ClusterId, MemberId};
 use http::{HeaderMap, HeaderName, HeaderValue};

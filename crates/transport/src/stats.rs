@@ -1,5 +1,5 @@
 //! Counters of the peer network as plain atomics; the server gives them their names
-//! (`etcd_network_*`, `docs/compat/metrics.md`).
+//! (`etcd_network_*`, `docs/reference/metrics.md`).
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! Versions in headers and the rule of who may talk to whom (`docs/spec/http.md`, section 4.1).
+//! Versions in headers and the rule of who may talk to whom (`docs/internals/spec/http.md`, section 4.1).
 
 use std::fmt;
 

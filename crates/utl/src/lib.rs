@@ -4,7 +4,7 @@
 //! started by etcd and by oxetcd; what works on a data dir in use by oxetcd also knows its store.
 //! Nothing is written before the input has been read and checked as a whole.
 //!
-//! Source: etcdutl 3.7.1 (`docs/spec/ctl.md`, section 4; `docs/spec/storage.md`, section 9).
+//! Source: etcdutl 3.7.1 (`docs/internals/spec/ctl.md`, section 4; `docs/internals/spec/storage.md`, section 9).
 
 pub mod backup;
 mod bbolt_files;

@@ -1,4 +1,4 @@
-//! `etcdutl recover`: collects, plans, asks, applies and verifies (`docs/recovery.md`).
+//! `etcdutl recover`: collects, plans, asks, applies and verifies (`docs/operate/recovery.md`).
 //!
 //! Other members are only read. The survivor's data dir has to be on this machine: a stopped member's is
 //! changed here, and a running member finds an order in it.

@@ -1,4 +1,4 @@
-//! `etcdutl export`: the data dir of a stopped member becomes one of etcd (docs/way-back.md).
+//! `etcdutl export`: the data dir of a stopped member becomes one of etcd (docs/start/rollback.md).
 
 use std::{
     fs, io,

@@ -15,7 +15,7 @@
 //!   call, and a change of one node does not write others.
 //! - Nothing here recurses along a path: a path may be as long as an entry.
 //!
-//! Source: etcd 3.4, behaviour of its v2 keys API (`docs/spec/http.md`, section 5).
+//! Source: etcd 3.4, behaviour of its v2 keys API (`docs/internals/spec/http.md`, section 5).
 
 mod error;
 mod event;

@@ -1,4 +1,4 @@
-//! The ways from oxetcd back to a real etcd, as docs/way-back.md tells them to users.
+//! The ways from oxetcd back to a real etcd, as docs/start/rollback.md tells them to users.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! `/metrics`: every series of `docs/compat/metrics.md` with its type and labels, moving as the page
+//! `/metrics`: every series of `docs/reference/metrics.md` with its type and labels, moving as the page
 //! says; and what the queries of etcd's dashboard and alerts read.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use conformance::{
     plain::{Exchange, ask, call, open},
 };
 
-const PAGE: &str = include_str!("../../../docs/compat/metrics.md");
+const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
 
 /// One family of a scrape.
 #[derive(Clone, Debug, Default)]

@@ -21,6 +21,6 @@ pub(crate) struct PageArgs {
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
     /// The page. What stands outside of its generated part is kept.
-    #[arg(long, default_value = "docs/performance.md")]
+    #[arg(long, default_value = "docs/reference/performance.md")]
     pub(crate) out: PathBuf,
 }

@@ -1,4 +1,4 @@
-//! `backup`: the continuous backup (docs/backup.md), of members that run and in its bucket. The tool for the
+//! `backup`: the continuous backup (docs/operate/backup.md), of members that run and in its bucket. The tool for the
 //! v2 store has another command of this name.
 
 mod bucket;

@@ -1,4 +1,4 @@
-//! `doctor`: asks every member, and says what is wrong and what to do (docs/operations.md).
+//! `doctor`: asks every member, and says what is wrong and what to do (docs/operate/doctor.md).
 //!
 //! `visits` asks; `cluster` and `member` are pure and judge the answers.
 

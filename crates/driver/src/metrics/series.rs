@@ -1,6 +1,6 @@
 //! Series by area, each present from the start where etcd shows it from the start. Those that have
 //! no counterpart here (phases of bbolt commits, the gRPC proxy) stay at zero, as
-//! `docs/compat/metrics.md` says of each.
+//! `docs/reference/metrics.md` says of each.
 
 use std::time::Duration;
 

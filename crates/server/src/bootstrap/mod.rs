@@ -1,5 +1,5 @@
 //! From a data dir to the parts of a member: made new, joined to a running cluster, or recovered
-//! (`docs/spec/raft-server.md`, section 8; `docs/spec/storage.md`, section 7).
+//! (`docs/internals/spec/raft-server.md`, section 8; `docs/internals/spec/storage.md`, section 7).
 //!
 //! Whatever a crash leaves behind is one of these: no log, a log without entries, a log with
 //! entries and a store that is older, or a log whose last snapshot came from the leader while the

@@ -1,5 +1,5 @@
 //! Leaves a data dir for etcd when a member stops during a downgrade: the next program on it is the
-//! older release (docs/way-back.md).
+//! older release (docs/start/rollback.md).
 
 use export::{Files, Target};
 use membership::Version;

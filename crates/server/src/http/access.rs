@@ -1,5 +1,5 @@
 //! Checks access to the HTTP paths of the client listener: names of this host, origins of scripts, and
-//! certificates that the gateway would not pass on (`docs/spec/http.md`, section 1).
+//! certificates that the gateway would not pass on (`docs/internals/spec/http.md`, section 1).
 
 use std::collections::BTreeSet;
 

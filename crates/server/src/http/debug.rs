@@ -1,4 +1,4 @@
-//! `/debug/vars` and `/debug/pprof/` (`docs/spec/http.md`, section 1).
+//! `/debug/vars` and `/debug/pprof/` (`docs/internals/spec/http.md`, section 1).
 
 use api::ids::MemberId;
 use front::{

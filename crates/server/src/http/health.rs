@@ -1,4 +1,4 @@
-//! `/health`, `/livez` and `/readyz` (`docs/spec/http.md`, sections 1.1 and 1.2).
+//! `/health`, `/livez` and `/readyz` (`docs/internals/spec/http.md`, sections 1.1 and 1.2).
 
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -1,5 +1,5 @@
 //! The stream of a client that asked for a member with a leader: it ends when there has been none
-//! for three election timeouts (`docs/spec/grpc.md`, section 3.1).
+//! for three election timeouts (`docs/internals/spec/grpc.md`, section 3.1).
 
 use std::{
     future::Future,

@@ -1,4 +1,4 @@
-//! Plain HTTP paths: health, version, metrics (`docs/spec/http.md`, section 1).
+//! Plain HTTP paths: health, version, metrics (`docs/internals/spec/http.md`, section 1).
 
 use std::io::Write as _;
 

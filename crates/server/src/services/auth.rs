@@ -1,4 +1,4 @@
-//! Auth: logins, users, roles and permissions (`docs/spec/grpc.md`, section 9).
+//! Auth: logins, users, roles and permissions (`docs/internals/spec/grpc.md`, section 9).
 //!
 //! All but logins go through raft as they are, lists too, and are judged when they are applied.
 //! Passwords become hashes before anything of them can reach the log.

@@ -1,4 +1,4 @@
-//! Cluster: the members, and changes of them (`docs/spec/grpc.md`, section 7).
+//! Cluster: the members, and changes of them (`docs/internals/spec/grpc.md`, section 7).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Election: one leader of a name at a time, with a value that it proclaims (`docs/spec/grpc.md`,
+//! Election: one leader of a name at a time, with a value that it proclaims (`docs/internals/spec/grpc.md`,
 //! section 10).
 
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! KV: reads from the shared store, writes through raft (`docs/spec/grpc.md`, section 4).
+//! KV: reads from the shared store, writes through raft (`docs/internals/spec/grpc.md`, section 4).
 
 mod range_stream;
 

@@ -1,4 +1,4 @@
-//! Lease: grant and revoke through raft, the rest as `leases` has it (`docs/spec/grpc.md`,
+//! Lease: grant and revoke through raft, the rest as `leases` has it (`docs/internals/spec/grpc.md`,
 //! section 6).
 
 use std::{

@@ -1,4 +1,4 @@
-//! Lock: one holder of a name at a time, in the order of asking (`docs/spec/grpc.md`, section 10).
+//! Lock: one holder of a name at a time, in the order of asking (`docs/internals/spec/grpc.md`, section 10).
 
 use api::{
     etcdserverpb::{TxnRequest, response_op::Response as Answer},

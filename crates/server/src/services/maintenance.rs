@@ -1,4 +1,4 @@
-//! Maintenance: status, hashes, alarms, defragmentation (`docs/spec/grpc.md`, section 8).
+//! Maintenance: status, hashes, alarms, defragmentation (`docs/internals/spec/grpc.md`, section 8).
 
 use std::{
     pin::Pin,

@@ -1,5 +1,5 @@
 //! The common part of the lock and election services: calls of KV, Lease and Watch, made in the name
-//! of the client that asked (`docs/spec/grpc.md`, section 10).
+//! of the client that asked (`docs/internals/spec/grpc.md`, section 10).
 //!
 //! A session is a lease. Who competes for a name puts a key below it, made of the name and the
 //! lease; the key that was created first wins. Everybody else waits until the one created just

@@ -1,4 +1,4 @@
-//! Maintenance.Snapshot: the store as a bbolt file, streamed (`docs/spec/grpc.md`, section 8).
+//! Maintenance.Snapshot: the store as a bbolt file, streamed (`docs/internals/spec/grpc.md`, section 8).
 //!
 //! The stream is that of etcd: pieces of 32 KiB with the count of bytes to come and the version of
 //! the schema, then one message with the SHA-256 of the file. The file is made from a view while it is

@@ -1,4 +1,4 @@
-//! Watch: one stream carries many watchers (`docs/spec/grpc.md`, section 5). Requests are judged
+//! Watch: one stream carries many watchers (`docs/internals/spec/grpc.md`, section 5). Requests are judged
 //! here, the watch thread does the rest; what it delivers and what is replied here share one queue.
 
 mod rights;

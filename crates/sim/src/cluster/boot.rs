@@ -1,5 +1,5 @@
 //! Starting a member: from an empty disk, or from what the last life has left
-//! (`docs/spec/storage.md`, section 7).
+//! (`docs/internals/spec/storage.md`, section 7).
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -39,7 +39,7 @@ pub(super) const ELECTION_MS: u64 = 1_000;
 const MANY_ENTRIES: usize = 3;
 
 impl Live {
-    /// Starts from a disk: a first start, or a recovery (`docs/spec/storage.md`, section 7).
+    /// Starts from a disk: a first start, or a recovery (`docs/internals/spec/storage.md`, section 7).
     pub(super) fn start(identity: Identity, mut disk: Disk, seed: u64) -> Result<Live, String> {
         let faults = FaultFs::new(Arc::new(disk.fs.clone()));
         let fs: Arc<dyn Fs> = Arc::new(faults.clone());

@@ -1,5 +1,5 @@
 //! Frames of the peer protocol as pure code: bytes in, raft messages out, and back
-//! (`docs/spec/http.md`, section 4.3).
+//! (`docs/internals/spec/http.md`, section 4.3).
 //!
 //! Decoders are fed chunks as they arrive and keep what is unfinished; what they hold is bounded by
 //! the bytes that really came, never by a length that a peer only claims. Encoders hand large

@@ -1,5 +1,5 @@
 //! The peer routes below `/raft`: which handler a path has, in etcd's order of checks and with
-//! etcd's answers (`docs/spec/http.md`, section 4).
+//! etcd's answers (`docs/internals/spec/http.md`, section 4).
 
 #![expect(clippy::result_large_err, reason = "a refusal is an answer as large as any other")]
 

@@ -1,4 +1,4 @@
-//! Scenarios of `docs/spec/grpc.md`, section 5, each through the hub's public calls alone.
+//! Scenarios of `docs/internals/spec/grpc.md`, section 5, each through the hub's public calls alone.
 
 mod model;
 mod progress;

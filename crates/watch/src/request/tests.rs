@@ -1,4 +1,4 @@
-//! The rules of `docs/spec/grpc.md`, section 5, that concern requests, one scenario each.
+//! The rules of `docs/internals/spec/grpc.md`, section 5, that concern requests, one scenario each.
 
 use api::etcdserverpb::{WatchCancelRequest, WatchProgressRequest};
 

@@ -1,7 +1,7 @@
 //! What etcdctl has beyond etcd's: the shell and its verbs, decoded values, history and diff,
 //! against a keyspace that looks like a Kubernetes cluster's.
 //!
-//! `docs/shell.md` has a recorded session, `transcripts/exploring.txt` single commands; both are
+//! `docs/operate/shell.md` has a recorded session, `transcripts/exploring.txt` single commands; both are
 //! what the tool prints: `UPDATE=1 cargo test -p conformance --test exploring` writes them anew.
 //! With `OXETCD_BIN` the server may be a real etcd; the tool is always ours.
 
@@ -40,8 +40,8 @@ fn judge(path: PathBuf, recorded: &str, printed: &str, whole: &str) -> Result<()
 #[tokio::test]
 async fn the_session_of_the_documentation() -> Result<()> {
     let member = cluster().await?;
-    let path = below_repository("docs/shell.md");
-    let text = std::fs::read_to_string(&path).context("read docs/shell.md")?;
+    let path = below_repository("docs/operate/shell.md");
+    let text = std::fs::read_to_string(&path).context("read docs/operate/shell.md")?;
     let (_, rest) = text.split_once("```console\n").context("a recording")?;
     let (recorded, _) = rest.split_once("```").context("the recording's end")?;
     let lines = recorded.lines().filter_map(|line| {

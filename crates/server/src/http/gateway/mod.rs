@@ -1,5 +1,5 @@
 //! The JSON gateway: `POST /v3/...` with JSON calls the gRPC services of the same member, without a
-//! connection in between (`docs/spec/http.md`, section 3).
+//! connection in between (`docs/internals/spec/http.md`, section 3).
 //!
 //! Invariants: a call through the gateway has no certificate, only what its headers say; a body is
 //! held in memory up to [`JSON_FACTOR`] times the largest message.
@@ -193,7 +193,7 @@ fn error_line(status: &Status) -> String {
     format!("{{\"error\":{}}}\n", error_json(status))
 }
 
-/// The HTTP status of a gRPC code (`docs/spec/http.md`, section 3.3).
+/// The HTTP status of a gRPC code (`docs/internals/spec/http.md`, section 3.3).
 fn http_status(code: Code) -> StatusCode {
     let number = match code {
         Code::Ok => 200,

@@ -1,4 +1,4 @@
-//! The paths of the gateway and the methods that they call (`docs/spec/http.md`, section 3.1).
+//! The paths of the gateway and the methods that they call (`docs/internals/spec/http.md`, section 3.1).
 
 use protojson::Method;
 

@@ -1,5 +1,5 @@
 //! A gateway call over a WebSocket: each message is one JSON request, each answer one message, for
-//! browsers that cannot read while they write (`docs/spec/http.md`, section 2).
+//! browsers that cannot read while they write (`docs/internals/spec/http.md`, section 2).
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! RangeStream (3.7): a range answered in chunks at one revision (`docs/spec/grpc.md`,
+//! RangeStream (3.7): a range answered in chunks at one revision (`docs/internals/spec/grpc.md`,
 //! section 4.3).
 //!
 //! Chunks grow and shrink so that each stays near the request size limit; a client that does not
