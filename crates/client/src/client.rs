@@ -58,11 +58,19 @@ struct Options {
 impl Client {
     /// A client for `config`. Does not wait for a connection, unless a password must be exchanged
     /// for a token; that is bounded by the dial timeout. Must be called within a tokio runtime.
+    ///
+    /// Like Go's client, it connects through the proxy that `HTTPS_PROXY` names, except to loopback
+    /// addresses and to the hosts in `NO_PROXY`.
     pub async fn new(config: Config) -> Result<Client, Error> {
+        Client::with_proxy(config, tls::Proxy::from_environment()).await
+    }
+
+    /// Like [`Client::new`], but uses this proxy, or none, whatever the environment says.
+    pub async fn with_proxy(config: Config, proxy: Option<tls::Proxy>) -> Result<Client, Error> {
         if config.endpoints.is_empty() {
             return Err(Error::NoEndpoints);
         }
-        let connector = Connector::new(&config)?;
+        let connector = Connector::new(&config, proxy)?;
         let balancer = Arc::new(Balancer::new(config.endpoints.clone(), connector));
         let shared = Shared { config, balancer, token: RwLock::new(None) };
         let client = Client { shared: Arc::new(shared), options: Options::default() };

@@ -41,12 +41,13 @@ pub(crate) struct Connector {
     encrypted: Option<tls::Connector>,
     /// TLS also where the endpoint does not ask for it.
     prefer_encrypted: bool,
+    proxy: Option<tls::Proxy>,
 }
 
 impl Connector {
     /// The connector that `config` describes. Fails when the system's authorities are needed and
     /// cannot be read.
-    pub(crate) fn new(config: &Config) -> Result<Connector, Error> {
+    pub(crate) fn new(config: &Config, proxy: Option<tls::Proxy>) -> Result<Connector, Error> {
         let options = tls::ClientOptions {
             dial_timeout: CONNECT_TIMEOUT,
             handshake_timeout: CONNECT_TIMEOUT,
@@ -70,6 +71,7 @@ impl Connector {
             plain,
             encrypted,
             prefer_encrypted: config.tls.is_some(),
+            proxy,
         })
     }
 
@@ -122,7 +124,7 @@ impl Connector {
         let stream = match &endpoint.address {
             Address::Tcp(address) => {
                 let (host, port) = host_port(address)?;
-                connector.connect(scheme, host, port).await
+                connector.connect_via(self.proxy.as_ref(), scheme, host, port).await
             }
             Address::Unix(path) => {
                 let connector = connector.with_server_name(endpoint.server_name());

@@ -25,6 +25,7 @@ use webpki::{
 };
 
 use crate::{
+    der::{Reader, Tag},
     error::{Error, Refusal},
     key_pair,
     policy::ALGORITHMS,
@@ -45,6 +46,11 @@ impl Roots {
     /// that holds something else is one.
     pub(crate) fn load(path: &Path) -> Result<Roots, Error> {
         let pem = std::fs::read(path).map_err(|error| Error::reading(path, &error))?;
+        // Like etcd, accept the other labels that OpenSSL gives to a certificate.
+        let pem = String::from_utf8_lossy(&pem)
+            .replace(" TRUSTED CERTIFICATE-----", " CERTIFICATE-----")
+            .replace(" X509 CERTIFICATE-----", " CERTIFICATE-----")
+            .into_bytes();
         let mut roots = Roots::default();
         for certificate in CertificateDer::pem_slice_iter(&pem).filter_map(Result::ok) {
             roots.add(certificate).map_err(|why| {
@@ -53,7 +59,8 @@ impl Roots {
         }
         if roots.is_empty() && !key_pair::labels(&pem).is_empty() {
             let path = path.display();
-            let why = format!("x509: no certificate in {path}: it holds a key or something else");
+            let why =
+                format!("x509: no certificate in {path}: the file holds a key or other PEM data");
             return Err(Error::File(why));
         }
         Ok(roots)
@@ -239,7 +246,25 @@ fn certificate_error(error: webpki::Error) -> CertificateError {
         E::CertNotValidForName(_) => CertificateError::NotValidForName,
         E::UnsupportedCriticalExtension => CertificateError::UnhandledCriticalExtension,
         E::BadDer | E::BadDerTime | E::TrailingData(_) => CertificateError::BadEncoding,
+        E::UnsupportedSignatureAlgorithmContext(context) => {
+            other(Refusal::Chain(signature_refusal(&context.signature_algorithm_id).to_owned()))
+        }
         error => other(Refusal::Chain(error.to_string())),
+    }
+}
+
+/// Says why a signature with this AlgorithmIdentifier is not verified, with Go's names.
+fn signature_refusal(algorithm: &[u8]) -> &'static str {
+    let oid = Reader::new(algorithm).and_then(|mut fields| fields.expect(Tag::ObjectIdentifier));
+    match oid.unwrap_or_default() {
+        b"\x2a\x86\x48\x86\xf7\x0d\x01\x01\x04" => {
+            "cannot verify signature: insecure algorithm MD5-RSA"
+        }
+        b"\x2a\x86\x48\x86\xf7\x0d\x01\x01\x05" => {
+            "cannot verify signature: insecure algorithm SHA1-RSA"
+        }
+        b"\x2a\x86\x48\xce\x3d\x04\x01" => "cannot verify signature: insecure algorithm ECDSA-SHA1",
+        _ => "cannot verify signature: algorithm unimplemented",
     }
 }
 

@@ -28,6 +28,7 @@ use crate::{
     notes::noting,
     parts,
     policy::Policy,
+    proxy::Proxy,
     read_ahead::ReadAhead,
     reload::{INTERVAL, Part, Reloading, Source},
     stream::{Socket, Stream},
@@ -144,6 +145,27 @@ impl Connector {
         self.inner.secure(scheme, name, socket.into()).await
     }
 
+    /// Like [`Connector::connect`], but through a tunnel if `proxy` serves this host. The proxy then
+    /// resolves the host's name.
+    pub async fn connect_via(
+        &self,
+        proxy: Option<&Proxy>,
+        scheme: Scheme,
+        host: &str,
+        port: u16,
+    ) -> Result<Stream, Error> {
+        let Some(proxy) = proxy.filter(|proxy| proxy.serves(host, port)) else {
+            return self.connect(scheme, host, port).await;
+        };
+        let limit = self.inner.dial_timeout + self.inner.handshake_timeout;
+        let tunnel = tokio::time::timeout(limit, proxy.tunnel(self, host, port)).await;
+        let tunnel =
+            tunnel.unwrap_or_else(|_| Err("the proxy (HTTPS_PROXY) did not respond".to_owned()));
+        let socket =
+            tunnel.map_err(|reason| Error::Dial { address: format!("{host}:{port}"), reason })?;
+        self.inner.secure(scheme, host.trim_matches(['[', ']']), socket).await
+    }
+
     /// Begins TLS with `host` on a socket that leads there, such as a tunnel through a proxy.
     pub async fn secure(&self, host: &str, socket: Socket) -> Result<Stream, Error> {
         self.inner.secure(Scheme::Tls, host.trim_matches(['[', ']']), socket).await
@@ -181,7 +203,7 @@ impl Inner {
         let timed_out = || Error::DialTimeout(address());
         let failed = |reason: String| Error::Dial { address: address(), reason };
         let addresses = match tokio::time::timeout_at(deadline, look_up(host, port)).await {
-            Err(_) => return Err(timed_out()),
+            Err(_) => return Err(failed(format!("lookup {host}: i/o timeout"))),
             Ok(found) => found.map_err(failed)?,
         };
         let mut last = timed_out();
@@ -217,7 +239,7 @@ impl Inner {
         let Some(config) = &self.config else { return Err(Error::TlsWithoutConfig) };
         let name = self.server_name.as_deref().unwrap_or(host);
         let name = ServerName::try_from(name.to_owned())
-            .map_err(|_| Error::Options(format!("tls: {name:?} is no name of a server")))?;
+            .map_err(|_| Error::Options(format!("tls: {name:?} is not a valid server name")))?;
         let shake_hands = async {
             let config = config.current().await.config.clone();
             let connecting = TlsConnector::from(config).connect(name, ReadAhead::new(socket));

@@ -3,7 +3,9 @@
 use std::{io, path::Path};
 
 use gotext::time::rfc3339;
-use rustls::{AlertDescription, CertificateError, PeerIncompatible, pki_types::UnixTime};
+use rustls::{
+    AlertDescription, CertificateError, PeerIncompatible, PeerMisbehaved, pki_types::UnixTime,
+};
 
 use crate::notes::{CertificateNames, Notes};
 
@@ -34,7 +36,7 @@ pub enum Error {
         reason: String,
     },
     /// A client spoke TLS to a listener that does not.
-    #[error("a TLS handshake on a listener without TLS")]
+    #[error("received a TLS handshake on a listener without TLS; use an http:// URL")]
     TlsWithoutConfig,
     /// The handshake failed.
     #[error("{}", handshake_text(.0))]
@@ -144,6 +146,17 @@ fn handshake_text(error: &rustls::Error) -> String {
         ) => "tls: client offered only unsupported versions".to_owned(),
         rustls::Error::PeerIncompatible(PeerIncompatible::NoCipherSuitesInCommon) => {
             "tls: no cipher suite supported by both client and server".to_owned()
+        }
+        // rustls has no option to accept such a name, and the handshake's transcript covers it.
+        rustls::Error::PeerMisbehaved(PeerMisbehaved::ServerNameMustContainOneHostName) => {
+            "tls: the client's server name (SNI) is not a valid DNS name; configure the client or \
+             proxy to send a host name without a port, or no server name"
+                .to_owned()
+        }
+        rustls::Error::PeerIncompatible(PeerIncompatible::NoKxGroupsInCommon) => {
+            "tls: no key exchanges supported by both client and server; oxetcd supports \
+             X25519MLKEM768, SecP256r1MLKEM768, X25519, P-256 and P-384"
+                .to_owned()
         }
         other => format!("tls: {other}"),
     }

@@ -13,7 +13,7 @@ use rustls::{
     sign::{CertifiedKey, SigningKey},
 };
 
-use crate::{error::Error, x509::Certificate};
+use crate::{error::Error, key_limits::unsupported_key, x509::Certificate};
 
 /// What PEM says of a key with a password, in the label or, in the older form, in a header.
 const ENCRYPTED: &[u8] = b"ENCRYPTED";
@@ -69,9 +69,11 @@ fn parse_key(pem: &[u8]) -> Result<Arc<dyn SigningKey>, String> {
     let Some((_, der)) = sections.find(|(kind, _)| is_key(*kind)) else {
         let encrypted = pem.windows(ENCRYPTED.len()).any(|window| window == ENCRYPTED);
         return Err(match encrypted {
-            true => "tls: failed to parse private key: it is encrypted with a password; `openssl \
-                     pkey -in KEY -out NEW` writes one that is not"
-                .to_owned(),
+            true => {
+                "tls: failed to parse private key: it is encrypted with a password; decrypt it \
+                     with `openssl pkey -in KEY -out NEW`"
+                    .to_owned()
+            }
             false if labels(pem).contains(&"CERTIFICATE") => {
                 "tls: found a certificate rather than a key in the PEM for the private key"
                     .to_owned()
@@ -79,7 +81,10 @@ fn parse_key(pem: &[u8]) -> Result<Arc<dyn SigningKey>, String> {
             false => "tls: failed to find any PEM data in key input".to_owned(),
         });
     };
-    let failed = || "tls: failed to parse private key".to_owned();
-    let key = PrivateKeyDer::try_from(der).map_err(|_| failed())?;
+    let failed = || match unsupported_key(&der) {
+        Some(reason) => format!("tls: failed to parse private key: {reason}"),
+        None => "tls: failed to parse private key".to_owned(),
+    };
+    let key = PrivateKeyDer::try_from(der.as_slice()).map_err(|_| failed())?;
     any_supported_type(&key).map_err(|_| failed())
 }

@@ -1,33 +1,40 @@
-//! The addresses of a host, with errors that say which name, and which name server was asked.
+//! Resolves host names, with errors that name the host and the name server, as Go's do.
 
 use std::{
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _},
 };
 
-use crate::error::io_text;
+use crate::{error::io_text, shared_lookup::SharedLookups};
 
-/// The addresses of a host, those of IPv4 first; those of this machine when it is left out. The error
-/// is Go's.
+static LOOKUPS: SharedLookups<String, Vec<SocketAddr>> = SharedLookups::new();
+
+/// Returns the addresses of a host, IPv4 first. An empty host is this machine. A caller may give up
+/// at any time: the lookup continues, and its result serves the next call.
 pub async fn look_up(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
     if host.is_empty() {
         let local: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
         return Ok(local.map(|address| SocketAddr::new(address, port)).to_vec());
     }
-    let found = match tokio::net::lookup_host((host, port)).await {
-        Ok(found) => found,
-        Err(error) => {
-            let settings = tokio::fs::read_to_string("/etc/resolv.conf").await;
-            return Err(failure(host, &error, &settings.unwrap_or_default()));
-        }
-    };
+    if let Ok(address) = host.parse() {
+        return Ok(vec![SocketAddr::new(address, port)]);
+    }
+    let mut addresses = LOOKUPS.get(host.to_owned(), |host| resolve(host)).await?;
+    addresses.iter_mut().for_each(|address| address.set_port(port));
+    Ok(addresses)
+}
+
+fn resolve(host: &str) -> Result<Vec<SocketAddr>, String> {
+    let found = (host, 0).to_socket_addrs().map_err(|error| {
+        failure(host, &error, &std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default())
+    })?;
     let mut addresses: Vec<SocketAddr> = found.collect();
     addresses.sort_by_key(SocketAddr::is_ipv6);
     if addresses.is_empty() { Err(format!("lookup {host}: no such host")) } else { Ok(addresses) }
 }
 
 fn failure(host: &str, error: &io::Error, settings: &str) -> String {
-    // The C library's code is lost on the way: its words, of glibc and of musl, are what is left.
+    // Rust does not keep the error code of getaddrinfo, so match the texts of glibc and musl.
     const UNKNOWN: [&str; 3] =
         ["Name or service not known", "No address associated", "Name does not resolve"];
     let text = error.to_string();

@@ -37,20 +37,20 @@ pub(crate) fn key_pair(cert: &Path, key: &Path) -> Result<Part<CertifiedKey>, Er
 /// The authorities of this file, or those of the system.
 pub(crate) fn roots(file: Option<&Path>) -> Result<Part<Roots>, Error> {
     let paths = file.map(Path::to_path_buf).into_iter().collect();
-    let roots = Part::open("trusted authorities", paths, |paths| match paths.first() {
+    let roots = Part::open("trusted CA certificates", paths, |paths| match paths.first() {
         None => Ok(Roots::of_system()),
         Some(path) => Roots::load(path),
     })?;
     if roots.value().is_empty() {
         let file = file.map_or_else(|| "the system's".into(), Path::to_string_lossy);
-        tracing::warn!(%file, "there is no authority to trust; every certificate is refused");
+        tracing::warn!(%file, "found no trusted CA certificate; every certificate will be rejected");
     }
     Ok(roots)
 }
 
 /// A file that is being replaced may be empty for a moment.
 pub(crate) fn some_roots(roots: &Roots) -> Result<(), String> {
-    if roots.is_empty() { Err("there is no certificate in it".to_owned()) } else { Ok(()) }
+    if roots.is_empty() { Err("the file contains no certificate".to_owned()) } else { Ok(()) }
 }
 
 /// A list of revoked certificates.

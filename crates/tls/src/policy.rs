@@ -103,6 +103,8 @@ impl Policy {
         let mut provider = aws_lc_rs::default_provider();
         // TLS 1.3 offers AES-128 before AES-256, as Go does: it has fewer rounds.
         provider.cipher_suites.swap(0, 1);
+        // X25519MLKEM768 comes first by default. Go also accepts this second hybrid group.
+        provider.kx_groups.push(aws_lc_rs::kx_group::SECP256R1MLKEM768);
         if !suites.is_empty() {
             provider.cipher_suites = choose(&provider.cipher_suites, suites)?;
         }
@@ -154,7 +156,7 @@ fn choose(
             Some((_, suite)) => chosen.push(*suite),
             None if OF_TLS13.contains(&name.as_str()) => {}
             None if UNBUILT.contains(&name.as_str()) => {
-                tracing::warn!("cipher-suite" = %name, "leaving out an unsupported cipher suite");
+                tracing::warn!("cipher-suite" = %name, "ignoring an unsupported cipher suite");
             }
             None => {
                 let text = format!("unexpected TLS cipher suite {name:?}");

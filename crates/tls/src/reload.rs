@@ -78,7 +78,7 @@ impl<T> Part<T> {
         self.stamps = stamps;
         match loaded.and_then(|value| accepts(&value).map(|()| value)) {
             Ok(value) => {
-                tracing::info!(files = self.shown(), "read {} again", self.name);
+                tracing::info!(files = self.shown(), "reloaded {}", self.name);
                 self.value = Arc::new(value);
                 self.failure = None;
                 true
@@ -88,7 +88,7 @@ impl<T> Part<T> {
                     tracing::warn!(
                         files = self.shown(),
                         %error,
-                        "failed to read {} again; keeping what was read before", self.name
+                        "failed to reload {}; the previous version stays in use", self.name
                     );
                 }
                 self.failure = Some(error);

@@ -1,27 +1,21 @@
-//! Whether a client connects from an address that its certificate names (etcd's `checkCertSAN`).
+//! Checks that a peer connects from an address that its certificate names (etcd's `checkCertSAN`).
 //!
-//! A certificate that names nothing passes. One that names addresses passes if the client's is
-//! among them. One that names hosts passes if the client's address has one of those names (a
-//! wildcard stands for any number of labels here), or if one of those names has the client's
-//! address.
+//! A certificate without names passes. One with IP addresses passes if the peer's is among them.
+//! One with DNS names passes if the peer's address resolves to one of them (here a wildcard stands
+//! for any number of labels), or if one of them resolves to the peer's address.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    sync::LazyLock,
-};
+use std::net::IpAddr;
 
-use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 
 use crate::{
     error::Error,
     identity::{PeerIdentity, VerifiedCertificate},
+    lookup::look_up,
+    shared_lookup::SharedLookups,
 };
 
-/// Look-ups under way: each takes a thread for as long as the name server takes.
-const LOOKUPS_MAX: usize = 64;
-
-static LOOKUPS: LazyLock<std::sync::Arc<Semaphore>> =
-    LazyLock::new(|| std::sync::Arc::new(Semaphore::new(LOOKUPS_MAX)));
+static REVERSE_LOOKUPS: SharedLookups<IpAddr, Vec<String>> = SharedLookups::new();
 
 /// Checks the identity of a connection.
 pub(crate) async fn check(identity: &PeerIdentity) -> Result<(), Error> {
@@ -39,14 +33,9 @@ pub(crate) async fn check(identity: &PeerIdentity) -> Result<(), Error> {
             "x509: certificate is valid for {valid}, not {address}"
         )));
     }
-    let permit = LOOKUPS.clone().acquire_owned().await.expect("the semaphore is never closed");
-    let names = certificate.dns_names.clone();
-    let found = tokio::task::spawn_blocking(move || {
-        // Held until the look-up ends, even if the connection is given up before.
-        let _permit = permit;
-        has_name(address, &names, &reverse_lookup(address), forward_lookup)
-    });
-    if found.await.expect("a look-up does not panic") {
+    let reverse = REVERSE_LOOKUPS.get(address, |address| Ok(reverse_lookup(*address)));
+    let reverse = async { reverse.await.unwrap_or_default() };
+    if has_name(address, &certificate.dns_names, reverse, forward_lookup).await {
         return Ok(());
     }
     let names = &certificate.dns_names;
@@ -59,26 +48,44 @@ fn names_nothing(certificate: &VerifiedCertificate) -> bool {
     certificate.ip_addresses.is_empty() && certificate.dns_names.is_empty()
 }
 
-/// Whether one of the certificate's names belongs to the address, which itself has `found` names.
-fn has_name(
+/// Whether one of the certificate's names belongs to the address. The lookups run concurrently and
+/// the first match decides, so that one that is slow cannot use up the handshake's time.
+async fn has_name<F: Future<Output = Vec<IpAddr>> + Send + 'static>(
     address: IpAddr,
     names: &[String],
-    found: &[String],
-    lookup: impl Fn(&str) -> Vec<IpAddr>,
+    reverse: impl Future<Output = Vec<String>> + Send + 'static,
+    forward: impl Fn(String) -> F,
 ) -> bool {
-    let (wildcards, names): (Vec<&str>, Vec<&str>) =
-        names.iter().map(String::as_str).partition(|name| name.starts_with("*."));
-    let reverse = found.iter().any(|found| {
-        let found = found.strip_suffix('.').unwrap_or(found);
-        wildcards.iter().any(|wildcard| found.ends_with(&wildcard[1..])) || names.contains(&found)
+    let mut lookups = JoinSet::new();
+    for name in names.iter().filter(|name| !name.starts_with("*.")) {
+        let lookup = forward(name.clone());
+        lookups.spawn(async move { lookup.await.contains(&address) });
+    }
+    let names = names.to_vec();
+    lookups.spawn(async move {
+        reverse.await.iter().any(|found| names.iter().any(|name| covers(name, found)))
     });
-    reverse || names.iter().any(|name| lookup(name).contains(&address))
+    while let Some(matched) = lookups.join_next().await {
+        if matched.unwrap_or(false) {
+            return true;
+        }
+    }
+    false
 }
 
-fn forward_lookup(name: &str) -> Vec<IpAddr> {
-    use std::net::ToSocketAddrs;
-    let addresses = (name, 0).to_socket_addrs().into_iter().flatten();
-    addresses.map(|address: SocketAddr| address.ip().to_canonical()).collect()
+/// Whether a name in a certificate covers a name that a reverse lookup found.
+fn covers(name: &str, found: &str) -> bool {
+    let found = found.strip_suffix('.').unwrap_or(found);
+    if name.starts_with("*.") { found.ends_with(&name[1..]) } else { found == name }
+}
+
+async fn forward_lookup(name: String) -> Vec<IpAddr> {
+    // To `look_up`, an empty name means this machine.
+    if name.is_empty() {
+        return Vec::new();
+    }
+    let addresses = look_up(&name, 0).await.unwrap_or_default();
+    addresses.iter().map(|address| address.ip().to_canonical()).collect()
 }
 
 /// The names of an address, from the file of hosts or from a name server.
@@ -169,27 +176,44 @@ mod tests {
 
     const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 7));
 
-    fn check(names: &[&str], found: &[&str]) -> bool {
-        let owned = |texts: &[&str]| texts.iter().map(|text| text.to_string()).collect::<Vec<_>>();
-        let lookup = |name: &str| if name == "seven.example" { vec![CLIENT] } else { vec![] };
-        has_name(CLIENT, &owned(names), &owned(found), lookup)
+    fn owned(texts: &[&str]) -> Vec<String> {
+        texts.iter().map(|text| text.to_string()).collect()
     }
 
-    #[test]
-    fn names_are_looked_up_both_ways() {
-        assert!(check(&["seven.example"], &[]));
-        assert!(!check(&["eight.example"], &["seven.example."]));
-        assert!(check(&["eight.example"], &["other", "eight.example."]));
-        // A wildcard is for names that the address has, at any depth, and never looked up itself.
-        assert!(check(&["*.svc"], &["a.b.svc."]));
-        assert!(!check(&["*.svc"], &["svc."]));
-        assert!(!check(&["*.seven.example"], &[]));
+    async fn forward(name: String) -> Vec<IpAddr> {
+        match name.as_str() {
+            "seven.example" => vec![CLIENT],
+            "silent.example" => std::future::pending().await,
+            _ => Vec::new(),
+        }
     }
 
-    #[test]
-    fn the_loopback_address_has_a_name() {
+    async fn check(names: &[&str], found: &[&str]) -> bool {
+        has_name(CLIENT, &owned(names), std::future::ready(owned(found)), forward).await
+    }
+
+    #[tokio::test]
+    async fn names_are_looked_up_both_ways() {
+        assert!(check(&["seven.example"], &[]).await);
+        assert!(!check(&["eight.example"], &["seven.example."]).await);
+        assert!(check(&["eight.example"], &["other", "eight.example."]).await);
+        // A wildcard covers names of the address at any depth, and is never looked up itself.
+        assert!(check(&["*.svc"], &["a.b.svc."]).await);
+        assert!(!check(&["*.svc"], &["svc."]).await);
+        assert!(!check(&["*.seven.example"], &[]).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lookups_without_a_response_do_not_delay_one_that_matches() {
+        let names = owned(&["silent.example", "seven.example"]);
+        let check = has_name(CLIENT, &names, std::future::pending(), forward);
+        assert_eq!(tokio::time::timeout(std::time::Duration::from_secs(1), check).await, Ok(true));
+    }
+
+    #[tokio::test]
+    async fn the_loopback_address_has_a_name() {
         let names = reverse_lookup(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST));
         assert!(names.iter().any(|name| name.starts_with("localhost")), "{names:?}");
-        assert!(forward_lookup("localhost").iter().any(IpAddr::is_loopback));
+        assert!(forward_lookup("localhost".to_owned()).await.iter().any(IpAddr::is_loopback));
     }
 }

@@ -46,12 +46,14 @@ pub enum OptionsError {
     #[error("auth: public and private keys don't match")]
     KeyMismatch,
     /// A file holds no key that the method can use.
-    #[error("auth: {file} holds no key for {method} that this release can use")]
+    #[error("auth: cannot use {file} for {method}: {reason}")]
     Key {
         /// The option that named the file.
         file: &'static str,
         /// The method of signing.
         method: &'static str,
+        /// What is wrong with the key.
+        reason: String,
     },
 }
 
@@ -254,7 +256,11 @@ fn load_keys(
         }
         return Ok(Keys::Secret(hmac::Key::new(algorithm, private)));
     }
-    let unusable = |file: &'static str| OptionsError::Key { file, method: name };
+    let unusable = |file: &'static str, reason: Option<String>| {
+        let other =
+            "the file does not hold an unencrypted PEM key of the type that this method needs";
+        OptionsError::Key { file, method: name, reason: reason.unwrap_or_else(|| other.to_owned()) }
+    };
     let given = if public.is_empty() {
         None
     } else {
@@ -263,7 +269,7 @@ fn load_keys(
             Method::EdDsa => keys::ed_public(public),
             _ => keys::rsa_public(public),
         };
-        Some(key.ok_or(unusable("pub-key"))?)
+        Some(key.ok_or_else(|| unusable("pub-key", None))?)
     };
     if private.is_empty() {
         let public = given.ok_or(OptionsError::MissingKey)?;
@@ -274,7 +280,9 @@ fn load_keys(
         Method::EdDsa => keys::ed_private(private),
         _ => keys::rsa_private(private),
     };
-    let (signer, public) = pair.ok_or(unusable("priv-key"))?;
+    let (signer, public) = pair.ok_or_else(|| {
+        unusable("priv-key", keys::first_pem(private).and_then(|der| tls::unsupported_key(&der)))
+    })?;
     if given.is_some_and(|given| !same_key(&given, &public)) {
         return Err(OptionsError::KeyMismatch);
     }

@@ -7,7 +7,8 @@
 mod answer;
 mod failure;
 mod pool;
-mod proxy;
+#[cfg(test)]
+mod proxy_tests;
 
 use std::{
     fmt,
@@ -80,8 +81,10 @@ impl Client {
             true => tls::Connector::new(options)?,
             false => tls::Connector::plain(&options),
         };
-        let proxy = if encrypted { proxy::Proxy::of(&trust.options) } else { Ok(None) };
-        let pool = Pool::new(connector, proxy.map_err(tls::Error::Options)?);
+        let variable = |name: &str| trust.options.variable(name).map(str::to_owned);
+        let proxy = tls::Proxy::from_variables(variable).filter(|_| encrypted);
+        proxy.iter().try_for_each(tls::Proxy::check).map_err(tls::Error::Options)?;
+        let pool = Pool::new(connector, proxy);
         let guards_completion = AtomicBool::new(false);
         Ok(Client { inner: Arc::new(Inner { pool, guards_completion }) })
     }

@@ -8,7 +8,7 @@ use http1::{Connection, Sender};
 use hyper::body::Incoming;
 use object_store::client::HttpRequestBody;
 
-use crate::requests::{Failure, proxy::Proxy};
+use crate::requests::Failure;
 
 /// The other end of connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl Origin {
 /// Opens connections and keeps them.
 pub(super) struct Pool {
     connector: tls::Connector,
-    proxy: Option<Proxy>,
+    proxy: Option<tls::Proxy>,
     idle: http1::Pool<Origin>,
 }
 
@@ -51,7 +51,7 @@ impl From<hyper::Error> for Failure {
 }
 
 impl Pool {
-    pub(super) fn new(connector: tls::Connector, proxy: Option<Proxy>) -> Pool {
+    pub(super) fn new(connector: tls::Connector, proxy: Option<tls::Proxy>) -> Pool {
         Pool { connector, proxy, idle: http1::Pool::default() }
     }
 
@@ -67,13 +67,8 @@ impl Pool {
 
     async fn open(&self, origin: &Origin) -> Result<Sender, Failure> {
         let Origin { scheme, host, port } = origin;
-        let stream = match &self.proxy {
-            Some(proxy) if *scheme == tls::Scheme::Tls && proxy.serves(host, *port) => {
-                let tunnel = proxy.tunnel(&self.connector, host, *port).await;
-                self.connector.secure(host, tunnel.map_err(Failure::Unreached)?).await
-            }
-            _ => self.connector.connect(*scheme, host, *port).await,
-        };
+        let proxy = self.proxy.as_ref().filter(|_| *scheme == tls::Scheme::Tls);
+        let stream = self.connector.connect_via(proxy, *scheme, host, *port).await;
         let stream = stream.map_err(|error| match error {
             tls::Error::Handshake(_) => Failure::Certificate(error.to_string()),
             error => Failure::Unreached(error.to_string()),

@@ -248,3 +248,28 @@ async fn endpoints_can_be_replaced() {
     assert_eq!((first.received("KV/Put").len(), second.received("KV/Put").len()), (1, 1));
     assert_eq!(client.set_endpoints(Vec::new()), Err(Error::NoEndpoints));
 }
+
+#[tokio::test]
+async fn a_proxy_reaches_a_name_that_only_it_can_resolve() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let server = Fake::start(obliging).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, behind) = (listener.local_addr().unwrap(), server.address);
+    tokio::spawn(async move {
+        let (mut near, _) = listener.accept().await.unwrap();
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            head.push(near.read_u8().await.unwrap().into());
+        }
+        assert!(head.starts_with("CONNECT inner.invalid:2379 "), "{head}");
+        near.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+        let mut far = tokio::net::TcpStream::connect(behind).await.unwrap();
+        tokio::io::copy_bidirectional(&mut near, &mut far).await
+    });
+    let variable = |name: &str| (name == "HTTPS_PROXY").then(|| address.to_string());
+    let config = Config::new(vec![Endpoint::parse("http://inner.invalid:2379")]);
+    let client = Client::with_proxy(config, tls::Proxy::from_variables(variable)).await.unwrap();
+    client.with_timeout(Duration::from_secs(60)).put(put("a")).await.unwrap();
+    assert_eq!(server.received("KV/Put").len(), 1);
+}

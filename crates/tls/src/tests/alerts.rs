@@ -127,3 +127,28 @@ async fn a_refusal_comes_with_the_names_that_an_authority_vouches_for() {
     let rejected = refused(strict(), &Authority::new("stranger")).await;
     assert_eq!((rejected.names, rejected.server_name.as_str()), (None, "localhost"));
 }
+
+#[tokio::test]
+async fn a_server_name_with_a_port_is_refused_with_the_remedy() {
+    use tokio::io::AsyncWriteExt as _;
+
+    // rustls sends no invalid name, so a valid one of the same length is replaced in its hello.
+    let config = rustls::ClientConfig::builder_with_provider(crate::Policy::default().provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(rustls::RootCertStore::empty())
+        .with_no_client_auth();
+    let name = "localhost-2379".try_into().unwrap();
+    let mut hello = Vec::new();
+    rustls::ClientConnection::new(config.into(), name).unwrap().write_tls(&mut hello).unwrap();
+    let at = hello.windows(10).position(|window| window == b"localhost-").unwrap();
+    hello[at + 9] = b':';
+
+    let (mut near, far) = tokio::net::UnixStream::pair().unwrap();
+    near.write_all(&hello).await.unwrap();
+    near.shutdown().await.unwrap();
+    let ca = Authority::new("ca");
+    let acceptor = crate::Acceptor::tls(super::pair::server(&ca.issue(&Leaf::default()))).unwrap();
+    let refusal = acceptor.accept(far).await.unwrap_err().to_string();
+    assert!(refusal.contains("send a host name without a port"), "{refusal}");
+}

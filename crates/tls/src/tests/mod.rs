@@ -5,6 +5,8 @@ mod alerts;
 pub(crate) mod authority;
 mod files;
 mod handshake;
+mod key_types;
 mod limits;
 mod other_makers;
 mod pair;
+mod post_quantum;

@@ -153,7 +153,7 @@ fn keys_come_in_many_forms() {
     }
     // A private key may leave its public part out.
     let words = "sign-method=ES256 priv-key=p256_nopub.pem";
-    assert!(provider(words).is_err());
+    assert!(!provider(words).unwrap().is_verify_only());
     let jwt = provider(&format!("{words} pub-key=p256_pub.pem")).unwrap();
     assert!(jwt.verify(&jwt.sign(&who(), THEN), THEN).is_some());
 }
@@ -182,7 +182,7 @@ fn bad_options_are_refused() {
         "sign-method=EdDSA pub-key=rsa_pub.pem",
         "sign-method=EdDSA priv-key=p256_pkcs8.pem",
     ] {
-        assert!(refused(bad).contains("holds no key for"), "{bad}");
+        assert!(refused(bad).contains("auth: cannot use "), "{bad}");
     }
 }
 
@@ -217,4 +217,18 @@ fn broken_keys_are_refused_in_peace() {
     }
     assert_eq!(keys::first_pem(b"-----BEGIN X-----\n"), None);
     assert_eq!(keys::first_pem(b"\xff-----BEGIN X-----\nAA==\n-----END X-----"), None);
+}
+
+#[test]
+fn large_rsa_keys_sign_and_a_refused_key_has_its_limit_named() {
+    let with = |key| provider(&format!("sign-method=RS256 priv-key=../../tls/testdata/keys/{key}"));
+    for key in ["rsa-3000.key", "rsa-8192.key", "rsa-exponent-3.key"] {
+        let jwt = with(key).unwrap();
+        assert_eq!(jwt.verify(&jwt.sign(&who(), THEN), THEN), Some(who()), "{key}");
+    }
+    assert_eq!(
+        with("rsa-1024.key").err().unwrap().to_string(),
+        "auth: cannot use priv-key for RS256: the RSA key has 1024 bits; 2048 to 8192 bits are \
+         supported"
+    );
 }

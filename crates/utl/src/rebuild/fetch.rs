@@ -145,7 +145,7 @@ async fn connect(
     config: Config,
     (cluster, member): (ClusterId, MemberId),
 ) -> Result<Client, Failure> {
-    let client = Client::new(config).await.map_err(failed)?;
+    let client = Client::with_proxy(config, None).await.map_err(failed)?;
     let status = client.with_timeout(ANSWER_LIMIT).status(StatusRequest {}).await;
     let header = status.map_err(failed)?.header.unwrap_or_default();
     if header.cluster_id != cluster.0 {

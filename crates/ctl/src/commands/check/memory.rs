@@ -52,7 +52,9 @@ pub(super) async fn resident_memory(endpoint: &Endpoint) -> Result<f64, String> 
 async fn fetch(endpoint: &Endpoint) -> Result<String, Box<dyn std::error::Error + Send + Sync>> {
     let (host, port) = endpoint.authority.rsplit_once(':').ok_or("no port in the endpoint")?;
     let port = port.parse().map_err(|_| "no port in the endpoint")?;
-    let stream = endpoint.connector.connect(endpoint.scheme, host, port).await?;
+    let proxy = tls::Proxy::from_environment();
+    let stream =
+        endpoint.connector.connect_via(proxy.as_ref(), endpoint.scheme, host, port).await?;
     let mut connection = http1::Connection::over(Box::new(stream)).await?;
     let request = Request::get("/metrics").header(HOST, &endpoint.authority);
     let answer = connection.send(request.body(http1::empty())?).await?;

@@ -1,0 +1,74 @@
+//! Keys and certificates of unusual types and sizes (`testdata/keys/make.sh`): each one either works
+//! or is refused with the reason.
+
+use std::fs;
+
+use super::{
+    authority::{Authority, Pair, testdata, testdata_pair},
+    pair::{connect, server},
+};
+use crate::{ClientOptions, ServerOptions, check_key_pair};
+
+/// Both sides present `pair` and trust the certificates in `ca`.
+fn mutual(pair: &Pair, ca: std::path::PathBuf) -> (ServerOptions, ClientOptions) {
+    let client = ClientOptions {
+        trusted_ca_file: Some(ca.clone()),
+        key_pair: Some((pair.cert.clone(), pair.key.clone())),
+        ..ClientOptions::default()
+    };
+    (ServerOptions { trusted_ca_file: Some(ca), ..server(pair) }, client)
+}
+
+#[tokio::test]
+async fn unusual_keys_work_for_servers_and_clients() {
+    for name in [
+        "ec-no-public-sec1",
+        "ec-no-public-pkcs8",
+        "rsa-3000",
+        "rsa-8192",
+        "rsa-exponent-3",
+        "ml-dsa-seed",
+        "ml-dsa-both",
+    ] {
+        let pair = testdata_pair(&format!("keys/{name}"));
+        check_key_pair(&pair.cert, &pair.key).unwrap_or_else(|error| panic!("{name}: {error}"));
+        let (server, client) = mutual(&pair, pair.cert.clone());
+        assert_eq!(connect(server, client).await.identity().common_name(), Some(name));
+    }
+}
+
+#[test]
+fn a_key_that_is_refused_has_its_limit_named() {
+    for (name, reason) in [
+        ("rsa-1024", "the RSA key has 1024 bits; 2048 to 8192 bits are supported"),
+        ("rsa-three-primes", "RSA keys with more than two primes are not supported"),
+        ("rsa-pss", "keys restricted to RSA-PSS are not supported"),
+        ("p224", "the key's elliptic curve is not supported"),
+        ("secp256k1", "the key's elliptic curve is not supported"),
+        ("ed448", "the key's algorithm is not supported"),
+    ] {
+        let key = testdata(&format!("keys/{name}.key"));
+        let error = check_key_pair(&testdata("ec-server.crt"), &key).unwrap_err().to_string();
+        let expected = format!("tls: failed to parse private key: {reason}");
+        assert!(error.starts_with(&expected), "{name}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn a_signature_with_sha1_is_refused_by_name() {
+    let (_, client) = mutual(&testdata_pair("keys/sha1"), testdata("keys/rsa-3000.crt"));
+    let outcome = connect(server(&testdata_pair("keys/sha1")), client).await;
+    let error = outcome.opened.unwrap_err();
+    assert!(error.ends_with("cannot verify signature: insecure algorithm SHA1-RSA"), "{error}");
+}
+
+#[tokio::test]
+async fn a_ca_file_may_use_the_other_labels_of_openssl() {
+    let pair = testdata_pair("keys/rsa-3000");
+    let directory = Authority::new("unused");
+    for label in ["TRUSTED CERTIFICATE", "X509 CERTIFICATE"] {
+        let pem = fs::read_to_string(&pair.cert).unwrap().replace("CERTIFICATE", label);
+        let (server, client) = mutual(&pair, directory.write("ca.crt", pem.as_bytes()));
+        assert_eq!(connect(server, client).await.identity().common_name(), Some("rsa-3000"));
+    }
+}

@@ -1,0 +1,43 @@
+//! Post-quantum key exchange and certificates.
+
+use rcgen::{Issuer, KeyPair};
+use rustls::NamedGroup;
+
+use super::{
+    authority::{Authority, Leaf, Pair, authority_params},
+    pair::{client, connect, listen, server},
+};
+use crate::{Acceptor, ClientOptions, Connector, Policy, Scheme, ServerOptions, Stream};
+
+#[tokio::test]
+async fn the_default_key_exchange_is_post_quantum_and_tls_1_2_still_works() {
+    let ca = Authority::new("ca");
+    let listening = listen(Acceptor::tls(server(&ca.issue(&Leaf::default()))).unwrap()).await;
+    for (version, group) in [("", NamedGroup::X25519MLKEM768), ("TLS1.2", NamedGroup::X25519)] {
+        let policy = Policy::new(&[], "", version).unwrap();
+        let connector = Connector::new(ClientOptions { policy, ..client(&ca, None) }).unwrap();
+        let stream = connector.connect(Scheme::Tls, "127.0.0.1", listening.address.port()).await;
+        let Ok(Stream::Opened(stream)) = stream else { panic!("no TLS connection") };
+        assert_eq!(stream.get_ref().1.negotiated_key_exchange_group().unwrap().name(), group);
+    }
+}
+
+#[tokio::test]
+async fn a_ca_and_certificates_with_ml_dsa_keys_authenticate_both_sides() {
+    let directory = Authority::new("unused");
+    for algorithm in [&rcgen::PKCS_ML_DSA_44, &rcgen::PKCS_ML_DSA_65, &rcgen::PKCS_ML_DSA_87] {
+        let (params, key) = (authority_params("ca"), KeyPair::generate_for(algorithm).unwrap());
+        let ca = directory.write("ca.crt", params.self_signed(&key).unwrap().pem().as_bytes());
+        let issuer = Issuer::new(params, key);
+        let key = KeyPair::generate_for(algorithm).unwrap();
+        let cert = Authority::params(&Leaf::default()).signed_by(&key, &issuer).unwrap();
+        let pair = Pair {
+            cert: directory.write("leaf.crt", cert.pem().as_bytes()),
+            key: directory.write("leaf.key", key.serialize_pem().as_bytes()),
+        };
+        let server = ServerOptions { trusted_ca_file: Some(ca.clone()), ..server(&pair) };
+        let key_pair = Some((pair.cert, pair.key));
+        let client = ClientOptions { trusted_ca_file: Some(ca), key_pair, ..Default::default() };
+        assert_eq!(connect(server, client).await.identity().common_name(), Some("leaf"));
+    }
+}
