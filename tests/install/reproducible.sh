@@ -8,6 +8,17 @@ folder=etcd-v$VERSION-linux-$ARCH
 run tar -xzf "$ARCHIVE" "$folder/etcdctl"
 prints "^etcdctl version: $VERSION$" "$folder/etcdctl" version
 
+say "the archive, the image and the packages carry the third-party notices"
+tar -xzOf "$ARCHIVE" "$folder/THIRD-PARTY-NOTICES" >notices
+for text in 'OpenLDAP Public License' 'The Go Authors' '^aws-lc-sys v' 'mimalloc' 'zstd/LICENSE' 'GNU LESSER'; do
+  run grep -q "$text" notices
+done
+prints THIRD-PARTY-NOTICES dpkg-deb --contents "$DIST"/oxetcd_*_"$ARCH".deb
+prints THIRD-PARTY-NOTICES rpm --dbpath "$PWD/rpmdb" -qlp "$DIST"/oxetcd-*."$(uname -m)".rpm
+image=$DIST/etcd-v$VERSION-linux-$ARCH.oci.tar
+tar -xOf "$image" "$(tar -xOf "$image" manifest.json | jq -r '.[0].Layers[0]')" >layer
+prints THIRD-PARTY-NOTICES tar -tzf layer
+
 say "another moment, folder, umask, time zone and host give the same bytes"
 # Small programs will do, as packing reads only the header. One says that it is for the other architecture.
 cp /bin/true native

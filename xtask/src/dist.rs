@@ -6,6 +6,7 @@
 mod binary;
 pub(crate) mod check;
 mod image;
+mod notices;
 mod packages;
 mod release;
 mod tree;

@@ -4,6 +4,9 @@
 //! of etcd and of this release must agree on it. etcd sorts with Go's `sort.Sort`, a
 //! pattern-defeating quicksort: it moves equal elements about, always in the same way. Every
 //! comparison and swap here is one of that algorithm, as Go has had it since 1.19.
+//!
+//! Go's package `sort` is Copyright 2009 The Go Authors, under the BSD licence that
+//! `packaging/notices.txt` reproduces.
 
 use api::authpb::Permission;
 

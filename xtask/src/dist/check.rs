@@ -58,7 +58,14 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         ]);
         script.args(["bash", &format!("tests/install/{part}.sh")]);
         // Variables such as ETCDCTL_ENDPOINTS or HTTPS_PROXY must not reach the programs.
-        script.env_clear().envs(std::env::vars_os().filter(|(name, _)| name == "PATH"));
+        let kept = ["PATH", "CARGO_HOME", "RUSTUP_HOME", "RUSTUP_TOOLCHAIN"];
+        script
+            .env_clear()
+            .envs(std::env::vars_os().filter(|(name, _)| kept.iter().any(|kept| name == kept)));
+        // The scripts change HOME, and packing reads the crates' licences from Cargo's cache.
+        if std::env::var_os("CARGO_HOME").is_none() {
+            script.env("CARGO_HOME", std::env::home_dir().unwrap_or_default().join(".cargo"));
+        }
         script.envs([("DIST", &dist), ("TOOLS", &tools), ("REAL_ETCD", &etcd)]);
         let began = Instant::now();
         let passed = sh(script.env("XTASK", std::env::current_exe()?)).is_ok();

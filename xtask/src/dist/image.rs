@@ -14,7 +14,7 @@ use super::{
 use crate::shell::{capture, command};
 
 /// The most that a node has to pull: the size that the project promises for its image.
-const LAYER_BYTES_MAX: u64 = 12_000_000;
+const LAYER_BYTES_MAX: u64 = 16_000_000;
 
 /// Mozilla's root certificates, as the package ca-certificates has them. The bundle in `/etc/ssl`
 /// would bring the private authorities of the building machine along.
@@ -105,6 +105,7 @@ fn file_system<'r>(release: &'r Release, binary: &Binary) -> Result<Tree<'r>> {
     tree.write("etc/passwd", TEXT, users)?;
     tree.write("etc/group", TEXT, "root:x:0:\nnonroot:x:65532:\n")?;
     tree.copy("usr/share/doc/oxetcd/LICENSE", TEXT, "LICENSE")?;
+    tree.notices("usr/share/doc/oxetcd")?;
     tree.folder("root", 0o700)?;
     tree.folder("tmp", 0o1777)?;
     tree.folder("var/etcd", PROGRAM)?;

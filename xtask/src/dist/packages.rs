@@ -22,6 +22,7 @@ pub(super) fn archive(release: &Release, binary: &Binary) -> Result<PathBuf> {
     for document in ["LICENSE", "README.md"] {
         tree.copy(&format!("{name}/{document}"), TEXT, document)?;
     }
+    tree.notices(&name)?;
     let file = release.out.join(name + ".tar.gz");
     tree.tar_gz(&file)?;
     Ok(file)
@@ -34,6 +35,7 @@ fn installed<'r>(release: &'r Release, binary: &Binary, units: &str) -> Result<T
     tree.copy(&format!("{units}/etcd.service"), TEXT, "packaging/host/etcd.service")?;
     tree.copy("etc/default/etcd", TEXT, "packaging/host/etcd.default")?;
     tree.copy("usr/share/doc/oxetcd/copyright", TEXT, "LICENSE")?;
+    tree.notices("usr/share/doc/oxetcd")?;
     tree.copy("usr/share/doc/oxetcd/README.md", TEXT, "packaging/README.md")?;
     Ok(tree)
 }

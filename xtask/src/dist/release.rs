@@ -4,7 +4,10 @@ use std::{fs, path::PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::binary::{ARCHES, Arch, Binary};
+use super::{
+    binary::{ARCHES, Arch, Binary},
+    notices,
+};
 use crate::shell::{capture, command, root};
 
 /// The version of oxetcd.
@@ -84,6 +87,8 @@ pub(super) struct Release {
     pub(super) time: u64,
     /// Whether the files are for tests: of any binary, of any size, compressed in haste.
     pub(super) trial: bool,
+    /// The third-party licence notices.
+    pub(super) notices: String,
 }
 
 impl Release {
@@ -108,7 +113,15 @@ impl Release {
         let etcd = etcd_version();
         let repository = options.repository.as_deref().unwrap_or(REPOSITORY);
         let image = format!("{repository}/etcd:{etcd}-{}", options.revision);
-        Ok(Release { binaries, out, etcd, image, time, trial: options.trial })
+        Ok(Release {
+            binaries,
+            out,
+            etcd,
+            image,
+            time,
+            trial: options.trial,
+            notices: notices::generate()?,
+        })
     }
 
     /// The level of gzip.

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, Result};
 use tempfile::TempDir;
 
-use super::release::Release;
+use super::{notices, release::Release};
 use crate::shell::{capture, command, root};
 
 /// The mode of programs and folders.
@@ -76,6 +76,11 @@ impl<'r> Tree<'r> {
         self.copy(&etcd, PROGRAM, binary)?;
         let names = ["etcdctl", "etcdutl", "oxetcd"];
         names.iter().try_for_each(|name| self.link(&format!("{folder}/{name}"), &etcd))
+    }
+
+    /// Puts the third-party licence notices into a directory.
+    pub(super) fn notices(&self, directory: &str) -> Result<()> {
+        self.write(&format!("{directory}/{}", notices::FILE), TEXT, &self.release.notices)
     }
 
     /// Packs everything as a tar file.
