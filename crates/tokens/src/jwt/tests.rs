@@ -202,7 +202,7 @@ fn broken_keys_are_refused_in_peace() {
             let _ = keys::ed_private(file);
             let _ = keys::ed_public(file);
             for curve in [Curve::P256, Curve::P384, Curve::P521] {
-                let _ = keys::ec_private(file, curve, None);
+                let _ = keys::ec_private(file, curve);
                 let _ = keys::ec_public(file, curve);
             }
         };
