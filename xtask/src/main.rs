@@ -40,7 +40,7 @@ cargo xtask TASK
   image [OPTION..]  only the images; options are those of dist
   dist-check [--from DIR | --binary PATH] [PART..]
                     install and run these files, as root in namespaces; parts: reproducible, image,
-                    deb, rpm, chart, kubeadm, kubespray, bitnami
+                    deb, rpm, chart, kubeadm, kubespray, bitnami, manual
   peers             only fetch what interop needs, and print where it is";
 
 fn main() -> ExitCode {

@@ -1,0 +1,165 @@
+# shellcheck shell=bash source-path=../..
+# Runs the commands of the README, docs/start and the security guide exactly as they are written.
+# Every block marked `sh` must be run here, unless the line before it is `<!-- not run: REASON -->`.
+# shellcheck source=/dev/null
+. tests/install/lib.sh
+nodes 1
+
+# The pages write to system directories, so those become overlays that vanish with the namespace.
+for directory in /etc /opt /root /usr/local/bin /var/lib; do
+  mkdir -p "overlay$directory"/{upper,work}
+  mount -t overlay overlay -o "lowerdir=$directory,upperdir=overlay$directory/upper,workdir=overlay$directory/work" "$directory"
+done
+rm -rf /etc/kubernetes /opt/oxetcd /opt/etcd-old /var/lib/etcd
+
+# Each block becomes the file blocks/PAGE/LINE-HEADING.
+for page in "$SOURCE"/{README.md,docs/start/*.md,docs/operate/security.md}; do
+  directory=$WORK/blocks/$(basename "$page" .md)
+  mkdir -p "$directory"
+  awk -v directory="$directory" '
+    /^```/ && inside { inside = 0; next }
+    inside { if (file) print >file; next }
+    /^#+ / { heading = $0; gsub(/[^A-Za-z0-9]+/, "_", heading) }
+    /^```/ { inside = 1; file = $0 == "```sh" && previous !~ /^<!-- not run: / ? sprintf("%s/%04d-%s", directory, NR, heading) : "" }
+    { previous = $0 }' "$page"
+done
+
+# blocks PAGE [PATTERN]: prints the page's blocks whose heading matches, and notes them as run.
+# The result is sourced at the top level, so that its variables and functions last.
+blocks() {
+  local block
+  for block in "$WORK/blocks/$1"/*; do
+    [[ ${block##*/} =~ ${2:-.} ]] || continue
+    echo "say '$1: ${block##*/}'"
+    cat "$block"
+    echo "$block" >>"$WORK/run"
+  done >"$WORK/next.sh"
+  echo "$WORK/next.sh"
+}
+new_directory() { mkdir "$WORK/$1" && cd "$WORK/$1" || return; }
+value_is() { prints "^$2\$" etcdctl get "$1" --print-value-only; }
+OLD=$("$REAL_ETCD" --version | sed -n 's/^etcd Version: //p')
+cp bin/etcd bin/oxetcd
+
+new_directory readme
+. "$(blocks README)"
+value_is greeting hello
+kill $!
+wait
+
+new_directory install
+mkdir -p ~/.cargo/bin
+ln -s "$ARCHIVE" "etcd-v$VERSION-linux-amd64.tar.gz"
+. "$(blocks install)" >output
+prints '^hello$' cat output
+prints '^etcdutl version' ~/.cargo/bin/etcdutl version
+
+new_directory three-members
+. "$(blocks three-members)"
+same "$(etcdctl member list | grep -c started)" 3
+ends 1 . etcdctl --cert pki/m1-peer.crt --key pki/m1-peer.key --command-timeout 1s get greeting
+
+. "$(blocks security)"
+issue shop ca
+prints '^OK$' env ETCDCTL_CERT=pki/shop.crt ETCDCTL_KEY=pki/shop.key etcdctl put /shop/a 1
+ends 1 'permission denied' env ETCDCTL_CERT=pki/shop.crt ETCDCTL_KEY=pki/shop.key etcdctl put /other 1
+
+. "$(blocks backup-and-restore)" >output
+same "$(tail -2 output | xargs)" "/shop/price 3"
+unset "${!ETCDCTL_@}"
+
+# A cluster of three etcd members. `systemctl` acts on the member $N, as if the shell were on its host.
+new_directory migrate
+systemctl() {
+  if [ "$1" = stop ]; then
+    kill "${MEMBER[N]}"
+    wait "${MEMBER[N]}" || true
+    return
+  fi
+  cp --remove-destination /usr/local/bin/etcd "$WORK/etcd$N"
+  "$WORK/etcd$N" --name "m$N" --data-dir "$WORK/data$N" \
+    --listen-client-urls "http://127.0.0.$N:2379" --advertise-client-urls "http://127.0.0.$N:2379" \
+    --listen-peer-urls "http://127.0.0.$N:2380" --initial-advertise-peer-urls "http://127.0.0.$N:2380" \
+    --initial-cluster m1=http://127.0.0.1:2380,m2=http://127.0.0.2:2380,m3=http://127.0.0.3:2380 &>>"$WORK/m$N.log" &
+  MEMBER[N]=$!
+}
+on_host() { N=$1 && ln -sfn "$WORK/data$N" /var/lib/etcd && export ETCDCTL_ENDPOINTS=127.0.0.$N:2379; }
+versions() { same "$(etcdctl endpoint status --cluster | grep -cF ", $1, ")" "$2"; }
+cp "$REAL_ETCD" /usr/local/bin/etcd
+for n in 1 2 3; do on_host $n && systemctl start; done
+eventually etcdctl endpoint health --cluster
+run etcdctl put written-by etcd
+
+. "$(blocks migrate '-_(Before|1)_')"
+for n in 1 2 3; do
+  on_host $n
+  . "$(blocks migrate '-_[23]_')"
+  versions "$VERSION" $n
+done
+cluster_version_is() { curl -fsS "http://$ETCDCTL_ENDPOINTS/version" | grep -F "\"etcdcluster\":\"$1"; }
+eventually cluster_version_is 3.7
+. "$(blocks migrate '-_4_')"
+value_is written-by etcd
+run etcdctl put written-by oxetcd
+
+. "$(blocks rollback '-_(Roll|1)_')"
+for n in 1 2 3; do
+  on_host $n
+  . "$(blocks rollback '-_2_')"
+  versions "$OLD" $n
+  value_is written-by oxetcd
+done
+for n in 1 2 3; do on_host $n && systemctl stop; done
+rm /var/lib/etcd
+unset ETCDCTL_ENDPOINTS
+
+# One control plane node, with the real kubeadm's certificates and manifest. This function stands in
+# for the kubelet: it runs the manifest's command line with the binary that its image stands for.
+new_directory kubeadm
+kubelet() {
+  local running='' wanted pod='' words program
+  while sleep 0.3; do
+    wanted=$(cat /etc/kubernetes/manifests/etcd.yaml 2>/dev/null) || true
+    [ "$wanted" != "$running" ] || continue
+    if [ -n "$pod" ]; then kill "$pod" && wait "$pod" || true; fi
+    running=$wanted pod=''
+    [ -n "$running" ] || continue
+    program=/opt/oxetcd/etcd
+    if [[ $running != *'image: localhost/oxetcd/'* ]]; then
+      # etcd 3.5 has these two flags under other names.
+      program=/opt/etcd-old/etcd wanted=$(grep -vE 'feature-gates|watch-progress' <<<"$wanted")
+    fi
+    mapfile -t words < <(sed -n 's/^    - --/--/p' <<<"$wanted")
+    "$program" "${words[@]}" &>>"$WORK/pod.log" &
+    pod=$!
+  done
+}
+cat >kubeadm.yaml <<END
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: InitConfiguration
+localAPIEndpoint: {advertiseAddress: 192.0.2.1}
+nodeRegistration: {name: node, criSocket: "unix:///none.sock"}
+---
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+kubernetesVersion: $(kubeadm version -o short | grep -oE '^v[0-9.]+')
+END
+for name in ca server peer healthcheck-client; do
+  kubeadm init phase certs "etcd-$name" --config kubeadm.yaml &>>"$WORK/kubeadm.log"
+done
+kubeadm init phase etcd local --config kubeadm.yaml &>>"$WORK/kubeadm.log"
+kubelet &
+eventually curl -fsS http://127.0.0.1:2381/health
+
+. "$(blocks migrate-kubeadm '-_[12]_')"
+run etcdctl put written-by etcd
+. "$(blocks migrate-kubeadm '-_[34]_')"
+versions "$VERSION" 1
+value_is written-by etcd
+run etcdctl put written-by oxetcd
+. "$(blocks migrate-kubeadm '-_Roll_back')"
+versions "$OLD" 1
+value_is written-by oxetcd
+
+say "every block was run"
+diff <(find "$WORK/blocks" -type f | sort) <(sort -u "$WORK/run")
