@@ -68,7 +68,7 @@ impl Group {
             Group::Concurrency => "Concurrency commands",
             Group::Authentication => "Authentication commands",
             Group::Utility => "Utility commands",
-            Group::Own => "Commands of oxetcd (not in etcd's etcdctl)",
+            Group::Own => "Additional commands (oxetcd only)",
         }
     }
 }

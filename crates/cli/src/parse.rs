@@ -20,7 +20,7 @@ pub fn parse<R>(
         // `put k -v`: behind a key stands a value more often than a flag that no command has.
         let or_text = |why: String| match !args.is_empty() && why.starts_with("unknown ") {
             true if !why.ends_with(')') => {
-                format!("{why} (to give it as a text, put -- before it)")
+                format!("{why} (to pass it as an argument, put -- before it)")
             }
             _ => why,
         };

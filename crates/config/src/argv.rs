@@ -15,6 +15,7 @@ use cli::go::{self, FlagSet, Mistake, Words};
 use crate::flags::{self, Flag};
 use crate::log::Notice;
 use crate::meant;
+use crate::redact;
 use crate::settings::Config;
 use crate::similar;
 
@@ -51,6 +52,35 @@ pub(crate) fn parse(words: &[String], config: &mut Config) -> Result<Argv, ArgvE
         Mistake::Other(_) => ArgvError::Mistake(mistake.to_string()),
     })?;
     Ok(Argv { words: words.iter().map(text).collect(), ..reading.argv })
+}
+
+/// Returns a command line as it may be logged. The values of unknown flags are redacted too.
+pub(crate) fn redacted(args: &[String]) -> Vec<String> {
+    let shown = |name: &str, text: &str| match flags::find(name) {
+        Some(_) => redact::value(name, text),
+        None => redact::REDACTED.to_string(),
+    };
+    let mut awaiting_value: Option<&str> = None;
+    let mut redacted = Vec::new();
+    for arg in args {
+        let flag = arg.trim_start_matches(['-', '\u{2013}', '\u{2014}', '\u{2212}']);
+        let is_flag = flag.len() < arg.len() && !flag.is_empty();
+        // The value of a known flag may start with a dash.
+        let owner = awaiting_value.take().filter(|name| !is_flag || flags::find(name).is_some());
+        let inline = flag.split_once(|c: char| c == '=' || c.is_whitespace());
+        redacted.push(match (owner, inline) {
+            (Some(name), _) => shown(name, arg),
+            (None, Some((name, text))) if is_flag => {
+                format!("{}{}", &arg[..arg.len() - text.len()], shown(name, text))
+            }
+            (None, _) => {
+                let is_switch = flags::find(flag).is_some_and(Flag::is_bool);
+                awaiting_value = (is_flag && !is_switch).then_some(flag);
+                arg.clone()
+            }
+        });
+    }
+    redacted
 }
 
 fn text(word: impl AsRef<[u8]>) -> String {
@@ -223,7 +253,7 @@ mod tests {
             let error = read(&[word]).1.expect_err(word);
             let ArgvError::Mistake(error) = error else { panic!("{word}") };
             // What is wanted instead stands behind Go's words.
-            let words = error.split(" (wanted: ").next().unwrap_or_default();
+            let words = error.split(" (expected ").next().unwrap_or_default();
             assert_eq!(words.split("; did you mean").next(), Some(text), "{error}");
         }
     }
@@ -250,6 +280,24 @@ mod tests {
         let error = read(&["--data_dir=x"]).1.expect_err("no such flag");
         let text = "flag provided but not defined: -data_dir; did you mean --data-dir?";
         assert_eq!(error, ArgvError::Mistake(text.to_string()));
+    }
+
+    #[test]
+    fn passwords_are_removed_from_every_form_of_a_flag() {
+        for (given, expected) in [
+            ("--discovery-password=s|--name=a", "--discovery-password=[redacted]|--name=a"),
+            ("-discovery-password|-s|--name|a", "-discovery-password|[redacted]|--name|a"),
+            ("--pre-vote|--discovery-password s", "--pre-vote|--discovery-password [redacted]"),
+            ("\u{2014}discovery-user|u:s", "\u{2014}discovery-user|u:[redacted]"),
+            ("--backup-url=az://c/p?sig=s", "--backup-url=az://c/p?[redacted]"),
+            (
+                "word|--root-password|s|--x|--y=s",
+                "word|--root-password|[redacted]|--x|--y=[redacted]",
+            ),
+        ] {
+            let given: Vec<String> = given.split('|').map(str::to_string).collect();
+            assert_eq!(redacted(&given).join("|"), expected);
+        }
     }
 
     #[test]

@@ -114,9 +114,9 @@ impl Config {
             _ => GoDuration::parse(text)
                 .map_err(|error| {
                     let wanted =
-                        if by_revision { "revisions" } else { "hours, or a time such as 30m" };
+                        if by_revision { "revisions" } else { "hours, or a duration such as 30m" };
                     format!(
-                        "error parsing CompactionRetention: {error} (wanted: a number of {wanted})"
+                        "error parsing CompactionRetention: {error} (expected a number of {wanted})"
                     )
                 })?
                 .nanos(),
@@ -315,7 +315,7 @@ mod tests {
         assert!(read("periodic", "").is_ok_and(Retention::is_off));
         assert!(read("periodic", "0s").is_ok_and(Retention::is_off));
         let error = "error parsing CompactionRetention: time: invalid duration \"x\" \
-                     (wanted: a number of hours, or a time such as 30m)";
+                     (expected a number of hours, or a duration such as 30m)";
         assert_eq!(read("periodic", "x"), Err(error.to_string()));
     }
 

@@ -1,16 +1,18 @@
-//! `ETCD_*` variables: each flag has one, used where the command line does not give the flag.
+//! `ETCD_*` variables. Each flag has one, which is used if the flag is not on the command line.
 //!
-//! Source: etcd's rules. An empty variable does not count, nor does one that has only quotes; a variable that a flag of the command
-//! line shadows is fatal; one that belongs to no flag is worth a warning.
+//! The rules are etcd's: an empty variable is ignored, a variable whose flag is also on the command
+//! line is fatal, and an unknown variable causes a warning. Unlike etcd, the warning omits the value,
+//! because images and charts keep passwords in variables such as `ETCD_ROOT_PASSWORD`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use gotext::quote::quote;
 
 use crate::argv::Argv;
-use crate::flags;
+use crate::flags::{self, Status};
 use crate::log::{Notice, Severity};
 use crate::meant;
+use crate::redact;
 use crate::settings::Config;
 use crate::similar;
 
@@ -61,7 +63,7 @@ pub(crate) fn apply(
     let mut given = BTreeSet::new();
     let mut invalid = None;
     let mut flags: Vec<_> = flags::all().filter(|flag| flag.name != "version").collect();
-    flags.sort_by_key(|flag| flag.name);
+    flags.sort_by_key(|flag| (flag.status != Status::Alias, flag.name));
     for flag in flags {
         let key = variable(flag.name);
         let value = env.get(&key);
@@ -78,7 +80,7 @@ pub(crate) fn apply(
                 let text = "recognized and used environment variable";
                 let notice = Notice::new(Severity::Info, text).early();
                 let notice = notice.text("variable-name", key.as_str());
-                notices.push(notice.text("variable-value", value));
+                notices.push(notice.text("variable-value", redact::value(&key, value)));
                 if let Some(meant) = meant {
                     notices.push(meant::notice("variable-name", &key, value, &meant).early());
                 }
@@ -113,7 +115,7 @@ fn report_rest(
             let notice = Notice::new(Severity::Fatal, SHADOWED).early();
             let notice = notice.text("environment-variable", key.as_str());
             let way_out = match value.as_str() {
-                "" => format!("unset {key}: it is there, though empty, and --{flag} is given"),
+                "" => format!("unset {key}: even an empty variable conflicts with --{flag}"),
                 _ => format!("unset {key} to use --{flag}, or remove --{flag} to use {key}"),
             };
             notices.push(notice.text("solution", way_out));
@@ -121,7 +123,7 @@ fn report_rest(
         }
         if let Some(name) = key.strip_prefix(PREFIX) {
             let notice = Notice::new(Severity::Warn, "unrecognized environment variable").early();
-            let notice = notice.text("environment-variable", format!("{key}={value}"));
+            let notice = notice.text("environment-variable", key.as_str());
             let similar = similar::flag(name).map(variable);
             notices.push(match similar.filter(|similar| similar != key) {
                 Some(similar) => notice.text("did-you-mean", similar),
@@ -177,9 +179,9 @@ mod tests {
                  [(\"variable-name\", Text(\"ETCD_PRE_VOTE\")), \
                  (\"variable-value\", Text(\"false\"))]",
                 "warn unrecognized environment variable \
-                 [(\"environment-variable\", Text(\"ETCD_BOGUS=1\"))]",
+                 [(\"environment-variable\", Text(\"ETCD_BOGUS\"))]",
                 "warn unrecognized environment variable \
-                 [(\"environment-variable\", Text(\"ETCD_WAL_DIR=\"))]",
+                 [(\"environment-variable\", Text(\"ETCD_WAL_DIR\"))]",
             ]
         );
     }
@@ -203,7 +205,7 @@ mod tests {
             [("ETCD_HEARTBEAT_INTERVAL", "x"), ("ETCD_NAME", "n"), ("ETCD_PRE_VOTE", "maybe")];
         let (config, notices, result) = run(&[], &env);
         let error =
-            "invalid value \"maybe\" for ETCD_PRE_VOTE: parse error (wanted: true or false)";
+            "invalid value \"maybe\" for ETCD_PRE_VOTE: parse error (expected true or false)";
         assert_eq!(result, Err(EnvError::Invalid(error.to_string())));
         assert_eq!((config.name.as_str(), notices.len()), ("n", 1));
     }

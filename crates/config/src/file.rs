@@ -25,6 +25,7 @@ use crate::meant;
 use crate::settings::Config;
 use crate::urls::{UrlList, parse_urls};
 use decode::{Decoder, Text};
+pub(crate) use fields::FIELDS;
 use node::{Entry, Node, Value};
 
 /// Why a file was not accepted.
@@ -51,7 +52,7 @@ pub(crate) fn read(
         Value::Map(_) => decoder.map("", &root),
         _ => {
             let kind = root.json_kind();
-            let text = "(wanted: lines such as name: m1)";
+            let text = "(expected a mapping of keys to values, such as name: m1)";
             decoder.fail(format!(
                 "cannot unmarshal {kind} into Go value of type embed.configYAML {text}"
             ));
@@ -72,7 +73,8 @@ pub(crate) fn read(
     {
         let (key, line) = (&entry.key, entry.line);
         return Err(FileError::Invalid(format!(
-            "invalid peer-transport-security (line {line}: indent {key} and all keys of a section)"
+            "invalid peer-transport-security (the section is empty; indent {key} on line {line} \
+             and the section's other keys)"
         )));
     }
     if let Some(gates) = gates.filter(|text| !text.is_empty()) {

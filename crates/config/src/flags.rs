@@ -2,7 +2,7 @@
 //!
 //! A row's [`Kind`] points at the field of [`Config`] that the flag fills, so the type of a value,
 //! its default and its errors follow from the row. The command line, the environment, the
-//! configuration file, `--help` and the compatibility page all read this table.
+//! configuration file, `--help` and the reference page all read this table.
 //!
 //! Source: the flags that etcd 3.7.1 registers, and the older names that 3.4 to 3.6 manifests pass.
 
@@ -51,6 +51,11 @@ pub(crate) fn find(name: &str) -> Option<&'static Flag> {
     all().find(|flag| flag.name == name)
 }
 
+/// Whether a name is an alias. Aliases are applied first, so that the current name takes precedence.
+pub(crate) fn is_alias(name: &str) -> bool {
+    find(name).is_some_and(|flag| flag.status == Status::Alias)
+}
+
 /// Whether the flag is about the certificates of one side, which the file has in sections.
 pub(crate) fn is_certificate(flag: &Flag) -> bool {
     let tables = [security::CLIENT, security::PEER];
@@ -60,7 +65,7 @@ pub(crate) fn is_certificate(flag: &Flag) -> bool {
 impl Config {
     /// Sets one flag, named without dashes. The whole is not checked again.
     pub fn set(&mut self, flag: &str, value: impl ToString) -> Result<(), String> {
-        find(flag).ok_or_else(|| format!("no flag --{flag}"))?.set(self, &value.to_string())
+        find(flag).ok_or_else(|| format!("unknown flag --{flag}"))?.set(self, &value.to_string())
     }
 }
 

@@ -25,26 +25,73 @@ pub struct Gate {
     pub default: bool,
     /// The stage, which decides what bulk gate it follows.
     pub stage: Stage,
+    /// The effect of enabling the gate.
+    pub help: &'static str,
 }
 
 /// The bulk gates and the features of etcd 3.7 and 3.8, by name.
 pub const GATES: [Gate; 12] = [
-    gate("AllAlpha", false, Stage::Alpha),
-    gate("AllBeta", false, Stage::Beta),
-    gate("CompactHashCheck", false, Stage::Alpha),
-    gate("FastLeaseKeepAlive", true, Stage::Beta),
-    gate("InitialCorruptCheck", false, Stage::Alpha),
-    gate("LeaseCheckpoint", false, Stage::Alpha),
-    gate("LeaseCheckpointPersist", false, Stage::Alpha),
-    gate("NonBlockingDefrag", true, Stage::Beta),
-    gate("PriorityRequest", false, Stage::Alpha),
-    gate("SetMemberLocalAddr", false, Stage::Alpha),
-    gate("StopGRPCServiceOnDefrag", false, Stage::Alpha),
-    gate("TxnModeWriteWithSharedBuffer", true, Stage::Beta),
+    gate("AllAlpha", false, Stage::Alpha, "Sets every alpha gate that is not set individually."),
+    gate("AllBeta", false, Stage::Beta, "Sets every beta gate that is not set individually."),
+    gate(
+        "CompactHashCheck",
+        false,
+        Stage::Alpha,
+        "The leader periodically compares the members' compaction hashes to detect corruption.",
+    ),
+    gate(
+        "FastLeaseKeepAlive",
+        true,
+        Stage::Beta,
+        "The leader renews a known lease without waiting for pending entries to be applied.",
+    ),
+    gate(
+        "InitialCorruptCheck",
+        false,
+        Stage::Alpha,
+        "The member compares its data with its peers at startup, before it serves clients.",
+    ),
+    gate(
+        "LeaseCheckpoint",
+        false,
+        Stage::Alpha,
+        "The leader replicates remaining lease TTLs, so that a leader change does not reset them.",
+    ),
+    gate(
+        "LeaseCheckpointPersist",
+        false,
+        Stage::Alpha,
+        "Remaining lease TTLs are stored in the backend. Requires LeaseCheckpoint.",
+    ),
+    gate("NonBlockingDefrag", true, Stage::Beta, "No effect: defragmentation is always online."),
+    gate(
+        "PriorityRequest",
+        false,
+        Stage::Alpha,
+        "Lease revocations are still accepted when an apply backlog rejects other writes.",
+    ),
+    gate(
+        "SetMemberLocalAddr",
+        false,
+        Stage::Alpha,
+        "Peer connections originate from the IP address in --initial-advertise-peer-urls.",
+    ),
+    gate(
+        "StopGRPCServiceOnDefrag",
+        false,
+        Stage::Alpha,
+        "No effect: the member keeps serving during defragmentation.",
+    ),
+    gate(
+        "TxnModeWriteWithSharedBuffer",
+        true,
+        Stage::Beta,
+        "No effect: it tunes etcd's bbolt backend.",
+    ),
 ];
 
-const fn gate(name: &'static str, default: bool, stage: Stage) -> Gate {
-    Gate { name, default, stage }
+const fn gate(name: &'static str, default: bool, stage: Stage, help: &'static str) -> Gate {
+    Gate { name, default, stage, help }
 }
 
 /// The gates that were set.

@@ -1,12 +1,13 @@
-//! What `--help` and `--version` say.
+//! The output of `--help` and `--version`.
 
-use std::fmt::Write as _;
-
-use crate::flags::{self, Group};
+use crate::flags::{self, Flag, Group, Status};
 use crate::gates::{GATES, Stage};
 use crate::settings::Config;
 
-/// The forms of the command, shown on stderr after a mistake and with the help.
+/// The maximum width of a line of help text, including its indentation.
+const WIDTH: usize = 100;
+
+/// The forms of the command, printed on stderr with the help and after a usage error.
 pub(crate) const USAGE: &str = "\
 Usage:
 
@@ -14,47 +15,65 @@ Usage:
     Start a server.
 
   etcd --version
-    Show the version.
+    Print the version.
 
   etcd -h | --help
-    Show this help.
+    Print this help.
 
   etcd --config-file FILE
-    Start a server with the configuration in a YAML or JSON file; other flags and the environment
-    are ignored then. A plain number of a duration in the file counts nanoseconds: write 10m.
+    Start a server from a YAML or JSON configuration file, ignoring other flags and environment
+    variables. In the file, a duration without a unit is a number of nanoseconds.
 
 ";
 
-/// Every flag with its default, by group.
+/// Returns the help of every flag, with its default, by group.
 pub(crate) fn flags_help() -> String {
     let mut out = String::new();
-    let mut defaults = Config::default();
     let mut group = None;
     for flag in flags::all().filter(|flag| flag.group != Group::Older) {
-        if group != Some(flag.group) {
-            group = Some(flag.group);
-            writeln!(out, "\n{}:", flag.group.title()).expect("a string takes everything");
+        if group.replace(flag.group) != Some(flag.group) {
+            out += &format!("\n{}:\n", flag.group.title());
         }
-        let default = match flag.name {
-            "data-dir" => "${name}.etcd".to_string(),
-            "backend-bbolt-freelist-type" => "map".to_string(),
-            _ => flag.shown(&mut defaults),
+        out += &format!("  --{} '{}'\n", flag.name, default(flag));
+        let text = match flag.status {
+            Status::Built(note) => format!("{} {note}", flag.help),
+            Status::Harmless(note) => format!("{} No effect: {note}", flag.help),
+            Status::Extension | Status::Alias => format!("{} (oxetcd only)", flag.help),
         };
-        writeln!(out, "  --{} '{default}'\n    {}", flag.name, flag.help)
-            .expect("a string takes everything");
+        write_wrapped(&mut out, "    ", &text);
         if flag.name == "feature-gates" {
             write_gates(&mut out);
         }
     }
-    out.push_str("\nAn unsafe flag may break the promises of the consensus protocol.\n\n");
-    out
+    out + "\nCAUTION: unsafe flags can break the guarantees of the consensus protocol.\n\n"
+}
+
+/// Returns the default of a flag as the documentation shows it.
+pub(crate) fn default(flag: &Flag) -> String {
+    match flag.name {
+        "data-dir" => "${name}.etcd".to_string(),
+        "backend-bbolt-freelist-type" => "map".to_string(),
+        _ => flag.shown(&mut Config::default()),
+    }
+}
+
+fn write_wrapped(out: &mut String, indent: &str, text: &str) {
+    let mut line = String::new();
+    for word in text.split_whitespace() {
+        if indent.len() + line.len() + word.len() > WIDTH {
+            *out += &format!("{indent}{}\n", std::mem::take(&mut line).trim_end());
+        }
+        line += word;
+        line.push(' ');
+    }
+    *out += &format!("{indent}{}\n", line.trim_end());
 }
 
 fn write_gates(out: &mut String) {
     for gate in GATES {
         let stage = if gate.stage == Stage::Alpha { "ALPHA" } else { "BETA" };
-        writeln!(out, "    {}=true|false ({stage} - default={})", gate.name, gate.default)
-            .expect("a string takes everything");
+        *out += &format!("    {}=true|false ({stage} - default={})\n", gate.name, gate.default);
+        write_wrapped(out, "      ", gate.help);
     }
 }
 

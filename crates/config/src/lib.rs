@@ -1,18 +1,17 @@
-//! The server's configuration, exactly as etcd 3.7.1 takes it, and its log.
+//! The server's configuration, compatible with etcd 3.7.1, and the server log.
 //!
-//! Flow: [`parse`] reads the command line (`argv`), fills gaps from `ETCD_*` variables (`env`) or
-//! takes everything from a file (`file`), checks the whole (`validate`) and settles what depends on
-//! the machine (`bootstrap`, `host`). Values are read as people write them (`meant`), misspelt names
-//! get the right one (`similar`). One table (`flags`) describes every flag; `compat` says what
-//! this server does about each, and prints that as a page. [`log`]
-//! writes etcd's log lines.
+//! [`parse`] reads the command line (`argv`) and `ETCD_*` variables (`env`), or a configuration file
+//! (`file`). It then validates the result (`validate`) and resolves what depends on the machine
+//! (`bootstrap`, `host`). `meant` accepts common spellings of values that etcd rejects, and `similar`
+//! suggests names for misspelled flags. One table (`flags`) describes every flag; `--help` and the
+//! reference page (`reference`) are generated from it. [`log`] writes log lines in etcd's format, and
+//! [`redact`] keeps credentials out of them.
 //!
-//! Invariants: parsing has no effect but reading the file it is told to read; a flag is never
-//! ignored without a reason in the table.
+//! Invariants: parsing has no side effects other than reading the configuration file, and a flag is
+//! never ignored without a reason in the table.
 
 mod argv;
 mod bootstrap;
-mod compat;
 mod env;
 mod file;
 mod flags;
@@ -22,6 +21,8 @@ mod host;
 pub mod log;
 pub mod meant;
 mod parse;
+pub mod redact;
+mod reference;
 mod settings;
 mod similar;
 mod systemd;
@@ -29,13 +30,13 @@ mod urls;
 mod validate;
 
 pub use bootstrap::{Retention, same_addresses};
-pub use compat::{compat_page, compat_rows};
 pub use gates::{FeatureGates, GATES, Gate, Stage};
 pub use gotext::duration::GoDuration;
 pub use gotext::url::Url;
 pub use help::{GIT_SHA, go_arch, go_os};
 pub use host::default_host;
 pub use parse::{Exit, Parsed, parse, start};
+pub use reference::flags_page;
 pub use settings::{
     Config, DEFAULT_NAME, DEFAULT_QUOTA_BYTES, DiscoveryConfig, LogConfig,
     MAX_SUGGESTED_QUOTA_BYTES, TlsConfig, TracingConfig,

@@ -14,6 +14,7 @@ use gotext::number::{int, uint};
 use crate::Url;
 use crate::flags::Kind;
 use crate::log::{Notice, Severity};
+use crate::redact;
 use crate::settings::Config;
 
 /// Flags whose text counts to the letter: ids are made of the token, and a password may have quotes.
@@ -59,39 +60,39 @@ pub(crate) fn set(
     }
     match refused {
         None => kind.set(config, written).map(|()| None),
-        Some(error) => Err(format!("{error} (wanted: {})", wanted(name, kind))),
+        Some(error) => Err(format!("{error} (expected {})", wanted(name, kind))),
     }
 }
 
-/// The line that tells of a value taken in another form. `place` is what `name` names: a flag, a
-/// variable or a key.
+/// Returns the warning about a value that was normalized. `place` is the log field for `name`, which
+/// is a flag, a variable or a key.
 #[track_caller]
 pub fn notice(place: &'static str, name: &str, written: &str, meant: &str) -> Notice {
-    let text = "value is not in etcd's form, taken as it can only be meant";
+    let text = "normalized a value that is not in etcd's format";
     Notice::new(Severity::Warn, text)
         .text(place, name)
-        .text("value", written)
-        .text("taken-as", meant)
+        .text("value", redact::value(name, written))
+        .text("taken-as", redact::value(name, meant))
 }
 
-/// The form that a flag wants, for the end of an error.
+/// Describes the format that a flag expects, for use in an error message.
 pub(crate) fn wanted(name: &str, kind: Kind) -> Cow<'static, str> {
     Cow::Borrowed(match kind {
         Kind::Bool(_) | Kind::Ignored | Kind::OlderGate(_) => "true or false",
-        Kind::Duration(_) => "a time with its unit, such as 10s, 5m or 1h",
+        Kind::Duration(_) => "a duration with a unit, such as 10s, 5m or 1h",
         Kind::Int(..) | Kind::Uint(..) | Kind::Uint32(_) => match Unit::of(name) {
-            Some(Unit::Milliseconds) => "milliseconds, such as 100",
-            Some(Unit::Seconds) => "seconds, such as 300",
-            Some(Unit::Bytes) => "bytes, such as 8589934592 or 8GiB",
-            Some(Unit::Megabytes) => "megabytes, such as 100",
-            None => "a whole number",
+            Some(Unit::Milliseconds) => "a number of milliseconds, such as 100",
+            Some(Unit::Seconds) => "a number of seconds, such as 300",
+            Some(Unit::Bytes) => "a size in bytes, such as 8589934592 or 8GiB",
+            Some(Unit::Megabytes) => "a number of megabytes, such as 100",
+            None => "an integer",
         },
-        Kind::Urls(..) => "URLs such as http://127.0.0.1:2379, separated by commas",
-        Kind::Words(_) | Kind::UniqueWords(_) => "words separated by commas",
+        Kind::Urls(..) => "comma-separated URLs, such as http://127.0.0.1:2379",
+        Kind::Words(_) | Kind::UniqueWords(_) => "a comma-separated list",
         Kind::Choice(_, words) => return Cow::Owned(words.join(" or ")),
         Kind::Choices(_, words) => return Cow::Owned(words.join(", ")),
-        Kind::Gates(_) => "Name=true or Name=false, separated by commas",
-        Kind::Text(_) | Kind::OlderName(_) => "a text",
+        Kind::Gates(_) => "comma-separated Name=true or Name=false pairs",
+        Kind::Text(_) | Kind::OlderName(_) => "a string",
     })
 }
 
@@ -199,7 +200,7 @@ impl Unit {
             "heartbeat-interval" | "election-timeout" => Unit::Milliseconds,
             "auth-token-ttl" => Unit::Seconds,
             "bootstrap-defrag-threshold-megabytes" => Unit::Megabytes,
-            "quota-backend-bytes" | "max-request-bytes" => Unit::Bytes,
+            "backup-wal-limit" => Unit::Bytes,
             name if name.ends_with("-bytes") => Unit::Bytes,
             _ => return None,
         })

@@ -15,7 +15,7 @@ use gotext::quote::quote;
 use crate::argv::{self, Argv, ArgvError};
 use crate::env::{self, Env, EnvError};
 use crate::file::{self, FileError};
-use crate::flags::{self, Kind};
+use crate::flags::{self, Kind, Status};
 use crate::help;
 use crate::log::{self, Logger, Notice, PATIENCE, Severity};
 use crate::meant;
@@ -144,8 +144,8 @@ fn log_unopened(args: &[OsString], error: String) -> Exit {
 fn utf8(args: impl IntoIterator<Item = OsString>) -> Result<Vec<String>, Exit> {
     let args = args.into_iter().map(|arg| {
         arg.into_string().map_err(|arg| {
-            let shown = arg.to_string_lossy();
-            let text = format!("argument is not valid UTF-8: {}\n{}", quote(&*shown), help::USAGE);
+            let shown = argv::redacted(&[arg.to_string_lossy().into_owned()]).concat();
+            let text = format!("argument is not valid UTF-8: {}\n{}", quote(&shown), help::USAGE);
             Exit::bare(2, String::new(), text)
         })
     });
@@ -287,18 +287,20 @@ impl Run {
         }
         for flag in flags::all().filter(|flag| given.contains(flag.name)) {
             let modern = match flag.kind {
+                _ if flag.status == Status::Alias => continue,
                 Kind::OlderName(name) => format!("--{name}"),
                 Kind::OlderGate(gate) => format!("--feature-gates={gate}=true|false"),
                 _ => continue,
             };
-            let text = "flag has an older name that etcd 3.7 does not accept";
+            let text = "flag is deprecated and etcd 3.7 rejects it; switch to its replacement";
             let notice = Notice::new(Severity::Warn, text);
             self.notices.push(notice.text("flag", flag.name).text("use", modern));
         }
     }
 
     fn announce(&mut self, args: &[String]) {
-        let mut notice = Notice::new(Severity::Info, "Running: ").texts("args", args.to_vec());
+        let mut notice =
+            Notice::new(Severity::Info, "Running: ").texts("args", argv::redacted(args));
         notice.early = !self.log_ready;
         self.notices.push(notice);
     }

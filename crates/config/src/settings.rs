@@ -166,7 +166,7 @@ settings! {
     copy bcrypt_cost: u64 = 10;
     /// `--auth-token-ttl` in seconds.
     copy auth_token_ttl: u64 = 300;
-    /// `--watch-needs-right`.
+    /// `--watch-requires-permission`.
     copy watch_needs_right: bool = false;
     /// `--enable-pprof`.
     copy enable_pprof: bool = false;
@@ -192,7 +192,7 @@ settings! {
     lend backup_url: String = String::new();
     /// `--backup-encryption-key`; empty for none.
     lend backup_encryption_key: String = String::new();
-    /// `--backup-log-limit` in bytes.
+    /// `--backup-wal-limit` in bytes.
     copy backup_log_limit: u64 = 4 << 30;
     /// `--backup-keep`.
     copy backup_keep: GoDuration = GoDuration::from_secs(7 * 24 * 3600);
@@ -210,7 +210,7 @@ settings! {
     copy downgrade_check_time: GoDuration = GoDuration::from_secs(5);
     /// `--bootstrap-defrag-threshold-megabytes`.
     copy bootstrap_defrag_threshold_megabytes: u64 = 0;
-    /// `--store-compression`.
+    /// `--backend-compression`.
     copy store_compression: bool = true;
     /// `--auto-defrag-percent`; zero is off.
     copy auto_defrag_percent: u64 = 50;

@@ -215,8 +215,8 @@ fn check_retention(config: &Config, notices: &mut Vec<Notice>) {
     let is_time =
         text.parse::<i64>().is_err() && GoDuration::parse(text).is_ok_and(|time| !time.is_zero());
     if config.auto_compaction_mode == "revision" && is_time {
-        let message = "--auto-compaction-retention counts revisions in mode revision, not time: \
-                       nothing will be compacted. Write a number of revisions such as 1000, or use \
+        let message = "--auto-compaction-retention is a duration, but revision mode expects a number \
+                       of revisions, so nothing will be compacted; set a number such as 1000, or use \
                        --auto-compaction-mode=periodic";
         notices.push(Notice::new(Severity::Warn, message).text("auto-compaction-retention", text));
     }

@@ -289,9 +289,9 @@ pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Fa
         let value = value.to_string_lossy();
         let names_this_api = name == "ETCDCTL_API" && config::meant::bare(&value) == "3";
         if name.starts_with(PREFIX) && !names_this_api {
-            let both = format!("{name}={value}");
             let meant = meant(&name[PREFIX.len()..]).map(variable);
-            let mut fields = vec![("environment-variable", both.as_str())];
+            // The value is omitted because it may be a password.
+            let mut fields = vec![("environment-variable", &*name)];
             fields.extend(meant.as_deref().map(|meant| ("did-you-mean", meant)));
             log::line("warn", "unrecognized environment variable", &fields);
         }

@@ -62,8 +62,11 @@ fn what_is_refused_is_refused_in_cobras_words() {
         ),
         ("get --nope", "unknown flag: --nope"),
         ("get -x", "unknown shorthand flag: 'x' in -x"),
-        ("put k -v", "unknown shorthand flag: 'v' in -v (to give it as a text, put -- before it)"),
-        ("put k --v=1", "unknown flag: --v (to give it as a text, put -- before it)"),
+        (
+            "put k -v",
+            "unknown shorthand flag: 'v' in -v (to pass it as an argument, put -- before it)",
+        ),
+        ("put k --v=1", "unknown flag: --v (to pass it as an argument, put -- before it)"),
         ("get k --prefx", "unknown flag: --prefx (did you mean --prefix?)"),
         ("get --limit", "flag needs an argument: --limit"),
         ("get -w", "flag needs an argument: 'w' in -w"),

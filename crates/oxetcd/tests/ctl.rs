@@ -376,7 +376,7 @@ fn the_environment_sets_flags() {
     assert_eq!((stdout.as_str(), stderr.as_str()), ("a\n1\n", ""));
     let (stdout, stderr, _) = run("get a", "ETCDCTL_NOPE", "3");
     assert_eq!(stdout, "a\n1\n");
-    assert!(stderr.contains("\"environment-variable\":\"ETCDCTL_NOPE=3\""), "{stderr}");
+    assert!(stderr.contains("\"environment-variable\":\"ETCDCTL_NOPE\""), "{stderr}");
     // A value that its flag refuses is told; quotes around a good one say nothing.
     let (stdout, stderr, _) = run("get a", "ETCDCTL_COMMAND_TIMEOUT", "10");
     assert_eq!(stdout, "a\n1\n");

@@ -78,7 +78,7 @@ pub(crate) fn announce(config: &Config, initialized: bool) {
         "discovery-cert" = discovery.cert,
         "discovery-key" = discovery.key,
         "discovery-cacert" = discovery.cacert,
-        "discovery-user" = discovery.user,
+        "discovery-user" = config::redact::value("discovery-user", &discovery.user),
         "downgrade-check-interval" = %config.downgrade_check_time(),
         "max-learners" = config.max_learners(),
         "v2-deprecation" = "write-only",

@@ -5,7 +5,7 @@ use gotext::duration::GoDuration;
 use super::fields::{FIELDS, Field, flat};
 use super::node::{Entry, Node, Value};
 use super::unknown;
-use crate::flags::Kind;
+use crate::flags::{self, Kind};
 use crate::log::{Notice, Severity};
 use crate::meant;
 use crate::settings::Config;
@@ -46,7 +46,7 @@ impl<'a> Decoder<'a> {
     /// Decodes the entries of a map that stands at `prefix`.
     pub(super) fn map(&mut self, prefix: &str, node: &Node) {
         let mut entries: Vec<_> = node.entries().iter().collect();
-        entries.sort_by(|a, b| a.key.cmp(&b.key));
+        entries.sort_by_cached_key(|entry| (!flags::is_alias(&entry.key), entry.key.clone()));
         for entry in entries.into_iter().filter(|entry| entry.node.value != Value::Null) {
             self.entry(prefix, entry);
         }
@@ -73,7 +73,7 @@ impl<'a> Decoder<'a> {
             (None, Value::Map(_)) => self.map(field.path, node),
             (None, _) => {
                 let mismatch = Mismatch(node.json_kind().to_string(), field.go_type);
-                self.mismatch(&field, node, mismatch, "its keys on lines below it, indented");
+                self.mismatch(&field, node, mismatch, "a section with indented keys");
             }
             (Some(kind), _) => self.value(&field, kind, node),
         }
@@ -83,7 +83,7 @@ impl<'a> Decoder<'a> {
         let Mismatch(json, go_type) = mismatch;
         let (structure, path, line) = (field.structure, field.path, node.line);
         let place = format!("Go struct field {structure}.{path} of type {go_type}");
-        self.fail(format!("cannot unmarshal {json} into {place} (line {line}, wanted: {wanted})"));
+        self.fail(format!("cannot unmarshal {json} into {place} (line {line}: expected {wanted})"));
     }
 
     fn value(&mut self, field: &Field, kind: Kind, node: &Node) {
@@ -135,8 +135,8 @@ impl<'a> Decoder<'a> {
                 let nanos = i64::try_from(nanos).expect(limited);
                 *target(self.config) = GoDuration::from_nanos(nanos);
                 if (1..SHORTEST_NANOS).contains(&nanos) {
-                    let text = "a number counts nanoseconds here: write a time with its unit, \
-                                such as 10s";
+                    let text = "duration without a unit is read as nanoseconds; add a unit, such \
+                                as 10s";
                     let notice = Notice::new(Severity::Warn, text).text("key", field.path);
                     let notice = notice.text("value", node.text.as_str());
                     self.notices.push(notice.number("line", node.line));

@@ -1,6 +1,6 @@
 //! The keys of the file: which flags are keys by their own name, and the keys that are no flags.
 
-use crate::flags::{self, Kind};
+use crate::flags::{self, Kind, Status};
 
 /// One key.
 #[derive(Clone, Copy)]
@@ -40,9 +40,12 @@ const TEXT_KEYS: [&str; 8] = [
     "feature-gates",
 ];
 
-/// The key of a flag's own name.
+/// Returns the top-level key that has the name of a flag or of its alias.
 pub(crate) fn flat(name: &str) -> Option<Field> {
     let flag = flags::find(name)?;
+    if let (Kind::OlderName(current), Status::Alias) = (flag.kind, flag.status) {
+        return flat(current);
+    }
     let older = matches!(flag.kind, Kind::Ignored | Kind::OlderName(_) | Kind::OlderGate(_));
     let discovery = name.starts_with("discovery-") && !name.starts_with("discovery-srv");
     if older || discovery || NO_KEY.contains(&name) || flags::is_certificate(flag) {

@@ -182,13 +182,17 @@ impl<'t> Reader<'t, '_> {
 
     fn node(&mut self, event: Event<'t>, span: Span, depth: usize) -> Result<Rc<Node>, String> {
         if depth > DEPTH_MAX {
-            return Err(format!("line {}: more than {DEPTH_MAX} values in each other", line(span)));
+            return Err(format!(
+                "line {}: values are nested more than {DEPTH_MAX} levels deep",
+                line(span)
+            ));
         }
         let (anchor, node) = match event {
             Event::Alias(anchor) => {
                 let node = self.anchors.get(&anchor).cloned();
-                return node
-                    .ok_or_else(|| format!("line {}: a value has itself in it", line(span)));
+                return node.ok_or_else(|| {
+                    format!("line {}: an alias refers to the value that contains it", line(span))
+                });
             }
             Event::Scalar(text, style, anchor, tag) => {
                 (anchor, self.scalar(span, &text, style == ScalarStyle::Plain, tag)?)
@@ -236,7 +240,7 @@ impl<'t> Reader<'t, '_> {
             Some("int" | "float" | "bool" | "null") => resolve(text),
             Some(tag) => {
                 let line = line(span);
-                return Err(format!("line {line}: write the value without the tag !!{tag}"));
+                return Err(format!("line {line}: the tag !!{tag} is not supported; remove it"));
             }
         };
         Ok(Rc::new(Node { line: line(span), text: text.to_string(), value }))
@@ -261,8 +265,8 @@ impl<'t> Reader<'t, '_> {
             let line = key.line;
             let key = match &key.value {
                 Value::List(_) | Value::Map(_) | Value::Null => {
-                    let hint = "is a template not filled in?";
-                    return Err(format!("line {line}: a key must be a word ({hint})"));
+                    let hint = "check for an unexpanded template placeholder";
+                    return Err(format!("line {line}: a key must be a string; {hint}"));
                 }
                 Value::Bool(on) => on.to_string(),
                 Value::Integer(_) | Value::Float(_) => key.number_text(),
@@ -297,7 +301,7 @@ impl<'t> Reader<'t, '_> {
             return;
         };
         if !earlier.merged && earlier.node != entry.node {
-            let text = "configuration key is given twice, the last one counts";
+            let text = "duplicate configuration key; using the last value";
             let notice = Notice::new(Severity::Warn, text).text("key", entry.key.as_str());
             let notice = notice.number("line", earlier.line).number("last-line", entry.line);
             self.notices.push(notice);
@@ -324,8 +328,8 @@ impl<'t> Reader<'t, '_> {
         };
         let mut rest = text.lines().enumerate().skip(from.saturating_sub(1));
         if let Some((at, _)) = rest.find(|(_, line)| has_content(line)) {
-            let text = "configuration file is not read to its end: put every key at the same \
-                        indentation, without '---' between them";
+            let text = "ignoring the rest of the configuration file; indent all top-level keys \
+                        equally and remove any '---' between them";
             self.notices.push(Notice::new(Severity::Warn, text).number("from-line", at as u64 + 1));
         }
         Ok(())

@@ -172,8 +172,8 @@ fn sections_of_comments_and_quoted_values_are_fine() {
     }
     // Keys that are not indented leave the section empty: no member starts without its TLS.
     let file = "client-transport-security:\ncert-file: c\npeer-transport-security:\ncert-file: p\n";
-    let error =
-        "invalid peer-transport-security (line 4: indent cert-file and all keys of a section)";
+    let error = "invalid peer-transport-security (the section is empty; indent cert-file on line 4 and the \
+         section's other keys)";
     assert_eq!(load(file), Err(FileError::Invalid(error.to_string())));
     let config = load("peer-transport-security: {client-cert-auth: 'true', allowed-cn: x}");
     let peer = config.expect("a good file").peer_tls;
@@ -227,10 +227,10 @@ fn a_file_means_the_same_however_an_editor_saved_it() {
 
 #[test]
 fn nothing_is_dropped_in_silence() {
-    let rest = "configuration file is not read to its end: put every key at the same indentation, \
-                without '---' between them";
-    let unknown = "unrecognized configuration key is ignored";
-    let twice = "configuration key is given twice, the last one counts";
+    let rest = "ignoring the rest of the configuration file; indent all top-level keys equally and \
+                remove any '---' between them";
+    let unknown = "ignoring unrecognized configuration key";
+    let twice = "duplicate configuration key; using the last value";
     let cases = [
         (" name: m\ndata-dir: /x\n", format!("{rest} from-line=2")),
         ("name: m\n---\n# more\ndata-dir: /x\n", format!("{rest} from-line=4")),
@@ -299,19 +299,19 @@ fn nothing_is_dropped_in_silence() {
         ("proxy: 'off'\n", format!("{unknown} key=proxy line=1")),
         (
             "grpc-keepalive-timeout: 20\n",
-            "a number counts nanoseconds here: write a time with its unit, such as 10s \
+            "duration without a unit is read as nanoseconds; add a unit, such as 10s \
              key=grpc-keepalive-timeout value=20 line=1"
                 .to_string(),
         ),
         (
             "log-outputs: [\" stderr \"]\n",
-            "value is not in etcd's form, taken as it can only be meant \
+            "normalized a value that is not in etcd's format \
              key=log-outputs value= stderr  taken-as=stderr line=1"
                 .to_string(),
         ),
         (
             "quota-backend-bytes: 8G\n",
-            "value is not in etcd's form, taken as it can only be meant \
+            "normalized a value that is not in etcd's format \
              key=quota-backend-bytes value=8G taken-as=8589934592 line=1"
                 .to_string(),
         ),
@@ -332,35 +332,35 @@ fn type_errors_are_those_of_gos_decoder_with_the_line_and_the_form_wanted() {
         (
             "heartbeat-interval: abc",
             format!("string {field}.Config.heartbeat-interval of type uint"),
-            "milliseconds, such as 100",
+            "a number of milliseconds, such as 100",
         ),
         (
             "heartbeat-interval: 1.5",
             format!("number 1.5 {field}.Config.heartbeat-interval of type uint"),
-            "milliseconds, such as 100",
+            "a number of milliseconds, such as 100",
         ),
         (
             "heartbeat-interval: -1",
             format!("number -1 {field}.Config.heartbeat-interval of type uint"),
-            "milliseconds, such as 100",
+            "a number of milliseconds, such as 100",
         ),
-        ("name: {a: b}", format!("object {field}.Config.name of type string"), "a text"),
+        ("name: {a: b}", format!("object {field}.Config.name of type string"), "a string"),
         (
             "watch-progress-notify-interval: 5x",
             format!("string {field}.Config.watch-progress-notify-interval of type time.Duration"),
-            "a time with its unit, such as 10s, 5m or 1h",
+            "a duration with a unit, such as 10s, 5m or 1h",
         ),
         (
             "max-concurrent-streams: 5000000000",
             format!("number 5000000000 {field}.Config.max-concurrent-streams of type uint32"),
-            "a whole number",
+            "an integer",
         ),
         (
             "client-transport-security: x",
             format!(
                 "string {field}.configJSON.client-transport-security of type embed.securityConfig"
             ),
-            "its keys on lines below it, indented",
+            "a section with indented keys",
         ),
         (
             "client-transport-security: {client-cert-auth: 12}",
@@ -374,18 +374,18 @@ fn type_errors_are_those_of_gos_decoder_with_the_line_and_the_form_wanted() {
             "string into Go struct field ConfigSpec.Config.\
           discovery-config.client.dial-timeout of type time.Duration"
                 .to_string(),
-            "a time with its unit, such as 10s, 5m or 1h",
+            "a duration with a unit, such as 10s, 5m or 1h",
         ),
         (
             "max-wals: 99999999999999999999",
             format!("number 100000000000000000000 {field}.Config.max-wals of type uint"),
-            "a whole number",
+            "an integer",
         ),
     ];
     for (text, error, wanted) in cases {
         let want = format!(
             "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {error} \
-             (line 1, wanted: {wanted})"
+             (line 1: expected {wanted})"
         );
         assert_eq!(load(text), Err(FileError::Invalid(want)), "{text}");
     }
@@ -405,8 +405,8 @@ fn type_errors_are_those_of_gos_decoder_with_the_line_and_the_form_wanted() {
 
 #[test]
 fn other_errors_name_the_line() {
-    let scheme = "URL scheme must be http, https, unix, or unixs: foo (wanted: URLs such as \
-                  http://127.0.0.1:2379, separated by commas)";
+    let scheme = "URL scheme must be http, https, unix, or unixs: foo (expected comma-separated \
+                  URLs, such as http://127.0.0.1:2379)";
     for (key, said) in URL_KEYS {
         let text = format!("unexpected error setting up {said}: {scheme} (line 2, {key})\n");
         assert_eq!(load(&format!("\n{key}: foo")), Err(FileError::Exit(1, text)));
@@ -418,8 +418,8 @@ fn other_errors_name_the_line() {
         ("a: b: c", "line 1"),
         ("name:m\ndata-dir: /x\n", "line 2: mapping values are not allowed in this context"),
         ("name: a\n data-dir: x\n", "line 2"),
-        ("name: {{ node }}\n", "line 1: a key must be a word (is a template not filled in?)"),
-        ("name: !!binary YWJj\n", "line 1: write the value without the tag !!binary"),
+        ("name: {{ node }}\n", "line 1: a key must be a string; check for an unexpanded template"),
+        ("name: !!binary YWJj\n", "line 1: the tag !!binary is not supported; remove it"),
         ("<<: 3\n", "line 1: map merge requires map or sequence of maps as the value"),
         ("a: &a [*a]\n", "line 1"),
         (&"[".repeat(5000), "line 1"),

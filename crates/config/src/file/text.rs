@@ -38,7 +38,7 @@ fn decode_bytes(bytes: &[u8]) -> Result<String, String> {
         let text: Result<String, _> =
             char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect();
         let text = text.ok().filter(|_| rest.is_empty());
-        text.ok_or_else(|| "the file is broken UTF-16: save it as UTF-8".to_string())
+        text.ok_or_else(|| "invalid UTF-16: save the file as UTF-8".to_string())
     };
     match bytes {
         [0xef, 0xbb, 0xbf, rest @ ..] => narrow(rest),

@@ -5,9 +5,9 @@ use crate::flags::{self, Kind};
 use crate::log::{Notice, Severity};
 use crate::similar;
 
-/// The line that tells of a key without a meaning, and of the one that was meant.
+/// Returns the warning about an unknown key. It omits the value, which may be a credential.
 pub(super) fn notice(path: &str, line: u64) -> Notice {
-    let text = "unrecognized configuration key is ignored";
+    let text = "ignoring unrecognized configuration key";
     let notice = Notice::new(Severity::Warn, text).text("key", path).number("line", line);
     match meant(path) {
         Some(meant) => notice.text("did-you-mean", meant),

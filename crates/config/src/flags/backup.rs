@@ -1,23 +1,23 @@
-//! Flags of the continuous backup. None of them is etcd's.
+//! Flags for continuous backup. etcd has none of them.
 
 use super::kind::Kind;
 use super::row::{Flag, Group, Status, rows};
 
 pub(super) const BACKUP: &[Flag] = rows! { Group::Backup;
-    "backup-url", Kind::Text(|c| &mut c.backup_url), Status::Built("not a flag of etcd"),
-    "Keep a continuous backup here: s3://BUCKET/PREFIX, gs://, az:// or file:///DIR.";
-    "backup-encryption-key", Kind::Text(|c| &mut c.backup_encryption_key),
-    Status::Built("not a flag of etcd"),
-    "Encrypt the backup for the keys in this file, which age-keygen makes.";
-    "backup-log-limit", Kind::Uint("uint64", |c| &mut c.backup_log_limit),
-    Status::Built("not a flag of etcd"),
-    "Bytes that the raft log may grow to while the backup cannot be stored.";
-    "backup-keep", Kind::Duration(|c| &mut c.backup_keep), Status::Built("not a flag of etcd"),
-    "Time for which every moment can be restored.";
-    "backup-keep-daily", Kind::Uint("uint", |c| &mut c.backup_keep_daily),
-    Status::Built("not a flag of etcd"),
-    "Days for which one state a day can be restored.";
-    "backup-verify-interval", Kind::Duration(|c| &mut c.backup_verify_interval),
-    Status::Built("not a flag of etcd"),
-    "Time between two restores into nowhere that prove the backup; 0 for none.";
+    "backup-url", Kind::Text(|c| &mut c.backup_url), Status::Extension,
+    "Enable continuous backup to this location: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, \
+     az://CONTAINER/PREFIX or file:///DIR. Use the same URL on all members; the leader uploads.";
+    "backup-encryption-key", Kind::Text(|c| &mut c.backup_encryption_key), Status::Extension,
+    "Path of an age key file, as created by age-keygen, with which to encrypt the backup. \
+     Members need only the public key; a restore needs the secret key.";
+    "backup-wal-limit", Kind::Uint("uint64", |c| &mut c.backup_log_limit), Status::Extension,
+    "Size in bytes up to which the WAL is retained while the backup cannot be uploaded. Above \
+     it, old WAL files are purged and the backup has a gap until the next full backup.";
+    "backup-keep", Kind::Duration(|c| &mut c.backup_keep), Status::Extension,
+    "Retention period for point-in-time restore. Any moment within this period can be restored.";
+    "backup-keep-daily", Kind::Uint("uint", |c| &mut c.backup_keep_daily), Status::Extension,
+    "Number of days for which one restore point per day is retained.";
+    "backup-verify-interval", Kind::Duration(|c| &mut c.backup_verify_interval), Status::Extension,
+    "Interval at which the leader verifies the backup, by a test restore if possible and \
+     otherwise by checksums; 0 disables verification.";
 };

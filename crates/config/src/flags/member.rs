@@ -1,80 +1,86 @@
-//! Flags of the member and its store.
+//! Flags for the member, its listeners and its backend.
 
 use super::kind::Kind;
-use super::row::{Flag, Group, Status, rows};
+use super::row::{AS_IN_ETCD, Flag, Group, Status, rows};
 
 pub(super) const MEMBER: &[Flag] = rows! { Group::Member;
-    "name", Kind::Text(|c| &mut c.name), Status::Built(""),
-    "The member's name, which people read.";
-    "data-dir", Kind::Text(|c| &mut c.data_dir), Status::Built(""),
-    "Directory of the member's data.";
-    "wal-dir", Kind::Text(|c| &mut c.wal_dir), Status::Built(""),
-    "Another directory for the raft log.";
-    "snapshot-count", Kind::Uint("uint64", |c| &mut c.snapshot_count), Status::Built(""),
-    "Applied transactions after which the raft log is cut.";
-    "heartbeat-interval", Kind::Uint("uint", |c| &mut c.heartbeat_interval_ms), Status::Built(""),
-    "Milliseconds between heartbeats.";
-    "election-timeout", Kind::Uint("uint", |c| &mut c.election_timeout_ms), Status::Built(""),
-    "Milliseconds without a leader after which an election starts.";
+    "name", Kind::Text(|c| &mut c.name), AS_IN_ETCD,
+    "Name of this member. It must be unique in the cluster and match the member's entry in \
+     --initial-cluster.";
+    "data-dir", Kind::Text(|c| &mut c.data_dir), AS_IN_ETCD,
+    "Path of the data directory, which holds the backend, the snapshot files and, unless \
+     --wal-dir is set, the write-ahead log (WAL).";
+    "wal-dir", Kind::Text(|c| &mut c.wal_dir), AS_IN_ETCD,
+    "Path of a separate directory for the WAL, for example on a dedicated disk. If empty, the \
+     WAL is in member/wal in the data directory.";
+    "snapshot-count", Kind::Uint("uint64", |c| &mut c.snapshot_count), AS_IN_ETCD,
+    "Number of applied Raft entries after which the member takes a Raft snapshot, so that older \
+     entries can be discarded.";
+    "heartbeat-interval", Kind::Uint("uint", |c| &mut c.heartbeat_interval_ms), AS_IN_ETCD,
+    "Time in milliseconds between the leader's heartbeats. Use the same value on all members.";
+    "election-timeout", Kind::Uint("uint", |c| &mut c.election_timeout_ms), AS_IN_ETCD,
+    "Time in milliseconds that a follower waits without hearing from the leader before it starts \
+     an election. It must be at least 5 times --heartbeat-interval and at most 50000.";
     "initial-election-tick-advance", Kind::Bool(|c| &mut c.initial_election_tick_advance),
-    Status::Built(""),
-    "Whether the first election after a start may come early.";
-    "listen-peer-urls", Kind::Urls(|c| &mut c.listen_peer_urls, ""),
-    Status::Built(""),
-    "URLs on which to listen for other members.";
-    "listen-client-urls", Kind::Urls(|c| &mut c.listen_client_urls, ""),
-    Status::Built(""),
-    "URLs on which to listen for clients: gRPC, and HTTP unless --listen-client-http-urls is set.";
-    "listen-client-http-urls", Kind::Urls(|c| &mut c.listen_client_http_urls, ""),
-    Status::Built(""),
-    "URLs on which to listen for clients that speak HTTP; the client URLs then serve gRPC only.";
-    "max-snapshots", Kind::Uint("uint", |c| &mut c.max_snapshots),
-    Status::Built(""),
-    "Snapshot files to keep; 0 keeps all. Deprecated in etcd 3.6.";
-    "max-wals", Kind::Uint("uint", |c| &mut c.max_wals), Status::Built(""),
-    "Files of the raft log to keep; 0 keeps all.";
-    "memory-mlock", Kind::Bool(|c| &mut c.memory_mlock), Status::Built(""),
-    "Keep the store's pages in memory.";
-    "quota-backend-bytes", Kind::Int("int64", |c| &mut c.quota_backend_bytes), Status::Built(""),
-    "Bytes that the store may take before writes are refused; 0 means 2 GiB, below 0 no limit.";
+    AS_IN_ETCD,
+    "Shorten the first election timeout after startup, so that a cluster without a leader elects \
+     one sooner.";
+    "listen-peer-urls", Kind::Urls(|c| &mut c.listen_peer_urls, ""), AS_IN_ETCD,
+    "Comma-separated URLs to listen on for traffic from other members. The host must be an IP \
+     address or localhost.";
+    "listen-client-urls", Kind::Urls(|c| &mut c.listen_client_urls, ""), AS_IN_ETCD,
+    "Comma-separated URLs to listen on for client traffic. They serve gRPC, and also HTTP unless \
+     --listen-client-http-urls is set. The host must be an IP address or localhost.";
+    "listen-client-http-urls", Kind::Urls(|c| &mut c.listen_client_http_urls, ""), AS_IN_ETCD,
+    "Comma-separated URLs to listen on for HTTP clients. If set, --listen-client-urls serves \
+     only gRPC.";
+    "max-snapshots", Kind::Uint("uint", |c| &mut c.max_snapshots), AS_IN_ETCD,
+    "Maximum number of Raft snapshot files to retain; 0 retains all of them. Deprecated since \
+     etcd 3.6.";
+    "max-wals", Kind::Uint("uint", |c| &mut c.max_wals), AS_IN_ETCD,
+    "Maximum number of WAL files to retain; 0 retains all of them. Files that are still needed \
+     are never purged.";
+    "memory-mlock", Kind::Bool(|c| &mut c.memory_mlock), AS_IN_ETCD,
+    "Lock the backend file in RAM, so that its pages are not evicted. The member does not start \
+     if the limit on locked memory is too low.";
+    "quota-backend-bytes", Kind::Int("int64", |c| &mut c.quota_backend_bytes), AS_IN_ETCD,
+    "Backend size in bytes above which the member raises the NOSPACE alarm and the cluster \
+     rejects writes that add data. 0 means 2 GiB; a negative value disables the quota.";
     "backend-bbolt-freelist-type", Kind::Text(|c| &mut c.backend_freelist_type),
-    Status::Harmless("the store is not bbolt"),
-    "How bbolt keeps its list of free pages: array or map.";
-    "backend-batch-interval", Kind::Duration(|c| &mut c.backend_batch_interval), Status::Built(""),
-    "Longest time until applied changes are committed to the store; 0 means 100ms.";
-    "backend-batch-limit", Kind::Int("int", |c| &mut c.backend_batch_limit), Status::Built(""),
-    "Most changes of one commit to the store; 0 means 10000.";
-    "max-txn-ops", Kind::Uint("uint", |c| &mut c.max_txn_ops), Status::Built(""),
-    "Most operations in each list of a transaction.";
-    "max-request-bytes", Kind::Uint("uint", |c| &mut c.max_request_bytes), Status::Built(""),
-    "Largest request of a client in bytes.";
-    "max-concurrent-streams", Kind::Uint32(|c| &mut c.max_concurrent_streams), Status::Built(""),
-    "Most streams that one client connection may have open.";
-    "grpc-keepalive-min-time", Kind::Duration(|c| &mut c.grpc_keepalive_min_time),
-    Status::Built(""),
-    "Shortest time between two pings of a client.";
-    "grpc-keepalive-interval", Kind::Duration(|c| &mut c.grpc_keepalive_interval),
-    Status::Built(""),
-    "Idle time after which the server pings a client; 0 means never.";
-    "grpc-keepalive-timeout", Kind::Duration(|c| &mut c.grpc_keepalive_timeout),
-    Status::Built(""),
-    "Time that a ping may go unanswered before the connection is closed; 0 means no limit.";
-    "socket-reuse-port", Kind::Bool(|c| &mut c.socket_reuse_port),
-    Status::Built(""),
-    "Set SO_REUSEPORT on listeners, so that a port in use can be bound again.";
+    Status::Harmless("The backend is not bbolt."),
+    "Type of bbolt's freelist: array or map.";
+    "backend-batch-interval", Kind::Duration(|c| &mut c.backend_batch_interval), AS_IN_ETCD,
+    "Maximum time before applied changes are committed to the backend; 0 means 100ms. Until \
+     then, the WAL keeps them durable.";
+    "backend-batch-limit", Kind::Int("int", |c| &mut c.backend_batch_limit), AS_IN_ETCD,
+    "Number of pending operations that triggers a backend commit; 0 means 10000.";
+    "max-txn-ops", Kind::Uint("uint", |c| &mut c.max_txn_ops), AS_IN_ETCD,
+    "Maximum number of operations in each of the compare, success and failure lists of a \
+     transaction.";
+    "max-request-bytes", Kind::Uint("uint", |c| &mut c.max_request_bytes), AS_IN_ETCD,
+    "Maximum size in bytes of a client request.";
+    "max-concurrent-streams", Kind::Uint32(|c| &mut c.max_concurrent_streams), AS_IN_ETCD,
+    "Maximum number of concurrent HTTP/2 streams on one client connection.";
+    "grpc-keepalive-min-time", Kind::Duration(|c| &mut c.grpc_keepalive_min_time), AS_IN_ETCD,
+    "Minimum time that a client must wait between keepalive pings. A client that keeps pinging \
+     more often is disconnected.";
+    "grpc-keepalive-interval", Kind::Duration(|c| &mut c.grpc_keepalive_interval), AS_IN_ETCD,
+    "Idle time after which the server pings a client to check the connection; 0 disables these \
+     pings.";
+    "grpc-keepalive-timeout", Kind::Duration(|c| &mut c.grpc_keepalive_timeout), AS_IN_ETCD,
+    "Time to wait for the response to a keepalive ping before closing the connection; 0 disables \
+     the server's pings.";
+    "socket-reuse-port", Kind::Bool(|c| &mut c.socket_reuse_port), AS_IN_ETCD,
+    "Set SO_REUSEPORT on listeners, which lets several processes bind the same port.";
     "socket-reuse-address", Kind::Bool(|c| &mut c.socket_reuse_address),
-    Status::Harmless("listeners always have SO_REUSEADDR"),
-    "Set SO_REUSEADDR on listeners, so that an address in TIME_WAIT can be bound.";
-    "enable-grpc-gateway", Kind::Bool(|c| &mut c.enable_grpc_gateway),
-    Status::Built(""),
-    "Serve the JSON gateway below /v3/.";
-    "raft-read-timeout", Kind::Duration(|c| &mut c.raft_read_timeout),
-    Status::Built(""),
-    "Read timeout of a connection between members; raised to 5s.";
-    "raft-write-timeout", Kind::Duration(|c| &mut c.raft_write_timeout),
-    Status::Built(""),
-    "Write timeout of a connection between members; raised to 5s.";
-    "feature-gates", Kind::Gates(|c| &mut c.feature_gates),
-    Status::Built("TxnModeWriteWithSharedBuffer has no effect: always as fast"),
-    "Features to switch on or off, as Name=true|false separated by commas:";
+    Status::Harmless("Listeners always have SO_REUSEADDR."),
+    "Set SO_REUSEADDR on listeners, which allows binding an address in the TIME_WAIT state.";
+    "enable-grpc-gateway", Kind::Bool(|c| &mut c.enable_grpc_gateway), AS_IN_ETCD,
+    "Serve the v3 API as JSON over HTTP under /v3/.";
+    "raft-read-timeout", Kind::Duration(|c| &mut c.raft_read_timeout), AS_IN_ETCD,
+    "Read timeout on connections between members. Values below 5s are raised to 5s.";
+    "raft-write-timeout", Kind::Duration(|c| &mut c.raft_write_timeout), AS_IN_ETCD,
+    "Write timeout on connections between members. Values below 5s are raised to 5s.";
+    "feature-gates", Kind::Gates(|c| &mut c.feature_gates), AS_IN_ETCD,
+    "Comma-separated Name=true or Name=false pairs that enable or disable optional features.";
 };

@@ -1,54 +1,55 @@
-//! Flags of metrics, the log and traces.
+//! Flags for metrics, logging and tracing.
 
 use super::kind::Kind;
-use super::row::{Flag, Group, Status, rows};
+use super::row::{AS_IN_ETCD, Flag, Group, Status, rows};
 
 pub(super) const MONITORING: &[Flag] = rows! { Group::Monitoring;
-    "enable-pprof", Kind::Bool(|c| &mut c.enable_pprof), Status::Built("processor time by function, memory by part of the process, threads for goroutines; no execution trace"),
-    "Serve profiles below /debug/pprof/ of the client URLs.";
-    "metrics", Kind::Text(|c| &mut c.metrics),
-    Status::Built(""),
-    "Detail of the metrics: basic, or extensive with a histogram of request times.";
-    "listen-metrics-urls", Kind::Urls(|c| &mut c.listen_metrics_urls, ""),
-    Status::Built(""),
-    "URLs on which to listen for metrics and health only.";
+    "enable-pprof", Kind::Bool(|c| &mut c.enable_pprof),
+    Status::Built(
+        "CPU profiles are by function, memory profiles are by component, and threads take the \
+         place of goroutines. There is no execution trace."
+    ),
+    "Serve runtime profiles under /debug/pprof/ on the client URLs. --log-level=debug also \
+     enables them.";
+    "metrics", Kind::Text(|c| &mut c.metrics), AS_IN_ETCD,
+    "Level of detail of the metrics: basic, or extensive to add a latency histogram for each \
+     gRPC method.";
+    "listen-metrics-urls", Kind::Urls(|c| &mut c.listen_metrics_urls, ""), AS_IN_ETCD,
+    "Comma-separated additional URLs that serve only metrics and health checks.";
 };
 
 pub(super) const LOGGING: &[Flag] = rows! { Group::Logging;
-    "logger", Kind::Text(|c| &mut c.log.logger), Status::Built(""),
-    "Kind of log: zap, the only one there is.";
-    "log-outputs", Kind::UniqueWords(|c| &mut c.log.outputs),
-    Status::Built(""),
-    "Where the log goes, separated by commas: default, stderr, stdout, systemd/journal or files.";
-    "log-level", Kind::Text(|c| &mut c.log.level), Status::Built(""),
-    "Lowest level that is logged: debug, info, warn, error, panic or fatal.";
-    "log-format", Kind::Text(|c| &mut c.log.format), Status::Built(""),
-    "Form of a log line: json or console.";
-    "enable-log-rotation", Kind::Bool(|c| &mut c.log.rotation), Status::Built(""),
-    "Rotate the log's file.";
-    "log-rotation-config-json", Kind::Text(|c| &mut c.log.rotation_json),
-    Status::Built(""),
-    "Options of rotation as JSON: maxsize (MB), maxage (days), maxbackups, localtime, compress.";
-    "warning-unary-request-duration",
-    Kind::Duration(|c| &mut c.warning_unary_request_duration),
-    Status::Built(""),
-    "A request that takes longer is logged.";
+    "logger", Kind::Text(|c| &mut c.log.logger), AS_IN_ETCD,
+    "Logger implementation. Only zap is accepted.";
+    "log-outputs", Kind::UniqueWords(|c| &mut c.log.outputs), AS_IN_ETCD,
+    "Comma-separated log destinations: default (standard error), stderr, stdout, systemd/journal \
+     or file paths.";
+    "log-level", Kind::Text(|c| &mut c.log.level), AS_IN_ETCD,
+    "Minimum level of messages to log: debug, info, warn, error, panic or fatal.";
+    "log-format", Kind::Text(|c| &mut c.log.format), AS_IN_ETCD,
+    "Format of log lines: json or console.";
+    "enable-log-rotation", Kind::Bool(|c| &mut c.log.rotation), AS_IN_ETCD,
+    "Rotate the log file. --log-outputs must contain exactly one file path.";
+    "log-rotation-config-json", Kind::Text(|c| &mut c.log.rotation_json), AS_IN_ETCD,
+    "Log rotation settings as JSON: maxsize (megabytes per file), maxage (days to retain rotated \
+     files), maxbackups (number of rotated files to retain), localtime (use local time in file \
+     names) and compress (use gzip). A maxage or maxbackups of 0 means no limit.";
+    "warning-unary-request-duration", Kind::Duration(|c| &mut c.warning_unary_request_duration),
+    AS_IN_ETCD,
+    "Log a warning when a unary (non-streaming) request takes longer than this.";
 };
 
 pub(super) const TRACING: &[Flag] = rows! { Group::Tracing;
-    "enable-distributed-tracing", Kind::Bool(|c| &mut c.tracing.enabled),
-    Status::Built(""),
-    "Send traces to a collector.";
-    "distributed-tracing-address", Kind::Text(|c| &mut c.tracing.address),
-    Status::Built(""),
-    "Address of the collector.";
-    "distributed-tracing-service-name", Kind::Text(|c| &mut c.tracing.service_name),
-    Status::Built(""),
-    "Name of the service in traces, one for all members.";
-    "distributed-tracing-instance-id", Kind::Text(|c| &mut c.tracing.instance_id),
-    Status::Built(""),
-    "Name of this member in traces.";
+    "enable-distributed-tracing", Kind::Bool(|c| &mut c.tracing.enabled), AS_IN_ETCD,
+    "Export traces to an OpenTelemetry collector over OTLP/gRPC, without TLS.";
+    "distributed-tracing-address", Kind::Text(|c| &mut c.tracing.address), AS_IN_ETCD,
+    "Address of the OpenTelemetry collector, as host:port.";
+    "distributed-tracing-service-name", Kind::Text(|c| &mut c.tracing.service_name), AS_IN_ETCD,
+    "Service name in traces. Use the same name on all members.";
+    "distributed-tracing-instance-id", Kind::Text(|c| &mut c.tracing.instance_id), AS_IN_ETCD,
+    "Service instance ID in traces. Use a different ID on each member.";
     "distributed-tracing-sampling-rate", Kind::Int("int", |c| &mut c.tracing.sampling_rate),
-    Status::Built(""),
-    "Traces sent out of a million.";
+    AS_IN_ETCD,
+    "Number of requests per million to trace. With 0, a request is traced only if its caller has \
+     sampled it.";
 };

@@ -1,15 +1,18 @@
-//! Names that etcd 3.7 does not have any more.
+//! Aliases of oxetcd's own flags, and flags that etcd 3.7 no longer has.
 //!
-//! etcd 3.7 ignores the flags of 0.4 and refuses the `experimental-` flags of 3.4 to 3.6. Here the
-//! latter stand for their modern names, so that an older manifest starts; a warning says so.
+//! etcd 3.7 ignores the flags of 0.4 and rejects the `experimental-` flags of 3.4 to 3.6. Here the
+//! latter map to their current names with a warning, so that an older manifest still starts.
 
 use super::kind::Kind;
 use super::row::{Flag, Group, Status, rows};
 
-const IGNORED: Status = Status::Harmless("ignored, as in etcd");
-const RENAMED: Status = Status::Built("etcd 3.7 refuses this name");
+const IGNORED: Status = Status::Harmless("etcd ignores it too.");
+const RENAMED: Status = Status::Built("etcd 3.7 rejects this name.");
 
 pub(super) const OLDER: &[Flag] = rows! { Group::Older;
+    "watch-needs-right", Kind::OlderName("watch-requires-permission"), Status::Alias, "";
+    "backup-log-limit", Kind::OlderName("backup-wal-limit"), Status::Alias, "";
+    "store-compression", Kind::OlderName("backend-compression"), Status::Alias, "";
     "cluster-active-size", Kind::Ignored, IGNORED, "";
     "cluster-remove-delay", Kind::Ignored, IGNORED, "";
     "cluster-sync-interval", Kind::Ignored, IGNORED, "";

@@ -38,27 +38,34 @@ impl Group {
             Group::Member => "Member",
             Group::Clustering => "Clustering",
             Group::Security => "Security",
-            Group::Auth => "Auth",
+            Group::Auth => "Authentication",
             Group::Monitoring => "Profiling and monitoring",
             Group::Logging => "Logging",
             Group::Tracing => "Distributed tracing",
             Group::Backup => "Backup",
-            Group::Features => "Features",
+            Group::Features => "Maintenance and tuning",
             Group::Unsafe => "Unsafe",
-            Group::Invocation => "Invocation",
-            Group::Older => "Older names",
+            Group::Invocation => "General",
+            Group::Older => "Aliases and obsolete flags",
         }
     }
 }
 
-/// What becomes of a flag, with the reason that the compatibility page gives.
-#[derive(Clone, Copy)]
+/// How a flag relates to etcd's flag of the same name.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Status {
-    /// Works as in etcd.
+    /// Works as in etcd, except for the difference that the text describes, if any.
     Built(&'static str),
-    /// Accepted; why nothing is lost by it.
+    /// Accepted without effect; the text explains why that is safe.
     Harmless(&'static str),
+    /// Exists only in oxetcd.
+    Extension,
+    /// An earlier name of an extension, accepted everywhere without a warning.
+    Alias,
 }
+
+/// The status of a flag that works exactly as in etcd.
+pub(super) const AS_IN_ETCD: Status = Status::Built("");
 
 /// One flag.
 pub(crate) struct Flag {

@@ -10,11 +10,10 @@ fn the_table_has_every_flag_of_etcd_once() {
     let names: Vec<&str> = all().map(|flag| flag.name).collect();
     let unique: BTreeSet<&str> = names.iter().copied().collect();
     assert_eq!(unique.len(), names.len());
-    let real = all().filter(|flag| flag.group != Group::Older).count();
+    let current = |flag: &&Flag| flag.group != Group::Older && flag.status != Status::Extension;
     let ignored = all().filter(|flag| matches!(flag.kind, Kind::Ignored)).count();
-    // Not of etcd 3.7 are `--scrub-interval`, `--self-heal`, `--enable-v2`, `--watch-needs-right` and six of the backup.
-    // Four more are about disks, four about the autopilot.
-    assert_eq!((real, ignored), (113 + 4 + 6 + 4 + 4, 15));
+    // etcd 3.7 has 113 flags; `--enable-v2` is from 3.5.
+    assert_eq!((all().filter(current).count(), ignored), (113 + 1, 15));
 }
 
 #[test]
@@ -36,8 +35,11 @@ fn older_names_point_at_modern_flags_and_gates() {
 #[test]
 fn every_real_flag_has_help() {
     for flag in all().filter(|flag| flag.group != Group::Older) {
-        let sentence = flag.help.ends_with('.') || flag.help.ends_with(':');
-        assert!(sentence, "{}: {:?}", flag.name, flag.help);
+        assert!(flag.help.ends_with('.'), "{}: {:?}", flag.name, flag.help);
+        for word in flag.help.split(' ').filter_map(|word| word.strip_prefix("--")) {
+            let name = word.split(['=', '.', ',', ';']).next().unwrap_or(word);
+            assert!(find(name).is_some(), "the help of {} mentions --{name}", flag.name);
+        }
     }
 }
 

@@ -1,67 +1,69 @@
-//! Flags of tuning, the unsafe ones, and those about the invocation.
+//! Tuning flags, unsafe flags, and flags that select how the program runs.
 
 use super::kind::Kind;
-use super::row::{Flag, Group, Status, rows};
+use super::row::{AS_IN_ETCD, Flag, Group, Status, rows};
 
 pub(super) const FEATURES: &[Flag] = rows! { Group::Features;
-    "corrupt-check-time", Kind::Duration(|c| &mut c.corrupt_check_time),
-    Status::Built(""),
-    "Time between two checks that all members hold the same data; 0 is off.";
-    "compact-hash-check-time", Kind::Duration(|c| &mut c.compact_hash_check_time),
-    Status::Built("used by the gate CompactHashCheck alone"),
-    "Time between two comparisons of compaction hashes.";
-    "scrub-interval", Kind::Duration(|c| &mut c.scrub_interval),
-    Status::Built("not a flag of etcd"),
-    "Time between two walks over the store that compare every checksum; 0 is off.";
-    "self-heal", Kind::Bool(|c| &mut c.self_heal),
-    Status::Built("not a flag of etcd"),
-    "Have a member with a damaged store or log replace itself from its peers, under a new id.";
-    "compaction-batch-limit", Kind::Int("int", |c| &mut c.compaction_batch_limit),
-    Status::Built(""),
-    "Most revisions that one step of a compaction removes; 0 means 1000.";
-    "compaction-sleep-interval", Kind::Duration(|c| &mut c.compaction_sleep_interval),
-    Status::Built(""),
-    "Pause between two steps of a compaction; 0 means 10ms.";
+    "corrupt-check-time", Kind::Duration(|c| &mut c.corrupt_check_time), AS_IN_ETCD,
+    "Interval at which the leader compares the key-value hashes of all members and raises the \
+     CORRUPT alarm on a mismatch; 0 disables the check.";
+    "compact-hash-check-time", Kind::Duration(|c| &mut c.compact_hash_check_time), AS_IN_ETCD,
+    "Interval at which the leader compares the hashes that members computed during compaction. \
+     Used only with the CompactHashCheck feature gate.";
+    "scrub-interval", Kind::Duration(|c| &mut c.scrub_interval), Status::Extension,
+    "Interval at which the member reads its whole backend and verifies every checksum; 0 \
+     disables scrubbing.";
+    "self-heal", Kind::Bool(|c| &mut c.self_heal), Status::Extension,
+    "When this member's backend or WAL is corrupt, automatically replace the member with a copy \
+     from healthy peers. It gets a new member ID. Set it on every member.";
+    "compaction-batch-limit", Kind::Int("int", |c| &mut c.compaction_batch_limit), AS_IN_ETCD,
+    "Maximum number of revisions deleted in one compaction batch; 0 means 1000.";
+    "compaction-sleep-interval", Kind::Duration(|c| &mut c.compaction_sleep_interval), AS_IN_ETCD,
+    "Pause between compaction batches; 0 means 10ms.";
     "watch-progress-notify-interval", Kind::Duration(|c| &mut c.watch_progress_notify_interval),
-    Status::Built(""),
-    "Time between two progress notifications to watchers; 0 means 10m.";
-    "warning-apply-duration", Kind::Duration(|c| &mut c.warning_apply_duration), Status::Built(""),
-    "An apply that takes longer is logged.";
+    AS_IN_ETCD,
+    "Interval between progress notifications to idle watchers that requested them; 0 means 10m. \
+     Values below 100ms are raised to 100ms.";
+    "warning-apply-duration", Kind::Duration(|c| &mut c.warning_apply_duration), AS_IN_ETCD,
+    "Log a warning when applying a request takes longer than this.";
     "bootstrap-defrag-threshold-megabytes",
     Kind::Uint("uint", |c| &mut c.bootstrap_defrag_threshold_megabytes),
-    Status::Built("in the background: the start does not wait"),
-    "Defragment at start when that frees as many megabytes; 0 is off.";
-    "store-compression", Kind::Bool(|c| &mut c.store_compression),
-    Status::Built("not a flag of etcd"),
-    "Compress new values in the store's file where that saves room.";
-    "auto-defrag-percent", Kind::Uint("uint", |c| &mut c.auto_defrag_percent),
-    Status::Built("not a flag of etcd"),
-    "Defragment in the background when this share of the store's file stays free; 0 is off.";
-    "auto-defrag-delay", Kind::Duration(|c| &mut c.auto_defrag_delay),
-    Status::Built("not a flag of etcd"),
-    "Time for which that share must stay free.";
-    "disk-stall-timeout", Kind::Duration(|c| &mut c.disk_stall_timeout),
-    Status::Built("not a flag of etcd"),
-    "Exit when a write to the disk has not returned for this time; 0 waits for ever.";
-    "downgrade-check-time", Kind::Duration(|c| &mut c.downgrade_check_time),
-    Status::Built(""),
-    "Time between two looks whether a downgrade is complete.";
+    Status::Built("Defragmentation runs in the background and does not delay startup."),
+    "Defragment the backend at startup if that would free at least this many megabytes; 0 \
+     disables it.";
+    "backend-compression", Kind::Bool(|c| &mut c.store_compression), Status::Extension,
+    "Compress newly written values in the backend file when that saves space.";
+    "auto-defrag-percent", Kind::Uint("uint", |c| &mut c.auto_defrag_percent), Status::Extension,
+    "Defragment the backend online when at least this percentage of its file, and at least 64 \
+     MiB, has been free for --auto-defrag-delay; 0 disables automatic defragmentation.";
+    "auto-defrag-delay", Kind::Duration(|c| &mut c.auto_defrag_delay), Status::Extension,
+    "Time for which free space must stay above --auto-defrag-percent before automatic \
+     defragmentation starts.";
+    "disk-stall-timeout", Kind::Duration(|c| &mut c.disk_stall_timeout), Status::Extension,
+    "Exit with status 1 when a write to the WAL or the backend has stalled for this long; 0 \
+     waits indefinitely.";
+    "downgrade-check-time", Kind::Duration(|c| &mut c.downgrade_check_time), AS_IN_ETCD,
+    "Interval at which the leader checks whether a cluster downgrade has finished.";
     "snapshot-catchup-entries", Kind::Uint("uint64", |c| &mut c.snapshot_catchup_entries),
-    Status::Built(""),
-    "Entries of the raft log kept for followers that fell behind.";
+    AS_IN_ETCD,
+    "Number of Raft entries retained after a snapshot, so that a slow follower can catch up \
+     without receiving a full snapshot.";
 };
 
 pub(super) const UNSAFE: &[Flag] = rows! { Group::Unsafe;
-    "force-new-cluster", Kind::Bool(|c| &mut c.force_new_cluster),
-    Status::Built("needs a raft log, as in etcd"),
-    "Make a new cluster of one member from the existing data.";
-    "unsafe-no-fsync", Kind::Bool(|c| &mut c.unsafe_no_fsync), Status::Built(""),
-    "Do not wait for the disk. A crash loses data.";
+    "force-new-cluster", Kind::Bool(|c| &mut c.force_new_cluster), AS_IN_ETCD,
+    "Remove all other members and start as a single-member cluster with the existing data, which \
+     must include a WAL. Entries that this member does not know to be committed are discarded. \
+     Prefer etcdutl recover.";
+    "unsafe-no-fsync", Kind::Bool(|c| &mut c.unsafe_no_fsync), AS_IN_ETCD,
+    "Do not sync writes to disk. A power failure or an operating system crash can lose \
+     acknowledged writes and corrupt the data directory.";
 };
 
 pub(super) const INVOCATION: &[Flag] = rows! { Group::Invocation;
-    "config-file", Kind::Text(|c| &mut c.config_file), Status::Built(""),
-    "Read the configuration from this file alone; other flags and the environment are ignored.";
-    "version", Kind::Bool(|c| &mut c.print_version), Status::Built(""),
-    "Show the version and exit.";
+    "config-file", Kind::Text(|c| &mut c.config_file), AS_IN_ETCD,
+    "Path of a YAML or JSON configuration file. If set, all other flags and their environment \
+     variables are ignored.";
+    "version", Kind::Bool(|c| &mut c.print_version), AS_IN_ETCD,
+    "Print the version and exit.";
 };

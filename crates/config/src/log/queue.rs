@@ -50,7 +50,12 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
+    /// Creates an entry without credentials in URLs. Every logged line passes through here.
     pub(crate) fn new(severity: Severity, file: Option<&'static str>, text: String) -> Entry {
+        let text = match crate::redact::urls(&text) {
+            std::borrow::Cow::Owned(redacted) => redacted,
+            std::borrow::Cow::Borrowed(_) => text,
+        };
         Entry { severity, file, text, tells_of: 0 }
     }
 
@@ -66,7 +71,7 @@ impl Entry {
             at: SystemTime::now(),
             logger: "",
             caller: Some((here.file(), here.line())),
-            message: "log lines are missing here: the output did not take them",
+            message: "dropped log lines because the log output was blocked or failed",
         };
         let text = line.finish(&head);
         Entry { severity: Severity::Warn, file: Some(here.file()), text, tells_of: lines }

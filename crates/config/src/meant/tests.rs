@@ -102,22 +102,26 @@ fn what_etcd_takes_keeps_its_meaning() {
 #[test]
 fn what_may_mean_two_things_is_refused_with_the_form_wanted() {
     let cases = [
-        ("grpc-keepalive-timeout", "5", "a time with its unit"),
-        ("corrupt-check-time", "5M", "a time with its unit"),
-        ("heartbeat-interval", "1us", "milliseconds"),
-        ("heartbeat-interval", "abc", "milliseconds"),
-        ("snapshot-count", "10k", "a whole number"),
-        ("snapshot-count", "10.000", "a whole number"),
-        ("quota-backend-bytes", "8X", "bytes"),
+        ("grpc-keepalive-timeout", "5", "a duration with a unit"),
+        ("corrupt-check-time", "5M", "a duration with a unit"),
+        ("heartbeat-interval", "1us", "a number of milliseconds"),
+        ("heartbeat-interval", "abc", "a number of milliseconds"),
+        ("snapshot-count", "10k", "an integer"),
+        ("snapshot-count", "10.000", "an integer"),
+        ("quota-backend-bytes", "8X", "a size in bytes"),
         ("pre-vote", "maybe", "true or false"),
         ("initial-cluster-state", "old", "new or existing"),
-        ("listen-client-urls", "127.0.0.1:2379", "URLs such as http://127.0.0.1:2379"),
-        ("listen-client-urls", "http://a:1/x", "URLs such as"),
-        ("cors", "https://*.example.com", "URLs such as"),
+        (
+            "listen-client-urls",
+            "127.0.0.1:2379",
+            "comma-separated URLs, such as http://127.0.0.1:2379",
+        ),
+        ("listen-client-urls", "http://a:1/x", "comma-separated URLs, such as"),
+        ("cors", "https://*.example.com", "comma-separated URLs, such as"),
     ];
     for (name, written, wanted) in cases {
         let error = take(name, written).expect_err(written);
-        assert!(error.contains(&format!("(wanted: {wanted}")), "{name}={written:?}: {error}");
+        assert!(error.contains(&format!("(expected {wanted}")), "{name}={written:?}: {error}");
     }
 }
 

@@ -156,7 +156,7 @@ fn a_bad_variable() {
     let env = [("ETCD_HEARTBEAT_INTERVAL", "x")];
     run(&[], &env).fails(
         "invalid value \"x\" for ETCD_HEARTBEAT_INTERVAL: parse error \
-                        (wanted: milliseconds, such as 100)",
+                        (expected a number of milliseconds, such as 100)",
     );
 }
 
@@ -303,10 +303,10 @@ fn warnings_of_deprecated_and_older_flags() {
             "warn --max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
             "warn --v2-deprecation is deprecated and scheduled for removal in v3.8. The default \
              value is enforced, ignoring user input.",
-            "warn flag has an older name that etcd 3.7 does not accept \
+            "warn flag is deprecated and etcd 3.7 rejects it; switch to its replacement \
              flag=\"experimental-initial-corrupt-check\" \
              use=\"--feature-gates=InitialCorruptCheck=true|false\"",
-            "warn flag has an older name that etcd 3.7 does not accept \
+            "warn flag is deprecated and etcd 3.7 rejects it; switch to its replacement \
              flag=\"experimental-corrupt-check-time\" use=\"--corrupt-check-time\"",
         ]
     );
@@ -388,8 +388,8 @@ fn the_variables_of_an_installer_are_taken() {
     let warned: Vec<&String> =
         ran.lines.iter().filter(|line| line.contains("unrecognized")).collect();
     let unrecognized = "warn unrecognized environment variable environment-variable";
-    assert_eq!(warned, [&format!("{unrecognized}=\"ETCD_PROXY=off\"")]);
-    assert!(!ran.lines.iter().any(|line| line.contains("taken as")), "{:?}", ran.lines);
+    assert_eq!(warned, [&format!("{unrecognized}=\"ETCD_PROXY\"")]);
+    assert!(!ran.lines.iter().any(|line| line.contains("taken-as")), "{:?}", ran.lines);
     let config = ran.config();
     assert!(config.client_tls.client_cert_auth && config.peer_tls.client_cert_auth);
     assert!(config.feature_gates.enabled("InitialCorruptCheck"));
@@ -415,12 +415,12 @@ fn errors_of_a_file() {
     with_file("initial-cluster-state: foo", &[], &[]).0.fails("unexpected clusterState \"foo\"");
     let error = "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal string into \
                  Go struct field configYAML.Config.grpc-keepalive-timeout of type time.Duration \
-                 (line 1, wanted: a time with its unit, such as 10s, 5m or 1h)";
+                 (line 1: expected a duration with a unit, such as 10s, 5m or 1h)";
     with_file("grpc-keepalive-timeout: soon", &[], &[]).0.fails(error);
     let (ran, _) = with_file("listen-peer-urls: foo", &[], &[]);
     let text = "unexpected error setting up listen-peer-urls: URL scheme must be http, https, \
-                unix, or unixs: foo (wanted: URLs such as http://127.0.0.1:2379, separated by \
-                commas) (line 1, listen-peer-urls)\n";
+                unix, or unixs: foo (expected comma-separated URLs, such as \
+                http://127.0.0.1:2379) (line 1, listen-peer-urls)\n";
     assert_eq!(ran.result, Err((1, String::new(), text.to_string())));
     assert_eq!(ran.lines, [""; 0]);
 }
@@ -569,5 +569,75 @@ mod any_input {
                 drop(validate::check(&config, &mut Vec::new()));
             }
         }
+    }
+}
+
+#[test]
+fn an_alias_works_on_the_command_line_in_the_environment_and_in_the_file() {
+    for (alias, name, value) in [
+        ("watch-needs-right", "watch-requires-permission", "true"),
+        ("backup-log-limit", "backup-wal-limit", "7"),
+        ("store-compression", "backend-compression", "false"),
+    ] {
+        let shown = |ran: Ran| {
+            assert!(!ran.lines.iter().any(|line| line.starts_with("warn") && line.contains(alias)));
+            flags::find(name).expect(name).shown(&mut ran.config())
+        };
+        let default = shown(run(&[], &[]));
+        assert_ne!(default, value);
+        for given in [alias, name] {
+            assert_eq!(shown(run(&[&format!("--{given}={value}")], &[])), value);
+            assert_eq!(shown(run(&[], &[(&env::variable(given), value)])), value);
+            assert_eq!(shown(with_file(&format!("{given}: {value}"), &[], &[]).0), value);
+        }
+        // The current name takes precedence.
+        let both = [(&*env::variable(name), value), (&*env::variable(alias), &*default)];
+        assert_eq!(shown(run(&[], &both)), value);
+        let both = format!("{name}: {value}\n{alias}: {default}");
+        assert_eq!(shown(with_file(&both, &[], &[]).0), value);
+    }
+}
+
+#[test]
+fn credentials_are_not_logged_whatever_their_source() {
+    let settings = [
+        ("discovery-password", "SECRET"),
+        ("discovery-user", "user:SECRET"),
+        ("backup-url", "s3://id:SECRET@bucket"),
+        ("backup-url", "'az://container/prefix?sig=SECRET'"),
+        ("root-password", "SECRET"),
+    ];
+    for (name, value) in settings {
+        let flag = format!("--{name}={value}");
+        for ran in [
+            run(&[&flag], &[]),
+            run(&[&format!("--{name}"), value], &[]),
+            run(&["stray", &flag], &[]),
+            run(&[], &[(&env::variable(name), value)]),
+            with_file(&format!("{name}: \"{value}\""), &[], &[]).0,
+        ] {
+            let output = format!("{:?} {:?}", ran.lines, ran.result.err());
+            assert!(!output.contains("SECRET"), "{output}");
+        }
+    }
+}
+
+#[test]
+fn the_sample_file_loads_without_a_warning() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/etcd.conf.yml.sample");
+    let sample = std::fs::read_to_string(path).expect("the sample is read");
+    // Optional settings are commented out without a space after the `#`.
+    let enable = |line: &'_ str| match line.trim_start().strip_prefix('#') {
+        Some(rest) if !rest.is_empty() && !rest.starts_with(' ') => line.replacen('#', "", 1),
+        _ => line.to_string(),
+    };
+    let everything = sample.lines().map(enable).collect::<Vec<_>>().join("\n");
+    for (text, has_options) in [(sample, false), (everything, true)] {
+        let (ran, _) = with_file(&text, &[], &[]);
+        assert!(ran.lines.iter().all(|line| line.starts_with("info")), "{:#?}", ran.lines);
+        let config = ran.config();
+        assert_eq!(config.name, "m1");
+        assert_eq!(config.peer_tls.client_cert_auth, has_options);
+        assert_eq!(config.backup_url.is_empty(), !has_options);
     }
 }
