@@ -9,6 +9,8 @@ mod grpc;
 mod network;
 mod oversight;
 mod process;
+#[cfg(test)]
+mod reference;
 pub mod request_name;
 pub mod sent;
 pub mod series;
@@ -103,6 +105,8 @@ pub struct Metrics {
 }
 
 fn register<C: Collector + Clone + 'static>(registry: &Registry, collector: C) -> C {
+    #[cfg(test)]
+    reference::record(&collector);
     registry.register(Box::new(collector.clone())).expect("metric names are distinct");
     collector
 }
@@ -130,7 +134,7 @@ fn disk_histogram(registry: &Registry, name: &str, help: &str) -> Histogram {
 fn snapshot_histogram(registry: &Registry) -> Histogram {
     let buckets = exponential_buckets(0.01, 2.0, 17).expect("valid buckets");
     let name = "etcd_disk_backend_snapshot_duration_seconds";
-    let options = HistogramOpts::new(name, "Time of one snapshot of the store sent to a client.");
+    let options = HistogramOpts::new(name, "Time taken to send a backend snapshot to a client.");
     let histogram = Histogram::with_opts(options.buckets(buckets)).expect("a valid metric");
     register(registry, histogram)
 }
@@ -138,20 +142,25 @@ fn snapshot_histogram(registry: &Registry) -> Histogram {
 fn apply_histogram(registry: &Registry) -> HistogramVec {
     let buckets = exponential_buckets(0.0001, 2.0, 20).expect("valid buckets");
     let name = "etcd_server_apply_duration_seconds";
-    let options = HistogramOpts::new(name, "Time to apply one entry.").buckets(buckets);
+    let options = HistogramOpts::new(name, "Time taken to apply one Raft entry, by operation.")
+        .buckets(buckets);
     let labels = ["version", "op", "success"];
     register(registry, HistogramVec::new(options, &labels).expect("a valid metric"))
 }
 
 fn failed_promotions(registry: &Registry) -> IntCounterVec {
     let name = "etcd_server_learner_promote_failures";
-    let options = Opts::new(name, "Learners that this leader did not promote, by the reason.");
+    let options =
+        Opts::new(name, "Failed learner promotions while this member was the leader, by reason.");
     register(registry, IntCounterVec::new(options, &["Reason"]).expect("a valid metric"))
 }
 
 fn scrapes(registry: &Registry) -> IntCounterVec {
     let name = "promhttp_metric_handler_requests_total";
-    let scrapes = IntCounterVec::new(Opts::new(name, "Scrapes, by HTTP status."), &["code"]);
+    let scrapes = IntCounterVec::new(
+        Opts::new(name, "Scrapes of the metrics endpoint, by HTTP status code."),
+        &["code"],
+    );
     let scrapes = register(registry, scrapes.expect("a valid metric"));
     for code in ["200", "500", "503"] {
         scrapes.with_label_values(&[code]);
@@ -195,65 +204,69 @@ impl Metrics {
             backup: (!config.backup_url().is_empty()).then(|| backup::Backup::new(&r)),
             alarms_shown: Mutex::default(),
             scrapes: scrapes(&r),
-            scraping: gauge(&r, "promhttp_metric_handler_requests_in_flight", "Scrapes."),
-            ranges: counter(&r, "etcd_mvcc_range_total", "Ranges seen by this member."),
-            puts: counter(&r, "etcd_mvcc_put_total", "Puts seen by this member."),
-            deletes: counter(&r, "etcd_mvcc_delete_total", "Deletes seen by this member."),
-            txns: counter(&r, "etcd_mvcc_txn_total", "Transactions seen by this member."),
+            scraping: gauge(
+                &r,
+                "promhttp_metric_handler_requests_in_flight",
+                "Scrapes currently being served.",
+            ),
+            ranges: counter(&r, "etcd_mvcc_range_total", "Range operations served by this member."),
+            puts: counter(&r, "etcd_mvcc_put_total", "Put operations applied by this member."),
+            deletes: counter(
+                &r,
+                "etcd_mvcc_delete_total",
+                "Delete operations applied by this member.",
+            ),
+            txns: counter(&r, "etcd_mvcc_txn_total", "Transactions executed by this member."),
             proposals_pending: gauge(
                 &r,
                 "etcd_server_proposals_pending",
-                "Proposals that wait to be applied.",
+                "Proposals submitted by this member that have not been applied yet.",
             ),
             proposals_failed: counter(
                 &r,
                 "etcd_server_proposals_failed_total",
-                "Proposals that were not applied in time.",
+                "Proposals that timed out before they were applied.",
             ),
             leader_changes: counter(
                 &r,
                 "etcd_server_leader_changes_seen_total",
-                "Times that this member saw the leader change.",
+                "Leader changes seen by this member.",
             ),
             heartbeats_late: counter(
                 &r,
                 "etcd_server_heartbeat_send_failures_total",
-                "Heartbeats of this leader that were sent too late.",
+                "Heartbeats that this member sent late as the leader, usually due to overload.",
             ),
             snapshots_applying: gauge(
                 &r,
                 "etcd_server_snapshot_apply_in_progress_total",
-                "1 while a snapshot of the leader is installed.",
+                "1 while this member is applying a snapshot from the leader, otherwise 0.",
             ),
             read_indexes_failed: counter(
                 &r,
                 "etcd_server_read_indexes_failed_total",
-                "Rounds of linearizable reads that got no index.",
+                "Read index requests for linearizable reads that failed.",
             ),
             read_indexes_slow: counter(
                 &r,
                 "etcd_server_slow_read_indexes_total",
-                "Rounds of linearizable reads whose index did not come in time.",
+                "Read index requests for linearizable reads that timed out.",
             ),
             slow_applies: counter(
                 &r,
                 "etcd_server_slow_apply_total",
-                "Entries whose apply took longer than the warning duration.",
+                "Raft entries that took longer than --warning-apply-duration to apply.",
             ),
             wal_fsync: disk_histogram(
                 &r,
                 "etcd_disk_wal_fsync_duration_seconds",
-                "Time of one write and fdatasync of the write-ahead log.",
+                "Latency of writing a batch to the WAL and syncing it to disk.",
             ),
-            wal_bytes: gauge(
-                &r,
-                "etcd_disk_wal_write_bytes_total",
-                "Bytes written to the write-ahead log.",
-            ),
+            wal_bytes: gauge(&r, "etcd_disk_wal_write_bytes_total", "Bytes written to the WAL."),
             backend_commit: disk_histogram(
                 &r,
                 "etcd_disk_backend_commit_duration_seconds",
-                "Time of one synced commit of the store.",
+                "Latency of a backend commit, including the sync to disk.",
             ),
             snapshot_duration: snapshot_histogram(&r),
             apply: apply_histogram(&r),
@@ -264,13 +277,17 @@ impl Metrics {
                 "etcd_debugging_server_lease_expired_total",
                 "Leases revoked because they expired.",
             ),
-            health_success: counter(&r, "etcd_server_health_success", "Health checks passed."),
-            health_failures: counter(&r, "etcd_server_health_failures", "Health checks failed."),
-            watch_events: counter(&r, "etcd_debugging_mvcc_events_total", "Watch events sent."),
+            health_success: counter(&r, "etcd_server_health_success", "Successful /health checks."),
+            health_failures: counter(&r, "etcd_server_health_failures", "Failed /health checks."),
+            watch_events: counter(
+                &r,
+                "etcd_debugging_mvcc_events_total",
+                "Events sent to watchers.",
+            ),
             promotions: counter(
                 &r,
                 "etcd_server_learner_promote_successes",
-                "Learners promoted by this leader.",
+                "Learners promoted while this member was the leader.",
             ),
             promotions_failed: failed_promotions(&r),
             autopilot: series::Autopilot::new(&r),

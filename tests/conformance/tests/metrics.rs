@@ -1,5 +1,5 @@
-//! `/metrics`: every series of `docs/reference/metrics.md` with its type and labels, moving as the page
-//! says; and what the queries of etcd's dashboard and alerts read.
+//! `/metrics`: etcd's metrics have etcd's types and labels and change when they should, the reference
+//! page matches a real scrape, and the queries of etcd's dashboard and alerts find their series.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +11,7 @@ use conformance::{
 };
 
 const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
+const EXPECTED: &str = include_str!("../testdata/metrics.txt");
 
 /// One family of a scrape.
 #[derive(Clone, Debug, Default)]
@@ -106,15 +107,34 @@ async fn load(member: &Member) -> Result<Exchange> {
     Ok(stream)
 }
 
-/// Rows of the page: name, type, labels, shown, moves.
+/// Returns the expectations for etcd's metrics: name, type, labels, when it appears, when it changes.
 fn rows() -> Vec<[&'static str; 5]> {
-    let lines =
-        PAGE.lines().filter(|line| line.starts_with("| etcd_") || line.starts_with("| os_"));
     let row = |line: &'static str| {
-        let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
+        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         cells.try_into().expect("five cells")
     };
-    lines.map(row).collect()
+    EXPECTED.lines().filter(|line| !line.starts_with('#')).map(row).collect()
+}
+
+/// Returns the type and the labels that the reference page lists for a metric.
+fn documented(name: &str) -> Option<(&'static str, BTreeSet<&'static str>)> {
+    let start = format!("| `{name}` |");
+    let mut cells = PAGE.lines().find_map(|line| line.strip_prefix(&start))?.split('|');
+    Some((cells.next()?.trim(), cells.next()?.split('`').skip(1).step_by(2).collect()))
+}
+
+#[tokio::test]
+async fn the_reference_lists_every_metric_of_a_member_with_a_backup() -> Result<()> {
+    let backup = tempfile::tempdir()?;
+    let url = format!("--backup-url=file://{}", backup.path().display());
+    let member = Member::under_test(&[&url, "--metrics=extensive"]).await;
+    let _watching = load(&member).await?;
+    let found = scrape(&member).await?;
+    assert!(found.contains_key("oxetcd_backup_lag_seconds"));
+    for (name, family) in &found {
+        assert_eq!(documented(name), Some((&*family.kind, family.labels())), "{name}");
+    }
+    Ok(())
 }
 
 #[tokio::test]
@@ -129,9 +149,10 @@ async fn every_series_is_there_and_moves_as_the_page_says() -> Result<()> {
     for [name, kind, labels, shown, moves] in rows {
         let expected: BTreeSet<&str> =
             labels.split(", ").filter(|label| !label.is_empty()).collect();
+        assert_eq!(documented(name), Some((kind, expected.clone())), "{name} on the page");
         let early = before.contains_key(name);
         if (shown == "start" && !early) || (shown == "peers" && early) {
-            wrong.push(format!("{name} is not shown as the page says: {shown}"));
+            wrong.push(format!("{name} is not shown as expected: {shown}"));
         }
         let Some(family) = after.get(name) else {
             let absent =
@@ -149,7 +170,7 @@ async fn every_series_is_there_and_moves_as_the_page_says() -> Result<()> {
             _ => true,
         };
         if !fits {
-            wrong.push(format!("{name} does not move as the page says: {moves}"));
+            wrong.push(format!("{name} does not move as expected: {moves}"));
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");

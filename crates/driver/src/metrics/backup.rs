@@ -29,60 +29,71 @@ impl Backup {
             lag: gauge(
                 r,
                 "oxetcd_backup_lag_seconds",
-                "How long the oldest write that is not in the bucket has been waiting.",
+                "Age of the oldest committed write that is not in the backup yet.",
             ),
             revision: gauge(
                 r,
                 "oxetcd_backup_revision",
-                "The revision that can be restored at least.",
+                "Latest revision known to be restorable from the backup.",
             ),
             entries: gauge(
                 r,
                 "oxetcd_backup_pending_entries",
-                "Committed entries that are not in the bucket.",
+                "Committed Raft entries that are not in the backup yet.",
             ),
             time: gauge(
                 r,
                 "oxetcd_backup_last_time_seconds",
-                "The last moment that can be restored, as unix time.",
+                "Unix time of the latest restore point.",
             ),
             base_time: gauge(
                 r,
                 "oxetcd_backup_base_time_seconds",
-                "When the newest base was made, as unix time; 0 if there is none.",
+                "Unix time of the latest full backup, or 0 if there is none.",
             ),
             restored: gauge(
                 r,
                 "oxetcd_backup_restored_age_seconds",
-                "How long ago a restore proved the backup; the age of its history if none has.",
+                "Time since a test restore last verified the backup, or the age of the backup \
+             timeline if none has.",
             ),
             checked: gauge(
                 r,
                 "oxetcd_backup_checked_age_seconds",
-                "The same for a proof of any kind: a restore, or checksums.",
+                "Time since the backup was last verified by a test restore or by checksums, or \
+             the age of the backup timeline if it never was.",
             ),
             verify_failed: gauge(
                 r,
                 "oxetcd_backup_verify_failed",
-                "1 where this member's last proof failed, until there is a newer one.",
+                "1 if this member's latest backup verification failed, otherwise 0.",
             ),
-            ships: gauge(r, "oxetcd_backup_is_shipping", "1 where this member writes the backup."),
-            segments: counter(r, "oxetcd_backup_segments_total", "Segments that were stored."),
+            ships: gauge(
+                r,
+                "oxetcd_backup_is_shipping",
+                "1 if this member is the one that uploads the backup, otherwise 0.",
+            ),
+            segments: counter(
+                r,
+                "oxetcd_backup_segments_total",
+                "Backup segments (batches of Raft entries) uploaded by this member.",
+            ),
             bytes: counter(
                 r,
                 "oxetcd_backup_bytes_total",
-                "Bytes of these segments before they were compressed.",
+                "Uncompressed size of the backup segments uploaded by this member.",
             ),
-            bases: counter(r, "oxetcd_backup_bases_total", "Bases that were made."),
+            bases: counter(r, "oxetcd_backup_bases_total", "Full backups uploaded by this member."),
             failures: counter(
                 r,
                 "oxetcd_backup_failures_total",
-                "Requests to the bucket that failed or were not answered in time.",
+                "Requests to the backup storage that failed or timed out.",
             ),
             lost: counter(
                 r,
                 "oxetcd_backup_lost_total",
-                "Times that objects were missing which the bucket had taken.",
+                "Times that successfully uploaded objects were later missing from the backup \
+             storage.",
             ),
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::ids::MemberId;
 use parking_lot::Mutex;
-use prometheus::{Encoder, TextEncoder};
+use prometheus::{Encoder, TextEncoder, proto::MetricFamily};
 
 use super::{Metrics, named, network, oversight, process};
 use crate::{observers::Observers, oversight::Oversight, store_handle::StoreHandle};
@@ -31,7 +31,7 @@ pub fn text(ports: &Exposition) -> Vec<u8> {
     }
     let mut text = Vec::new();
     let mut families = metrics.registry.gather();
-    families.extend(oversight::gather(ports.oversight(), &ports.shared().membership()));
+    families.extend(of_oversight(ports));
     TextEncoder::new().encode(&families, &mut text).expect("a vector grows");
     text.extend_from_slice(of_network(ports).as_bytes());
     text.extend_from_slice(process::text(ports.store().tasks()).as_bytes());
@@ -91,6 +91,13 @@ fn refresh_state(ports: &Exposition, metrics: &Metrics) {
         state.alarms.with_label_values(&[member.as_str(), name]).set(1);
         shown.insert((member, name));
     }
+}
+
+fn of_oversight(ports: &Exposition) -> Vec<MetricFamily> {
+    let members = ports.shared().membership();
+    let autopilot = ports.oversight().policy(&members).enabled;
+    let is_learner = |id| members.member(id).is_some_and(|member| member.is_learner);
+    oversight::gather(&ports.oversight().findings(), autopilot, is_learner)
 }
 
 /// The series of the peer network; none for a member without one.

@@ -30,60 +30,92 @@ impl Gauges {
     /// Registers them.
     pub(super) fn new(r: &Registry) -> Gauges {
         Gauges {
-            has_leader: gauge(r, "etcd_server_has_leader", "1 when a leader is known."),
-            is_leader: gauge(r, "etcd_server_is_leader", "1 when this member leads."),
+            has_leader: gauge(
+                r,
+                "etcd_server_has_leader",
+                "1 if this member knows a leader, otherwise 0.",
+            ),
+            is_leader: gauge(
+                r,
+                "etcd_server_is_leader",
+                "1 if this member is the leader, otherwise 0.",
+            ),
             committed: gauge(
                 r,
                 "etcd_server_proposals_committed_total",
-                "The highest committed raft index.",
+                "Index of the latest committed Raft entry.",
             ),
             applied: gauge(
                 r,
                 "etcd_server_proposals_applied_total",
-                "The highest applied raft index.",
+                "Index of the latest applied Raft entry.",
             ),
             db_size: gauge(
                 r,
                 "etcd_mvcc_db_total_size_in_bytes",
-                "Bytes of the store that count against the quota.",
+                "Backend size that counts against the quota. Unlike in etcd, it excludes free \
+             pages; see oxetcd_store_file_size_bytes for the file size.",
             ),
             db_file_in_use: gauge(
                 r,
                 "oxetcd_store_file_in_use_bytes",
-                "Bytes of the pages in use in the store's file, after compression.",
+                "Size of the pages in use in the backend file, after compression.",
             ),
             db_file: gauge(
                 r,
                 "oxetcd_store_file_size_bytes",
-                "Size of the store's file, free pages included.",
+                "Size of the backend file, including free pages.",
             ),
             db_in_use: gauge(
                 r,
                 "etcd_mvcc_db_total_size_in_use_in_bytes",
-                "Bytes of the store that hold data, as if nothing were compressed.",
+                "Size of the backend data before compression; equal to \
+             etcd_mvcc_db_total_size_in_bytes.",
             ),
-            quota: gauge(r, "etcd_server_quota_backend_bytes", "The quota of the store."),
-            keys: gauge(r, "etcd_debugging_mvcc_keys_total", "Live keys."),
-            revision: gauge(r, "etcd_debugging_mvcc_current_revision", "The current revision."),
+            quota: gauge(
+                r,
+                "etcd_server_quota_backend_bytes",
+                "Backend quota in bytes (--quota-backend-bytes).",
+            ),
+            keys: gauge(r, "etcd_debugging_mvcc_keys_total", "Number of keys in the key space."),
+            revision: gauge(
+                r,
+                "etcd_debugging_mvcc_current_revision",
+                "Current revision of the key space.",
+            ),
             compact_revision: gauge(
                 r,
                 "etcd_debugging_mvcc_compact_revision",
-                "The revision last compacted to.",
+                "Revision of the latest compaction.",
             ),
-            watchers: gauge(r, "etcd_debugging_mvcc_watcher_total", "Watchers."),
-            watch_streams: gauge(r, "etcd_debugging_mvcc_watch_stream_total", "Watch streams."),
+            watchers: gauge(r, "etcd_debugging_mvcc_watcher_total", "Active watchers."),
+            watch_streams: gauge(
+                r,
+                "etcd_debugging_mvcc_watch_stream_total",
+                "Open watch streams.",
+            ),
             auth_revision: gauge(
                 r,
                 "etcd_debugging_auth_revision",
-                "The revision of users and roles.",
+                "Current revision of the users and roles.",
             ),
             slow_watchers: gauge(
                 r,
                 "etcd_debugging_mvcc_slow_watcher_total",
-                "Watchers that catch up from history.",
+                "Watchers that are behind and are catching up from the key history.",
             ),
-            version: labelled(r, "etcd_server_version", "1 at the version.", "server_version"),
-            server_id: labelled(r, "etcd_server_id", "1 at the member's id.", "server_id"),
+            version: labelled(
+                r,
+                "etcd_server_version",
+                "Always 1; the label is the etcd version that this server implements.",
+                "server_version",
+            ),
+            server_id: labelled(
+                r,
+                "etcd_server_id",
+                "Always 1; the label is this member's ID in hexadecimal.",
+                "server_id",
+            ),
         }
     }
 }

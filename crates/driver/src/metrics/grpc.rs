@@ -58,13 +58,18 @@ impl GrpcMetrics {
         let vec = |name: &str, help: &str, labels: &[&str]| {
             register(r, IntCounterVec::new(Opts::new(name, help), labels).expect("a valid metric"))
         };
-        let started = vec("grpc_server_started_total", "Calls started.", &labels);
-        let received = vec("grpc_server_msg_received_total", "Messages received.", &labels);
-        let sent = vec("grpc_server_msg_sent_total", "Messages sent.", &labels);
+        let started = vec("grpc_server_started_total", "RPCs started.", &labels);
+        let received =
+            vec("grpc_server_msg_received_total", "gRPC messages received from clients.", &labels);
+        let sent = vec("grpc_server_msg_sent_total", "gRPC messages sent to clients.", &labels);
         let with_code = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
-        let handled = vec("grpc_server_handled_total", "Calls ended, by code.", &with_code);
+        let handled =
+            vec("grpc_server_handled_total", "RPCs completed, by status code.", &with_code);
         let seconds = extensive.then(|| {
-            let options = HistogramOpts::new("grpc_server_handling_seconds", "Time of calls.");
+            let options = HistogramOpts::new(
+                "grpc_server_handling_seconds",
+                "Latency of RPCs. Requires --metrics=extensive.",
+            );
             register(r, HistogramVec::new(options, &labels).expect("a valid metric"))
         });
         let mut methods = HashMap::new();
@@ -86,19 +91,19 @@ impl GrpcMetrics {
             methods,
             requests: vec(
                 "etcd_server_client_requests_total",
-                "Requests of clients, by the version that they say they have.",
+                "Client requests, by type and by the API version that the client reports.",
                 &["type", "client_api_version"],
             ),
             versions: RwLock::default(),
             received_bytes: counter(
                 r,
                 "etcd_network_client_grpc_received_bytes_total",
-                "Bytes received from clients.",
+                "Bytes received from gRPC clients.",
             ),
             sent_bytes: counter(
                 r,
                 "etcd_network_client_grpc_sent_bytes_total",
-                "Bytes sent to clients.",
+                "Bytes sent to gRPC clients.",
             ),
         }
     }

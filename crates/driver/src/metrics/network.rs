@@ -96,7 +96,11 @@ pub(super) fn page(own: MemberId, known: &[MemberId], stats: &Stats) -> String {
     let all = stats.peers();
     let peers: Peers = all.iter().filter(|(id, _)| id.0 != 0).cloned().collect();
     let mut page = Page { own, text: String::new() };
-    page.head("etcd_network_known_peers", "gauge", "1 for each member that is known.");
+    page.head(
+        "etcd_network_known_peers",
+        "gauge",
+        "Always 1; there is one series for each cluster member, including this one.",
+    );
     for member in known {
         let labels = page.labels(Label::Both, *member);
         writeln!(page.text, "etcd_network_known_peers{{{labels}}} 1")
@@ -108,51 +112,53 @@ pub(super) fn page(own: MemberId, known: &[MemberId], stats: &Stats) -> String {
 }
 
 fn links(page: &mut Page, peers: &Peers, all: &Peers, stats: &Stats) {
-    let active = ("etcd_network_active_peers", "gauge", "1 for each member that is connected.");
+    let active =
+        ("etcd_network_active_peers", "gauge", "1 while the peer is connected, otherwise 0.");
     page.numbers(active, Label::Both, peers, |peer| peer.active.get(), None);
-    let help = "Times that a member became disconnected.";
+    let help = "Times that the connection to the peer was lost.";
     let disconnected = ("etcd_network_disconnected_peers_total", "counter", help);
     page.numbers(disconnected, Label::Both, peers, |peer| count(peer.disconnected.get()), None);
-    let sent = ("etcd_network_peer_sent_bytes_total", "counter", "Bytes sent to a member.");
+    let sent = ("etcd_network_peer_sent_bytes_total", "counter", "Bytes sent to the peer.");
     page.numbers(sent, Label::To, peers, |peer| count(peer.sent_bytes.get()), None);
-    let help = "Messages to a member that were not sent.";
+    let help = "Failures to send a message to the peer.";
     let failed = ("etcd_network_peer_sent_failures_total", "counter", help);
     page.numbers(failed, Label::To, peers, |peer| count(peer.sent_failures.get()), None);
-    let help = "Bytes received from a member.";
+    let help = "Bytes received from the peer.";
     let received = ("etcd_network_peer_received_bytes_total", "counter", help);
     page.numbers(received, Label::From, all, |peer| count(peer.received_bytes.get()), None);
-    let help = "Messages of a member that were not received.";
+    let help = "Failures to receive a message from the peer.";
     let failed = ("etcd_network_peer_received_failures_total", "counter", help);
     let unknown = Some(("From=\"unknown\"", stats.unknown_received_failures.get()));
     page.numbers(failed, Label::From, peers, |peer| count(peer.received_failures.get()), unknown);
-    let round_trip = ("etcd_network_peer_round_trip_time_seconds", "Round trips to a member.");
+    let round_trip = ("etcd_network_peer_round_trip_time_seconds", "Round-trip time to the peer.");
     page.histogram(round_trip, Label::To, peers, |peer| peer.round_trip.read());
 }
 
 fn snapshots(page: &mut Page, peers: &Peers, stats: &Stats) {
-    let help = "Stores that are being sent.";
+    let help = "Snapshots currently being sent to the peer.";
     let inflight = ("etcd_network_snapshot_send_inflights_total", "gauge", help);
     page.numbers(inflight, Label::To, peers, |peer| peer.snapshot_send_inflight.get(), None);
-    let sent = ("etcd_network_snapshot_send_success", "counter", "Stores that were sent.");
+    let sent = ("etcd_network_snapshot_send_success", "counter", "Snapshots sent to the peer.");
     page.numbers(sent, Label::To, peers, |peer| count(peer.snapshot_send_success.get()), None);
-    let help = "Stores that were not sent to their end.";
+    let help = "Failed attempts to send a snapshot to the peer.";
     let failed = ("etcd_network_snapshot_send_failures", "counter", help);
     page.numbers(failed, Label::To, peers, |peer| count(peer.snapshot_send_failures.get()), None);
-    let took = ("etcd_network_snapshot_send_total_duration_seconds", "Time of sending a store.");
+    let took =
+        ("etcd_network_snapshot_send_total_duration_seconds", "Time taken to send a snapshot.");
     page.histogram(took, Label::To, peers, |peer| peer.snapshot_send_took.read());
-    let help = "Stores that are being received.";
+    let help = "Snapshots currently being received from the peer.";
     let inflight = ("etcd_network_snapshot_receive_inflights_total", "gauge", help);
     page.numbers(inflight, Label::From, peers, |peer| peer.snapshot_receive_inflight.get(), None);
-    let help = "Stores that were received.";
+    let help = "Snapshots received from the peer.";
     let received = ("etcd_network_snapshot_receive_success", "counter", help);
     let value = |peer: &PeerStats| count(peer.snapshot_receive_success.get());
     page.numbers(received, Label::From, peers, value, None);
-    let help = "Stores that were not received to their end.";
+    let help = "Failed attempts to receive a snapshot from the peer.";
     let failed = ("etcd_network_snapshot_receive_failures", "counter", help);
     let unknown = ("From=\"UNKNOWN_SNAPSHOT_SENDER\"", stats.unknown_snapshot_failures.get());
     let value = |peer: &PeerStats| count(peer.snapshot_receive_failures.get());
     page.numbers(failed, Label::From, peers, value, Some(unknown));
-    let help = "Time of receiving a store.";
+    let help = "Time taken to receive a snapshot from the peer.";
     let took = ("etcd_network_snapshot_receive_total_duration_seconds", help);
     page.histogram(took, Label::From, peers, |peer| peer.snapshot_receive_took.read());
 }

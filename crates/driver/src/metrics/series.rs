@@ -98,8 +98,8 @@ series! {
     Leases {
         granted: counter "etcd_debugging_lease_granted_total" "Leases granted.";
         revoked: counter "etcd_debugging_lease_revoked_total" "Leases revoked.";
-        renewed: counter "etcd_debugging_lease_renewed_total" "Leases renewed by this leader.";
-        ttl: histogram "etcd_debugging_lease_ttl_total" "Times to live, in seconds, of leases granted."
+        renewed: counter "etcd_debugging_lease_renewed_total" "Lease renewals handled while this member was the leader.";
+        ttl: histogram "etcd_debugging_lease_ttl_total" "TTLs of granted leases, in seconds."
             ((1.0, 2.0, 24));
     }
 }
@@ -107,7 +107,8 @@ series! {
 series! {
     /// The autopilot.
     Autopilot {
-        changes: counters "oxetcd_autopilot_changes_total" "Changes of members that this leader made by itself."
+        changes: counters "oxetcd_autopilot_changes_total" "Membership changes made by the autopilot on this member, by action: promote, \
+             remove_dead or remove_unstarted."
             (&["action"]);
     }
 }
@@ -115,14 +116,14 @@ series! {
 series! {
     /// Compactions of the store.
     Compactions {
-        keys: counter "etcd_debugging_mvcc_db_compaction_keys_total" "Revisions removed.";
-        last: gauge "etcd_debugging_mvcc_db_compaction_last" "Unix time of the last compaction.";
+        keys: counter "etcd_debugging_mvcc_db_compaction_keys_total" "Key revisions deleted by compaction.";
+        last: gauge "etcd_debugging_mvcc_db_compaction_last" "Unix time of the most recent compaction, or 0 if there was none since startup.";
         pause: histogram "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds"
-            "Time of one step of removing revisions." ((1.0, 2.0, 13));
+            "Duration of one compaction batch, in milliseconds." ((1.0, 2.0, 13));
         total: histogram "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds"
-            "Time of a compaction, from its first step to its last." ((100.0, 2.0, 14));
+            "Duration of a whole compaction, in milliseconds." ((100.0, 2.0, 14));
         index_pause: histogram "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds"
-            "Time for which a compaction holds up writes." ((0.5, 2.0, 14));
+            "Time for which applying a compaction request blocks writes, in milliseconds." ((0.5, 2.0, 14));
     }
 }
 
@@ -131,15 +132,15 @@ series! {
     Sends {
         control: histogram
             "etcd_debugging_server_watch_send_loop_control_stream_duration_seconds"
-            "Time to make ready an answer to a request for a watcher." (DISK);
+            "Time taken to prepare the response to a watch control request, such as create." (DISK);
         progress: histogram "etcd_debugging_server_watch_send_loop_progress_duration_seconds"
-            "Time to make ready a notification of progress." (DISK);
+            "Time taken to prepare a watch progress notification." (DISK);
         events: histogram "etcd_debugging_server_watch_send_loop_watch_stream_duration_seconds"
-            "Time to hand one response with events to its connection." (DISK);
+            "Time taken to pass a watch response with events to its connection." (DISK);
         event: histogram
             "etcd_debugging_server_watch_send_loop_watch_stream_duration_per_event_seconds"
-            "The same, divided by the number of events." (DISK);
-        pending: gauge "etcd_debugging_mvcc_pending_events_total" "Events that wait to be sent.";
+            "Time taken to pass a watch response to its connection, per event." (DISK);
+        pending: gauge "etcd_debugging_mvcc_pending_events_total" "Events waiting to be sent to watchers.";
     }
 }
 
@@ -147,14 +148,14 @@ series! {
     /// Snapshots: files of our own, and databases of the leader.
     Snapshots {
         marshal: histogram "etcd_debugging_snap_save_marshalling_duration_seconds"
-            "Time to encode a snapshot file." (DISK);
+            "Time taken to encode a Raft snapshot file." (DISK);
         save: histogram "etcd_debugging_snap_save_total_duration_seconds"
-            "Time to write a snapshot file." (DISK);
-        fsync: histogram "etcd_snap_fsync_duration_seconds" "Time to sync a snapshot file." (DISK);
+            "Time taken to save a Raft snapshot file." (DISK);
+        fsync: histogram "etcd_snap_fsync_duration_seconds" "Latency of syncing a Raft snapshot file to disk." (DISK);
         db_fsync: histogram "etcd_snap_db_fsync_duration_seconds"
-            "Time to sync a database of the leader." (DISK);
+            "Latency of syncing a snapshot received from the leader to disk." (DISK);
         db_save: histogram "etcd_snap_db_save_total_duration_seconds"
-            "Time to receive and sync a database of the leader." (TRANSFER);
+            "Time taken to receive a snapshot from the leader and sync it to disk." (TRANSFER);
     }
 }
 
@@ -162,24 +163,26 @@ series! {
     /// The store.
     Store {
         write: histogram "etcd_debugging_disk_backend_commit_write_duration_seconds"
-            "Time of the writes of one commit of the store." (DISK);
+            "Latency of a backend commit; equal to etcd_disk_backend_commit_duration_seconds." (DISK);
         defrag: histogram "etcd_disk_backend_defrag_duration_seconds"
-            "Time of a defragmentation." ((0.1, 2.0, 13));
+            "Duration of a backend defragmentation." ((0.1, 2.0, 13));
         defrag_blocking: histogram "etcd_disk_backend_defrag_blocking_duration_seconds"
-            "Time for which a defragmentation kept others waiting." ((0.001, 2.0, 13));
-        defragmenting: gauge "etcd_disk_defrag_inflight" "1 during a defragmentation.";
+            "Time for which a defragmentation blocked backend commits to swap files." ((0.001, 2.0, 13));
+        defragmenting: gauge "etcd_disk_defrag_inflight" "1 while a defragmentation is running, otherwise 0.";
         free: gauges "oxetcd_disk_free_bytes"
-            "Free space on the disk of the log or the store, without the reserve." (&["of"]);
+            "Free space on the file system of the WAL (of=log) or the backend (of=store), not \
+             counting the space that the member has reserved." (&["of"]);
         stalled: gauges "oxetcd_disk_stalled_seconds"
-            "Time for which a write to the log or the store has not returned." (&["of"]);
-        readers: gauge "etcd_mvcc_db_open_read_transactions" "Open views of the store.";
-        hash: histogram "etcd_mvcc_hash_duration_seconds" "Time to hash the whole store." (HASH);
+            "Time for which the current write to the WAL (of=log) or the backend (of=store) \
+             has been stalled." (&["of"]);
+        readers: gauge "etcd_mvcc_db_open_read_transactions" "Read transactions held open to stream snapshots to clients.";
+        hash: histogram "etcd_mvcc_hash_duration_seconds" "Time taken to hash the whole backend for a Hash request." (HASH);
         hash_rev: histogram "etcd_mvcc_hash_rev_duration_seconds"
-            "Time to hash the keys up to a revision." (HASH);
+            "Time taken to hash the key space up to a revision for a HashKV request." (HASH);
         put_bytes: gauge "etcd_debugging_mvcc_total_put_size_in_bytes"
-            "Bytes of keys and values put.";
+            "Total size of the keys and values written by puts.";
         wal_write: histogram "etcd_disk_wal_write_duration_seconds"
-            "Time to write to the write-ahead log." (DISK);
+            "Latency of writing a batch to the WAL, including the sync if it needs one." (DISK);
     }
 }
 
@@ -187,19 +190,19 @@ series! {
     /// Requests and reads.
     Requests {
         duration: histograms "etcd_server_request_duration_seconds"
-            "Time of a request, from its arrival to its answer." (&["type", "success"], DISK);
-        range: histograms "etcd_server_range_duration_seconds" "Time of a range."
+            "Latency of client requests from arrival to response, by request type." (&["type", "success"], DISK);
+        range: histograms "etcd_server_range_duration_seconds" "Time taken to execute a range request."
             (&["success"], (0.0001, 2.0, 20));
         stream_failures: counters "etcd_network_server_stream_failures_total"
-            "Streams of clients that ended with an error." (&["Type", "API"]);
+            "Watch and lease keep-alive streams that closed with an error." (&["Type", "API"]);
     }
 }
 
 series! {
     /// Checks of `/livez` and `/readyz`.
     Checks {
-        result: gauges "etcd_server_healthcheck" "The result of each check." (&["type", "name"]);
-        total: counters "etcd_server_healthchecks_total" "Checks done."
+        result: gauges "etcd_server_healthcheck" "Latest result of each /livez and /readyz check: 1 for success, 0 for failure." (&["type", "name"]);
+        total: counters "etcd_server_healthchecks_total" "Runs of each /livez and /readyz check, by result."
             (&["type", "name", "status"]);
     }
 }
@@ -207,14 +210,14 @@ series! {
 series! {
     /// Gauges of this member's state, set when a scrape reads them.
     State {
-        cluster_version: gauges "etcd_cluster_version" "1 at the cluster's version."
+        cluster_version: gauges "etcd_cluster_version" "Always 1; the label is the cluster version."
             (&["cluster_version"]);
-        features: gauges "etcd_server_feature_enabled" "1 where a feature is on."
+        features: gauges "etcd_server_feature_enabled" "1 if the feature gate is enabled, otherwise 0."
             (&["name", "stage"]);
-        go_version: gauges "etcd_server_go_version" "1 at what this server is built with."
+        go_version: gauges "etcd_server_go_version" "Always 1; the label names the minimum Rust version in place of a Go version."
             (&["server_go_version"]);
-        is_learner: gauge "etcd_server_is_learner" "1 when this member is a learner.";
-        alarms: gauges "etcd_debugging_server_alarms" "1 for each alarm that is raised."
+        is_learner: gauge "etcd_server_is_learner" "1 if this member is a learner, otherwise 0.";
+        alarms: gauges "etcd_debugging_server_alarms" "1 while the alarm is active for the member, and 0 after it is disarmed."
             (&["server_id", "alarm_type"]);
     }
 }
@@ -222,16 +225,16 @@ series! {
 series! {
     /// The v2 store, with `--enable-v2`.
     V2Store {
-        expires: counter "etcd_debugging_store_expires_total" "Keys of the v2 store that expired.";
-        reads: counters "etcd_debugging_store_reads_total" "Reads of the v2 store." (&["action"]);
+        expires: counter "etcd_debugging_store_expires_total" "Expired keys in the v2 store (--enable-v2).";
+        reads: counters "etcd_debugging_store_reads_total" "Reads from the v2 store (--enable-v2), by action." (&["action"]);
         reads_failed: counters "etcd_debugging_store_reads_failed_total"
-            "Reads of the v2 store that failed." (&["action"]);
-        writes: counters "etcd_debugging_store_writes_total" "Writes of the v2 store." (&["action"]);
+            "Failed reads from the v2 store (--enable-v2), by action." (&["action"]);
+        writes: counters "etcd_debugging_store_writes_total" "Writes to the v2 store (--enable-v2), by action." (&["action"]);
         writes_failed: counters "etcd_debugging_store_writes_failed_total"
-            "Writes of the v2 store that failed." (&["action"]);
+            "Failed writes to the v2 store (--enable-v2), by action." (&["action"]);
         watch_requests: counter "etcd_debugging_store_watch_requests_total"
-            "Watches of the v2 store.";
-        watchers: gauge "etcd_debugging_store_watchers" "Watchers of the v2 store.";
+            "Watch requests to the v2 store (--enable-v2).";
+        watchers: gauge "etcd_debugging_store_watchers" "Active watchers on the v2 store (--enable-v2).";
     }
 }
 
@@ -239,15 +242,15 @@ series! {
     /// Parts of etcd that this server does without: always zero.
     Absent {
         rebalance: histogram "etcd_debugging_disk_backend_commit_rebalance_duration_seconds"
-            "A phase of bbolt's commits; this store has none." (DISK);
+            "Always 0: this measures a phase of bbolt commits, and the backend is not bbolt." (DISK);
         spill: histogram "etcd_debugging_disk_backend_commit_spill_duration_seconds"
-            "A phase of bbolt's commits; this store has none." (DISK);
-        cache_hits: gauge "etcd_grpc_proxy_cache_hits_total" "Cache hits of the gRPC proxy.";
-        cache_keys: gauge "etcd_grpc_proxy_cache_keys_total" "Keys in the cache of the gRPC proxy.";
-        cache_misses: gauge "etcd_grpc_proxy_cache_misses_total" "Cache misses of the gRPC proxy.";
-        events: counter "etcd_grpc_proxy_events_coalescing_total" "Events joined by the gRPC proxy.";
+            "Always 0: this measures a phase of bbolt commits, and the backend is not bbolt." (DISK);
+        cache_hits: gauge "etcd_grpc_proxy_cache_hits_total" "Reads served from the gRPC proxy's cache. Always 0 on a member.";
+        cache_keys: gauge "etcd_grpc_proxy_cache_keys_total" "Responses in the gRPC proxy's cache. Always 0 on a member.";
+        cache_misses: gauge "etcd_grpc_proxy_cache_misses_total" "Reads not found in the gRPC proxy's cache. Always 0 on a member.";
+        events: counter "etcd_grpc_proxy_events_coalescing_total" "Watch responses that the gRPC proxy shared among watchers. Always 0 on a member.";
         coalesced: gauge "etcd_grpc_proxy_watchers_coalescing_total"
-            "Watchers joined by the gRPC proxy.";
+            "Watchers that share an upstream watch in the gRPC proxy. Always 0 on a member.";
     }
 }
 

@@ -45,16 +45,23 @@ impl Metrics {
         let labels = ["grpc_type", "grpc_service", "grpc_method"];
         let with_code = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
         let events = "etcd_grpc_proxy_events_coalescing_total";
-        let events =
-            IntCounter::new(events, "Responses that were shared.").expect("a valid metric");
+        let events = IntCounter::new(events, "Watch responses shared among watchers.")
+            .expect("a valid metric");
         Metrics {
-            cache_hits: gauge("cache_hits_total", "Reads answered from the cache."),
+            cache_hits: gauge("cache_hits_total", "Reads served from the cache."),
             cache_misses: gauge("cache_misses_total", "Reads not found in the cache."),
-            cache_keys: gauge("cache_keys_total", "Answers in the cache."),
+            cache_keys: gauge("cache_keys_total", "Responses in the cache."),
             events_coalescing: add(&registry, events),
-            watchers_coalescing: gauge("watchers_coalescing_total", "Watchers that share another."),
-            started: calls("grpc_server_started_total", "Calls started.", &labels),
-            handled: calls("grpc_server_handled_total", "Calls ended, by code.", &with_code),
+            watchers_coalescing: gauge(
+                "watchers_coalescing_total",
+                "Watchers that share an upstream watch.",
+            ),
+            started: calls("grpc_server_started_total", "RPCs started.", &labels),
+            handled: calls(
+                "grpc_server_handled_total",
+                "RPCs completed, by status code.",
+                &with_code,
+            ),
             registry,
         }
     }

@@ -1,0 +1,202 @@
+# Prometheus alerting rules for oxetcd. docs/operate/monitoring.md explains each alert and what to do.
+#
+# The rules assume one scrape job per cluster, with "etcd" in its name.
+groups:
+  - name: oxetcd-availability
+    rules:
+      - alert: EtcdClusterDown
+        expr: sum by (job) (up{job=~".*etcd.*"}) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No member of {{ $labels.job }} can be scraped."
+
+      - alert: EtcdNoLeader
+        expr: etcd_server_has_leader{job=~".*etcd.*"} == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has no leader and cannot serve writes or linearizable reads."
+
+      - alert: EtcdMemberDown
+        expr: up{job=~".*etcd.*"} == 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped."
+
+      - alert: EtcdNoFailureTolerance
+        expr: |
+          oxetcd_cluster_failure_tolerance{job=~".*etcd.*"} == 0
+          and on (job, instance)
+          count by (job, instance) (
+            oxetcd_member_state unless on (job, instance, member_id) oxetcd_member_promotable
+          ) > 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} loses quorum if one more member fails."
+
+      - alert: EtcdMemberNotInSync
+        expr: count by (job, member_id) (oxetcd_member_state{job=~".*etcd.*", state!~"leader|in_sync"})
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Member {{ $labels.member_id }} of {{ $labels.job }} is not in sync with the leader."
+
+      - alert: EtcdFrequentLeaderChanges
+        expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[15m])) > 3
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The leader of {{ $labels.job }} changes frequently."
+
+      - alert: EtcdProposalsFailing
+        expr: rate(etcd_server_proposals_failed_total{job=~".*etcd.*"}[5m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Writes through {{ $labels.instance }} are timing out."
+
+      - alert: EtcdRequestsFailing
+        expr: |
+          sum by (job, instance) (rate(grpc_server_handled_total{job=~".*etcd.*", grpc_type="unary",
+            grpc_code=~"Unknown|Internal|Unavailable|DataLoss|DeadlineExceeded|ResourceExhausted"}[5m]))
+          /
+          sum by (job, instance) (rate(grpc_server_handled_total{job=~".*etcd.*", grpc_type="unary"}[5m]))
+          > 0.05
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "More than 5% of the requests to {{ $labels.instance }} fail."
+
+      - alert: EtcdHealthCheckFailing
+        expr: rate(etcd_server_healthchecks_total{job=~".*etcd.*", status="error", name!="non_learner"}[5m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.name }} check of {{ $labels.instance }} is failing."
+
+  - name: oxetcd-storage
+    rules:
+      - alert: EtcdAlarmActive
+        expr: max by (job, server_id, alarm_type) (etcd_debugging_server_alarms{job=~".*etcd.*"}) == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "Member {{ $labels.server_id }} of {{ $labels.job }} has a {{ $labels.alarm_type }} alarm."
+
+      - alert: EtcdQuotaNearlyFull
+        expr: etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"} / (etcd_server_quota_backend_bytes > 0) > 0.8
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backend of {{ $labels.instance }} uses more than 80% of its quota."
+
+      - alert: EtcdDiskSpaceLow
+        expr: min by (job, instance) (oxetcd_disk_free_bytes{job=~".*etcd.*"}) < 2^30
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has less than 1 GiB of free disk space."
+
+      - alert: EtcdDiskStalled
+        expr: max by (job, instance) (oxetcd_disk_stalled_seconds{job=~".*etcd.*"}) > 5
+        labels:
+          severity: critical
+        annotations:
+          summary: "A disk write on {{ $labels.instance }} has stalled for more than 5 seconds."
+
+      - alert: EtcdSlowWALSync
+        expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*etcd.*"}[5m])) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The 99th percentile of WAL sync latency on {{ $labels.instance }} is above 100 ms."
+
+      - alert: EtcdSlowBackendCommit
+        expr: histogram_quantile(0.99, rate(etcd_disk_backend_commit_duration_seconds_bucket{job=~".*etcd.*"}[5m])) > 0.5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The 99th percentile of backend commit latency on {{ $labels.instance }} is above 500 ms."
+
+  - name: oxetcd-backup
+    rules:
+      - alert: EtcdBackupNotRunning
+        expr: sum by (job) (oxetcd_backup_is_shipping{job=~".*etcd.*"}) == 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "No member of {{ $labels.job }} is uploading the backup."
+
+      - alert: EtcdBackupLagging
+        expr: oxetcd_backup_lag_seconds{job=~".*etcd.*"} > 300 and on (job, instance) etcd_server_is_leader == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The backup of {{ $labels.job }} is more than 5 minutes behind."
+
+      - alert: EtcdBackupVerificationFailed
+        expr: oxetcd_backup_verify_failed{job=~".*etcd.*"} == 1
+        for: 30m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} failed to verify the backup."
+
+      - alert: EtcdBackupVerificationOverdue
+        expr: min by (job) (oxetcd_backup_checked_age_seconds{job=~".*etcd.*"}) > 2 * 86400
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backup of {{ $labels.job }} has not been verified for 2 days."
+
+      - alert: EtcdBackupObjectsLost
+        expr: increase(oxetcd_backup_lost_total{job=~".*etcd.*"}[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Objects that {{ $labels.instance }} uploaded are missing from the backup storage."
+
+  - name: oxetcd-resources
+    rules:
+      - alert: EtcdCertificateExpiring
+        expr: oxetcd_certificate_days_left{job=~".*etcd.*"} < 30
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.kind }} certificate {{ $labels.common_name }} on {{ $labels.instance }} expires within 30 days."
+
+      - alert: EtcdCertificateExpiryImminent
+        expr: oxetcd_certificate_days_left{job=~".*etcd.*", kind="own"} < 7
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The certificate {{ $labels.file }} of {{ $labels.instance }} expires within 7 days."
+
+      - alert: EtcdFileDescriptorsLow
+        expr: process_open_fds{job=~".*etcd.*"} / process_max_fds > 0.8
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 80% of its file descriptors."

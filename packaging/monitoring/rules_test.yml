@@ -1,0 +1,153 @@
+# Unit tests of rules.yml for promtool. Each test lists all the alerts that must be firing.
+rule_files: [rules.yml]
+evaluation_interval: 1m
+tests:
+  - name: a healthy member with a learner and no quota raises no alert
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd", instance="a"}', values: 1+0x40}
+      - {series: 'etcd_server_has_leader{job="etcd", instance="a"}', values: 1+0x40}
+      - {series: 'oxetcd_cluster_failure_tolerance{job="etcd", instance="a"}', values: 0+0x40}
+      - {series: 'oxetcd_member_state{job="etcd", instance="a", member_id="1", state="leader"}', values: 1+0x40}
+      - {series: 'oxetcd_member_state{job="etcd", instance="a", member_id="2", state="in_sync"}', values: 1+0x40}
+      - {series: 'oxetcd_member_promotable{job="etcd", instance="a", member_id="2"}', values: 0+0x40}
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="a"}', values: 900+0x40}
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd", instance="a"}', values: 0+0x40}
+      - {series: 'etcd_debugging_server_alarms{job="etcd", instance="a", server_id="1", alarm_type="NOSPACE"}', values: 0+0x40}
+      - {series: 'grpc_server_handled_total{job="etcd", instance="a", grpc_type="unary", grpc_code="NotFound"}', values: 0+60x40}
+      - {series: 'etcd_server_healthchecks_total{job="etcd", instance="a", name="non_learner", status="error"}', values: 0+6x40}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a", le="0.064"}', values: 0+100x40}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a", le="1.024"}', values: 0+100x40}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a", le="+Inf"}', values: 0+100x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: []
+
+  - name: a short election raises no alert
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_has_leader{job="etcd", instance="a"}', values: 1+0x39 0}
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd", instance="a"}', values: 1+0x35 2+0x4}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: []
+
+  - name: one of three members is down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd", instance="a"}', values: 1+0x40}
+      - {series: 'up{job="etcd", instance="c"}', values: 0+0x40}
+      - {series: 'oxetcd_cluster_failure_tolerance{job="etcd", instance="a"}', values: 0+0x40}
+      - {series: 'oxetcd_member_state{job="etcd", instance="a", member_id="1", state="leader"}', values: 1+0x40}
+      - {series: 'oxetcd_member_state{job="etcd", instance="a", member_id="2", state="in_sync"}', values: 1+0x40}
+      - {series: 'oxetcd_member_state{job="etcd", instance="a", member_id="3", state="silent"}', values: 1+0x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="EtcdMemberDown"}', value: 1}
+          - {labels: '{alertname="EtcdNoFailureTolerance"}', value: 1}
+          - {labels: '{alertname="EtcdMemberNotInSync"}', value: 1}
+
+  - name: the only member is down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd", instance="a"}', values: 0+0x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="EtcdClusterDown"}', value: 1}
+          - {labels: '{alertname="EtcdMemberDown"}', value: 1}
+
+  - name: the cluster cannot keep a leader
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_has_leader{job="etcd", instance="a"}', values: 0+0x40}
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd", instance="a"}', values: 0+1x40}
+      - {series: 'etcd_server_proposals_failed_total{job="etcd", instance="a"}', values: 0+5x40}
+      - {series: 'grpc_server_handled_total{job="etcd", instance="a", grpc_type="unary", grpc_code="OK"}', values: 0+90x40}
+      - {series: 'grpc_server_handled_total{job="etcd", instance="a", grpc_type="unary", grpc_code="Unavailable"}', values: 0+10x40}
+      - {series: 'etcd_server_healthchecks_total{job="etcd", instance="a", name="linearizable_read", status="error"}', values: 0+6x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="EtcdNoLeader"}', value: 1}
+          - {labels: '{alertname="EtcdFrequentLeaderChanges"}', value: 1}
+          - {labels: '{alertname="EtcdProposalsFailing"}', value: 1}
+          - {labels: '{alertname="EtcdRequestsFailing"}', value: 1}
+          - {labels: '{alertname="EtcdHealthCheckFailing"}', value: 1}
+
+  - name: the backend and the disk are full and slow
+    interval: 1m
+    input_series:
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="a"}', values: 900+0x40}
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd", instance="a"}', values: 1000+0x40}
+      - {series: 'etcd_debugging_server_alarms{job="etcd", instance="a", server_id="1", alarm_type="NOSPACE"}', values: 1+0x40}
+      - {series: 'oxetcd_disk_free_bytes{job="etcd", instance="a", of="log"}', values: 1000+0x40}
+      - {series: 'oxetcd_disk_free_bytes{job="etcd", instance="a", of="store"}', values: 1000+0x40}
+      - {series: 'oxetcd_disk_stalled_seconds{job="etcd", instance="a", of="log"}', values: 8+0x40}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a", le="0.064"}', values: 0+90x40}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a", le="1.024"}', values: 0+100x40}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="a", le="+Inf"}', values: 0+100x40}
+      - {series: 'etcd_disk_backend_commit_duration_seconds_bucket{job="etcd", instance="a", le="0.064"}', values: 0+90x40}
+      - {series: 'etcd_disk_backend_commit_duration_seconds_bucket{job="etcd", instance="a", le="1.024"}', values: 0+100x40}
+      - {series: 'etcd_disk_backend_commit_duration_seconds_bucket{job="etcd", instance="a", le="+Inf"}', values: 0+100x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="EtcdAlarmActive"}', value: 1}
+          - {labels: '{alertname="EtcdQuotaNearlyFull"}', value: 1}
+          - {labels: '{alertname="EtcdDiskSpaceLow"}', value: 1}
+          - {labels: '{alertname="EtcdDiskStalled"}', value: 1}
+          - {labels: '{alertname="EtcdSlowWALSync"}', value: 1}
+          - {labels: '{alertname="EtcdSlowBackendCommit"}', value: 1}
+
+  - name: the backup fails, and only the leader's lag counts
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_is_leader{job="etcd", instance="a"}', values: 1+0x40}
+      - {series: 'etcd_server_is_leader{job="etcd", instance="b"}', values: 0+0x40}
+      - {series: 'oxetcd_backup_lag_seconds{job="etcd", instance="a"}', values: 600+0x40}
+      - {series: 'oxetcd_backup_lag_seconds{job="etcd", instance="b"}', values: 600+0x40}
+      - {series: 'oxetcd_backup_is_shipping{job="etcd", instance="a"}', values: 0+0x40}
+      - {series: 'oxetcd_backup_verify_failed{job="etcd", instance="a"}', values: 1+0x40}
+      - {series: 'oxetcd_backup_checked_age_seconds{job="etcd", instance="a"}', values: 200000+0x40}
+      - {series: 'oxetcd_backup_lost_total{job="etcd", instance="a"}', values: 0+0x20 1+0x19}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="EtcdBackupNotRunning"}', value: 1}
+          - {labels: '{alertname="EtcdBackupLagging"}', value: 1}
+          - {labels: '{alertname="EtcdBackupVerificationFailed"}', value: 1}
+          - {labels: '{alertname="EtcdBackupVerificationOverdue"}', value: 1}
+          - {labels: '{alertname="EtcdBackupObjectsLost"}', value: 1}
+
+  - name: a client's certificate is only a warning
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_certificate_days_left{job="etcd", instance="a", kind="client"}', values: 3+0x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="EtcdCertificateExpiring"}', value: 1}
+
+  - name: the member's certificate and file descriptors run out
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_certificate_days_left{job="etcd", instance="a", kind="own"}', values: 3+0x40}
+      - {series: 'process_open_fds{job="etcd", instance="a"}', values: 900+0x40}
+      - {series: 'process_max_fds{job="etcd", instance="a"}', values: 1024+0x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="EtcdCertificateExpiring"}', value: 1}
+          - {labels: '{alertname="EtcdCertificateExpiryImminent"}', value: 1}
+          - {labels: '{alertname="EtcdFileDescriptorsLow"}', value: 1}
