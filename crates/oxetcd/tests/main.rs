@@ -6,6 +6,8 @@ mod http;
 mod kubeadm;
 mod process;
 mod proxy;
+mod reference;
+mod secrets;
 mod sh;
 mod systemd;
 mod tls;
