@@ -29,10 +29,10 @@ pub(super) const CLIENT: &[Flag] = rows! { Group::Security;
     "client-crl-file", Kind::Text(|c| &mut c.client_tls.crl_file),
     Status::Built("PEM is accepted as well as DER."),
     "Path of a certificate revocation list (CRL). Clients whose certificate is listed in it are \
-     rejected.";
+     rejected. It has no effect unless client certificates are required.";
     "client-cert-allowed-hostname", Kind::Words(|c| &mut c.client_tls.allowed_hostname), AS_IN_ETCD,
     "Comma-separated host names. If set, a client certificate is accepted only if it is valid \
-     for one of them.";
+     for one of them. It has no effect unless client certificates are required.";
     "trusted-ca-file", Kind::Text(|c| &mut c.client_tls.trusted_ca_file), AS_IN_ETCD,
     "Path of the CA bundle used to verify client certificates. Setting it makes a valid client \
      certificate mandatory on TLS listeners, even without --client-cert-auth.";
@@ -62,10 +62,12 @@ pub(super) const PEER: &[Flag] = rows! { Group::Security;
      valid certificate mandatory on TLS peer listeners, even without --peer-client-cert-auth.";
     "peer-cert-allowed-cn", Kind::Words(|c| &mut c.peer_tls.allowed_cn), AS_IN_ETCD,
     "Comma-separated Common Names. If set, a peer certificate is accepted only if it has one of \
-     them. Cannot be combined with --peer-cert-allowed-hostname.";
+     them. Cannot be combined with --peer-cert-allowed-hostname. Incoming connections are \
+     checked only if peer certificates are required.";
     "peer-cert-allowed-hostname", Kind::Words(|c| &mut c.peer_tls.allowed_hostname), AS_IN_ETCD,
     "Comma-separated host names. If set, a peer certificate is accepted only if it is valid for \
-     one of them. Cannot be combined with --peer-cert-allowed-cn.";
+     one of them. Cannot be combined with --peer-cert-allowed-cn. Incoming connections are \
+     checked only if peer certificates are required.";
     "peer-auto-tls", Kind::Bool(|c| &mut c.peer_tls.auto_tls), SELF_SIGNED,
     "Generate a self-signed certificate for peer connections, unless --peer-cert-file is set. \
      Traffic is encrypted, but members are not authenticated.";
