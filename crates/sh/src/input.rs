@@ -1,4 +1,4 @@
-//! The input of a stand-in: the files that it names, or standard input.
+//! The input of a built-in utility: the files that it names, or standard input.
 
 use std::{
     fs::File,

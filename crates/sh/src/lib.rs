@@ -1,13 +1,17 @@
-//! `sh` for an image that has nothing but this binary: runs the lines of tutorials, probes and runbooks
-//! (docs/operate/shell.md).
+//! A minimal `sh` for a container image that holds only this binary. It runs the command lines of
+//! tutorials, probes and runbooks (docs/operate/shell.md).
 //!
-//! `syntax` reads a script as a whole, `shell` runs it, `tools` stands in for a few programs that such
-//! an image lacks. It is no POSIX shell: a script with syntax that is missing here is refused by the name
-//! of that syntax before any of it runs.
+//! `syntax` parses a whole script, `precheck` looks for missing programs, `shell` runs the script, and
+//! `tools` provides a few utilities that the image lacks. It is not a POSIX shell, so it never lets a
+//! script continue past something that it does not support.
 
+mod call;
+mod condition;
+mod date;
 mod fields;
 mod grep;
 mod input;
+mod precheck;
 mod programs;
 mod shell;
 mod streams;
@@ -30,14 +34,19 @@ pub use syntax::is_unfinished;
 const HELP: &str = "\
 Usage: sh [-eux] [-o pipefail] [-c LINE [NAME [ARG...]] | FILE [ARG...]]
 
-The sh of oxetcd runs lines with etcd, etcdctl and etcdutl. On a terminal it opens the shell over the keys.
+A minimal shell for running etcd, etcdctl and etcdutl in the oxetcd container image.
+On a terminal, it opens the interactive key browser (etcdctl shell).
 
-  syntax    NAME=value  'a' \"a\" \\a  $NAME ${NAME:-default} $1 \"$@\" $? $(...)  ; && || |  < > >> 2> 2>&1
-  built in  cd command exec exit export set unset
-  programs  those in PATH; without them, small forms of cat echo env false grep head ls pwd sleep tail true wc
+  syntax     NAME=value  'a' \"a\" \\a  $NAME ${NAME:-default} $1 \"$@\" $? $(...)  ; && || |  < > >> 2> 2>&1
+  commands   cd command exec exit export set unset
+  utilities  cat date echo egrep env false grep head hostname ls pwd sleep tail test [ true wc
+             (reduced versions, used only when PATH has no program of that name)
 
-It is no POSIX shell: it has no if, for, while, case, functions, subshells, background jobs, here-documents
-or arithmetic, and * ? ~ stand for themselves.
+This is not a POSIX shell. It does not support if, for, while, case, functions, subshells, background jobs,
+here-documents or arithmetic, and it does not expand * ? or ~.
+
+A script with unsupported syntax exits with 2 before it runs. A script that needs a missing program or an
+unsupported option of a utility exits with 127, before it runs if possible and otherwise at that command.
 ";
 
 /// Runs `sh` with these arguments, without the program's name. `console` takes over on a terminal.
@@ -50,7 +59,7 @@ pub fn main(args: Vec<OsString>, console: fn(Shell) -> ExitCode) -> ExitCode {
             ExitCode::SUCCESS
         }
         _ => start(&words, console).unwrap_or_else(|why| {
-            eprintln!("sh: {why}");
+            eprintln!("sh: {why} (see sh --help)");
             ExitCode::from(shell::MISUSED)
         }),
     }
@@ -76,7 +85,7 @@ fn start(words: &[Vec<u8>], console: fn(Shell) -> ExitCode) -> Result<ExitCode, 
             shell.set_arguments(None, arguments);
             let mut script = Vec::new();
             let read = stdin().read_to_end(&mut script);
-            read.map_err(|error| format!("read standard input: {}", system(&error)))?;
+            read.map_err(|error| format!("cannot read standard input: {}", system(&error)))?;
             script
         }
     };

@@ -1,4 +1,4 @@
-//! Finds the program of a name: this binary, a file, or a stand-in.
+//! Finds the program for a name: this binary, a file, or a built-in utility.
 
 use std::{
     ffi::CStr,
@@ -7,33 +7,49 @@ use std::{
     process::Command,
 };
 
-use crate::{tools, variables::os};
+use crate::{
+    tools,
+    variables::{os, shown},
+};
 
-/// The first argument of an `sh` that is to be one of [`tools`].
+/// The first argument of an `sh` process that runs one of the [`tools`].
 pub(crate) const AS_TOOL: &str = "--tool";
 /// Names of this binary. They need no `PATH`.
 const OWN: [&[u8]; 5] = [b"etcd", b"etcdctl", b"etcdutl", b"oxetcd", b"sh"];
-/// The folders of programs without a `PATH`.
+/// The directories that are searched when `PATH` is not set.
 const USUAL_PATH: &[u8] = b"/usr/local/bin:/usr/bin:/bin";
 
-/// Finds a program by the folders of `path`, seen from `folder`.
-pub(crate) fn find(name: &[u8], path: Option<&[u8]>, folder: &Path) -> Option<Command> {
+/// Finds a program in the directories of `path`, relative to `dir`. Fails if there is none, or if it
+/// is a built-in utility that does not support the `arguments` (`None` when they are not known yet).
+pub(crate) fn checked(
+    name: &[u8],
+    arguments: Option<&[Vec<u8>]>,
+    path: Option<&[u8]>,
+    dir: &Path,
+) -> Result<Command, String> {
     let file = if OWN.contains(&name) {
         own_file()
     } else if name.contains(&b'/') {
-        Some(folder.join(os(name))).filter(|file| file.exists())
+        Some(dir.join(os(name))).filter(|file| file.exists())
     } else {
         let places = path.unwrap_or(USUAL_PATH).split(|byte| *byte == b':');
-        places.map(|place| folder.join(os(place)).join(os(name))).find(|file| runs(file))
+        places.map(|place| dir.join(os(place)).join(os(name))).find(|file| runs(file))
     };
-    if file.is_none() && tools::named(name).is_some() {
-        let mut command = Command::new(own_file()?);
+    let not_found = || format!("{}: not found", shown(name));
+    let mut command;
+    if let Some(file) = file {
+        command = Command::new(file);
+        command.arg0(os(name));
+    } else {
+        let tool = tools::named(name).ok_or_else(not_found)?;
+        if let Some(arguments) = arguments {
+            drop(tools::parse(tool, arguments)?);
+        }
+        command = Command::new(own_file().ok_or_else(not_found)?);
         command.arg0("sh").arg(AS_TOOL).arg(os(name));
-        return Some(command);
     }
-    let mut command = Command::new(file?);
-    command.arg0(os(name));
-    Some(command)
+    command.args(arguments.unwrap_or_default().iter().map(|word| os(word)));
+    Ok(command)
 }
 
 fn runs(file: &Path) -> bool {

@@ -16,8 +16,9 @@ use std::{
 use gotext::error::system;
 
 use crate::{
+    call::{Call, check_built_in},
     fields::Fields,
-    programs,
+    precheck, programs,
     streams::Streams,
     syntax::{self, Part, Pipeline, Simple, When, Word},
     variables::{Variables, os, shown},
@@ -26,7 +27,8 @@ use crate::{
 /// The exit code for wrong syntax and misused built-in commands.
 pub(crate) const MISUSED: u8 = 2;
 const CANNOT_RUN: u8 = 126;
-const NOT_FOUND: u8 = 127;
+/// The exit code for a missing program or an unsupported option.
+pub(crate) const NOT_FOUND: u8 = 127;
 /// Added to the number of the signal that ended a program.
 const SIGNALLED: i32 = 128;
 
@@ -41,20 +43,43 @@ enum Stop {
     Exit(u8),
     /// Ctrl-C ended a program.
     Interrupted,
+    /// An error that a POSIX shell has too. Inside a subshell it ends only the subshell.
     Failed(String),
+    /// The script needs something that this shell lacks. This ends all enclosing subshells and the
+    /// script, so that it cannot be mistaken for a false condition or for empty output.
+    Aborted(u8),
+}
+
+/// Reports why the script is aborted. The message ignores redirections such as `2>/dev/null`.
+fn abort(code: u8, why: &str) -> Stop {
+    eprintln!("sh: {why}; the script was stopped (see sh --help)");
+    Stop::Aborted(code)
+}
+
+/// A command that has been expanded and checked, and is ready to run.
+enum Ready {
+    /// Nothing is left to do but to return this exit code.
+    Done(u8),
+    /// The words of a built-in command, and the variables including its assignments.
+    BuiltIn(Words, Variables),
+    Program {
+        name: Vec<u8>,
+        command: Box<Command>,
+        is_exec: bool,
+    },
 }
 
 impl From<io::Error> for Stop {
     fn from(error: io::Error) -> Stop {
-        Stop::Failed(system(&error))
+        abort(MISUSED, &system(&error))
     }
 }
 
 impl Stop {
-    /// Tells the reason, if there is one, and returns the exit code.
+    /// Prints the reason, if that is still to do, and returns the exit code.
     fn code(self) -> u8 {
         match self {
-            Stop::Exit(code) => code,
+            Stop::Exit(code) | Stop::Aborted(code) => code,
             Stop::Interrupted => (SIGNALLED + libc::SIGINT) as u8,
             Stop::Failed(why) => {
                 eprintln!("sh: {why}");
@@ -102,7 +127,7 @@ impl Shell {
         }
     }
 
-    /// Runs a line that was typed. Mistakes are told and do not end the shell.
+    /// Runs a line that was typed. Errors are printed and do not exit the shell.
     pub fn run(&mut self, line: &str) -> Result<(), Exit> {
         self.status = match self.text(line.as_bytes(), false) {
             Err(Stop::Exit(code)) => return Err(Exit(code)),
@@ -124,15 +149,20 @@ impl Shell {
             .collect()
     }
 
-    /// Finds a program, to be run in the shell's folder and with its environment.
+    /// Finds a program, to be run in the shell's directory and with its environment.
     pub fn program(&self, name: &[u8]) -> Option<Command> {
-        let mut command = programs::find(name, self.variables.get(b"PATH"), &self.folder)?;
+        self.command(name, None).ok()
+    }
+
+    fn command(&self, name: &[u8], arguments: Option<&[Vec<u8>]>) -> Result<Command, String> {
+        let path = self.variables.get(b"PATH");
+        let mut command = programs::checked(name, arguments, path, &self.folder)?;
         command.env_clear().envs(self.variables.environment());
         // A user may be in a folder without the right to enter it.
         if std::env::current_dir().is_ok_and(|own| own != self.folder) {
             command.current_dir(&self.folder);
         }
-        Some(command)
+        Ok(command)
     }
 
     /// Runs a script whose last program takes the place of this process: `sh -c "etcd ..."` as the
@@ -168,7 +198,7 @@ impl Shell {
                     b"x" | b"xtrace" => self.options.xtrace = on,
                     b"pipefail" => self.options.pipefail = on,
                     [other] if others.contains(other) => found.push(*other),
-                    name => return Err(format!("no option {:?} (see sh --help)", shown(name))),
+                    name => return Err(format!("unsupported option {:?}", shown(name))),
                 }
             }
         }
@@ -181,6 +211,10 @@ impl Shell {
 
     fn text(&mut self, text: &[u8], is_last: bool) -> Result<u8, Stop> {
         let script = syntax::parse(text).map_err(|why| Stop::Failed(why.to_string()))?;
+        if let Err(why) = precheck::check(&script, self.variables.get(b"PATH"), &self.folder) {
+            eprintln!("sh: {why}; nothing was run (see sh --help)");
+            return Err(Stop::Aborted(NOT_FOUND));
+        }
         self.script(&script, Streams::of_process()?, is_last)
     }
 
@@ -191,7 +225,11 @@ impl Shell {
             }
             let next = script.get(at + 1);
             self.status = match &pipeline.commands[..] {
-                [only] => self.simple(only, streams.try_clone()?, is_last && next.is_none())?,
+                [only] => {
+                    let mut streams = streams.try_clone()?;
+                    let ready = self.prepare(only, &mut streams)?;
+                    self.execute(ready, &streams, is_last && next.is_none())?
+                }
                 several => self.pipeline(several, &streams)?,
             };
             let is_tested = next.is_some_and(|next| next.when != When::Always);
@@ -212,8 +250,15 @@ impl Shell {
         }
         thread::scope(|scope| {
             let mut running = Vec::new();
-            for (command, streams) in commands.iter().zip(each) {
-                let run = move || self.subshell().simple(command, streams, false);
+            // A command starts only after those to its left have passed their checks. Otherwise it
+            // would take the end of its input for empty output.
+            for (command, mut streams) in commands.iter().zip(each) {
+                let mut subshell = self.subshell();
+                let ready = match subshell.prepare(command, &mut streams) {
+                    Err(stop @ (Stop::Interrupted | Stop::Aborted(_))) => return Err(stop),
+                    ready => ready,
+                };
+                let run = move || subshell.execute(ready?, &streams, false);
                 running.push(thread::Builder::new().spawn_scoped(scope, run)?);
             }
             let mut status = 0;
@@ -227,50 +272,91 @@ impl Shell {
         })
     }
 
-    fn simple(&mut self, simple: &Simple, mut streams: Streams, is_last: bool) -> Result<u8, Stop> {
+    /// Expands and checks a command, then applies its redirections to `streams`. A command that fails
+    /// the check therefore does not truncate its output file.
+    fn prepare(&mut self, simple: &Simple, streams: &mut Streams) -> Result<Ready, Stop> {
         self.substituted = 0;
         let mut words = Words::new();
         for word in &simple.words {
             let assigns = words.first().is_some_and(|name| name == b"export")
                 && matches!(word.first(), Some(Part::Text(text)) if text.contains(&b'='));
-            words.extend(self.expand(word, &streams, !assigns)?);
+            words.extend(self.expand(word, streams, !assigns)?);
         }
-        if self.options.xtrace && !words.is_empty() {
+        if words.is_empty() {
+            if !self.redirect(simple, streams)? {
+                return Ok(Ready::Done(MISUSED));
+            }
+            self.assign(simple, streams)?;
+            return Ok(Ready::Done(self.substituted));
+        }
+        if self.options.xtrace {
             streams.tell(&format!("+ {}", shown(&words.join(&b' '))));
         }
+        let mut assigned = self.clone();
+        assigned.assign(simple, streams)?;
+        simple.assignments.iter().for_each(|(name, _)| assigned.variables.export(name));
+        let ready = match Call::of(&words) {
+            Some(Call { exports, name, arguments }) => {
+                exports.iter().try_for_each(|word| assigned.export(word))?;
+                let command = assigned.command(name, Some(arguments));
+                let command = Box::new(command.map_err(|why| abort(NOT_FOUND, &why))?);
+                Ready::Program { name: name.to_vec(), command, is_exec: words[0] == b"exec" }
+            }
+            None => {
+                check_built_in(&words).map_err(|why| abort(NOT_FOUND, &why))?;
+                Ready::BuiltIn(words, assigned.variables)
+            }
+        };
+        Ok(if self.redirect(simple, streams)? { ready } else { Ready::Done(MISUSED) })
+    }
+
+    fn assign(&mut self, simple: &Simple, streams: &Streams) -> Result<(), Stop> {
+        for (name, word) in &simple.assignments {
+            let value = self.expand(word, streams, false)?.join(&b' ');
+            self.variables.set(name, &value);
+        }
+        Ok(())
+    }
+
+    /// Applies the redirections of a command. Returns false if a file cannot be opened.
+    fn redirect(&mut self, simple: &Simple, streams: &mut Streams) -> Result<bool, Stop> {
         for (number, how, word) in &simple.redirections {
-            let name = self.expand(word, &streams, false)?.join(&b' ');
+            let name = self.expand(word, streams, false)?.join(&b' ');
             match streams.open(*how, &self.folder, &name) {
                 Ok(file) => streams.set(*number, file),
+                Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                    return Err(abort(MISUSED, &format!("{}: {error}", shown(&name))));
+                }
                 Err(error) => {
                     streams.tell(&format!("sh: cannot open {}: {}", shown(&name), system(&error)));
-                    return Ok(MISUSED);
+                    return Ok(false);
                 }
             }
         }
-        let mut assigned = self.clone();
-        for (name, word) in &simple.assignments {
-            let value = assigned.expand(word, &streams, false)?.join(&b' ');
-            assigned.variables.set(name, &value);
-            if !words.is_empty() {
-                assigned.variables.export(name);
+        Ok(true)
+    }
+
+    fn execute(&mut self, ready: Ready, streams: &Streams, is_last: bool) -> Result<u8, Stop> {
+        let (words, assigned) = match ready {
+            Ready::Done(code) => return Ok(code),
+            Ready::Program { name, command, is_exec: true } => {
+                return Err(Stop::Exit(start(&name, *command, streams, !self.is_subshell)?));
             }
-        }
-        let Some((name, rest)) = words.split_first() else {
-            *self = assigned;
-            return Ok(self.substituted);
+            Ready::Program { name, command, .. } => {
+                return start(&name, *command, streams, is_last);
+            }
+            Ready::BuiltIn(words, assigned) => (words, assigned),
         };
-        match (&name[..], rest) {
-            (b":", _) => Ok(0),
-            (b"cd", _) => Ok(self.cd(rest.first(), &streams)),
+        let rest = &words[1..];
+        match (&words[0][..], rest) {
+            (b"cd", _) => Ok(self.cd(rest.first(), streams)),
             (b"exit", []) => Err(Stop::Exit(self.status)),
             (b"exit", [code, ..]) => Err(match shown(code).parse::<u64>() {
                 Ok(code) => Stop::Exit(code as u8),
-                Err(_) => Stop::Failed(format!("exit: {} is no number", shown(code))),
+                Err(_) => Stop::Failed(format!("exit: invalid exit code {:?}", shown(code))),
             }),
-            (b"export" | b"set", []) => self.start(b"env", &[], &streams, false),
             (b"export", _) => {
-                self.variables = assigned.variables;
+                self.variables = assigned;
                 rest.iter().try_for_each(|word| self.export(word)).map(|()| 0)
             }
             (b"unset", _) => {
@@ -278,24 +364,15 @@ impl Shell {
                 Ok(0)
             }
             (b"set", _) => {
-                let (_, arguments) = self.set_options(rest, b"").map_err(Stop::Failed)?;
+                let set = self.set_options(rest, b"");
+                let (_, arguments) = set.map_err(|why| abort(MISUSED, &format!("set: {why}")))?;
                 if !arguments.is_empty() || rest.last().is_some_and(|word| word == b"--") {
                     self.set_arguments(None, arguments);
                 }
                 Ok(0)
             }
-            (b"exec", []) => Err(Stop::Failed("exec needs a program here".into())),
-            (b"exec", [name, rest @ ..]) => {
-                Err(Stop::Exit(assigned.start(name, rest, &streams, !self.is_subshell)?))
-            }
-            (b"command", [name, rest @ ..]) => assigned.start(name, rest, &streams, is_last),
-            (b"env", [first, ..]) if !first.starts_with(b"-") => {
-                let count = rest.iter().take_while(|word| word.contains(&b'=')).count();
-                rest[..count].iter().try_for_each(|word| assigned.export(word))?;
-                let (name, rest) = rest[count..].split_first().unwrap_or((name, &[]));
-                assigned.start(name, rest, &streams, is_last)
-            }
-            _ => assigned.start(name, rest, &streams, is_last),
+            // `:`, and `command` without arguments.
+            _ => Ok(0),
         }
     }
 
@@ -304,7 +381,7 @@ impl Shell {
         match (name, rest) {
             ([_, ..], []) => {}
             ([_, ..], [b'=', value @ ..]) => self.variables.set(name, value),
-            _ => return Err(Stop::Failed(format!("{}: bad variable name", shown(word)))),
+            _ => return Err(Stop::Failed(format!("{}: invalid variable name", shown(word)))),
         }
         self.variables.export(name);
         Ok(())
@@ -322,32 +399,6 @@ impl Shell {
         }
         self.variables.set(b"PWD", self.folder.as_os_str().as_bytes());
         0
-    }
-
-    /// Runs a program to its end; with `replace`, in the place of this process.
-    fn start(
-        &self,
-        name: &[u8],
-        arguments: &[Vec<u8>],
-        streams: &Streams,
-        replace: bool,
-    ) -> Result<u8, Stop> {
-        let Some(mut command) = self.program(name) else {
-            streams.tell(&format!("sh: {}: not found (sh --help lists what is here)", shown(name)));
-            return Ok(NOT_FOUND);
-        };
-        streams.give_to(command.args(arguments.iter().map(|word| os(word))))?;
-        match if replace { Err(command.exec()) } else { command.status() } {
-            Ok(status) => match status.signal() {
-                Some(libc::SIGINT) => Err(Stop::Interrupted),
-                Some(signal) => Ok((SIGNALLED + signal) as u8),
-                None => Ok(status.code().unwrap_or_default() as u8),
-            },
-            Err(error) => {
-                streams.tell(&format!("sh: {}: {}", shown(name), system(&error)));
-                Ok(CANNOT_RUN)
-            }
-        }
     }
 
     /// Expands a word to any number of them; without `split`, blanks in values separate nothing.
@@ -413,10 +464,36 @@ impl Shell {
     }
 }
 
-/// Waits for a subshell. Of all its ends only Ctrl-C ends the script around it.
+/// Runs a program and waits for it. With `replace`, the program replaces this process.
+fn start(name: &[u8], mut command: Command, streams: &Streams, replace: bool) -> Result<u8, Stop> {
+    // `exec` replaces the streams of this process even if it fails.
+    let own = Streams::of_process()?;
+    streams.give_to(&mut command)?;
+    match if replace { Err(command.exec()) } else { command.status() } {
+        Ok(status) => match (status.signal(), status.code().unwrap_or_default() as u8) {
+            (Some(libc::SIGINT), _) => Err(Stop::Interrupted),
+            (Some(signal), _) => Ok((SIGNALLED + signal) as u8),
+            (None, NOT_FOUND) if name == b"sh" || name.ends_with(b"/sh") => {
+                Err(abort(NOT_FOUND, "a nested sh exited with 127"))
+            }
+            (None, code) => Ok(code),
+        },
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            let name = shown(name);
+            own.tell(&format!("sh: {name}: its interpreter was not found; the script was stopped"));
+            Err(Stop::Aborted(NOT_FOUND))
+        }
+        Err(error) => {
+            streams.tell(&format!("sh: {}: {}", shown(name), system(&error)));
+            Ok(CANNOT_RUN)
+        }
+    }
+}
+
+/// Waits for a subshell. Only Ctrl-C and an abort also end the enclosing script.
 fn ended(subshell: thread::ScopedJoinHandle<'_, Result<u8, Stop>>) -> Result<u8, Stop> {
     match subshell.join().expect("a subshell does not panic") {
-        Err(Stop::Interrupted) => Err(Stop::Interrupted),
+        Err(stop @ (Stop::Interrupted | Stop::Aborted(_))) => Err(stop),
         ended => Ok(ended.unwrap_or_else(Stop::code)),
     }
 }

@@ -40,7 +40,9 @@ impl Streams {
             (_, b"/dev/stdin") => self.0[0].try_clone(),
             (Redirection::Copy, b"1") | (_, b"/dev/stdout") => self.0[1].try_clone(),
             (Redirection::Copy, b"2") | (_, b"/dev/stderr") => self.0[2].try_clone(),
-            (Redirection::Copy, _) => Err(io::Error::other(">& takes 1 or 2")),
+            (Redirection::Copy, _) => {
+                Err(io::Error::new(io::ErrorKind::Unsupported, ">& supports only 1 and 2"))
+            }
             (Redirection::Read, _) => File::open(path),
             (Redirection::Write, _) => File::create(path),
             (Redirection::Append, _) => File::options().append(true).create(true).open(path),

@@ -63,10 +63,10 @@ pub(crate) enum Refused {
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refused::Unfinished => f.write_str("syntax error: a quote or a command does not end"),
+            Refused::Unfinished => f.write_str("syntax error: unterminated quote or command"),
             Refused::Unexpected(byte) => write!(f, "syntax error at '{}'", byte.escape_ascii()),
             Refused::Missing(what) => {
-                write!(f, "the sh of oxetcd has no {what}; nothing was run (see sh --help)")
+                write!(f, "this shell does not support {what}; nothing was run (see sh --help)")
             }
         }
     }
@@ -241,8 +241,10 @@ impl<'a> Reader<'a> {
                     word.extend(self.word(|byte| byte == b'"', true)?);
                     self.close("\"")?;
                 }
-                b'`' => return missing("backquotes (it has $(...))"),
-                b'$' if self.depth == DEPTH_MAX => return missing("nesting so deep"),
+                b'`' => return missing("backquotes (use $(...) instead)"),
+                b'$' if self.depth == DEPTH_MAX => {
+                    return missing("more than 32 levels of nesting");
+                }
                 b'$' => {
                     self.depth += 1;
                     word.push(self.dollar(quoted)?);
@@ -277,7 +279,7 @@ impl<'a> Reader<'a> {
         let default = (braced && self.eat(":-")).then(|| self.word(|byte| byte == b'}', quoted));
         let default = default.transpose()?;
         if braced && (name.is_empty() || !self.eat("}")) {
-            return missing("forms of ${...} but ${NAME} and ${NAME:-default}");
+            return missing("forms of ${...} other than ${NAME} and ${NAME:-default}");
         }
         if name.is_empty() {
             return Ok(Part::Text(b"$".to_vec()));
@@ -304,7 +306,7 @@ mod tests {
     fn deep_nesting_is_refused() {
         for open in ["$(", "${a:-\""] {
             let refused = parse(open.repeat(100_000).as_bytes()).unwrap_err();
-            assert_eq!(refused, Refused::Missing("nesting so deep".into()));
+            assert_eq!(refused, Refused::Missing("more than 32 levels of nesting".into()));
         }
     }
 

@@ -1,5 +1,8 @@
-//! Stand-ins for the programs that tutorials put beside etcdctl. Each runs as a process of its own, and
-//! only where `PATH` has no program of its name. A flag that one lacks is refused.
+//! Reduced versions of the utilities that scripts use around etcdctl. Each runs as its own process, and
+//! only when `PATH` has no program of its name.
+//!
+//! A utility first parses its arguments into a [`Job`], without side effects. The shell does the same
+//! before it starts the process, so an unsupported option stops the script instead of becoming an exit code.
 
 use std::{
     collections::VecDeque,
@@ -18,188 +21,271 @@ use cli::{
 };
 
 use crate::{
-    grep::GREP,
+    condition, date, grep,
     input::{each_line, failed},
+    shell::NOT_FOUND,
     variables::{os, shown},
 };
 
-/// The exit code of a tool in trouble; 1 is `grep`'s answer that nothing matches.
-const TROUBLE: u8 = 2;
-const LINES: &[Flag] = &[Flag::new("lines", Kind::Text, "").short('n').default("10")];
+/// The work of a utility whose arguments are supported.
+pub(crate) type Job = Box<dyn FnOnce() -> Outcome>;
+/// A job, or the reason why the arguments are not supported.
+pub(crate) type Parsed = Result<Job, String>;
+type Tool = Command<Parsed>;
 
-static TOOLS: [&Command; 12] = [
-    &Command::new("cat [FILE...]", "", cat),
-    &Command::new("echo [-n] [TEXT...]", "", echo),
-    &Command::new("env", "", env),
-    &Command::new("false", "", |_| Err(Failure::silent(1))),
-    &GREP,
-    &Command::new("head [-n N] [FILE]", "", head).flags(LINES),
-    &Command::new("ls [-al] [PATH...]", "", ls).flags(&[
+/// The exit code of a utility that failed. `grep` and `test` use 1 for "no match" and "false".
+const FAILED: u8 = 2;
+const LINES: &[Flag] = &[Flag::new("lines", Kind::Text, "").short('n').default("10")];
+/// Utilities whose arguments do not follow the usual rules for flags.
+const RAW_ARGUMENTS: [&str; 6] = ["[", "date", "echo", "false", "test", "true"];
+
+static TOOLS: [&Tool; 17] = [
+    &Tool::new("[ [!] CONDITION ]", "", condition::bracket),
+    &Tool::new("cat [FILE...]", "", cat),
+    &Tool::new("date [-u] [-d @SECONDS] [-I | -Iseconds | +FORMAT]", "", date::date),
+    &Tool::new("echo [-n] [TEXT...]", "", echo),
+    &Tool::new("egrep [-acioqvw] PATTERN [FILE]", "", grep::grep).flags(grep::FLAGS),
+    &Tool::new("env", "", env),
+    &Tool::new("false", "", |_| job(|| Err(Failure::silent(1)))),
+    &Tool::new("grep [-EFacioqvw] PATTERN [FILE]", "", grep::grep).flags(grep::FLAGS),
+    &Tool::new("head [-n N] [FILE]", "", head).flags(LINES),
+    &Tool::new("hostname [-s]", "", hostname)
+        .flags(&[Flag::new("short", Kind::Bool, "").short('s')]),
+    &Tool::new("ls [-al] [PATH...]", "", ls).flags(&[
         Flag::new("all", Kind::Bool, "").short('a'),
         Flag::new("long", Kind::Bool, "").short('l'),
     ]),
-    &Command::new("pwd", "", pwd),
-    &Command::new("sleep SECONDS", "", sleep),
-    &Command::new("tail [-n [+]N] [FILE]", "", tail).flags(LINES),
-    &Command::new("true", "", |_| Ok(())),
-    &Command::new("wc [-clw] [FILE]", "", wc).flags(&[
+    &Tool::new("pwd", "", pwd),
+    &Tool::new("sleep SECONDS", "", sleep),
+    &Tool::new("tail [-n [+]N] [FILE]", "", tail).flags(LINES),
+    &Tool::new("test [!] CONDITION", "", condition::test),
+    &Tool::new("true", "", |_| job(|| Ok(()))),
+    &Tool::new("wc [-clw] [FILE]", "", wc).flags(&[
         Flag::new("lines", Kind::Bool, "").short('l'),
         Flag::new("words", Kind::Bool, "").short('w'),
         Flag::new("bytes", Kind::Bool, "").short('c'),
     ]),
 ];
 
-/// Finds a tool.
-pub(crate) fn named(name: &[u8]) -> Option<&'static Command> {
+/// Finds a utility by name.
+pub(crate) fn named(name: &[u8]) -> Option<&'static Tool> {
     TOOLS.iter().copied().find(|tool| tool.name().as_bytes() == name)
 }
 
-/// Runs a tool as this process.
+/// Runs a utility in this process.
 pub(crate) fn run(name: &[u8], words: &[Vec<u8>]) -> ExitCode {
-    match outcome(name, words) {
+    let tool = named(name).ok_or_else(|| format!("{}: not found", shown(name)));
+    let job = match tool.and_then(|tool| parse(tool, words)) {
+        Ok(job) => job,
+        Err(why) => {
+            eprintln!("sh: {why}");
+            return NOT_FOUND.into();
+        }
+    };
+    match job().and_then(|()| Ok(stdout().flush()?)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) if failure.message().is_empty() => failure.code().into(),
         Err(failure) => {
             eprintln!("{}: {failure}", shown(name));
-            TROUBLE.into()
+            FAILED.into()
         }
     }
 }
 
-fn outcome(name: &[u8], words: &[Vec<u8>]) -> Outcome {
-    let tool = named(name).ok_or_else(|| Failure::error("not found"))?;
-    let mut words = words.to_vec();
-    if name == b"echo" {
-        words.insert(0, b"--".to_vec());
-    } else if words == [b"--help"] {
-        return Ok(writeln!(stdout(), "Usage: {}", tool.usage())?);
+/// Parses the arguments of a utility.
+pub(crate) fn parse(tool: &'static Tool, words: &[Vec<u8>]) -> Parsed {
+    let (name, usage) = (tool.name(), tool.usage());
+    if words == [b"--help"] && !["echo", "test"].contains(&name) {
+        return job(move || Ok(writeln!(stdout(), "Usage: {usage}")?));
     }
-    let invocation = cli::parse(vec![tool], &words)
-        .map_err(|why| Failure::error(format!("{why}; the sh of oxetcd has {}", tool.usage())))?;
-    tool.run().expect("every tool does something")(&invocation)?;
-    Ok(stdout().flush()?)
+    let mut words = words.to_vec();
+    if RAW_ARGUMENTS.contains(&name) {
+        words.insert(0, b"--".to_vec());
+    }
+    cli::parse(vec![tool], &words)
+        .and_then(|invocation| tool.run().expect("every utility has a function")(&invocation))
+        .map_err(|why| format!("{name}: {why} (the built-in version supports: {usage})"))
 }
 
-fn cat(invocation: &Invocation) -> Outcome {
-    each_line(invocation.args(), |line| stdout().write_all(line).map(|()| true))
+pub(crate) fn job(work: impl FnOnce() -> Outcome + 'static) -> Parsed {
+    Ok(Box::new(work))
 }
 
-fn echo(invocation: &Invocation) -> Outcome {
+/// Returns the arguments that are not flags. The flag parser lets words such as `-5` through.
+pub(crate) fn operands(invocation: &Invocation<Parsed>) -> Result<Vec<Vec<u8>>, String> {
+    let words = invocation.args();
+    let before_dash = &words[..invocation.before_dash().unwrap_or(words.len())];
+    match before_dash.iter().find(|word| matches!(word[..], [b'-', _, ..])) {
+        Some(word) => Err(format!("unknown flag: {}", shown(word))),
+        None => Ok(words.to_vec()),
+    }
+}
+
+fn no_operands(invocation: &Invocation<Parsed>) -> Result<(), String> {
+    let unexpected = |word: &Vec<u8>| Err(format!("unexpected argument {:?}", shown(word)));
+    invocation.args().first().map_or(Ok(()), unexpected)
+}
+
+fn one_file(files: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, String> {
+    if files.len() > 1 { Err("expected at most one file".into()) } else { Ok(files.to_vec()) }
+}
+
+fn cat(invocation: &Invocation<Parsed>) -> Parsed {
+    let files = operands(invocation)?;
+    job(move || each_line(&files, |line| stdout().write_all(line).map(|()| true)))
+}
+
+fn echo(invocation: &Invocation<Parsed>) -> Parsed {
     let (words, end) = match invocation.args() {
-        [first, ..] if first == b"-e" => return Err(Failure::error("-e is missing in this sh")),
         [first, rest @ ..] if first == b"-n" => (rest, ""),
         all => (all, "\n"),
     };
-    Ok(stdout().write_all(&[&words.join(&b' '), end.as_bytes()].concat())?)
-}
-
-fn env(invocation: &Invocation) -> Outcome {
-    if !invocation.args().is_empty() {
-        return Err(Failure::error("write NAME=value before the program instead"));
+    if let Some(flag @ [b'-', letters @ ..]) = words.first().map(Vec::as_slice)
+        && !letters.is_empty()
+        && letters.iter().all(|letter| b"neE".contains(letter))
+    {
+        return Err(format!("unknown flag: {}", shown(flag)));
     }
-    for (name, value) in std::env::vars_os() {
-        writeln!(stdout(), "{}={}", name.display(), value.display())?;
-    }
-    Ok(())
+    let line = [&words.join(&b' '), end.as_bytes()].concat();
+    job(move || Ok(stdout().write_all(&line)?))
 }
 
-fn pwd(_: &Invocation) -> Outcome {
-    let folder = std::env::current_dir().map_err(|error| failed(b".", &error))?;
-    Ok(writeln!(stdout(), "{}", folder.display())?)
-}
-
-fn sleep(invocation: &Invocation) -> Outcome {
-    let text = shown(&invocation.args().join(&b' ')).into_owned();
-    match text.strip_suffix('s').unwrap_or(&text).parse::<f64>() {
-        Ok(seconds @ 0.0..) => {
-            std::thread::sleep(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX));
-            Ok(())
+fn env(invocation: &Invocation<Parsed>) -> Parsed {
+    no_operands(invocation)?;
+    job(|| {
+        for (name, value) in std::env::vars_os() {
+            writeln!(stdout(), "{}={}", name.display(), value.display())?;
         }
-        _ => Err(Failure::error(format!("{text:?} is no number of seconds"))),
-    }
-}
-
-/// Reads the number of `-n 5` or `-5`, and the files.
-fn line_count(invocation: &Invocation) -> Result<(usize, &[Vec<u8>]), Failure> {
-    let (count, files) = match invocation.args() {
-        [first, rest @ ..] if matches!(first[..], [b'-', _, ..]) => (shown(&first[1..]), rest),
-        all => (invocation.flags().text("lines").into(), all),
-    };
-    let wrong = |_| Failure::error(format!("{count:?} is no number of lines"));
-    Ok((count.parse().map_err(wrong)?, one_file(files)?))
-}
-
-fn one_file(files: &[Vec<u8>]) -> Result<&[Vec<u8>], Failure> {
-    if files.len() > 1 { Err(Failure::error("takes at most one file")) } else { Ok(files) }
-}
-
-fn head(invocation: &Invocation) -> Outcome {
-    let (mut left, file) = line_count(invocation)?;
-    if left == 0 {
-        return Ok(());
-    }
-    each_line(file, |line| {
-        left -= 1;
-        stdout().write_all(line).map(|()| left > 0)
+        Ok(())
     })
 }
 
-fn tail(invocation: &Invocation) -> Outcome {
+fn hostname(invocation: &Invocation<Parsed>) -> Parsed {
+    no_operands(invocation)?;
+    let short = invocation.flags().bool("short");
+    job(move || {
+        let mut name = [0_u8; 256];
+        // SAFETY: at most `name.len()` bytes are written.
+        if unsafe { libc::gethostname(name.as_mut_ptr().cast(), name.len()) } != 0 {
+            return Err(failed(b"gethostname", &io::Error::last_os_error()));
+        }
+        let name = name.split(|byte| *byte == 0 || short && *byte == b'.').next();
+        Ok(writeln!(stdout(), "{}", shown(name.unwrap_or_default()))?)
+    })
+}
+
+fn pwd(invocation: &Invocation<Parsed>) -> Parsed {
+    no_operands(invocation)?;
+    job(|| {
+        let dir = std::env::current_dir().map_err(|error| failed(b".", &error))?;
+        Ok(writeln!(stdout(), "{}", dir.display())?)
+    })
+}
+
+fn sleep(invocation: &Invocation<Parsed>) -> Parsed {
+    let text = shown(&invocation.args().join(&b' ')).into_owned();
+    match text.strip_suffix('s').unwrap_or(&text).parse::<f64>() {
+        Ok(seconds @ 0.0..) => job(move || {
+            std::thread::sleep(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX));
+            Ok(())
+        }),
+        _ => Err(format!("invalid number of seconds {text:?}")),
+    }
+}
+
+/// Parses the number of `-n 5` or `-5`, and the file.
+fn line_count(invocation: &Invocation<Parsed>) -> Result<(usize, Vec<Vec<u8>>), String> {
+    let (count, files) = match invocation.args() {
+        [first, rest @ ..] if matches!(first[..], [b'-', _, ..]) => (shown(&first[1..]), rest),
+        [first, ..] if first.starts_with(b"+") => {
+            return Err(format!("unexpected argument {:?}", shown(first)));
+        }
+        all => (invocation.flags().text("lines").into(), all),
+    };
+    let invalid = |_| format!("invalid number of lines {count:?}");
+    Ok((count.parse().map_err(invalid)?, one_file(files)?))
+}
+
+fn head(invocation: &Invocation<Parsed>) -> Parsed {
+    let (mut left, file) = line_count(invocation)?;
+    job(move || {
+        if left == 0 {
+            return Ok(());
+        }
+        each_line(&file, |line| {
+            left -= 1;
+            stdout().write_all(line).map(|()| left > 0)
+        })
+    })
+}
+
+fn tail(invocation: &Invocation<Parsed>) -> Parsed {
     let (count, file) = line_count(invocation)?;
     let from_start = invocation.flags().text("lines").starts_with('+');
-    let (mut last, mut number) = (VecDeque::new(), 0);
-    each_line(file, |line| {
-        number += 1;
-        if !from_start {
-            last.push_back(line.to_vec());
-            last.drain(..last.len().saturating_sub(count));
-        } else if number >= count {
-            stdout().write_all(line)?;
-        }
-        Ok(true)
-    })?;
-    Ok(last.iter().try_for_each(|line| stdout().write_all(line))?)
+    job(move || {
+        let (mut last, mut number) = (VecDeque::new(), 0);
+        each_line(&file, |line| {
+            number += 1;
+            if !from_start {
+                last.push_back(line.to_vec());
+                last.drain(..last.len().saturating_sub(count));
+            } else if number >= count {
+                stdout().write_all(line)?;
+            }
+            Ok(true)
+        })?;
+        Ok(last.iter().try_for_each(|line| stdout().write_all(line))?)
+    })
 }
 
-fn wc(invocation: &Invocation) -> Outcome {
-    let mut counts = [0; 3];
-    each_line(one_file(invocation.args())?, |line| {
-        counts[0] += usize::from(line.ends_with(b"\n"));
-        counts[1] += line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).count();
-        counts[2] += line.len();
-        Ok(true)
-    })?;
+fn wc(invocation: &Invocation<Parsed>) -> Parsed {
+    let file = one_file(&operands(invocation)?)?;
     let asked = ["lines", "words", "bytes"].map(|name| invocation.flags().bool(name));
-    let columns = (0..3).filter(|at| asked[*at] || asked == [false; 3]);
-    let mut columns: Vec<_> = columns.map(|at| counts[at].to_string()).collect();
-    columns.extend(invocation.args().iter().map(|file| shown(file).into_owned()));
-    Ok(writeln!(stdout(), "{}", columns.join(" "))?)
+    job(move || {
+        let mut counts = [0; 3];
+        each_line(&file, |line| {
+            counts[0] += usize::from(line.ends_with(b"\n"));
+            counts[1] +=
+                line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).count();
+            counts[2] += line.len();
+            Ok(true)
+        })?;
+        let columns = (0..3).filter(|at| asked[*at] || asked == [false; 3]);
+        let mut columns: Vec<_> = columns.map(|at| counts[at].to_string()).collect();
+        columns.extend(file.iter().map(|file| shown(file).into_owned()));
+        Ok(writeln!(stdout(), "{}", columns.join(" "))?)
+    })
 }
 
-fn ls(invocation: &Invocation) -> Outcome {
-    let here = [b".".to_vec()];
-    for word in if invocation.args().is_empty() { &here } else { invocation.args() } {
-        let lines = listing(Path::new(os(word)), invocation).map_err(|error| failed(word, &error));
-        lines?.iter().try_for_each(|line| writeln!(stdout(), "{line}"))?;
-    }
-    Ok(())
+fn ls(invocation: &Invocation<Parsed>) -> Parsed {
+    let paths = operands(invocation)?;
+    let [all, long] = ["all", "long"].map(|name| invocation.flags().bool(name));
+    job(move || {
+        let here = [b".".to_vec()];
+        for word in if paths.is_empty() { &here } else { &paths[..] } {
+            let lines =
+                listing(Path::new(os(word)), all, long).map_err(|error| failed(word, &error));
+            lines?.iter().try_for_each(|line| writeln!(stdout(), "{line}"))?;
+        }
+        Ok(())
+    })
 }
 
-/// Lists a folder or a file; the long form has mode, owner, group and bytes.
-fn listing(path: &Path, invocation: &Invocation) -> io::Result<Vec<String>> {
+/// Lists a directory or a file. The long form adds mode, owner, group and size.
+fn listing(path: &Path, all: bool, long: bool) -> io::Result<Vec<String>> {
     let mut files = Vec::new();
     if path.is_dir() {
         for entry in fs::read_dir(path)? {
             let entry = entry?;
             files.push((entry.file_name().display().to_string(), entry.metadata()?));
         }
-        files.retain(|(name, _)| invocation.flags().bool("all") || !name.starts_with('.'));
+        files.retain(|(name, _)| all || !name.starts_with('.'));
         files.sort_by(|left, right| left.0.cmp(&right.0));
     } else {
         files.push((path.display().to_string(), path.symlink_metadata()?));
     }
     let line = |(name, file): (String, fs::Metadata)| {
-        if !invocation.flags().bool("long") {
+        if !long {
             return name;
         }
         let (mode, slash) = (file.mode() & 0o7777, if file.is_dir() { "/" } else { "" });

@@ -28,7 +28,8 @@ impl Output {
     pub(super) fn open(program: Option<&str>) -> Result<Output, Failure> {
         let Some(program) = program else { return Ok(Output::Own(BufWriter::new(io::stdout()))) };
         let child = Command::new("sh").arg("-c").arg(program).stdin(Stdio::piped()).spawn();
-        let mut child = child.map_err(|error| Failure::error(format!("sh: {error}")))?;
+        let mut child = child
+            .map_err(|error| Failure::error(format!("cannot run sh for the pipe: {error}")))?;
         let input = child.stdin.take().map(BufWriter::new);
         Ok(Output::Program(Program { child, input }))
     }
@@ -59,8 +60,11 @@ impl Output {
             Output::Program(Program { mut child, input }) => {
                 // A program that has ended has read what it wanted.
                 drop(input);
-                child.wait()?;
-                Ok(())
+                match child.wait()?.code() {
+                    // `sh` has reported a missing program, which must not pass for success.
+                    Some(127) => Err(Failure::silent(127)),
+                    _ => Ok(()),
+                }
             }
         }
     }
