@@ -83,5 +83,5 @@ fn guess(bytes: &[u8], depth: usize) -> Node {
 
 /// What is shown of a message that is nested too deep.
 pub(super) fn too_deep(bytes: &[u8]) -> Node {
-    Node::text(format!("{} bytes, nested too deep to show", bytes.len()))
+    Node::text(format!("{} bytes, nested too deeply to show", bytes.len()))
 }

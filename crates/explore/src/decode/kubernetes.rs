@@ -44,7 +44,7 @@ pub(super) fn enveloped(value: &[u8], depth: usize) -> Option<Enveloped> {
     let plain = encoding.is_empty() && (content.is_empty() || content.ends_with(".protobuf"));
     if !is_message(message) {
         let node = dump::message(message, depth);
-        return Some(Enveloped { node, note: Some("a broken Kubernetes envelope".to_owned()) });
+        return Some(Enveloped { node, note: Some("malformed Kubernetes envelope".to_owned()) });
     }
     if !plain {
         if encoding.is_empty()
@@ -60,7 +60,7 @@ pub(super) fn enveloped(value: &[u8], depth: usize) -> Option<Enveloped> {
         if let Node::Map(fields) = dump::message(raw, depth) {
             all.extend(fields);
         }
-        let note = format!("{api_version} {kind} is not known: fields by number");
+        let note = format!("unknown type {api_version} {kind}: fields are shown by number");
         return Some(Enveloped { node: Node::Map(all), note: Some(note) });
     };
     all.extend(members(message, raw, depth));

@@ -3,8 +3,9 @@
 //! terminal's cursor or change its state.
 //!
 //! **Architecture invariant:** any bytes decode to something, in time and memory that grow with
-//! their number; nesting is bounded.
+//! their number; nesting and the size of decompressed values are bounded.
 
+mod compressed;
 mod dump;
 pub(crate) mod json;
 mod kubernetes;
@@ -40,7 +41,8 @@ impl Style {
             "yaml" => Ok(Style::Yaml),
             "json" => Ok(Style::Json),
             other => {
-                let text = format!("unknown decoding {}: yaml or json", quote(other));
+                let text =
+                    format!("invalid --decode format {}: expected yaml or json", quote(other));
                 Err(Failure::bad_feature(text))
             }
         }
@@ -74,8 +76,19 @@ enum Body {
     Bytes(Vec<u8>),
 }
 
-/// Decodes a value.
+/// Decodes a value, after decompressing it if kube-apiserver compressed it.
 pub(crate) fn decode(value: &[u8], show: Show) -> Decoded {
+    match compressed::unframed(value) {
+        Ok(value) => decode_plain(&value, show),
+        Err(why) => {
+            let note =
+                format!("cannot decompress Kubernetes value of {} bytes: {why}", value.len());
+            Decoded { note: Some(note), body: Body::Text(String::new()) }
+        }
+    }
+}
+
+fn decode_plain(value: &[u8], show: Show) -> Decoded {
     let (mut node, mut note) = if let Some(object) = kubernetes::enveloped(value, 0) {
         (object.node, object.note)
     } else if let Some(note) = kubernetes::encrypted(value) {
@@ -86,7 +99,7 @@ pub(crate) fn decode(value: &[u8], show: Show) -> Decoded {
         let text = String::from_utf8_lossy(value).into_owned();
         return Decoded { note: None, body: Body::Text(text) };
     } else if wire::is_message(value) {
-        (dump::message(value, 0), Some("a protobuf message: fields by number".to_owned()))
+        (dump::message(value, 0), Some("protobuf message: fields are shown by number".to_owned()))
     } else {
         return Decoded { note: None, body: Body::Bytes(value.to_vec()) };
     };
@@ -98,7 +111,7 @@ pub(crate) fn decode(value: &[u8], show: Show) -> Decoded {
             kubernetes::drop_managed_fields(&mut node);
         }
     } else if note.is_none() && value.starts_with(b"k8s\0") {
-        note = Some("an object without a type".to_owned());
+        note = Some("Kubernetes object without apiVersion or kind".to_owned());
     }
     Decoded { note, body: Body::Tree(node) }
 }

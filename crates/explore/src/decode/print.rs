@@ -11,15 +11,25 @@ use cli::{
 use super::{Show, Style, decode, json_line, paint::Screen, text};
 
 /// `--decode`.
-pub const DECODE: Flag =
-    Flag::new("decode", Kind::Text, "show Kubernetes objects and JSON as yaml or json")
-        .alone("yaml")
-        .hints(&["yaml", "json"]);
+pub const DECODE: Flag = Flag::new(
+    "decode",
+    Kind::Text,
+    "decode Kubernetes objects and JSON values, and print them as yaml or json",
+)
+.alone("yaml")
+.hints(&["yaml", "json"]);
 /// `--reveal`.
-pub const REVEAL: Flag = Flag::new("reveal", Kind::Bool, "show the values of Secrets");
+pub const REVEAL: Flag = Flag::new(
+    "reveal",
+    Kind::Bool,
+    "show the values of Kubernetes Secrets, which are hidden by default",
+);
 /// `--show-managed-fields`.
-pub const MANAGED_FIELDS: Flag =
-    Flag::new("show-managed-fields", Kind::Bool, "show metadata.managedFields of objects");
+pub const MANAGED_FIELDS: Flag = Flag::new(
+    "show-managed-fields",
+    Kind::Bool,
+    "show metadata.managedFields of Kubernetes objects",
+);
 
 impl Show {
     /// What the flags ask for.

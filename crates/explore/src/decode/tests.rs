@@ -193,6 +193,51 @@ fn secrets_are_hidden_unless_asked_for() {
     assert!(!yaml(json).contains("hunter2"));
 }
 
+/// A compression frame that declares `length` as the size of `value`.
+fn deflated(value: &[u8], length: usize) -> Vec<u8> {
+    let mut frame = b"\0k8s\x01".to_vec();
+    prost::encoding::encode_varint(length as u64, &mut frame);
+    let mut encoder = flate2::write::DeflateEncoder::new(frame, flate2::Compression::fast());
+    std::io::Write::write_all(&mut encoder, value).unwrap();
+    encoder.finish().unwrap()
+}
+
+#[test]
+fn compressed_values_decode_like_plain_ones_and_hide_secrets() {
+    let raw = [bytes(1, metadata(&"n".repeat(20_000), "")), bytes(2, entry("p", "hunter2"))];
+    let json = br#"{"apiVersion":"v1","kind":"Secret","stringData":{"p":"hunter2"}}"#;
+    for value in [object("v1", "Secret", &raw.concat()), json.to_vec()] {
+        for frame in [[b"\0k8s\0", &value[..]].concat(), deflated(&value, value.len())] {
+            assert!(yaml(&frame).contains("p: (hidden, 7 bytes)"));
+            for secrets in [false, true] {
+                let show = Show { secrets, ..Show::default() };
+                assert_eq!(decode(&frame, show), decode(&value, show));
+            }
+        }
+    }
+}
+
+#[test]
+fn invalid_compression_frames_are_reported_without_their_contents() {
+    let secret = br#"{"apiVersion":"v1","kind":"Secret","stringData":{"p":"hunter2"}}"#;
+    let (whole, large) = (deflated(secret, secret.len()), vec![b'a'; 2 << 20]);
+    for (frame, why) in [
+        (deflated(&large, large.len()), "2 MiB or more"),
+        (deflated(&large, 10), "declared length of 10 bytes"),
+        (deflated(secret, 1000), "declared length of 1000 bytes"),
+        (deflated(&whole, whole.len()), "nested frames"),
+        ([b"\0k8s\x02", &secret[..]].concat(), "unknown algorithm 2"),
+        (b"\0k8s\x01\x05\xff\xff".to_vec(), "corrupt"),
+    ] {
+        let text = yaml(&frame);
+        assert!(text.contains(why) && text.lines().count() == 1, "{text}");
+    }
+    for length in 5..whole.len() - 2 {
+        assert!(yaml(&whole[..length]).starts_with("# cannot decompress"), "{length}");
+    }
+    assert_eq!(yaml(&deflated(&large[1..], large.len() - 1)).len(), large.len());
+}
+
 #[test]
 fn managed_fields_only_when_asked_for() {
     let value = object("v1", "Namespace", &bytes(1, metadata("default", "")));
@@ -207,7 +252,7 @@ fn objects_of_unknown_types_by_number() {
     let raw =
         [bytes(1, bytes(1, "thing")), varint(2, 7), varint(2, u64::MAX), bytes(3, b"\xff\xfe")]
             .concat();
-    let expected = "# example.com/v1 Widget is not known: fields by number
+    let expected = "# unknown type example.com/v1 Widget: fields are shown by number
 apiVersion: example.com/v1
 kind: Widget
 field1:
@@ -220,7 +265,10 @@ field3: //4=
     assert_eq!(yaml(&object("example.com/v1", "Widget", &raw)), expected);
     // Without an envelope the same message is no object.
     let text = yaml(&raw);
-    assert!(text.starts_with("# a protobuf message: fields by number\nfield1:\n"), "{text}");
+    assert!(
+        text.starts_with("# protobuf message: fields are shown by number\nfield1:\n"),
+        "{text}"
+    );
 }
 
 #[test]
