@@ -18,10 +18,10 @@ pub fn arguments(invocation: &Invocation) -> Result<Option<&[u8]>, Failure> {
     let name = invocation.command().name();
     let path = match (invocation.args(), name) {
         ([path], _) => Some(&path[..]),
-        (_, "history") => return Err(Failure::bad_args("history takes one key")),
+        (_, "history") => return Err(Failure::bad_args("history expects exactly one key")),
         ([], "diff") => Some(&[][..]),
         ([], _) => None,
-        _ => return Err(Failure::bad_args(format!("{name} takes one prefix at most"))),
+        _ => return Err(Failure::bad_args(format!("{name} expects at most one prefix"))),
     };
     if name == "diff" {
         diff::span(invocation.flags(), 0)?;

@@ -33,18 +33,28 @@ const PAGE: i64 = 1000;
 pub(crate) const COMMAND: Command =
     Command::named("diff [options] [prefix]", "Shows what changed between two revisions")
         .long(
-            "Shows which of the keys that begin with the prefix were added (+), removed (-) and \
-           changed (~) between two revisions, and how the values changed.",
+            "Shows which keys with the prefix were added (+), removed (-) or changed (~) \
+             between two\nrevisions, and how their values changed.",
         )
         .example(
-            "  etcdctl diff --rev 100 --rev 120 /registry/pods/\n  \
-              etcdctl diff --rev 100 /registry/   # until now",
+            "  etcdctl diff --rev 100 --rev 120 /registry/pods/\n  etcdctl diff --rev 100 \
+             /registry/   # up to the current revision",
         )
         .group(Group::Own)
         .flags(&[
-            Flag::new("rev", Kind::List, "the two revisions; the second is now, if not given")
-                .short('r'),
-            Flag::new("brief", Kind::Bool, "show keys only").short('b'),
+            Flag::new(
+                "rev",
+                Kind::List,
+                "revision to compare; give it twice, or once to compare with the current \
+                 revision",
+            )
+            .short('r'),
+            Flag::new(
+                "brief",
+                Kind::Bool,
+                "show only the keys, without the changes to their values",
+            )
+            .short('b'),
             REVEAL,
             MANAGED_FIELDS,
         ]);
@@ -55,10 +65,10 @@ pub(crate) fn span(flags: &Flags, past: i64) -> Result<(i64, i64), Failure> {
         flags.list("rev").iter().map(|text| revision(text)).collect();
     match revisions?[..] {
         [] if past != 0 => Ok((past, 0)),
-        [] => Err(Failure::bad_args("diff needs a revision: --rev")),
+        [] => Err(Failure::bad_args("diff requires a revision to compare with: use --rev")),
         [from] => Ok((from, 0)),
         [from, to] => Ok((from, to)),
-        _ => Err(Failure::bad_args("diff takes two revisions")),
+        _ => Err(Failure::bad_args("diff accepts at most two revisions")),
     }
 }
 

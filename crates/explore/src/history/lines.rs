@@ -18,11 +18,11 @@ pub(crate) fn changed(
     out: &mut dyn Write,
 ) -> io::Result<()> {
     if before == after {
-        return writeln!(out, "  {}", paint.faint("(the same value)"));
+        return writeln!(out, "  {}", paint.faint("(value unchanged)"));
     }
     let (before, after) = (text(before, show), text(after, show));
     if before == after {
-        return writeln!(out, "  {}", paint.faint("(the difference is in what is not shown)"));
+        return writeln!(out, "  {}", paint.faint("(only hidden fields or the encoding changed)"));
     }
     let diff = TextDiff::from_lines(&before, &after);
     for (at, group) in diff.grouped_ops(CONTEXT).iter().enumerate() {

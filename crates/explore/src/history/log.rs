@@ -26,17 +26,21 @@ use crate::{
 };
 
 /// `history`.
-pub(crate) const COMMAND: Command =
-    Command::named("history [options] <key>", "Shows every version of a key that is still there")
-        .long(
-            "Shows every version of a key that is still there, oldest first, with what each \
-           changed. Compaction is what removes versions; the one it kept comes first.",
-        )
-        .group(Group::Own)
-        .flags(FLAGS);
+pub(crate) const COMMAND: Command = Command::named(
+    "history [options] <key>",
+    "Shows every version of a key that has not been compacted",
+)
+.long(
+    "Shows every version of a key that has not been compacted, oldest first, with the \
+     changes in each.\nIf earlier versions were compacted, the list starts with the version \
+     that the compaction kept.",
+)
+.group(Group::Own)
+.flags(FLAGS);
 
 const FLAGS: &[Flag] = &[
-    Flag::new("limit", Kind::Uint, "show the newest versions only").short('n'),
+    Flag::new("limit", Kind::Uint, "show only this many of the latest versions (0 means all)")
+        .short('n'),
     Flag::new("brief", Kind::Bool, "show one line for each version").short('b'),
     REVEAL,
     MANAGED_FIELDS,
@@ -93,7 +97,10 @@ pub(crate) async fn history(
     match shown.any {
         true => Ok(()),
         false => {
-            let text = format!("no version of {} is there", text::key(key));
+            let text = format!(
+                "no history found for {}: the key never existed, or it was deleted and compacted",
+                text::key(key)
+            );
             Err(Failure::error(text))
         }
     }
@@ -176,7 +183,7 @@ impl Shown<'_> {
             write!(out, ", lease {:016x}", kv.lease)?;
         }
         if let Version::Kept { compacted, .. } = version {
-            write!(out, " (compaction {compacted} removed what was before)")?;
+            write!(out, " (history before revision {compacted} is compacted)")?;
         }
         writeln!(out)?;
         if self.options.brief {

@@ -12,7 +12,10 @@ use gotext::{number, quote::quote};
 pub fn revision(text: &str) -> Result<i64, Failure> {
     match number::parse_int(text.trim(), 10) {
         Ok(revision) if revision > 0 => Ok(revision),
-        _ => Err(Failure::bad_args(format!("{} is no revision", quote(text)))),
+        _ => Err(Failure::bad_args(format!(
+            "invalid revision {}: expected a positive integer",
+            quote(text)
+        ))),
     }
 }
 

@@ -96,7 +96,7 @@ fn added_removed_and_changed_keys() {
   - y: 2
   + y: 3
 ~ /a/3
-  (the same value)
+  (value unchanged)
 1 added, 1 removed, 2 changed
 ";
     check("--rev 5", "/a/", false, expected);
@@ -132,7 +132,7 @@ fn changes_of_a_value() {
     assert_eq!(changed(before, after), expected);
     let secret =
         |value| format!(r#"{{"apiVersion":"v1","kind":"Secret","data":{{"p":"{value}"}}}}"#);
-    let hidden = "  (the difference is in what is not shown)\n";
+    let hidden = "  (only hidden fields or the encoding changed)\n";
     assert_eq!(changed(&secret("YWFh"), &secret("YmJi")), hidden);
     assert_eq!(changed("\x1b[2J", "\x07"), "  - \"\\x1b[2J\"\n  + \"\\a\"\n");
 }

@@ -31,8 +31,9 @@ pub fn run(mut sh: sh::Shell, root: &'static Command, connect: Connect) -> Resul
     outlive_interrupts(runtime)?;
     let mut editor = Editor::open(runtime)?;
     println!(
-        "This is oxetcd, not a POSIX shell: ls, cd, cat and rm work on KEYS (`help`).\n\
-         Lines with etcdctl, etcdutl or export run as in sh (`sh --help`). Ctrl-D ends."
+        "This is oxetcd, not a POSIX shell: ls, cd, cat and rm operate on KEYS (see \
+         `help`).\nCommands such as etcdctl, etcdutl and export run as in sh (see `sh \
+         --help`). Press Ctrl-D to exit."
     );
     let open = |sh: &sh::Shell| {
         let (view, etcdctl) = connect(runtime, sh)?;
@@ -42,8 +43,8 @@ pub fn run(mut sh: sh::Shell, root: &'static Command, connect: Connect) -> Resul
     let mut keys = open(&sh);
     if let Err(failure) = keys.as_mut().map_err(|failure| failure.clone()).and_then(first_look) {
         println!(
-            "No keys yet ({failure}): export ETCDCTL_ENDPOINTS, ETCDCTL_CACERT, ETCDCTL_CERT, \
-             ETCDCTL_KEY or ETCDCTL_USER."
+            "Not connected ({failure}). To connect, export ETCDCTL_ENDPOINTS, \
+             ETCDCTL_CACERT, ETCDCTL_CERT, ETCDCTL_KEY or ETCDCTL_USER as needed."
         );
     }
     loop {

@@ -16,7 +16,10 @@ use super::verbs::ALIASES;
 pub(super) fn help(verbs: &[&'static Command], about: &[Vec<u8>], out: &mut dyn Write) -> Outcome {
     let [name, ..] = about else { return all(verbs, out) };
     let Some(verb) = verbs.iter().find(|verb| verb.name().as_bytes() == name) else {
-        return Err(Failure::bad_args(format!("no verb {}", quote(name))));
+        return Err(Failure::bad_args(format!(
+            "{} is not a shell command; run `help` for a list",
+            quote(name)
+        )));
     };
     let text = if verb.long_text().is_empty() { verb.short() } else { verb.long_text() };
     let mut flags: Vec<_> = verb.own_flags().iter().collect();
@@ -35,10 +38,11 @@ fn all(verbs: &[&'static Command], out: &mut dyn Write) -> Outcome {
         writeln!(out, "  {name:10} Runs etcdctl {command}")?;
     }
     out.write_all(
-        b"\nEvery other command of etcdctl works too, with keys as they are: lease grant 60.\n\
-          One whose name is a verb here is called as in: etcdctl watch --prefix /a.\n\
-          Paths begin with '/' or follow the prefix that the shell is in; .. goes up.\n\
-          Quotes and backslashes protect blanks; \"\\x00\" is a byte. `| program` takes the output.\n",
+        b"\nAll other etcdctl commands also work, but take full keys instead of paths: lease \
+          grant 60.\nIf a shell command has the same name, put etcdctl first: etcdctl watch \
+          --prefix /a.\nA path is absolute if it begins with '/', and otherwise relative to \
+          the current prefix; .. is the parent.\nUse quotes or backslashes for spaces, and \
+          \"\\x00\" for a byte. `| program` pipes the output.\n",
     )?;
     Ok(())
 }

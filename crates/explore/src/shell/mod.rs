@@ -53,13 +53,13 @@ const SIGNAL_PASSES: Duration = Duration::from_millis(1);
 /// `shell`.
 pub(crate) const COMMAND: Command = Command::named(
     "shell [options] [prefix]",
-    "Walks around in the keys: ls, cd, cat, rm, watch and more",
+    "Opens an interactive shell for browsing keys with ls, cd, cat, rm, watch and more",
 )
 .long(
-    "Walks around in the keys: reads commands from the terminal, or from standard input, or \
-           from -c. `help` lists them.\n\n\
-           Keys are paths whose parts '/' separates. Values of Kubernetes and JSON are shown as \
-           YAML. `rev N` looks at the keys as they were at a revision.",
+    "Opens a shell for browsing and editing keys. Commands are read from the terminal, from \
+     standard\ninput or from -c. Run `help` in the shell to list them.\n\nKeys are treated \
+     as paths separated by '/'. Kubernetes objects and JSON values are shown as YAML.\n`rev \
+     N` shows the keys as they were at revision N.",
 )
 .example(
     "  etcdctl shell\n  \
@@ -67,8 +67,8 @@ pub(crate) const COMMAND: Command = Command::named(
 )
 .group(Group::Own)
 .flags(&[
-    Flag::new("command", Kind::Text, "run these commands, separated by ';', and end").short('c'),
-    Flag::new("echo", Kind::Bool, "show the prompt and each line before its output"),
+    Flag::new("command", Kind::Text, "run these commands, separated by ';', and exit").short('c'),
+    Flag::new("echo", Kind::Bool, "print the prompt and each command before its output"),
     REV,
 ]);
 
@@ -95,7 +95,7 @@ pub fn run(
         return shell.interactive();
     }
     let unreadable = |error: std::io::Error| {
-        Failure::new(Code::InvalidInput, format!("read standard input: {error}"))
+        Failure::new(Code::InvalidInput, format!("cannot read standard input: {error}"))
     };
     for line in unicode::as_utf8(Box::new(stdin().lock())).map_err(unreadable)?.lines() {
         if shell.script(&line.map_err(unreadable)?)? {
@@ -138,14 +138,15 @@ impl Shell<'_> {
         if self.echo {
             writeln!(stdout(), "{}{text}", self.place.prompt())?;
         }
-        let refuse = |_: &str| Err(Failure::bad_args("nobody is there to confirm: rm -f"));
+        let refuse =
+            |_: &str| Err(Failure::bad_args("cannot ask for confirmation in a script; use rm -f"));
         self.lines(text, &mut { refuse })
     }
 
     /// Reads lines from the terminal until it ends.
     fn interactive(&mut self) -> Outcome {
         let mut editor = Editor::open(self.runtime)?;
-        println!("Keys are paths, `help` lists the verbs, Ctrl-D ends.");
+        println!("Keys are shown as paths. Run `help` to list the commands. Press Ctrl-D to exit.");
         while let Some(line) = editor.line(Some(&self.place))? {
             if self.typed(&line, &mut editor) {
                 break;
@@ -173,7 +174,7 @@ impl Shell<'_> {
         confirm: &mut dyn FnMut(&str) -> Result<bool, Failure>,
     ) -> Result<bool, Failure> {
         let commands = words::commands(text)
-            .map_err(|words::Unfinished| Failure::bad_args("a quote does not end"))?;
+            .map_err(|words::Unfinished| Failure::bad_args("unterminated quote"))?;
         for command in commands {
             if self.command(command, confirm)? {
                 return Ok(true);
@@ -215,7 +216,7 @@ impl Shell<'_> {
                 "etcdctl" => rest,
                 _ if known => &words,
                 _ => {
-                    let text = format!("no verb {}: `help` lists them", quote(&name));
+                    let text = format!("unknown command {}; run `help` for a list", quote(&name));
                     return Err(Failure::bad_args(text));
                 }
             };

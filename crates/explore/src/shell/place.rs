@@ -31,7 +31,7 @@ impl Place {
         match args {
             [] => Ok(self.at.clone()),
             [word] => Ok(self.resolve(word)),
-            _ => Err(Failure::bad_args("one prefix at most")),
+            _ => Err(Failure::bad_args("expected at most one prefix")),
         }
     }
 
@@ -56,7 +56,8 @@ impl Place {
         match self.view.keys.revision {
             0 => Ok(()),
             revision => Err(Failure::bad_args(format!(
-                "this is revision {revision}, which cannot change: `rev now` comes back"
+                "cannot write while viewing revision {revision}; run `rev now` to return to \
+                 the current revision"
             ))),
         }
     }

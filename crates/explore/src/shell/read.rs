@@ -36,7 +36,7 @@ pub(super) async fn cat(
     out: &mut dyn Write,
 ) -> Outcome {
     if args.is_empty() {
-        return Err(Failure::bad_args("cat takes a key"));
+        return Err(Failure::bad_args("cat expects at least one key"));
     }
     let show = Show::from_flags(flags);
     let style = if flags.bool("json") { Style::Json } else { Style::Yaml };
@@ -66,7 +66,10 @@ async fn value(place: &Place, key: &[u8]) -> Result<KeyValue, Failure> {
         0 => Err(nothing_at(key)),
         keys => {
             let keys = crate::tree::ls::keys_text(keys);
-            Err(Failure::bad_args(format!("{} is a prefix of {keys}", text::key(key))))
+            Err(Failure::bad_args(format!(
+                "{} is not a key but a prefix of {keys}; use ls to list them",
+                text::key(key)
+            )))
         }
     }
 }
@@ -156,7 +159,7 @@ fn pattern<'a>(
 ) -> Result<(&'a [u8], Vec<u8>), Failure> {
     match args {
         [pattern, rest @ ..] if rest.len() < 2 => Ok((pattern, place.argument(rest)?)),
-        _ => Err(Failure::bad_args(format!("{verb} takes a pattern, and perhaps a prefix"))),
+        _ => Err(Failure::bad_args(format!("{verb} expects a pattern and an optional prefix"))),
     }
 }
 

@@ -23,8 +23,10 @@ use crate::{
 };
 
 const FORCE: Flag =
-    Flag::new("force", Kind::Bool, "do not ask, and replace keys that are there").short('f');
-const RECURSIVE: Flag = Flag::new("recursive", Kind::Bool, "all keys below the prefix").short('r');
+    Flag::new("force", Kind::Bool, "do not ask for confirmation, and overwrite existing keys")
+        .short('f');
+const RECURSIVE: Flag =
+    Flag::new("recursive", Kind::Bool, "apply to all keys under the prefix").short('r');
 
 macro_rules! verb {
     ($name:ident, $usage:literal, $short:literal $(, $flag:expr)*) => {
@@ -33,45 +35,43 @@ macro_rules! verb {
     };
 }
 
-verb!(CD, "cd [prefix]", "Goes to a prefix; `cd -` goes back, `cd` to where all keys begin");
-verb!(PWD, "pwd", "Shows where the shell is");
+verb!(
+    CD,
+    "cd [prefix]",
+    "Changes the current prefix; `cd -` returns to the previous one, and `cd` to the root"
+);
+verb!(PWD, "pwd", "Prints the current prefix");
 verb!(
     CAT,
     "cat [options] <key>...",
-    "Shows values: Kubernetes objects and JSON as YAML",
-    Flag::new("json", Kind::Bool, "as JSON").short('j'),
-    Flag::new("raw", Kind::Bool, "as they are stored"),
+    "Prints values, decoding Kubernetes objects and JSON as YAML",
+    Flag::new("json", Kind::Bool, "print decoded values as JSON").short('j'),
+    Flag::new("raw", Kind::Bool, "print the stored bytes without decoding them"),
     REVEAL,
     MANAGED_FIELDS
 );
-verb!(
-    RM,
-    "rm [options] <key>...",
-    "Deletes keys, after saying how many and asking",
-    RECURSIVE,
-    FORCE
-);
+verb!(RM, "rm [options] <key>...", "Deletes keys after asking for confirmation", RECURSIVE, FORCE);
 verb!(
     CP,
     "cp [options] <from> <to>",
-    "Copies a key, or all below a prefix (leases are not copied)",
+    "Copies a key, or all keys under a prefix (leases are not copied)",
     RECURSIVE,
     FORCE
 );
 verb!(
     MV,
     "mv [options] <from> <to>",
-    "Moves a key, or all below a prefix, each in one transaction",
+    "Moves a key, or all keys under a prefix; each key moves atomically",
     RECURSIVE,
     FORCE
 );
 verb!(
     WATCH,
     "watch [options] [key or prefix]",
-    "Shows changes as they come, until Ctrl-C",
+    "Watches a key or a prefix and prints each change, until Ctrl-C",
     Flag::new("values", Kind::Bool, "show what changed in the values").short('v'),
-    Flag::new("count", Kind::Uint, "end after so many changes").short('n'),
-    Flag::new("rev", Kind::Int, "begin at this revision"),
+    Flag::new("count", Kind::Uint, "stop after this many changes").short('n'),
+    Flag::new("rev", Kind::Int, "start watching at this revision"),
     REVEAL,
     MANAGED_FIELDS
 );
@@ -84,18 +84,18 @@ verb!(
     GREP,
     "grep [options] <text> [prefix]",
     "Shows the lines of decoded values that contain the text",
-    Flag::new("ignore-case", Kind::Bool, "letters match in both cases").short('i'),
-    Flag::new("keys", Kind::Bool, "show keys only").short('l'),
+    Flag::new("ignore-case", Kind::Bool, "ignore case when matching").short('i'),
+    Flag::new("keys", Kind::Bool, "print only the keys whose values match").short('l'),
     REVEAL,
     MANAGED_FIELDS
 );
 verb!(
     REV,
     "rev [revision | now]",
-    "Looks at the keys as they were; without an argument, shows now"
+    "Switches to a past revision; without an argument, prints the current one"
 );
-verb!(HELP, "help [verb]", "Shows the verbs, or the flags of one");
-verb!(EXIT, "exit", "Ends the shell (also quit and Ctrl-D)");
+verb!(HELP, "help [verb]", "Lists the commands, or shows help for one command");
+verb!(EXIT, "exit", "Exits the shell (as do quit and Ctrl-D)");
 
 /// Every verb, in the order of the help; `get` and `put` are those of etcdctl.
 pub(super) fn verbs(root: &'static Command) -> [&'static Command; 19] {
@@ -155,7 +155,9 @@ pub(super) async fn run(
             reading::read(name, &place.view, flags, Some(&path), out).await?;
         }
         "history" => {
-            let [key] = args else { return Err(Failure::bad_args("history takes one key")) };
+            let [key] = args else {
+                return Err(Failure::bad_args("history expects exactly one key"));
+            };
             reading::read("history", &place.view, flags, Some(&place.resolve(key)), out).await?;
         }
         "cd" => cd(place, args).await?,
@@ -182,7 +184,7 @@ async fn cd(place: &mut Place, args: &[Vec<u8>]) -> Outcome {
         [] => top(keys, 0).await?,
         [word] if word == b"-" => place.before.clone(),
         [word] => prefix_of(&place.resolve(word)),
-        _ => return Err(Failure::bad_args("cd takes one prefix")),
+        _ => return Err(Failure::bad_args("cd expects at most one prefix")),
     };
     if !to.is_empty() && keys.range(any_key(&to)).await?.kvs.is_empty() {
         return Err(nothing_at(&to));
@@ -204,14 +206,14 @@ async fn rev(place: &mut Place, args: &[Vec<u8>], out: &mut dyn Write) -> Outcom
             let now = keys.call().range(any_key(&place.at)).await?;
             let now = now.header.unwrap_or_default().revision;
             match keys.revision {
-                0 => writeln!(out, "now, revision {now}")?,
-                past => writeln!(out, "revision {past}; now is {now}")?,
+                0 => writeln!(out, "current revision: {now}")?,
+                past => writeln!(out, "viewing revision {past}; current revision: {now}")?,
             }
             return Ok(());
         }
         [word] if word == b"now" => 0,
         [word] => revision(&String::from_utf8_lossy(word))?,
-        _ => return Err(Failure::bad_args("rev takes one revision")),
+        _ => return Err(Failure::bad_args("rev expects one revision, or `now`")),
     };
     // Refused when it is compacted, or yet to come.
     keys.call().range(RangeRequest { revision, ..any_key(&place.at) }).await?;

@@ -43,7 +43,7 @@ pub(super) async fn put(
     place.writable()?;
     let wanted = if flags.bool("ignore-value") { 1 } else { 2 };
     if args.len() != wanted {
-        return Err(Failure::bad_args("put takes a key and a value"));
+        return Err(Failure::bad_args("put expects a key and a value"));
     }
     let mut args = args.to_vec();
     args[0] = place.resolve(&args[0]);
@@ -72,7 +72,7 @@ pub(super) async fn rm(
 ) -> Result<Step, Failure> {
     place.writable()?;
     if args.is_empty() {
-        return Err(Failure::bad_args("rm takes a key"));
+        return Err(Failure::bad_args("rm expects at least one key"));
     }
     let keys = &place.view.keys;
     let (mut ranges, mut lines) = (Vec::new(), Vec::new());
@@ -97,7 +97,9 @@ pub(super) async fn rm(
             ranges.push((kv.key, Bytes::new()));
         } else if !flags.bool("recursive") {
             let (shown, below) = (text::key(&prefix), keys_text(below));
-            return Err(Failure::bad_args(format!("{shown} has {below} below it: rm -r")));
+            return Err(Failure::bad_args(format!(
+                "{shown} is a prefix of {below}; use rm -r to delete recursively"
+            )));
         }
         if flags.bool("recursive") && below > 0 {
             lines.push(format!("  {} ({})", text::key(&prefix), keys_text(below)));
@@ -127,7 +129,11 @@ pub(super) async fn delete(place: &Place, deletion: Deletion, out: &mut dyn Writ
         let delete = vec![delete_op(request)];
         let answer = place.view.keys.call().txn(txn(vec![compare], delete, Vec::new())).await?;
         if !answer.succeeded {
-            let text = format!("keys changed meanwhile; {} deleted", keys_text(deleted));
+            let text = format!(
+                "stopped because another client modified the keys after they were counted; \
+                 {} deleted",
+                keys_text(deleted)
+            );
             return Err(Failure::error(text));
         }
         deleted += answer.responses.iter().map(deleted_by).sum::<i64>();
@@ -166,13 +172,15 @@ pub(super) async fn copy(
     out: &mut dyn Write,
 ) -> Outcome {
     place.writable()?;
-    let [from, to] = args else { return Err(Failure::bad_args("two paths: from, to")) };
+    let [from, to] = args else {
+        return Err(Failure::bad_args("expected two paths: a source and a destination"));
+    };
     let (from, to) = (place.resolve(from), place.resolve(to));
     let work = Work { place, force: flags.bool("force"), remove };
     let done = if flags.bool("recursive") {
         let (from, to) = (prefix_of(&from), prefix_of(&to));
         if to.starts_with(&from) {
-            let text = "a prefix cannot be copied or moved to below itself";
+            let text = "cannot copy or move a prefix into itself";
             return Err(Failure::bad_args(text));
         }
         work.keep_sources(&from, &to).await?;
@@ -184,7 +192,9 @@ pub(super) async fn copy(
                 0 => nothing_at(&from),
                 below => {
                     let (shown, below) = (text::key(&from), keys_text(below));
-                    Failure::bad_args(format!("{shown} has {below} below it: -r"))
+                    Failure::bad_args(format!(
+                        "{shown} is a prefix of {below}; use -r to copy or move recursively"
+                    ))
                 }
             });
         };
@@ -194,7 +204,7 @@ pub(super) async fn copy(
             Some(_) => to,
         };
         if to == from {
-            return Err(Failure::bad_args("both paths are the same"));
+            return Err(Failure::bad_args("the source and the destination are the same"));
         }
         work.batch(vec![Transfer { kv, to }]).await?;
         1
@@ -219,7 +229,10 @@ impl Work<'_> {
             0 => Ok(()),
             keys => {
                 let (shown, keys) = (text::key(&inner), keys_text(keys));
-                let text = format!("{shown} has {keys} that would replace others on their way");
+                let text = format!(
+                    "{shown} contains {keys} whose destination is inside the source; use \
+                     another destination"
+                );
                 Err(Failure::bad_args(text))
             }
         }
@@ -281,12 +294,15 @@ impl Work<'_> {
         if !self.force {
             for Transfer { to, .. } in &batch {
                 if get_key(&self.place.view.keys, to, 0).await?.is_some() {
-                    let text = format!("{} is there already: -f replaces it", text::key(to));
+                    let text = format!("{} already exists; use -f to overwrite it", text::key(to));
                     return Err(Failure::error(text));
                 }
             }
         }
-        Err(Failure::error("keys changed meanwhile; the rest was left as it is"))
+        Err(Failure::error(
+            "stopped because another client modified a source key; the remaining keys were \
+             not changed",
+        ))
     }
 
     /// A move takes the lease along; a copy is there to stay.

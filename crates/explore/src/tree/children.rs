@@ -25,7 +25,7 @@ const LAST_PAGE: i64 = 10_000;
 pub(crate) enum Child {
     /// There are keys below this name, which ends with the separator.
     Prefix(Vec<u8>),
-    /// A key, without its value.
+    /// A key, without its value and lease.
     Key {
         /// What follows the prefix.
         name: Vec<u8>,

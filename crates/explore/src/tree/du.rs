@@ -31,15 +31,18 @@ const PAGE_BYTES: u64 = 4 << 20;
 
 /// `du`.
 pub(crate) const COMMAND: Command =
-    Command::named("du [options] [prefix]", "Counts the bytes of keys and values by prefix")
+    Command::named("du [options] [prefix]", "Shows the size of keys and values, grouped by prefix")
         .long(
-            "Counts the bytes of keys and values by prefix, largest first: those of the newest \
-           revision (or of --rev), not what older revisions and the database's pages take.",
+            "Shows the size of keys and values, grouped by prefix, largest first. Sizes are \
+             those at the current\nrevision, or at --rev. They do not include older \
+             revisions or the overhead of the backend.",
         )
         .group(Group::Own)
         .flags(&[
-            Flag::new("depth", Kind::Uint, "levels of prefixes to count").short('L').default("1"),
-            Flag::new("bytes", Kind::Bool, "show sizes in bytes").short('b'),
+            Flag::new("depth", Kind::Uint, "number of prefix levels to report")
+                .short('L')
+                .default("1"),
+            Flag::new("bytes", Kind::Bool, "show exact sizes in bytes").short('b'),
             REV,
         ]);
 

@@ -47,7 +47,7 @@ impl Read for Keyspace {
 /// How much of each key is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum What {
-    /// Everything but the values.
+    /// Keys, revisions and versions. Since etcd 3.7, such a read omits the lease as well as the value.
     Keys,
     /// Everything.
     Values,

@@ -23,22 +23,27 @@ const MEASURED: usize = 16;
 
 /// `ls`.
 pub(crate) const COMMAND: Command =
-    Command::named("ls [options] [prefix]", "Lists the children of a prefix")
+    Command::named("ls [options] [prefix]", "Lists the keys and prefixes directly under a prefix")
         .long(
-            "Lists the children of a prefix: keys are read as paths whose parts '/' separates.\n\n\
-           Names that end with '/' have keys below them, which are not read, however many they \
-           are. With -l the size of a key is that of its value.",
+            "Lists the keys and prefixes directly under a prefix, treating keys as paths \
+             separated by '/'.\n\nA name that ends with '/' is a prefix with more keys under \
+             it; those keys are not listed.\nWith -l, the size of a key is the size of its \
+             value.",
         )
         .group(Group::Own)
         .flags(&[LONG, REV]);
 
 /// Revisions, leases and sizes.
-const LONG: Flag =
-    Flag::new("long", Kind::Bool, "show revision, version, lease and size, or a count of keys")
-        .short('l');
+const LONG: Flag = Flag::new(
+    "long",
+    Kind::Bool,
+    "show the revision, version, lease and size of each key, and the key count of each prefix",
+)
+.short('l');
 
 /// The past.
-pub(crate) const REV: Flag = Flag::new("rev", Kind::Int, "read at this revision");
+pub(crate) const REV: Flag =
+    Flag::new("rev", Kind::Int, "read the keys as they were at this revision");
 
 /// Lists what is at `path`: the key of that name, and the children of the prefix.
 pub(crate) async fn ls<R: Read>(
@@ -90,32 +95,29 @@ struct Rows<'a, R> {
 }
 
 impl<R: Read> Rows<'_, R> {
-    /// Keys that follow each other in the store.
-    async fn keys(&mut self, keys: Vec<(Vec<u8>, KeyValue)>) -> Outcome {
-        let (Some((_, first)), Some((_, last))) = (keys.first(), keys.last()) else {
-            return Ok(());
-        };
-        let sizes = match self.long {
-            false => vec![0; keys.len()],
-            true => {
-                // One revision, nothing between the keys: the same keys with their values.
-                let request = RangeRequest {
-                    range_end: [&last.key[..], &[0]].concat().into(),
-                    revision: self.revision,
-                    ..client::kv::get(first.key.clone())
-                };
-                let answer = self.reader.range(request).await?;
-                decoded(&answer)?.iter().map(|kv| kv.value.len()).collect()
+    /// Writes the rows of keys that are adjacent in the key space.
+    async fn keys(&mut self, mut keys: Vec<(Vec<u8>, KeyValue)>) -> Outcome {
+        if self.long
+            && let (Some((_, first)), Some((_, last))) = (keys.first(), keys.last())
+        {
+            // The keys were read without values and leases. At the same revision, this range holds
+            // exactly the same keys.
+            let request = RangeRequest {
+                range_end: [&last.key[..], &[0]].concat().into(),
+                revision: self.revision,
+                ..client::kv::get(first.key.clone())
+            };
+            let response = self.reader.range(request).await?;
+            for ((_, kv), complete) in keys.iter_mut().zip(decoded(&response)?) {
+                *kv = complete;
             }
-        };
-        for ((name, kv), size) in keys.iter().zip(sizes) {
-            self.key(name, kv, size)?;
         }
-        Ok(())
+        keys.iter().try_for_each(|(name, kv)| self.key(name, kv))
     }
 
-    fn key(&mut self, name: &[u8], kv: &KeyValue, size: usize) -> Outcome {
+    fn key(&mut self, name: &[u8], kv: &KeyValue) -> Outcome {
         self.head()?;
+        let size = kv.value.len();
         // A key that is the prefix itself.
         let name = if name.is_empty() { b"." } else { name };
         if self.look.json {

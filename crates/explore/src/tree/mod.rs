@@ -36,7 +36,7 @@ pub struct Look {
 /// No key has this path, or has it before a separator.
 pub(crate) fn nothing_at(path: &[u8]) -> Failure {
     let path = text::key(path);
-    Failure::error(format!("no keys at {path}"))
+    Failure::error(format!("no keys found at {path}"))
 }
 
 #[cfg(test)]

@@ -51,6 +51,7 @@ impl Read for Store {
                 key: (*key).clone().into(),
                 mod_revision: 5,
                 version: 2,
+                lease: if request.keys_only { 0 } else { 0xabc },
                 value: value.into(),
                 ..KeyValue::default()
             };
@@ -142,20 +143,20 @@ fn lists() {
         "/a/",
         true,
         false,
-        "  REVISION  VERSION            LEASE         SIZE  NAME\n         5        2                \
-         -          3 B  x\n         -        -                -        1 key  y/\n",
+        "  REVISION  VERSION            LEASE         SIZE  NAME\n         5        2 \
+         0000000000000abc          3 B  x\n         -        -                -        1 key  y/\n",
     );
     check(
         "/a/",
         true,
         true,
         "{\"name\":\"x\",\"create_revision\":0,\"mod_revision\":5,\"version\":2,\
-         \"lease\":\"0000000000000000\",\"size\":3}\n{\"prefix\":\"y/\",\"keys\":1}\n",
+         \"lease\":\"0000000000000abc\",\"size\":3}\n{\"prefix\":\"y/\",\"keys\":1}\n",
     );
     let store = Store::new(SMALL);
     let look = Look { json: false, screen: Screen::PIPE };
     let failure = run(ls(&store, look, b"/none", false, &mut Vec::new())).unwrap_err();
-    assert_eq!(failure.to_string(), "no keys at /none");
+    assert_eq!(failure.to_string(), "no keys found at /none");
 }
 
 #[test]

@@ -21,14 +21,17 @@ const MAX_DEPTH: usize = 64;
 
 /// `tree`.
 pub(crate) const COMMAND: Command =
-    Command::named("tree [options] [prefix]", "Shows the keys below a prefix as a tree")
+    Command::named("tree [options] [prefix]", "Shows the keys under a prefix as a tree")
         .long(
-            "Shows the keys below a prefix as a tree: keys are read as paths whose parts '/' \
-           separates. Values are not read.\n\n\
-           With --depth, prefixes at that level are shown with the number of keys below them.",
+            "Shows the keys under a prefix as a tree, treating keys as paths separated by \
+             '/'. Values are not\nread.\n\nWith --depth, each prefix at the last level is \
+             shown with the number of keys under it.",
         )
         .group(Group::Own)
-        .flags(&[Flag::new("depth", Kind::Uint, "levels to show (0: all)").short('L'), REV]);
+        .flags(&[
+            Flag::new("depth", Kind::Uint, "number of levels to show (0 means all)").short('L'),
+            REV,
+        ]);
 
 /// The meaning of `--depth`.
 pub(crate) fn depth(flag: u64) -> usize {

@@ -101,7 +101,7 @@ async fn the_shell_of_a_user_with_few_rights() -> Result<()> {
         Ok(printed(&output))
     };
     let allowed = shell("dev:d", "/registry/pods", "ls shop; rev; etcdctl get /registry/pods/x")?;
-    assert_eq!(allowed, "cart-8xk2p\nweb-2kfzl\nweb-9jq4t\nnow, revision 25\n");
+    assert_eq!(allowed, "cart-8xk2p\nweb-2kfzl\nweb-9jq4t\ncurrent revision: 25\n");
     let denied = "Error: etcdserver: permission denied\nexit 1\n";
     assert_eq!(shell("dev:d", "/registry/pods", "ls ../secrets")?, denied);
     assert_eq!(shell("dev:d", "/registry/pods", "mv shop/web-2kfzl /x")?, denied);
