@@ -22,43 +22,81 @@ const WATCH_VARIABLES: [&str; 2] = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_EN
 
 /// The flags of every command, with the names that they have in `ETCDCTL_API=2` and in etcd itself.
 pub(crate) const FLAGS: &[Flag] = &[
-    Flag::new("endpoints", Kind::List, "members to talk to, separated by commas")
+    Flag::new("endpoints", Kind::List, "comma-separated gRPC endpoints of the cluster")
         .default("127.0.0.1:2379")
         .others(&["endpoint", "peers", "C"]),
-    Flag::new("debug", Kind::Bool, "log what the client does"),
+    Flag::new("debug", Kind::Bool, "enable debug logging in the client"),
     Flag::new("write-out", Kind::Text, "output format (fields, json, protobuf, simple, table)")
         .short('w')
         .others(&["output", "o"])
         .default("simple")
         .hints(&["fields", "json", "protobuf", "simple", "table"]),
-    Flag::new("hex", Kind::Bool, "show keys and values, or ids, in hex"),
-    Flag::new("dial-timeout", Kind::Duration, "bound on fetching an authentication token")
-        .default("2s"),
-    Flag::new("command-timeout", Kind::Duration, "bound on a short command").default("5s"),
-    Flag::new("keepalive-time", Kind::Duration, "silence after which a connection is probed")
-        .default("2s"),
-    Flag::new("keepalive-timeout", Kind::Duration, "how long a probe may go unanswered")
-        .default("6s"),
-    Flag::new("max-request-bytes", Kind::Int, "largest request in bytes (0: 2 MiB)"),
-    Flag::new("max-recv-bytes", Kind::Int, "largest response in bytes (0: 2 GiB)"),
+    Flag::new("hex", Kind::Bool, "print keys, values and IDs in hexadecimal"),
+    Flag::new(
+        "dial-timeout",
+        Kind::Duration,
+        "timeout for connecting and obtaining an authentication token",
+    )
+    .default("2s"),
+    Flag::new("command-timeout", Kind::Duration, "timeout for short-running commands")
+        .default("5s"),
+    Flag::new(
+        "keepalive-time",
+        Kind::Duration,
+        "idle time after which the client sends a keepalive ping",
+    )
+    .default("2s"),
+    Flag::new(
+        "keepalive-timeout",
+        Kind::Duration,
+        "time to wait for the response to a keepalive ping before closing the connection",
+    )
+    .default("6s"),
+    Flag::new("max-request-bytes", Kind::Int, "maximum size of a request in bytes (0 means 2 MiB)"),
+    Flag::new("max-recv-bytes", Kind::Int, "maximum size of a response in bytes (0 means 2 GiB)"),
     Flag::new("insecure-transport", Kind::Bool, "allow connections without TLS").default("true"),
-    Flag::new("insecure-discovery", Kind::Bool, "accept SRV records of members without TLS")
-        .default("true"),
+    Flag::new(
+        "insecure-discovery",
+        Kind::Bool,
+        "accept SRV records that point to endpoints without TLS",
+    )
+    .default("true"),
     Flag::new(
         "insecure-skip-tls-verify",
         Kind::Bool,
-        "accept any certificate of a member (for testing only)",
+        "skip verification of server certificates (insecure; for testing only)",
     ),
-    Flag::new("cert", Kind::Text, "client certificate file").others(&["cert-file"]),
-    Flag::new("key", Kind::Text, "key file of the client certificate").others(&["key-file"]),
-    Flag::new("cacert", Kind::Text, "file of authorities that members' certificates must be from")
-        .others(&["ca-file", "trusted-ca-file", "ca-cert"]),
-    Flag::new("auth-jwt-token", Kind::Text, "signed token to authenticate with, instead of --user"),
-    Flag::new("user", Kind::Text, "name[:password] to authenticate with (asks for the password)")
-        .others(&["username", "u"]),
-    Flag::new("password", Kind::Text, "password, when --user has only the name"),
-    Flag::new("discovery-srv", Kind::Text, "domain whose SRV records name the members").short('d'),
-    Flag::new("discovery-srv-name", Kind::Text, "suffix of the SRV service to look up"),
+    Flag::new("cert", Kind::Text, "TLS client certificate file").others(&["cert-file"]),
+    Flag::new("key", Kind::Text, "private key file of the TLS client certificate")
+        .others(&["key-file"]),
+    Flag::new("cacert", Kind::Text, "CA bundle used to verify server certificates").others(&[
+        "ca-file",
+        "trusted-ca-file",
+        "ca-cert",
+    ]),
+    Flag::new("auth-jwt-token", Kind::Text, "JWT to authenticate with, instead of --user"),
+    Flag::new(
+        "user",
+        Kind::Text,
+        "username[:password] to authenticate with (prompts if the password is omitted)",
+    )
+    .others(&["username", "u"]),
+    Flag::new(
+        "password",
+        Kind::Text,
+        "password to authenticate with; --user must then be only the username",
+    ),
+    Flag::new(
+        "discovery-srv",
+        Kind::Text,
+        "domain to query for SRV records that list the cluster's endpoints",
+    )
+    .short('d'),
+    Flag::new(
+        "discovery-srv-name",
+        Kind::Text,
+        "suffix of the SRV service name to query during DNS discovery",
+    ),
 ];
 
 /// What the flags say of a cluster; endpoints may be replaced.
@@ -268,7 +306,7 @@ pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Fa
             });
             if let Err(why) = taken {
                 let fields = [("environment-variable", &*variable), ("error", &why)];
-                log::line("warn", "environment variable is ignored", &fields);
+                log::line("warn", "ignoring environment variable with an invalid value", &fields);
             }
             used.push(variable);
         }

@@ -387,4 +387,6 @@ fn the_environment_sets_flags() {
     let (_, stderr, code) = run("watch a", "ETCDCTL_WATCH_KEY", "b");
     let conflict = "Error: bad number of arguments (found conflicting environment key)\n";
     assert_eq!((stderr.as_str(), code), (conflict, Some(128)));
+    let (_, stderr, _) = run("get a", "ETCDCTL_PASWORD", "hunter2");
+    assert!(stderr.contains("ETCDCTL_PASWORD") && !stderr.contains("hunter2"), "{stderr}");
 }
