@@ -121,10 +121,12 @@ fn failures_have_etcdctls_codes() {
 #[test]
 fn help_has_cobras_shape() {
     let path = parse("endpoint hashkv").unwrap().path().to_vec();
-    let expected = "Shows a hash over the keys of members\n\n\
+    let expected = "Prints a hash of each endpoint's key-value history, for comparing members\n\n\
         Usage:\n  etcdctl endpoint hashkv [flags]\n\n\
-        Flags:\n  -h, --help      help for hashkv\n      --rev int   last revision to hash (0: all)\n\n\
-        Global Flags:\n      --cluster   go to all members of the cluster\n\
+        Flags:\n  -h, --help      help for hashkv\n      --rev int   \
+        highest revision to include in the hash (0 means the latest)\n\n\
+        Global Flags:\n      --cluster   \
+        use the endpoints of all members in the cluster's member list\n\
         Use \"etcdctl options\" for a list of global command-line options (applies to all \
         commands).\n";
     assert_eq!(usage::help(&path), expected);
@@ -161,4 +163,27 @@ fn completion_knows_commands_and_values() {
             assert!(script.contains(mark), "{shell}: {mark}");
         }
     }
+}
+
+#[test]
+fn every_command_and_flag_has_help() {
+    let mut commands = vec![&ROOT];
+    while let Some(command) = commands.pop() {
+        assert!(command.short().contains(' '), "{}", command.usage());
+        for flag in command.own_flags().iter().chain(command.persistent_flags()) {
+            assert!(flag.help().contains(' '), "{} --{}", command.name(), flag.name());
+        }
+        commands.extend(command.children());
+    }
+}
+
+#[test]
+fn earlier_names_of_backup_commands_and_flags_still_work() {
+    for (command, flag) in [("restore-keys", "timeline"), ("get-back", "history")] {
+        let line = format!("backup {command} a --at 1m --{flag} t");
+        let parsed = check(&line, &format!("etcdctl backup {command}"), &["a"]);
+        assert_eq!(parsed.flags().text("timeline"), "t");
+    }
+    let parsed = check("backup verify --history=t", "etcdctl backup verify", &[]);
+    assert_eq!(parsed.flags().text("timeline"), "t");
 }

@@ -15,7 +15,8 @@ use crate::{
 };
 
 /// The command that shows pages of help; each group has it, too.
-static HELP: Command = Command::named("help [command]", "Lists commands, or tells of one");
+static HELP: Command =
+    Command::named("help [command]", "Lists the commands, or shows help for one command");
 
 /// A command of the root or of a group.
 fn find(group: &'static Command, name: &[u8]) -> Result<&'static Command, Ended> {

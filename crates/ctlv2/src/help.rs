@@ -7,7 +7,7 @@ use crate::{command::Command, tables::ROOT};
 /// The version that is told.
 pub(crate) const VERSION: &str = api::version::SERVER;
 /// `--help`.
-pub(crate) const HELP_FLAG: Flag = Flag::new("help", Kind::Bool, "print this page").others(&["h"]);
+pub(crate) const HELP_FLAG: Flag = Flag::new("help", Kind::Bool, "show this help").others(&["h"]);
 /// `--version`.
 pub(crate) const VERSION_FLAG: Flag =
     Flag::new("version", Kind::Bool, "print the version").others(&["v"]);

@@ -10,28 +10,40 @@ use crate::{
 
 /// Flags that stand before the command.
 const GLOBAL_FLAGS: &[Flag] = &[
-    switch("debug", "show each request as a curl command"),
-    switch("no-sync", "talk to the endpoints as given, not to those that members tell"),
-    text("output", "format of answers (simple, extended or json)")
+    switch("debug", "print each request as a curl command"),
+    switch(
+        "no-sync",
+        "use the endpoints as given, without fetching the member list from the cluster",
+    ),
+    text("output", "output format (simple, extended or json)")
         .others(&["o"])
         .default("simple")
         .hints(&["simple", "extended", "json"]),
-    text("discovery-srv", "domain whose SRV records name the members").others(&["D"]),
-    switch("insecure-discovery", "accept SRV records of members without TLS"),
-    text("peers", "older name of --endpoints").others(&["C"]),
-    text("endpoint", "older name of --endpoints"),
+    text("discovery-srv", "domain to query for SRV records that list the cluster's endpoints")
+        .others(&["D"]),
+    switch("insecure-discovery", "accept SRV records that point to endpoints without TLS"),
+    text("peers", "deprecated; use --endpoints").others(&["C"]),
+    text("endpoint", "deprecated; use --endpoints"),
     text(
         "endpoints",
-        "URLs of members, separated by commas (default: \
+        "comma-separated client URLs of the cluster (default: \
          \"http://127.0.0.1:2379,http://127.0.0.1:4001\")",
     ),
-    text("cert-file", "certificate to show to members"),
-    text("key-file", "key of the certificate"),
-    text("ca-file", "authorities that members' certificates must be from"),
-    text("username", "name[:password] to authenticate with (asks for the password)").others(&["u"]),
-    Flag::new("timeout", Kind::Duration, "bound on one request").default("2s"),
-    Flag::new("total-timeout", Kind::Duration, "bound on the command, unless it watches")
-        .default("5s"),
+    text("cert-file", "TLS client certificate file"),
+    text("key-file", "private key file of the TLS client certificate"),
+    text("ca-file", "CA bundle used to verify server certificates"),
+    text(
+        "username",
+        "username[:password] to authenticate with (prompts if the password is omitted)",
+    )
+    .others(&["u"]),
+    Flag::new("timeout", Kind::Duration, "timeout for each request").default("2s"),
+    Flag::new(
+        "total-timeout",
+        Kind::Duration,
+        "timeout for the whole command (does not apply to watches)",
+    )
+    .default("5s"),
 ];
 
 const fn switch(name: &'static str, usage: &'static str) -> Flag {
@@ -46,11 +58,13 @@ const fn number(name: &'static str, usage: &'static str) -> Flag {
     Flag::new(name, Kind::Int, usage)
 }
 
-const TTL: Flag = number("ttl", "seconds until the key goes");
-const SORT: Flag = switch("sort", "answer in the order of keys");
-const QUORUM: Flag = switch("quorum", "read through the leader and a majority").others(&["q"]);
-const AFTER_INDEX: Flag = number("after-index", "begin behind this index");
-const ROLES: Flag = Flag::new("roles", Kind::Texts, "a role; may be repeated");
+const TTL: Flag = number("ttl", "time to live in seconds, after which the key expires");
+const SORT: Flag = switch("sort", "sort the results by key");
+const QUORUM: Flag =
+    switch("quorum", "require quorum for the read, so that it cannot return stale data")
+        .others(&["q"]);
+const AFTER_INDEX: Flag = number("after-index", "start watching after this index");
+const ROLES: Flag = Flag::new("roles", Kind::Texts, "name of a role (can be repeated)");
 
 const fn command(
     usage: &'static str,
@@ -63,7 +77,7 @@ const fn command(
 
 /// The tool itself; `help` is added where commands are looked for.
 pub(crate) static ROOT: Command =
-    Command::parent("etcdctl", "A command line for the v2 store of etcd.", COMMANDS)
+    Command::parent("etcdctl", "A command line client for the etcd v2 API.", COMMANDS)
         .persistent(GLOBAL_FLAGS);
 
 static COMMANDS: &[&Command] = &[
@@ -71,67 +85,76 @@ static COMMANDS: &[&Command] = &[
         "backup",
         "copy a data directory for a new cluster",
         &[
-            text("data-dir", "the data directory"),
-            text("wal-dir", "its log, if that is elsewhere"),
-            text("backup-dir", "where the copy goes"),
-            text("backup-wal-dir", "where the copy of the log goes, if elsewhere"),
-            switch("with-v3", "copy the v3 store too"),
+            text("data-dir", "path of the data directory to copy"),
+            text("wal-dir", "path of the WAL directory, if it is outside the data directory"),
+            text("backup-dir", "path of the directory to write the backup to"),
+            text(
+                "backup-wal-dir",
+                "path of the directory to write the WAL to, if it is outside the backup \
+                 directory",
+            ),
+            switch("with-v3", "also copy the v3 data"),
         ],
         backup::backup,
     ),
     &command(
         "cluster-health",
-        "ask each member for its health",
-        &[switch("forever", "ask again every 10 seconds").others(&["f"])],
+        "check the health of each member",
+        &[switch("forever", "repeat the check every 10 seconds until interrupted").others(&["f"])],
         health::cluster_health,
     ),
     &command(
         "mk <key> <value>",
-        "set a key that must be new",
-        &[switch("in-order", "make a numbered key in the directory <key>"), TTL],
+        "create a key; fails if the key exists",
+        &[switch("in-order", "create an in-order key in the directory <key>"), TTL],
         keys::mk,
     ),
-    &command("mkdir <key>", "make a directory", &[TTL], keys::mkdir),
+    &command("mkdir <key>", "create a directory", &[TTL], keys::mkdir),
     &command(
         "rm <key>",
         "remove a key or a directory",
         &[
-            switch("dir", "remove an empty directory, or a key"),
-            switch("recursive", "remove a directory with all in it").others(&["r"]),
-            text("with-value", "only if this is its value"),
-            number("with-index", "only if this is its index"),
+            switch("dir", "remove a key or an empty directory"),
+            switch("recursive", "remove a directory and everything in it").others(&["r"]),
+            text("with-value", "proceed only if the key currently has this value"),
+            number("with-index", "proceed only if the key was last modified at this index"),
         ],
         keys::rm,
     ),
-    &command("rmdir <key>", "remove an empty directory, or a key", &[], keys::rmdir),
+    &command("rmdir <key>", "remove a key or an empty directory", &[], keys::rmdir),
     &command("get <key>", "show the value of a key", &[SORT, QUORUM], keys::get),
     &command(
         "ls [key]",
         "list a directory",
         &[
             SORT,
-            switch("recursive", "list directories in it too").others(&["r"]),
-            switch("p", "mark directories with a slash"),
+            switch("recursive", "list subdirectories recursively").others(&["r"]),
+            switch("p", "append a slash to the names of directories"),
             QUORUM,
         ],
         keys::ls,
     ),
     &command(
         "set <key> <value>",
-        "set a key",
+        "set the value of a key",
         &[
             TTL,
-            text("swap-with-value", "only if this is its value"),
-            number("swap-with-index", "only if this is its index"),
+            text("swap-with-value", "proceed only if the key currently has this value"),
+            number("swap-with-index", "proceed only if the key was last modified at this index"),
         ],
         keys::set,
     )
     .long(
-        "A <value> that begins with a dash is taken for a flag, unless -- stands before:\n\n   \
-                      $ set -- <key> <value>",
+        "A <value> that begins with a dash is parsed as a flag unless it follows --:\n\n   $ \
+         set -- <key> <value>",
     ),
-    &command("setdir <key>", "make a directory, or set its time to live", &[TTL], keys::setdir),
-    &command("update <key> <value>", "set a key that must be there", &[TTL], keys::update),
+    &command(
+        "setdir <key>",
+        "create a directory, or update its time to live",
+        &[TTL],
+        keys::setdir,
+    ),
+    &command("update <key> <value>", "update the value of an existing key", &[TTL], keys::update),
     &command(
         "updatedir <key> <value>",
         "set the time to live of a directory",
@@ -140,24 +163,24 @@ static COMMANDS: &[&Command] = &[
     ),
     &command(
         "watch <key>",
-        "wait for a change",
+        "watch a key and print its next change",
         &[
-            switch("forever", "wait for the next one after each").others(&["f"]),
+            switch("forever", "keep watching until interrupted").others(&["f"]),
             AFTER_INDEX,
-            switch("recursive", "of keys below it too").others(&["r"]),
+            switch("recursive", "also watch all keys below the key").others(&["r"]),
         ],
         watch::watch,
     ),
     &command(
         "exec-watch <key> <command> [args...]",
-        "run a program at each change",
-        &[AFTER_INDEX, switch("recursive", "of keys below it too").others(&["r"])],
+        "watch a key and run a command on each change",
+        &[AFTER_INDEX, switch("recursive", "also watch all keys below the key").others(&["r"])],
         watch::exec_watch,
     ),
-    &Command::parent("member [arguments...]", "show and change the members", MEMBER),
-    &Command::parent("user [arguments...]", "show and change users", USER),
-    &Command::parent("role [arguments...]", "show and change roles", ROLE),
-    &Command::parent("auth [arguments...]", "switch authentication", AUTH),
+    &Command::parent("member [arguments...]", "list, add, update and remove members", MEMBER),
+    &Command::parent("user [arguments...]", "manage users and their roles", USER),
+    &Command::parent("role [arguments...]", "manage roles and their permissions", ROLE),
+    &Command::parent("auth [arguments...]", "enable or disable authentication", AUTH),
 ];
 
 static MEMBER: &[&Command] = &[
@@ -177,28 +200,28 @@ static USER: &[&Command] = &[
     &command("get <user>", "show a user's roles", &[], user::get),
     &command("list <user>", "list all users", &[], user::list),
     &command("remove <user>", "remove a user", &[], user::remove),
-    &command("grant <user>", "give a user roles", &[ROLES], user::grant),
-    &command("revoke <user>", "take roles from a user", &[ROLES], user::revoke),
+    &command("grant <user>", "grant roles to a user", &[ROLES], user::grant),
+    &command("revoke <user>", "revoke roles from a user", &[ROLES], user::revoke),
     &command("passwd <user>", "change a user's password", &[], user::passwd),
 ];
 
 const GRANT: &[Flag] = &[
-    text("path", "the key, or a prefix that ends in *"),
-    switch("read", "reading"),
-    switch("write", "writing"),
-    switch("readwrite", "both").others(&["rw"]),
+    text("path", "key that the permission applies to, or a prefix followed by *"),
+    switch("read", "apply to read permission"),
+    switch("write", "apply to write permission"),
+    switch("readwrite", "apply to both read and write permission").others(&["rw"]),
 ];
 
 static ROLE: &[&Command] = &[
     &command("add <role> ", "add a role", &[], role::add),
-    &command("get <role>", "show what a role may", &[], role::get),
+    &command("get <role>", "show a role's permissions", &[], role::get),
     &command("list", "list all roles", &[], role::list),
     &command("remove <role>", "remove a role", &[], role::remove),
-    &command("grant <role>", "allow a role something", GRANT, role::grant),
-    &command("revoke <role>", "take a permission from a role", GRANT, role::revoke),
+    &command("grant <role>", "grant a permission to a role", GRANT, role::grant),
+    &command("revoke <role>", "revoke a permission from a role", GRANT, role::revoke),
 ];
 
 static AUTH: &[&Command] = &[
-    &command("enable", "switch authentication on", &[], auth::enable),
-    &command("disable", "switch authentication off", &[], auth::disable),
+    &command("enable", "enable authentication", &[], auth::enable),
+    &command("disable", "disable authentication", &[], auth::disable),
 ];

@@ -178,13 +178,14 @@ async fn keys_come_back_as_they_were() -> Result<()> {
     // Its end is no state between the two.
     shipped.shipped().await?;
     let get = |key: &str| shipped.run(&["get", "--prefix", "--print-value-only", key]);
-    let back =
-        |words: &[&str]| shipped.from(&[&["backup", "get-back", "--at", &time], words].concat());
+    let back = |words: &[&str]| {
+        shipped.from(&[&["backup", "restore-keys", "--at", &time], words].concat())
+    };
 
     // A look changes nothing, and without a terminal nobody can say yes.
     let seen = back(&["shop/", "--prefix", "--dry-run"])?;
     ensure!(seen.contains("~ shop/a\n") && seen.contains("+ shop/b\n"), "{seen}");
-    ensure!(seen.contains("1 key is created since, and will stay"), "{seen}");
+    ensure!(seen.contains("1 key is newer than the restore point and will be kept"), "{seen}");
     assert_eq!(get("shop/")?, "changed\n3\n5\n");
     let from = ["--from", &shipped.url];
     let refused =
@@ -196,13 +197,13 @@ async fn keys_come_back_as_they_were() -> Result<()> {
     assert_eq!(get("shop/")?, "1\n3\n5\n");
     // Then the others; what is newer goes only if that is asked for.
     let written = back(&["shop/", "--prefix", "--yes", "--max-txn-ops", "1"])?;
-    ensure!(written.contains("1 written"), "{written}");
+    ensure!(written.contains("Keys restored: 1"), "{written}");
     assert_eq!(get("shop/")?, "1\n2\n3\n5\n");
     back(&["shop/", "--prefix", "--yes", "--delete-newer"])?;
     assert_eq!(get("shop/")?, "1\n2\n3\n");
     assert_eq!(get("other")?, "changed\n");
     let nothing = back(&["shop/", "--prefix", "--yes"])?;
-    ensure!(nothing.starts_with("0 keys are to be written"), "{nothing}");
+    ensure!(nothing.starts_with("0 keys are to be changed"), "{nothing}");
     Ok(())
 }
 
@@ -220,11 +221,11 @@ async fn what_cannot_be_done_is_said() -> Result<()> {
     let empty = tempfile::tempdir()?;
     let url = format!("file://{}", empty.path().display());
     for (words, expected) in [
-        (&["backup", "ls"][..], "say where the backup is: --from URL"),
-        (&["backup", "ls", "--from", &url], "there is no backup here"),
-        (&["backup", "verify", "--from", &url], "there is no backup here"),
-        (&["backup", "get-back", "--yes", "--from", &url], "takes one key"),
-        (&["backup", "get-back", "a", "--yes", "--from", &url], "say of which time: --at"),
+        (&["backup", "ls"][..], "--from is required"),
+        (&["backup", "ls", "--from", &url], "no backup found at"),
+        (&["backup", "verify", "--from", &url], "no backup"),
+        (&["backup", "get-back", "--yes", "--from", &url], "expects exactly one key"),
+        (&["backup", "get-back", "a", "--yes", "--from", &url], "use --at or --revision"),
         (&["backup", "get-back", "a", "--yes", "--at", "noon"], "is no time"),
     ] {
         let text = said(words)?;
@@ -264,7 +265,7 @@ async fn a_member_proves_its_backup_by_a_restore() -> Result<()> {
         .await?;
     assert_eq!(status["failures"], 0, "{status}");
     let listed = shipped.from(&["backup", "ls"])?;
-    ensure!(listed.contains("proven by a restore at 2"), "{listed}");
+    ensure!(listed.contains("verified by a test restore at 2"), "{listed}");
     ensure!(shipped.http("GET /metrics").await?.contains("\noxetcd_backup_restored_age_seconds "));
     let verified = shipped.json(&["backup", "verify", "--from", &shipped.url])?;
     ensure!(verified["hashes"].as_u64() > Some(1), "the base alone was compared: {verified}");

@@ -12,13 +12,13 @@ use crate::{printer::Answer, session::Session};
 /// `alarm`.
 pub(crate) static COMMAND: Command = Command::parent(
     "alarm <subcommand>",
-    "Lists or clears alarms: `etcdctl alarm --help` lists subcommands",
+    "Lists or disarms alarms: `etcdctl alarm --help` lists subcommands",
     &[
-        &Command::new("disarm", "Clears all alarms", disarm),
+        &Command::new("disarm", "Disarms all active alarms", disarm),
         &Command::new("list", "Lists all alarms", list),
     ],
 )
-.long("Lists or clears alarms")
+.long("Lists or disarms alarms, such as NOSPACE and CORRUPT")
 .group(Group::Maintenance);
 
 fn list(invocation: &Invocation) -> Outcome {

@@ -19,14 +19,14 @@ use crate::{
 /// `auth`.
 pub(crate) static COMMAND: Command = Command::parent(
     "auth <enable or disable>",
-    "Turns authentication on or off: `etcdctl auth --help` lists subcommands",
+    "Enables or disables authentication: `etcdctl auth --help` lists subcommands",
     &[
-        &Command::new("enable", "Turns authentication on", enable),
-        &Command::new("disable", "Turns authentication off", disable),
-        &Command::new("status", "Tells whether authentication is on", status),
+        &Command::new("enable", "Enables authentication (the root user must exist)", enable),
+        &Command::new("disable", "Disables authentication", disable),
+        &Command::new("status", "Shows whether authentication is enabled", status),
     ],
 )
-.long("Turns authentication on or off")
+.long("Enables or disables authentication")
 .group(Group::Authentication);
 
 fn enable(invocation: &Invocation) -> Outcome {

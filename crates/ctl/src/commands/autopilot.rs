@@ -18,32 +18,59 @@ use crate::{
 /// `autopilot`.
 pub(crate) static COMMAND: Command = Command::parent(
     "autopilot <subcommand>",
-    "Lets the leader promote and replace members: `etcdctl autopilot --help` lists subcommands",
+    "Manages automatic member promotion and replacement: `etcdctl autopilot --help` lists \
+     subcommands",
     &[
-        &Command::new("status", "Shows the settings that the leader goes by", status),
+        &Command::new("status", "Shows the autopilot settings in effect on the leader", status),
         &Command::new(
             "enable",
-            "Turns it on for the whole cluster, or changes its settings",
+            "Enables the autopilot for the whole cluster, or changes its settings",
             enable,
         )
         .flags(SETTINGS),
-        &Command::new("disable", "Turns it off for the whole cluster, whatever flags say", disable),
-        &Command::new("reset", "Forgets what was set here: the members' flags count again", reset),
+        &Command::new(
+            "disable",
+            "Disables the autopilot for the whole cluster, overriding the members' flags",
+            disable,
+        ),
+        &Command::new(
+            "reset",
+            "Clears the settings made with enable and disable, so that the members' flags \
+             apply again",
+            reset,
+        ),
     ],
 )
-.long("Lets the leader promote learners, replace dead members and remove those that never started")
+.long(
+    "Manages the autopilot. When it is enabled, the leader automatically promotes learners, \
+     replaces\ndead voting members, and removes members that were added but never started.",
+)
 .group(Group::Own);
 
 const SETTINGS: &[Flag] = &[
-    Flag::new("dead-after", Kind::Duration, "silence after which a ready learner replaces a voter"),
-    Flag::new("start-within", Kind::Duration, "time after which an unstarted member is removed"),
-    Flag::new("permanent-learners", Kind::List, "names of all learners that are never promoted"),
+    Flag::new(
+        "dead-after",
+        Kind::Duration,
+        "how long a voting member must be unresponsive before a ready learner replaces it",
+    ),
+    Flag::new(
+        "start-within",
+        Kind::Duration,
+        "how long a newly added member may take to start before it is removed",
+    ),
+    Flag::new(
+        "permanent-learners",
+        Kind::List,
+        "comma-separated names of learners that are never promoted (replaces the current list)",
+    ),
 ];
 
 fn open(invocation: &Invocation) -> Result<Session, Failure> {
     match invocation.args().is_empty() {
         true => Session::open(invocation),
-        false => Err(Failure::bad_args("autopilot commands take flags, and no arguments")),
+        false => Err(Failure::bad_args(
+            "autopilot commands do not accept arguments; use flags to change settings",
+        )),
     }
 }
 
@@ -77,7 +104,7 @@ fn reset(invocation: &Invocation) -> Outcome {
 fn set(invocation: &Invocation, request: SetAutopilotRequest) -> Outcome {
     let session = open(invocation)?;
     let answer = session.run(session.timed_client()?.set_autopilot(request));
-    let answer = answer.map_err(|error| failure("the member that was asked", &error))?;
+    let answer = answer.map_err(|error| failure("the endpoint", &error))?;
     print(&session, &answer.settings.unwrap_or_default())
 }
 

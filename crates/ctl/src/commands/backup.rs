@@ -1,10 +1,10 @@
-//! `backup`: the continuous backup (docs/operate/backup.md), of members that run and in its bucket. The tool for the
-//! v2 store has another command of this name.
+//! `backup`: commands for continuous backup (docs/operate/backup.md). Some query running members, and some
+//! read object storage directly. The v2 tool has an unrelated command with the same name.
 
 mod bucket;
 mod changes;
-mod get_back;
 mod members;
+mod restore_keys;
 mod spans;
 
 use cli::{
@@ -17,38 +17,60 @@ use super::endpoint::CLUSTER;
 /// `backup`.
 pub(crate) static COMMAND: Command = Command::parent(
     "backup <subcommand>",
-    "Looks after the continuous backup: `etcdctl backup --help` lists subcommands",
+    "Manages continuous backup: `etcdctl backup --help` lists subcommands",
     &[
-        &Command::new("status", "Shows how the backup of each member is", members::status)
+        &Command::new("status", "Shows the backup status of each endpoint", members::status)
             .long(
-                "Shows how the backup of each member is. One member ships, the others follow it. In the \
-                 simple\nformat a line has: endpoint, what the member does, revision and time that can be \
-                 restored,\nhow long the oldest write that is missing has been waiting, time of the newest \
-                 base, time\nof the last restore that proved the backup, failures since the last success, the last of them.",
+                "Shows the backup status of each endpoint. One member uploads the backup, \
+                 and the others track its\nprogress. In the simple format, each line lists: \
+                 endpoint, backup activity, latest restorable\nrevision and time, age of the \
+                 oldest write that is not backed up yet, time of the latest full\nbackup, \
+                 time of the last verification by a test restore, consecutive failures, and \
+                 the last error.",
             )
             .persistent(CLUSTER),
-        &Command::new("now", "Has the leader make a new base, and waits for it", members::now)
-            .flags(&[Flag::new("timeout", Kind::Duration, "how long to wait").default("10m")]),
-        &Command::new("ls", "Lists what can be restored from a bucket", bucket::ls).flags(&[FROM]),
+        &Command::new(
+            "now",
+            "Takes a full backup on the leader and waits for it to finish",
+            members::now,
+        )
+        .flags(&[Flag::new(
+            "timeout",
+            Kind::Duration,
+            "how long to wait for the full backup to finish",
+        )
+        .default("10m")]),
+        &Command::new("ls", "Lists the time ranges that can be restored from a backup", bucket::ls)
+            .flags(&[FROM]),
         &Command::new(
             "verify",
-            "Restores the newest state into nowhere, and compares its hashes",
+            "Verifies a backup by restoring it to a temporary directory and comparing hashes",
             bucket::verify,
         )
         .long(
-            "Restores the newest state into a temporary folder (below $TMPDIR) and compares its hashes \
-             with those\nof the members. Says how long that took, and how old the newest moment is that \
-             can be restored.\nLeaves a note in the bucket, which members show as their last proven restore.",
+            "Restores the latest state to a temporary directory under $TMPDIR, and compares \
+             its hashes with\nthose that the members recorded. Reports how long the restore \
+             took and the age of the latest\nrestore point. The result is recorded in object \
+             storage, and members report it as their last\nverification.",
         )
-        .flags(&[FROM, KEY_FILE, HISTORY]),
-        &get_back::COMMAND,
+        .flags(&[FROM, KEY_FILE, TIMELINE]),
+        &restore_keys::COMMAND,
+        &restore_keys::OLD_NAME,
     ],
 )
-.long("Looks after the continuous backup, which members with --backup-url keep")
+.long("Manages the continuous backup that members write when they run with --backup-url")
 .group(Group::Own);
 
-const FROM: Flag =
-    Flag::new("from", Kind::Text, "required: where the backup is, as --backup-url has it");
-const KEY_FILE: Flag =
-    Flag::new("encryption-key", Kind::Text, "file with the secret key of the backup");
-const HISTORY: Flag = Flag::new("history", Kind::Text, "use this history, as `backup ls` names it");
+const FROM: Flag = Flag::new(
+    "from",
+    Kind::Text,
+    "URL of the backup, in the same form as the server's --backup-url (required)",
+);
+const KEY_FILE: Flag = Flag::new(
+    "encryption-key",
+    Kind::Text,
+    "file containing the secret key that decrypts the backup",
+);
+const TIMELINE: Flag =
+    Flag::new("timeline", Kind::Text, "timeline to restore from, as listed by `backup ls`")
+        .others(&["history"]);

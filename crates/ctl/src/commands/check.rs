@@ -25,14 +25,19 @@ const CLEANUP: std::time::Duration = std::time::Duration::from_secs(30);
 /// `check`.
 pub(crate) static COMMAND: Command = Command::parent(
     "check <subcommand>",
-    "Tests what a cluster can do: `etcdctl check --help` lists subcommands",
+    "Runs load tests against a cluster: `etcdctl check --help` lists subcommands",
     &[&perf::COMMAND, &datascale::COMMAND],
 )
-.long("Tests what a cluster can do")
+.long("Runs load tests that check the performance and memory usage of a cluster")
 .group(Group::Utility);
 
-const COMPACT: Flag = Flag::new("auto-compact", Kind::Bool, "forget the test's history afterwards");
-const DEFRAG: Flag = Flag::new("auto-defrag", Kind::Bool, "defragment the members afterwards");
+const COMPACT: Flag = Flag::new(
+    "auto-compact",
+    Kind::Bool,
+    "compact the key space to the latest revision after the test",
+);
+const DEFRAG: Flag =
+    Flag::new("auto-defrag", Kind::Bool, "defragment the endpoints after the test");
 
 /// The sizes of a load, as `--load` names them.
 const LOADS: [(&str, &str); 4] =

@@ -12,14 +12,17 @@ use super::arguments::only;
 use crate::session::{Session, say};
 
 /// `compaction`.
-pub(crate) static COMMAND: Command =
-    Command::new("compaction [options] <revision>", "Forgets the history before a revision", run)
-        .group(Group::KeyValue)
-        .flags(&[Flag::new(
-            "physical",
-            Kind::Bool,
-            "wait until old revisions are gone from the disk",
-        )]);
+pub(crate) static COMMAND: Command = Command::new(
+    "compaction [options] <revision>",
+    "Compacts the key space, discarding the history before a revision",
+    run,
+)
+.group(Group::KeyValue)
+.flags(&[Flag::new(
+    "physical",
+    Kind::Bool,
+    "wait until the compacted revisions have been removed from the backend",
+)]);
 
 fn run(invocation: &Invocation) -> Outcome {
     let revision = only(invocation, "compaction command needs 1 argument")?;

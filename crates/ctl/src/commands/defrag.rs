@@ -16,10 +16,13 @@ use crate::{
 };
 
 /// `defrag`.
-pub(crate) static COMMAND: Command =
-    Command::new("defrag", "Defragments the storage of members", run)
-        .group(Group::Maintenance)
-        .persistent(CLUSTER);
+pub(crate) static COMMAND: Command = Command::new(
+    "defrag",
+    "Defragments the backend of each endpoint, returning free space to the file system",
+    run,
+)
+.group(Group::Maintenance)
+.persistent(CLUSTER);
 
 fn run(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;

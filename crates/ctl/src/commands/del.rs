@@ -19,15 +19,19 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// `del`.
 pub(crate) static COMMAND: Command = Command::new(
     "del [options] <key> [range_end]",
-    "Deletes a key or the keys of a range [key, range_end)",
+    "Deletes a key, or the keys in the range [key, range_end)",
     run,
 )
 .group(Group::KeyValue)
 .flags(&[
     Flag::new("prefix", Kind::Bool, "delete all keys with this prefix"),
-    Flag::new("prev-kv", Kind::Bool, "show what was deleted"),
-    Flag::new("from-key", Kind::Bool, "delete all keys from this one on, in byte order"),
-    Flag::new("range", Kind::Bool, "delete a range without a pause"),
+    Flag::new("prev-kv", Kind::Bool, "print the deleted key-value pairs"),
+    Flag::new(
+        "from-key",
+        Kind::Bool,
+        "delete all keys that are greater than or equal to the key, in byte order",
+    ),
+    Flag::new("range", Kind::Bool, "delete a range without the two-second warning delay"),
 ]);
 
 fn run(invocation: &Invocation) -> Outcome {

@@ -17,17 +17,19 @@ use crate::{printer::Records, session::Session};
 
 /// `doctor`.
 pub(crate) static COMMAND: Command =
-    Command::new("doctor", "Says what is wrong with the cluster, and what to do", run)
+    Command::new("doctor", "Diagnoses problems in the cluster and suggests remedies", run)
         .long(
-            "Asks the endpoints and all members that they know, and says what is wrong and what to do, \
-             the worst\nfirst. Changes nothing. Exit codes: 0 healthy, 10 warning, 20 critical, 2 no \
-             member could be asked.",
+            "Checks the endpoints and every member that they list, and prints each problem \
+             with a remedy, most\nsevere first. The command changes nothing. Exit codes: 0 \
+             healthy, 10 warning, 20 critical,\n2 no member could be queried.",
         )
         .group(Group::Own);
 
 fn run(invocation: &Invocation) -> Outcome {
     if !invocation.args().is_empty() {
-        return Err(Failure::bad_args("doctor takes no arguments; name members with --endpoints"));
+        return Err(Failure::bad_args(
+            "doctor does not accept arguments; use --endpoints to select the cluster",
+        ));
     }
     let session = Session::open(invocation)?;
     let findings = diagnose(&Visits::make(&session)?);

@@ -15,11 +15,15 @@ pub(crate) static COMMAND: Command = Command::parent(
     &[
         &Command::new(
             "validate <TARGET_VERSION>",
-            "Tells whether the cluster could be downgraded",
+            "Checks whether the cluster can be downgraded to the target version",
             validate,
         ),
-        &Command::new("enable <TARGET_VERSION>", "Begins a downgrade", enable),
-        &Command::new("cancel", "Ends a downgrade that is under way", cancel),
+        &Command::new(
+            "enable <TARGET_VERSION>",
+            "Starts a downgrade to the target version",
+            enable,
+        ),
+        &Command::new("cancel", "Cancels the downgrade in progress", cancel),
     ],
 )
 .long("Downgrades the cluster to an older version")

@@ -17,10 +17,18 @@ use tokio::sync::mpsc;
 use crate::{printer::Answer, process::Interrupt, session::Session};
 
 /// `elect`.
-pub(crate) static COMMAND: Command =
-    Command::new("elect <election-name> [proposal]", "Stands for election, or watches one", run)
-        .group(Group::Concurrency)
-        .flags(&[Flag::new("listen", Kind::Bool, "only watch who leads").short('l')]);
+pub(crate) static COMMAND: Command = Command::new(
+    "elect <election-name> [proposal]",
+    "Campaigns in a leader election, or observes one",
+    run,
+)
+.group(Group::Concurrency)
+.flags(&[Flag::new(
+    "listen",
+    Kind::Bool,
+    "observe the election and print each leader, without campaigning",
+)
+.short('l')]);
 
 fn run(invocation: &Invocation) -> Outcome {
     let listen = invocation.flags().bool("listen");

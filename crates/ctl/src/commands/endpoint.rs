@@ -21,26 +21,39 @@ use crate::{
 /// `endpoint`.
 pub(crate) static COMMAND: Command = Command::parent(
     "endpoint <subcommand>",
-    "Looks at members: `etcdctl endpoint --help` lists subcommands",
+    "Inspects endpoints: `etcdctl endpoint --help` lists subcommands",
     &[
-        &Command::new("health", "Tells whether members are healthy", health),
-        &Command::new("status", "Shows the status of members", status).long(
-            "Shows the status of members. In the simple format a line has: endpoint, ID, version, \
-           storage\nversion, db size, in use, percentage not in use, quota, is leader, is learner, \
-           raft term,\nraft index, raft applied index, errors, downgrade target version, downgrade \
-           enabled.",
-        ).flags(&[replication::FLAG]),
-        &Command::new("hashkv", "Shows a hash over the keys of members", hash_kv)
-            .persistent(&[Flag::new("rev", Kind::Int, "last revision to hash (0: all)")]),
+        &Command::new("health", "Checks the health of each endpoint", health),
+        &Command::new("status", "Shows the status of each endpoint", status)
+            .long(
+                "Shows the status of each endpoint. In the simple format, each line lists: \
+                 endpoint, ID, version,\nstorage version, db size, in use, percentage not in \
+                 use, quota, is leader, is learner, raft term,\nraft index, raft applied \
+                 index, errors, downgrade target version, downgrade enabled.",
+            )
+            .flags(&[replication::FLAG]),
+        &Command::new(
+            "hashkv",
+            "Prints a hash of each endpoint's key-value history, for comparing members",
+            hash_kv,
+        )
+        .persistent(&[Flag::new(
+            "rev",
+            Kind::Int,
+            "highest revision to include in the hash (0 means the latest)",
+        )]),
     ],
 )
-.long("Looks at the members behind --endpoints")
+.long("Inspects the endpoints given with --endpoints")
 .group(Group::Maintenance)
 .persistent(CLUSTER);
 
 /// The flag of commands that go to each member.
-pub(super) const CLUSTER: &[Flag] =
-    &[Flag::new("cluster", Kind::Bool, "go to all members of the cluster")];
+pub(super) const CLUSTER: &[Flag] = &[Flag::new(
+    "cluster",
+    Kind::Bool,
+    "use the endpoints of all members in the cluster's member list",
+)];
 
 fn health(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;

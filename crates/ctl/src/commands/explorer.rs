@@ -92,7 +92,10 @@ impl Etcdctl for Shell {
 
     fn run(&self, words: &[Vec<u8>], output: Option<Stdio>) -> Outcome {
         let Some(program) = &self.program else {
-            return Err(Failure::error("the tool's own file is not known"));
+            return Err(Failure::error(
+                "cannot run the command: the path of the etcdctl executable is unknown (is \
+                 /proc mounted?)",
+            ));
         };
         let mut command = process::Command::new(program);
         command.arg0("etcdctl").args(&self.flags);

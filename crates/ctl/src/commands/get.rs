@@ -30,26 +30,58 @@ pub(crate) static COMMAND: Command =
         .group(Group::KeyValue)
         .flags(&[
             CONSISTENCY,
-            Flag::new("order", Kind::Text, "order of the results: ASCEND (the default) or DESCEND")
-                .hints(&["ASCEND", "DESCEND"]),
+            Flag::new(
+                "order",
+                Kind::Text,
+                "sort order of the results: ASCEND (the default) or DESCEND",
+            )
+            .hints(&["ASCEND", "DESCEND"]),
             Flag::new(
                 "sort-by",
                 Kind::Text,
-                "what to sort by: CREATE, KEY, MODIFY, VALUE or VERSION",
+                "field to sort by: CREATE, KEY, MODIFY, VALUE or VERSION",
             )
             .hints(&["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"]),
-            Flag::new("limit", Kind::Int, "largest number of results"),
+            Flag::new("limit", Kind::Int, "maximum number of results (0 means no limit)"),
             Flag::new("prefix", Kind::Bool, "read all keys with this prefix"),
-            Flag::new("from-key", Kind::Bool, "read all keys from this one on, in byte order"),
-            Flag::new("rev", Kind::Int, "read at this revision"),
+            Flag::new(
+                "from-key",
+                Kind::Bool,
+                "read all keys that are greater than or equal to the key, in byte order",
+            ),
+            Flag::new("rev", Kind::Int, "read the keys as they were at this revision"),
             Flag::new("keys-only", Kind::Bool, "read keys without their values"),
-            Flag::new("count-only", Kind::Bool, "read the number of keys only"),
-            Flag::new("print-value-only", Kind::Bool, "print values without keys (simple format)"),
-            Flag::new("min-create-rev", Kind::Int, "only keys created at this revision or later"),
-            Flag::new("max-create-rev", Kind::Int, "only keys created at this revision or earlier"),
-            Flag::new("min-mod-rev", Kind::Int, "only keys modified at this revision or later"),
-            Flag::new("max-mod-rev", Kind::Int, "only keys modified at this revision or earlier"),
-            Flag::new("stream", Kind::Bool, "read as a stream of pieces (RangeStream)"),
+            Flag::new("count-only", Kind::Bool, "return only the number of keys"),
+            Flag::new(
+                "print-value-only",
+                Kind::Bool,
+                "print only the values (requires the simple output format)",
+            ),
+            Flag::new(
+                "min-create-rev",
+                Kind::Int,
+                "return only keys created at or after this revision",
+            ),
+            Flag::new(
+                "max-create-rev",
+                Kind::Int,
+                "return only keys created at or before this revision",
+            ),
+            Flag::new(
+                "min-mod-rev",
+                Kind::Int,
+                "return only keys last modified at or after this revision",
+            ),
+            Flag::new(
+                "max-mod-rev",
+                Kind::Int,
+                "return only keys last modified at or before this revision",
+            ),
+            Flag::new(
+                "stream",
+                Kind::Bool,
+                "receive the results in chunks, using the RangeStream RPC",
+            ),
             DECODE,
             REVEAL,
             MANAGED_FIELDS,
@@ -57,10 +89,13 @@ pub(crate) static COMMAND: Command =
         ]);
 
 /// Whether an answer may be stale.
-pub(crate) const CONSISTENCY: Flag =
-    Flag::new("consistency", Kind::Text, "l: linearizable, s: serializable, perhaps stale")
-        .default("l")
-        .hints(&["l", "s"]);
+pub(crate) const CONSISTENCY: Flag = Flag::new(
+    "consistency",
+    Kind::Text,
+    "read consistency: l (linearizable) or s (serializable, which may return stale data)",
+)
+.default("l")
+.hints(&["l", "s"]);
 
 fn run(invocation: &Invocation) -> Outcome {
     let request = request(invocation.flags(), invocation.args())?;

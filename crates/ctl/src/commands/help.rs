@@ -5,9 +5,10 @@ use std::io::Write;
 use cli::{Command, Group, Invocation, exit::Outcome, usage};
 
 /// `help`.
-pub(crate) static COMMAND: Command = Command::new("help [command]", "Tells about a command", run)
-    .long("Tells about a command: help [path to command]")
-    .group(Group::Utility);
+pub(crate) static COMMAND: Command =
+    Command::new("help [command]", "Shows help for a command", run)
+        .long("Shows help for a command: help [path to command]")
+        .group(Group::Utility);
 
 fn run(invocation: &Invocation) -> Outcome {
     let Some(path) = usage::topic(invocation.path()[0], invocation.args()) else {

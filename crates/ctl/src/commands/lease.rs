@@ -23,21 +23,25 @@ pub(crate) static COMMAND: Command = Command::parent(
     "lease <subcommand>",
     "Manages leases: `etcdctl lease --help` lists subcommands",
     &[
-        &Command::new("grant <ttl>", "Makes a lease", grant),
-        &Command::new("revoke <leaseID>", "Ends a lease and deletes its keys", revoke),
+        &Command::new("grant <ttl>", "Creates a lease with a time to live (TTL) in seconds", grant),
+        &Command::new(
+            "revoke <leaseID>",
+            "Revokes a lease and deletes the keys attached to it",
+            revoke,
+        ),
         &Command::new(
             "timetolive <leaseID> [options]",
-            "Shows what is left of a lease",
+            "Shows the remaining time to live of a lease",
             time_to_live,
         )
         .flags(&[Flag::new("keys", Kind::Bool, "show the keys attached to the lease")]),
         &Command::new("list", "Lists all leases", list),
         &Command::new(
             "keep-alive [options] <leaseID>",
-            "Renews a lease again and again",
+            "Keeps a lease alive by renewing it until interrupted",
             keep_alive,
         )
-        .flags(&[Flag::new("once", Kind::Bool, "renew the lease once")]),
+        .flags(&[Flag::new("once", Kind::Bool, "renew the lease once and exit")]),
     ],
 )
 .long("Manages leases")

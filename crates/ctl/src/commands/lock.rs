@@ -15,11 +15,19 @@ use crate::{
 };
 
 /// `lock`.
-pub(crate) static COMMAND: Command =
-    Command::new("lock <lockname> [exec-command arg1 arg2 ...]", "Takes a lock", run)
-        .group(Group::Concurrency)
-        .flags(&[Flag::new("ttl", Kind::Int, "seconds after which a lost owner loses the lock")
-            .default("10")]);
+pub(crate) static COMMAND: Command = Command::new(
+    "lock <lockname> [exec-command arg1 arg2 ...]",
+    "Acquires a named lock, and holds it until interrupted or until the given command exits",
+    run,
+)
+.group(Group::Concurrency)
+.flags(&[Flag::new(
+    "ttl",
+    Kind::Int,
+    "TTL of the session in seconds; the lock is released if its holder is unreachable for \
+     this long",
+)
+.default("10")]);
 
 fn run(invocation: &Invocation) -> Outcome {
     let [name, command @ ..] = invocation.args() else {

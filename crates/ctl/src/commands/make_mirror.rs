@@ -39,27 +39,52 @@ const REPORT: Duration = Duration::from_secs(30);
 /// `make-mirror`.
 pub(crate) static COMMAND: Command = Command::new(
     "make-mirror [options] <destination>",
-    "Keeps a copy of keys in another cluster",
+    "Continuously mirrors keys to another cluster",
     run,
 )
 .group(Group::Utility)
 .flags(&[
-    Flag::new("prefix", Kind::Text, "copy keys with this prefix only"),
-    Flag::new("rev", Kind::Int, "copy changes from this revision on, without what was before"),
-    Flag::new("max-txn-ops", Kind::Uint, "most changes in one transaction").default("128"),
-    Flag::new("dest-prefix", Kind::Text, "prefix at the destination instead of --prefix"),
-    Flag::new("no-dest-prefix", Kind::Bool, "drop the prefix at the destination"),
-    Flag::new("dest-cert", Kind::Text, "client certificate file for the destination"),
-    Flag::new("dest-key", Kind::Text, "key file of that certificate"),
-    Flag::new("dest-cacert", Kind::Text, "authorities of the destination's certificates"),
+    Flag::new("prefix", Kind::Text, "mirror only the keys with this prefix"),
+    Flag::new(
+        "rev",
+        Kind::Int,
+        "mirror changes starting at this revision, and skip the initial copy",
+    ),
+    Flag::new("max-txn-ops", Kind::Uint, "maximum number of operations in one transaction")
+        .default("128"),
+    Flag::new(
+        "dest-prefix",
+        Kind::Text,
+        "prefix that replaces --prefix in the destination cluster",
+    ),
+    Flag::new(
+        "no-dest-prefix",
+        Kind::Bool,
+        "remove --prefix from the keys in the destination cluster",
+    ),
+    Flag::new("dest-cert", Kind::Text, "TLS client certificate file for the destination cluster"),
+    Flag::new("dest-key", Kind::Text, "TLS private key file for the destination cluster"),
+    Flag::new(
+        "dest-cacert",
+        Kind::Text,
+        "CA bundle used to verify the certificates of the destination cluster",
+    ),
     Flag::new(
         "dest-insecure-transport",
         Kind::Bool,
         "allow connections to the destination without TLS",
     )
     .default("true"),
-    Flag::new("dest-user", Kind::Text, "name[:password] at the destination"),
-    Flag::new("dest-password", Kind::Text, "password, when --dest-user has only the name"),
+    Flag::new(
+        "dest-user",
+        Kind::Text,
+        "username[:password] for the destination cluster (prompts if the password is omitted)",
+    ),
+    Flag::new(
+        "dest-password",
+        Kind::Text,
+        "password for the destination cluster; --dest-user must then be only the username",
+    ),
 ]);
 
 fn run(invocation: &Invocation) -> Outcome {

@@ -23,11 +23,36 @@ use crate::{
 };
 
 /// `member`.
-pub(crate) static COMMAND: Command = Command::parent("member <subcommand>", "Manages members: `etcdctl member --help` lists subcommands", &[&Command::new("add <memberName> [options]", "Adds a member", add).flags(&[
-        Flag::new("peer-urls", Kind::Text, "peer URLs of the member, separated by commas"),
-        Flag::new("learner", Kind::Bool, "add a member that does not vote yet"),
-    ]), &Command::new("remove <memberID>", "Removes a member", remove), &Command::new("update <memberID> [options]", "Changes the peer URLs of a member", update).flags(&[Flag::new("peer-urls", Kind::Text, "new peer URLs, separated by commas")]), &Command::new("list", "Lists the members", list).long("Lists the members. In the simple format a line has: ID, status, name, peer addresses, \
-           client\naddresses, is learner.").flags(&[CONSISTENCY, replication::FLAG]), &Command::new("promote <memberID>", "Makes a learner a voting member", promote)]).long("Manages the members of the cluster").group(Group::Maintenance);
+pub(crate) static COMMAND: Command = Command::parent(
+    "member <subcommand>",
+    "Manages members: `etcdctl member --help` lists subcommands",
+    &[
+        &Command::new("add <memberName> [options]", "Adds a member to the cluster", add).flags(&[
+            Flag::new("peer-urls", Kind::Text, "comma-separated peer URLs of the new member"),
+            Flag::new(
+                "learner",
+                Kind::Bool,
+                "add the member as a learner, which does not vote until it is promoted",
+            ),
+        ]),
+        &Command::new("remove <memberID>", "Removes a member from the cluster", remove),
+        &Command::new("update <memberID> [options]", "Changes the peer URLs of a member", update)
+            .flags(&[Flag::new(
+                "peer-urls",
+                Kind::Text,
+                "comma-separated new peer URLs of the member",
+            )]),
+        &Command::new("list", "Lists the members of the cluster", list)
+            .long(
+                "Lists the members of the cluster. In the simple format, each line lists: \
+                 ID, status, name,\npeer addresses, client addresses, is learner.",
+            )
+            .flags(&[CONSISTENCY, replication::FLAG]),
+        &Command::new("promote <memberID>", "Promotes a learner to a voting member", promote),
+    ],
+)
+.long("Manages the members of the cluster")
+.group(Group::Maintenance);
 
 fn add(invocation: &Invocation) -> Outcome {
     let name = match invocation.args() {

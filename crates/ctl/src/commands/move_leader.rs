@@ -10,9 +10,12 @@ use super::arguments::{self, only};
 use crate::{printer::Answer, session::Session};
 
 /// `move-leader`.
-pub(crate) static COMMAND: Command =
-    Command::new("move-leader <transferee-member-id>", "Lets another member lead the cluster", run)
-        .group(Group::Maintenance);
+pub(crate) static COMMAND: Command = Command::new(
+    "move-leader <transferee-member-id>",
+    "Transfers leadership to another member",
+    run,
+)
+.group(Group::Maintenance);
 
 fn run(invocation: &Invocation) -> Outcome {
     let target = only(invocation, "move-leader command needs 1 argument")?;

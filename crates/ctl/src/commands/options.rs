@@ -6,7 +6,8 @@ use crate::session::say;
 
 /// `options`.
 pub(crate) static COMMAND: Command =
-    Command::new("options", "Lists the flags of every command", run).group(Group::Utility);
+    Command::new("options", "Lists the global flags, which apply to every command", run)
+        .group(Group::Utility);
 
 fn run(invocation: &Invocation) -> Outcome {
     let flags = usage::global_flags(invocation.path()[0]);

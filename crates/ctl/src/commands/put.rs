@@ -15,11 +15,11 @@ use crate::{printer::Answer, session::Session};
 /// `put`.
 pub(crate) static COMMAND: Command = Command::new(
     "put [options] <key> <value> (<value> can also be given from stdin)",
-    "Writes a key",
+    "Writes a value to a key",
     run,
 )
 .long(
-    "Writes a key.\n\n\
+    "Writes a value to a key.\n\n\
            A value that begins with '-' must follow '--', or it is read as a flag:\n\n\
            $ etcdctl put <key> -- <value>\n\n\
            Without a value, and without --ignore-value, the value is read from standard input:\n\n\
@@ -27,10 +27,11 @@ pub(crate) static COMMAND: Command = Command::new(
 )
 .group(Group::KeyValue)
 .flags(&[
-    Flag::new("lease", Kind::Text, "lease (in hex) to attach the key to").default("0"),
-    Flag::new("prev-kv", Kind::Bool, "show the key and value from before"),
-    Flag::new("ignore-value", Kind::Bool, "keep the key's value"),
-    Flag::new("ignore-lease", Kind::Bool, "keep the key's lease"),
+    Flag::new("lease", Kind::Text, "ID of the lease to attach to the key, in hexadecimal")
+        .default("0"),
+    Flag::new("prev-kv", Kind::Bool, "print the previous key-value pair"),
+    Flag::new("ignore-value", Kind::Bool, "update the key but keep its current value"),
+    Flag::new("ignore-lease", Kind::Bool, "update the key but keep its current lease"),
 ]);
 
 fn run(invocation: &Invocation) -> Outcome {

@@ -19,7 +19,8 @@ use crate::{
 pub(super) const FLAG: Flag = Flag::new(
     "replication",
     Kind::Bool,
-    "show the leader's view: state, match index, entries and time behind, silence, can be promoted",
+    "show each member's replication status as the leader sees it: state, match index, lag, \
+     time since last contact, and readiness for promotion",
 );
 
 /// Pause before a cluster without a leader is asked again.
@@ -37,7 +38,9 @@ pub(super) fn of_endpoints(session: &Session, statuses: &[Status]) -> Outcome {
     let told = ask_leader(session)?;
     let mut list = Vec::new();
     for Status { endpoint, response } in statuses {
-        let unknown = || Failure::error(format!("the leader knows no member behind {endpoint}"));
+        let unknown = || {
+            Failure::error(format!("the member at {endpoint} is not in the leader's member list"))
+        };
         let id = response.header.unwrap_or_default().member_id;
         let mut record = record(&told, id).ok_or_else(unknown)?;
         record.columns.insert(0, ("endpoint", Value::Text(endpoint.clone())));
@@ -51,7 +54,7 @@ pub(super) fn ask_leader(session: &Session) -> Result<InspectResponse, Failure> 
     let (client, began) = (session.client()?, Instant::now());
     loop {
         let told = session.run(client.with_timeout(session.timeout()).inspect());
-        let mut told = told.map_err(|error| failure("the member that was asked", &error))?;
+        let mut told = told.map_err(|error| failure("the endpoint", &error))?;
         let leader = told.status.as_ref().map_or(0, |status| status.leader);
         let leader = told.members.iter().find(|it| it.id == leader && !it.client_urls.is_empty());
         if let Some(leader) = leader.filter(|_| told.replication.is_empty()) {
@@ -66,7 +69,9 @@ pub(super) fn ask_leader(session: &Session) -> Result<InspectResponse, Failure> 
             return Ok(told);
         }
         if began.elapsed() >= session.timeout() {
-            return Err(Failure::error("the cluster has no leader; `etcdctl doctor` says why"));
+            return Err(Failure::error(
+                "the cluster has no leader; run `etcdctl doctor` to find out why",
+            ));
         }
         std::thread::sleep(ASK);
     }
@@ -76,10 +81,13 @@ pub(super) fn ask_leader(session: &Session) -> Result<InspectResponse, Failure> 
 pub(super) fn failure(who: &str, error: &Error) -> Failure {
     Failure::error(match error {
         _ if error.is_unimplemented() => {
-            format!("{who} does not have this: it is etcd, an older oxetcd or a proxy")
+            format!(
+                "{who} does not support this request: it is etcd, an older version of \
+                 oxetcd, or a proxy"
+            )
         }
         Error::Status { message, .. } => message.clone(),
-        _ => format!("{who} does not answer: {error}"),
+        _ => format!("{who} did not respond: {error}"),
     })
 }
 

@@ -29,13 +29,13 @@ pub(crate) static COMMAND: Command = Command::parent(
         &Command::new("list", "Lists all roles", list),
         &Command::new(
             "grant-permission [options] <role name> <permission type> <key> [endkey]",
-            "Lets a role read or write keys",
+            "Grants a role read, write or readwrite permission on a key or a range",
             grant,
         )
         .flags(RANGE),
         &Command::new(
             "revoke-permission <role name> <key> [endkey]",
-            "Takes a permission from a role",
+            "Revokes a role's permission on a key or a range",
             revoke,
         )
         .flags(RANGE),
@@ -46,8 +46,12 @@ pub(crate) static COMMAND: Command = Command::parent(
 
 /// The flags of a permission for several keys.
 const RANGE: &[Flag] = &[
-    Flag::new("prefix", Kind::Bool, "all keys with this prefix"),
-    Flag::new("from-key", Kind::Bool, "all keys from this one on, in byte order"),
+    Flag::new("prefix", Kind::Bool, "apply to all keys with this prefix"),
+    Flag::new(
+        "from-key",
+        Kind::Bool,
+        "apply to all keys that are greater than or equal to the key, in byte order",
+    ),
 ];
 
 fn add(invocation: &Invocation) -> Outcome {

@@ -38,9 +38,9 @@ const CHECKSUM: u64 = 32;
 /// `snapshot`.
 pub(crate) static COMMAND: Command = Command::parent(
     "snapshot <subcommand>",
-    "Saves the store of a member",
+    "Saves a snapshot of a member",
     &[
-        &Command::new("save <filename>", "Saves the store of a member to a file", save),
+        &Command::new("save <filename>", "Saves a snapshot of a member's backend to a file", save),
         &STATUS,
         &RESTORE,
     ],
@@ -51,13 +51,17 @@ pub(crate) static COMMAND: Command = Command::parent(
 )
 .group(Group::Maintenance);
 
-static STATUS: Command =
-    Command::named("status <filename>", "[deprecated] Runs etcdutl snapshot status")
-        .forwards(status);
+static STATUS: Command = Command::named(
+    "status <filename>",
+    "[deprecated] Shows the status of a snapshot file; use `etcdutl snapshot status`",
+)
+.forwards(status);
 
-static RESTORE: Command =
-    Command::named("restore <filename>", "[deprecated] Runs etcdutl snapshot restore")
-        .forwards(restore);
+static RESTORE: Command = Command::named(
+    "restore <filename>",
+    "[deprecated] Restores a snapshot file to a data directory; use `etcdutl snapshot restore`",
+)
+.forwards(restore);
 
 fn status(words: Vec<Vec<u8>>) -> ExitCode {
     offline("status", words)
@@ -142,7 +146,11 @@ impl Target {
         let stdout = stdout.map_err(|error| format!("could not open standard output ({error})"))?;
         if path.as_os_str() == "-" {
             if stdout.is_terminal() {
-                return Err("standard output is a terminal: name a file, or pass it on".to_owned());
+                return Err(
+                    "cannot write a snapshot to a terminal: give a file name, or redirect \
+                     standard output"
+                        .to_owned(),
+                );
             }
             return Ok(Target::Stream { file: stdout, is_stdout: true });
         }

@@ -20,19 +20,19 @@ pub(crate) static COMMAND: Command =
     Command::new("txn [options]", "Runs several requests as one transaction", run)
         .long(
             "Reads a transaction from standard input and runs it atomically. It has three parts,\n\
-           each ended by an empty line (the last ones by the end of the file, too):\n\
+           each terminated by an empty line or by the end of the input:\n\
            1) comparisons,\n\
-           2) requests to run when all comparisons hold,\n\
-           3) requests to run when one does not.\n\n\
+           2) requests to run if all comparisons are true,\n\
+           3) requests to run otherwise.\n\n\
            A comparison is TARGET(\"key\") OP \"value\": TARGET is ver, create, mod, val or lease, \
-           OP is\n=, !=, < or >. A request is a get, put or del command with its flags. A text in \
-           quotes\nmay have several lines; lines that begin with # are left out.\n\n\
+           OP is\n=, !=, < or >. A request is a get, put or del command with its flags. A string in \
+           quotes\nmay span several lines. Lines that begin with # are ignored.\n\n\
            $ etcdctl txn <<< 'mod(\"key1\") > \"0\"\n\n\
            put key1 \"overwrote-key1\"\n\n\
            put key1 \"created-key1\"\n\n'",
         )
         .group(Group::KeyValue)
-        .flags(&[Flag::new("interactive", Kind::Bool, "say what to type").short('i')]);
+        .flags(&[Flag::new("interactive", Kind::Bool, "prompt for each part of the transaction").short('i')]);
 
 fn run(invocation: &Invocation) -> Outcome {
     if !invocation.args().is_empty() {

@@ -28,26 +28,38 @@ pub(crate) static COMMAND: Command = Command::parent(
     &[
         &Command::new("add <user name or user:password> [options]", "Adds a user", add).flags(&[
             INTERACTIVE,
-            Flag::new("new-user-password", Kind::Text, "the new user's password"),
-            Flag::new("no-password", Kind::Bool, "a user known by certificate only"),
+            Flag::new(
+                "new-user-password",
+                Kind::Text,
+                "password of the new user, instead of prompting for it",
+            ),
+            Flag::new(
+                "no-password",
+                Kind::Bool,
+                "create a user without a password, who authenticates with a client certificate",
+            ),
         ]),
         &Command::new("delete <user name>", "Deletes a user", delete),
-        &Command::new("get <user name> [options]", "Shows the roles of a user", get)
-            .flags(&[Flag::new("detail", Kind::Bool, "show the permissions of the roles too")]),
+        &Command::new("get <user name> [options]", "Shows the roles of a user", get).flags(&[
+            Flag::new("detail", Kind::Bool, "also show the permissions of the user's roles"),
+        ]),
         &Command::new("list", "Lists all users", list),
         &Command::new("passwd <user name> [options]", "Changes the password of a user", passwd)
             .flags(&[INTERACTIVE]),
-        &Command::new("grant-role <user name> <role name>", "Gives a role to a user", grant),
-        &Command::new("revoke-role <user name> <role name>", "Takes a role from a user", revoke),
+        &Command::new("grant-role <user name> <role name>", "Grants a role to a user", grant),
+        &Command::new("revoke-role <user name> <role name>", "Revokes a role from a user", revoke),
     ],
 )
 .long("Manages users")
 .group(Group::Authentication);
 
 /// Whether a password is asked for without showing it.
-const INTERACTIVE: Flag =
-    Flag::new("interactive", Kind::Bool, "ask for the password (false: read it from stdin)")
-        .default("true");
+const INTERACTIVE: Flag = Flag::new(
+    "interactive",
+    Kind::Bool,
+    "prompt for the password; if false, read it from standard input",
+)
+.default("true");
 
 fn add(invocation: &Invocation) -> Outcome {
     let argument = only(invocation, "user add command requires user name as its argument")?;

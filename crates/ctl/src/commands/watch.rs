@@ -33,16 +33,20 @@ use crate::{
 /// `watch`.
 pub(crate) static COMMAND: Command = Command::new(
     "watch [options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
-    "Prints changes of keys as they come",
+    "Watches a key, a prefix or a range, and prints each change",
     run,
 )
 .group(Group::KeyValue)
 .flags(&[
-    Flag::new("interactive", Kind::Bool, "read watches from standard input").short('i'),
+    Flag::new("interactive", Kind::Bool, "read watch commands from standard input").short('i'),
     Flag::new("prefix", Kind::Bool, "watch all keys with this prefix"),
-    Flag::new("rev", Kind::Int, "begin at this revision"),
-    Flag::new("prev-kv", Kind::Bool, "show the key and value from before"),
-    Flag::new("progress-notify", Kind::Bool, "ask for notices while nothing changes"),
+    Flag::new("rev", Kind::Int, "start watching at this revision"),
+    Flag::new("prev-kv", Kind::Bool, "print the previous key-value pair with each event"),
+    Flag::new(
+        "progress-notify",
+        Kind::Bool,
+        "request periodic progress notifications while there are no events",
+    ),
 ]);
 
 const BAD_COUNT: &str = "bad number of arguments";

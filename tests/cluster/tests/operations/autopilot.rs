@@ -28,7 +28,7 @@ async fn replace_the_third(cluster: &mut Cluster) -> Result<()> {
     ctl.says(LIST, 0, &[&format!("{}, voter", cluster.member(3).name())]).await?;
     let members = cluster.members().await?;
     ensure!(members.len() == 3 && members.iter().all(|it| it.id != dead), "{members:?}");
-    ctl.says("doctor", 0, &["3 of 3 voters serve"]).await?;
+    ctl.says("doctor", 0, &["3 of 3 voting members are serving"]).await?;
     ensure!(cluster.connection(3).get("key", false).await?.as_deref() == Some("value"));
     Ok(())
 }
@@ -55,7 +55,7 @@ fn members_of_etcd_bear_the_settings_and_are_replaced() -> Result<()> {
         Ctl::at(cluster, 0)?.says("autopilot enable --dead-after=5s", 0, &["is on"]).await?;
         replace_the_third(cluster).await?;
         cluster.wait_equal(READY_LIMIT).await?;
-        Ctl::at(cluster, 1)?.says("doctor", 0, &["3 of 3 voters serve"]).await
+        Ctl::at(cluster, 1)?.says("doctor", 0, &["3 of 3 voting members are serving"]).await
     })
 }
 

@@ -10,9 +10,10 @@ use crate::{Ctl, add_learner, options};
 fn members_that_are_cut_off_or_down_are_named_until_none_is_left() -> Result<()> {
     Cluster::with(options(3)?.tls(), async |cluster| {
         let (ctl, third) = (Ctl::at(cluster, 0)?, cluster.member(2).name());
-        ctl.says("doctor", 0, &["healthy: 3 of 3 voters serve", "1 may fail"]).await?;
+        ctl.says("doctor", 0, &["healthy: 3 of 3 voting members", "failure tolerance is 1"])
+            .await?;
         cluster.member(2).terminate().await?;
-        ctl.says("doctor", 10, &[&third, "is down", "one more failure loses the quorum"]).await?;
+        ctl.says("doctor", 10, &[&third, "is down", "will cause a loss of quorum"]).await?;
 
         let stranger = cluster.certificates().expect("the cluster has TLS").pair("stranger");
         cluster.member(2).once = vec![
@@ -20,13 +21,13 @@ fn members_that_are_cut_off_or_down_are_named_until_none_is_left() -> Result<()>
             format!("--peer-key-file={}", stranger.key.display()),
         ];
         cluster.member(2).start()?;
-        ctl.says("doctor", 10, &[&third, "runs but has not answered the leader"]).await?;
+        ctl.says("doctor", 10, &[&third, "has not responded to the leader"]).await?;
         cluster.member(1).kill();
-        ctl.says("doctor", 20, &["2 of 3 voters answer but no leader serves"]).await?;
+        ctl.says("doctor", 20, &["2 of 3 voting members respond, but no leader"]).await?;
         cluster.member(2).kill();
-        ctl.says("doctor", 20, &["the quorum is lost", &third, "etcdutl recover"]).await?;
+        ctl.says("doctor", 20, &["quorum is lost", &third, "etcdutl recover"]).await?;
         cluster.member(0).kill();
-        ctl.says("doctor", 2, &["no voter answers", "connection refused"]).await
+        ctl.says("doctor", 2, &["no voting member responded", "connection refused"]).await
     })
 }
 
@@ -47,7 +48,7 @@ fn alarms_unstarted_members_and_missing_rights_are_told() -> Result<()> {
         let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Corrupt.into());
         let member_id = cluster.id_of(0).await?;
         connection.maintenance.alarm(AlarmRequest { action, member_id, alarm }).await?;
-        ctl.says("doctor", 20, &["critical: requests are refused", "alarm CORRUPT"]).await?;
+        ctl.says("doctor", 20, &["critical: requests are rejected", "alarm CORRUPT"]).await?;
         ctl.says("alarm disarm", 0, &[]).await?;
 
         // The doctor's remedy cures it.
@@ -64,7 +65,7 @@ fn alarms_unstarted_members_and_missing_rights_are_told() -> Result<()> {
         for command in ["user add root:secret", "user add guest:secret", "auth enable"] {
             ctl.says(command, 0, &[]).await?;
         }
-        ctl.says("doctor", 2, &["log in with --user"]).await?;
+        ctl.says("doctor", 2, &["authenticate with --user"]).await?;
         ctl.says("doctor --user=guest:secret", 0, &["healthy"]).await?;
         ctl.says("autopilot enable --user=guest:secret", 1, &["permission denied"]).await?;
         ctl.says("autopilot enable --user=root:secret", 0, &["is on"]).await
@@ -78,6 +79,6 @@ fn endpoints_of_two_clusters_are_told_apart() -> Result<()> {
         stray.join_as(&stray.initial_entry(), "new");
         stray.start()?;
         let both = format!("doctor --endpoints={}", stray.client_url());
-        Ctl::at(cluster, 0)?.says(&both, 20, &["clients of both see different data"]).await
+        Ctl::at(cluster, 0)?.says(&both, 20, &["clients that use both see different data"]).await
     })
 }

@@ -24,15 +24,15 @@ use crate::{
 pub(super) fn open(flags: &Flags, key_file: Option<&str>) -> Result<Fetch, Failure> {
     let url = flags.text("from");
     if url.is_empty() {
-        return Err(Failure::bad_args("say where the backup is: --from URL"));
+        return Err(Failure::bad_args("--from is required: give the URL of the backup"));
     }
     let key_file = key_file.filter(|path| !path.is_empty()).map(PathBuf::from);
     Fetch::open(url, key_file.as_deref())
 }
 
-/// `--history`, if it is given.
+/// `--timeline`, if it is given.
 pub(super) fn history(flags: &Flags) -> Option<&str> {
-    Some(flags.text("history")).filter(|name| !name.is_empty())
+    Some(flags.text("timeline")).filter(|name| !name.is_empty())
 }
 
 /// `backup ls`.
@@ -41,7 +41,10 @@ pub(super) fn ls(invocation: &Invocation) -> Outcome {
     let fetch = open(session.flags(), None)?;
     let spans = spans(&fetch.catalog()?);
     if spans.is_empty() {
-        return Err(Failure::error(format!("{}: there is no backup here", fetch.place())));
+        return Err(Failure::error(format!(
+            "no backup found at {}; check the --from URL",
+            fetch.place()
+        )));
     }
     let list: Vec<Record> = spans.iter().map(record).collect();
     let text: String = spans.iter().map(told).collect();
@@ -75,16 +78,20 @@ fn record(span: &Span) -> Record {
 fn told(span: &Span) -> String {
     let gap = match span.gap_ms {
         0 => String::new(),
-        ms => format!("  nothing for {}\n", duration::format(Duration::from_millis(ms))),
+        ms => format!(
+            "  gap of {} that cannot be restored\n",
+            duration::format(Duration::from_millis(ms))
+        ),
     };
     let proof = match span.restored_ms {
         0 => String::new(),
-        ms => format!("  proven by a restore at {}\n", Moment(ms)),
+        ms => format!("  verified by a test restore at {}\n", Moment(ms)),
     };
     let plural = |count: u64| if count == 1 { "" } else { "s" };
     let bases = span.bases.len() as u64;
     format!(
-        "{gap}{} to {}, revisions {} to {}\n  {bases} base{}, {} segment{}, {}; history {}\n{proof}",
+        "{gap}{} to {}, revisions {} to {}\n  {bases} full backup{}, {} segment{}, {}; \
+         timeline {}\n{proof}",
         Moment(span.first.time_ms),
         Moment(span.end_ms),
         span.first.revision,
@@ -129,8 +136,8 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
     };
     let time = |ms| duration::format(Duration::from_millis(ms));
     let text = format!(
-        "The backup can be restored: revision {} of {}, {} ago\n\
-         fetched: {}, entries applied: {}, hashes compared: {hashes}, time: {}\n",
+        "The backup can be restored: revision {} at {} ({} ago)\ndownloaded: {}, entries \
+         applied: {}, hashes compared: {hashes}, duration: {}\n",
         state.revision,
         Moment(state.time_ms),
         time(age_ms),
@@ -141,15 +148,22 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
     Records::One(&record, &text).print(session.format())?;
     if !plan.is_reached {
         return Err(Failure::error(
-            "entries are missing after that: what is newer in the bucket cannot be restored",
+            "the backup has a gap after this revision, so later changes cannot be restored; \
+             take a full backup with `etcdctl backup now`",
         ));
     }
     if let Some(damage) = restored.damage.first() {
-        return Err(Failure::error(format!("other objects had to stand in: {damage}")));
+        return Err(Failure::error(format!(
+            "part of the backup is corrupt, and the restore had to use other objects \
+             instead: {damage}"
+        )));
     }
     // Keys that may only read are enough to verify.
     if let Err(failure) = fetch.note_proof(&plan, began_ms) {
-        eprintln!("Warning: members will not learn of this proof: {failure}");
+        eprintln!(
+            "Warning: could not record the verification in object storage, so members will \
+             not report it: {failure}"
+        );
     }
     Ok(())
 }

@@ -122,10 +122,13 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
             ask().map_err(|error| failure(&error))?;
         }
         if status.header.is_none_or(|header| header.member_id != status.leader) {
-            return Err(Failure::error("another member leads now: ask again"));
+            return Err(Failure::error(
+                "the leader changed before the full backup finished; run the command again",
+            ));
         }
         if Instant::now() >= end {
-            let text = "the base is not there yet; the leader goes on with it";
+            let text = "timed out waiting for the full backup; the leader is still working \
+                        on it (see `etcdctl backup status`)";
             return Err(Failure::error(text));
         }
         seen = status;
@@ -141,8 +144,10 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
         ],
         details: vec![("history", Value::Text(status.history))],
     };
-    let text =
-        format!("A new base is there, of {} (member {member:x})\n", Moment(status.base_time_ms));
+    let text = format!(
+        "Full backup completed: state at {} (member {member:x})\n",
+        Moment(status.base_time_ms)
+    );
     Records::One(&record, &text).print(session.format())
 }
 
@@ -161,7 +166,8 @@ fn leader(session: &Session) -> Result<Client, Failure> {
         }
     }
     if leader == 0 {
-        let none = || Failure::error("the cluster has no leader");
+        let none =
+            || Failure::error("the cluster has no leader; run `etcdctl doctor` to find out why");
         return Err(failed.map_or_else(none, Failure::from));
     }
     let request = MemberListRequest { linearizable: true };

@@ -17,19 +17,27 @@ use crate::{
 };
 
 /// `check datascale`.
-pub(super) static COMMAND: Command =
-    Command::new("datascale [options]", "Tests how much memory a member takes for data", run)
-        .long(
-            "Writes 10000 (s), 100000 (m), 1000000 (l) or 3000000 (xl) keys of 1 KiB and compares \
-           the memory\nof the member at the first endpoint before and after.",
-        )
-        .flags(&[
-            Flag::new("load", Kind::Text, "s(mall), m(edium), l(arge) or xl (xLarge)").default("s"),
-            Flag::new("prefix", Kind::Text, "where the test's keys begin")
-                .default("/etcdctl-check-datascale/"),
-            COMPACT,
-            DEFRAG,
-        ]);
+pub(super) static COMMAND: Command = Command::new(
+    "datascale [options]",
+    "Measures how much memory a member uses to hold a data set",
+    run,
+)
+.long(
+    "Writes 10000 (s), 100000 (m), 1000000 (l) or 3000000 (xl) keys of 1 KiB, and reports \
+     how much\nthe memory usage of the first endpoint grew.",
+)
+.flags(&[
+    Flag::new(
+        "load",
+        Kind::Text,
+        "size of the workload: s (small), m (medium), l (large) or xl (xLarge)",
+    )
+    .default("s"),
+    Flag::new("prefix", Kind::Text, "prefix of the keys that the test writes")
+        .default("/etcdctl-check-datascale/"),
+    COMPACT,
+    DEFRAG,
+]);
 
 /// Numbers of keys and clients, in the order of the loads.
 const LOADS: [(u64, usize); 4] =

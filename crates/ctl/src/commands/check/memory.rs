@@ -23,7 +23,7 @@ impl Endpoint {
     pub(super) fn new(spec: &Spec) -> Result<Endpoint, Failure> {
         let parsed = Parsed::parse(spec.endpoints.first().map_or("", String::as_str));
         let Address::Tcp(authority) = parsed.address else {
-            return Err(Failure::bad_args("the first endpoint has no metrics page"));
+            return Err(Failure::bad_args("the first endpoint does not serve /metrics"));
         };
         let (scheme, connector) = match parsed.security {
             Security::Required => (tls::Scheme::Tls, spec.secure.http_connector()?),
@@ -50,8 +50,11 @@ pub(super) async fn resident_memory(endpoint: &Endpoint) -> Result<f64, String> 
 
 /// Fetches the metrics page.
 async fn fetch(endpoint: &Endpoint) -> Result<String, Box<dyn std::error::Error + Send + Sync>> {
-    let (host, port) = endpoint.authority.rsplit_once(':').ok_or("no port in the endpoint")?;
-    let port = port.parse().map_err(|_| "no port in the endpoint")?;
+    let (host, port) = endpoint
+        .authority
+        .rsplit_once(':')
+        .ok_or("the endpoint has no valid port; expected HOST:PORT")?;
+    let port = port.parse().map_err(|_| "the endpoint has no valid port; expected HOST:PORT")?;
     let proxy = tls::Proxy::from_environment();
     let stream =
         endpoint.connector.connect_via(proxy.as_ref(), endpoint.scheme, host, port).await?;

@@ -19,17 +19,22 @@ use crate::{
 
 /// `check perf`.
 pub(super) static COMMAND: Command =
-    Command::new("perf [options]", "Tests whether a cluster keeps up with writes", run)
+    Command::new("perf [options]", "Checks whether a cluster sustains a given write rate", run)
         .long(
-            "Writes keys for a minute: 150 (s), 1000 (m), 8000 (l) or 15000 (xl) a second from 50, \
-           200, 500\nor 1000 clients. Passes at 90% of the rate, no write above 500 ms, and a \
-           standard deviation of\nat most 100 ms.",
+            "Writes keys for one minute, at 150 (s), 1000 (m), 8000 (l) or 15000 (xl) writes \
+             per second from\n50, 200, 500 or 1000 clients. The check passes if the cluster \
+             reaches 90% of that rate, no write\ntakes more than 500 ms, and the standard \
+             deviation of the latency is at most 100 ms.",
         )
         .flags(&[
-            Flag::new("load", Kind::Text, "s(mall), m(edium), l(arge) or xl (xLarge)")
-                .default("s")
-                .hints(&["small", "medium", "large", "xLarge"]),
-            Flag::new("prefix", Kind::Text, "where the test's keys begin")
+            Flag::new(
+                "load",
+                Kind::Text,
+                "size of the workload: s (small), m (medium), l (large) or xl (xLarge)",
+            )
+            .default("s")
+            .hints(&["small", "medium", "large", "xLarge"]),
+            Flag::new("prefix", Kind::Text, "prefix of the keys that the test writes")
                 .default("/etcdctl-check-perf/"),
             COMPACT,
             DEFRAG,

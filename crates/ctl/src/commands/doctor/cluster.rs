@@ -24,14 +24,19 @@ pub(super) fn unknown(visits: &Visits) -> Option<Finding> {
     let refusals = [Etcd::UserEmpty, Etcd::AuthFailed, Etcd::PermissionDenied];
     let denied = visits.failed.iter().find(|(_, error)| refusals.iter().any(|it| error.is(*it)));
     if let Some((endpoint, error)) = denied {
-        let problem = format!("{endpoint} refuses to tell ({error})");
-        return Some(Unknown.of("denied", problem, "log in with --user, or with --cert and --key"));
+        let problem = format!("{endpoint} denied the request ({error})");
+        return Some(Unknown.of(
+            "denied",
+            problem,
+            "authenticate with --user, or with --cert and --key",
+        ));
     }
     let failed = visits.failed.iter().map(|(at, error)| format!("{at}: {}", cause(error)));
-    let new = visits.answered.iter().map(|visit| format!("{}: names no members", visit.endpoint));
-    let problem = format!("no voter answers ({})", list(failed.chain(new)));
-    let remedy = "check that members run, and --endpoints, --cacert, --cert and --key (a login by \
-                  password also fails without a quorum)";
+    let new =
+        visits.answered.iter().map(|visit| format!("{}: returned no member list", visit.endpoint));
+    let problem = format!("no voting member responded ({})", list(failed.chain(new)));
+    let remedy = "check that the members are running and that --endpoints, --cacert, --cert \
+                  and --key are correct (password authentication also fails without quorum)";
     Some(Unknown.of("unreachable", problem, remedy))
 }
 
@@ -40,19 +45,24 @@ pub(super) fn several(visits: &Visits) -> Option<Finding> {
     let first = visits.answered.first()?;
     let other = visits.answered.iter().find(|visit| visit.cluster != first.cluster)?;
     let of = |visit: &Visit| format!("{} belongs to cluster {:x}", visit.endpoint, visit.cluster);
-    let problem = format!("{} but {}, so clients of both see different data", of(first), of(other));
-    let remedy =
-        "correct the endpoints, or stop the stray member and add it anew with an empty data dir";
+    let problem =
+        format!("{} but {}, so clients that use both see different data", of(first), of(other));
+    let remedy = "correct the endpoint list, or stop the misconfigured member and add it \
+                  again with an empty data directory";
     Some(Critical.of("two-clusters", problem, remedy))
 }
 
 /// Sums up a cluster that nothing is wrong with.
 pub(super) fn healthy(visits: &Visits) -> Finding {
     let voters = visits.voters().count();
-    let leader = visits.leader().map(|leader| format!(", {} leads", visits.name(leader.id)));
+    let leader =
+        visits.leader().map(|leader| format!(", {} is the leader", visits.name(leader.id)));
     let (leader, spare) = (leader.unwrap_or_default(), voters.saturating_sub(visits.quorum()));
-    let state = format!("{voters} of {voters} voters serve{leader}, and {spare} may fail");
-    Healthy.of("healthy", state, "nothing to do")
+    let state = format!(
+        "{voters} of {voters} voting members are serving{leader}, and the failure tolerance \
+         is {spare}"
+    );
+    Healthy.of("healthy", state, "no action is needed")
 }
 
 /// Returns all other findings.
@@ -70,17 +80,22 @@ fn quorum(visits: &Visits) -> Option<Finding> {
         return None;
     }
     let (up, down): (Vec<_>, Vec<_>) = visits.voters().partition(|it| visits.of(it.id).is_some());
-    let count = format!("{} of {} voters answer", up.len(), up.len() + down.len());
+    let count = format!("{} of {} voting members respond", up.len(), up.len() + down.len());
     if up.len() >= visits.quorum() {
         let urls = list(up.iter().flat_map(|voter| voter.peer_urls.clone()));
         let remedy = format!(
-            "check that they reach each other at {urls}, their peer certificates, and their disks"
+            "check that they can reach each other at {urls}, and check their peer \
+             certificates and disks"
         );
-        return Some(Critical.of("no-leader", format!("{count} but no leader serves"), &remedy));
+        return Some(Critical.of(
+            "no-leader",
+            format!("{count}, but no leader is serving requests"),
+            &remedy,
+        ));
     }
-    let problem = format!("the quorum is lost: {count} and {} are needed", visits.quorum());
+    let problem = format!("quorum is lost: {count}, and {} are needed", visits.quorum());
     let remedy = format!(
-        "start {} of {}, or run `etcdutl recover` if they are gone for good",
+        "start at least {} of {}, or run `etcdutl recover` if they are permanently lost",
         visits.quorum() - up.len(),
         list(down.iter().map(|voter| visits.name(voter.id)))
     );
@@ -100,21 +115,25 @@ fn alarmed(visits: &Visits, alarm: &str) -> Option<String> {
 
 fn no_space(visits: &Visits) -> Option<Finding> {
     let names = alarmed(visits, "alarm:NOSPACE")?;
-    let problem = format!("puts are refused because {names} reached the quota (alarm NOSPACE)");
+    let problem =
+        format!("puts are rejected because {names} reached the backend quota (alarm NOSPACE)");
     let revision = visits.answered.first()?.status.header.unwrap_or_default().revision;
     let remedy = format!(
-        "make room with `etcdctl compaction --physical {revision}` and `etcdctl defrag --cluster` or \
-         raise --quota-backend-bytes, then run `etcdctl alarm disarm`"
+        "free space with `etcdctl compaction --physical {revision}` and `etcdctl defrag \
+         --cluster`, or raise --quota-backend-bytes, then run `etcdctl alarm disarm`"
     );
     Some(Critical.of("no-space", problem, &remedy))
 }
 
 fn corrupt(visits: &Visits) -> Option<Finding> {
     let names = alarmed(visits, "alarm:CORRUPT")?;
-    let problem =
-        format!("requests are refused because the data of {names} differs (alarm CORRUPT)");
-    let remedy = "find the odd member with `etcdctl endpoint hashkv --cluster`, stop it, run `etcdutl \
-                  rebuild` on it, then `etcdctl alarm disarm`";
+    let problem = format!(
+        "requests are rejected because the data of {names} is inconsistent with the other \
+         members (alarm CORRUPT)"
+    );
+    let remedy = "find the member whose hash differs with `etcdctl endpoint hashkv \
+                  --cluster`, stop it, run `etcdutl rebuild` on it, then run `etcdctl alarm \
+                  disarm`";
     Some(Critical.of("corrupt", problem, remedy))
 }
 
@@ -124,8 +143,8 @@ fn clocks(visits: &Visits) -> Option<Finding> {
     let (behind_ms, slow) = clocks.map(|((_, most), id)| (most, id)).min()?;
     let apart_ms = Some(ahead_ms.saturating_sub(behind_ms)).filter(|ms| *ms > CLOCKS_MS)?;
     let (fast, slow, apart) = (visits.name(fast), visits.name(slow), seconds(apart_ms as u64));
-    let problem = format!("the clock of {fast} is {apart} ahead of that of {slow}");
-    Some(Warning.of("clocks-differ", problem, "check the time service of both machines"))
+    let problem = format!("the clock of {fast} is {apart} ahead of the clock of {slow}");
+    Some(Warning.of("clocks-differ", problem, "check time synchronization (NTP) on both hosts"))
 }
 
 fn autopilot(visits: &Visits) -> Option<Finding> {
@@ -134,10 +153,12 @@ fn autopilot(visits: &Visits) -> Option<Finding> {
     let (one, settings) = all.clone().find(|(_, settings)| settings.enabled())?;
     let (other, _) = all.find(|(_, others)| *others != settings)?;
     let (one, other) = (visits.name(one), visits.name(other));
-    let problem =
-        format!("the autopilot has other settings when {one} leads than when {other} does");
-    let remedy =
-        "give all members the same flags, or set it for all with `etcdctl autopilot enable`";
+    let problem = format!(
+        "{one} and {other} have different autopilot settings, so the behavior depends on \
+         which member is the leader"
+    );
+    let remedy = "start all members with the same autopilot flags, or set cluster-wide \
+                  values with `etcdctl autopilot enable`";
     Some(Warning.of("autopilot-differs", problem, remedy))
 }
 
@@ -145,19 +166,23 @@ fn autopilot(visits: &Visits) -> Option<Finding> {
 fn strays(visits: &Visits) -> Option<Finding> {
     let all_answered = visits.members().iter().all(|member| visits.of(member.id).is_some());
     let (endpoint, error) = visits.failed.first().filter(|_| all_answered)?;
-    let problem = format!("every member answers, but {endpoint} does not ({})", cause(error));
-    Some(Note.of("stray-endpoint", problem, "take it out of the clients' endpoints"))
+    let problem =
+        format!("every member responds, but the endpoint {endpoint} does not ({})", cause(error));
+    Some(Note.of("stray-endpoint", problem, "remove it from the endpoint lists of your clients"))
 }
 
 fn versions(visits: &Visits) -> Option<Finding> {
     let all: BTreeSet<_> = visits.answered.iter().map(|it| it.status.version.clone()).collect();
-    let problem = format!("members run the versions {}", list(all.iter().cloned()));
+    let problem = format!("members run different versions: {}", list(all.iter().cloned()));
     (all.len() > 1).then(|| Note.of("mixed-versions", problem, "finish the upgrade"))
 }
 
 fn even(visits: &Visits) -> Option<Finding> {
     let voters = visits.voters().count();
-    let problem = format!("{voters} voters bear no more failures than {}", voters.checked_sub(1)?);
+    let problem = format!(
+        "{voters} voting members tolerate no more failures than {}",
+        voters.checked_sub(1)?
+    );
     let is_even = voters.is_multiple_of(2) && visits.serves();
-    is_even.then(|| Note.of("even-voters", problem, "add or remove one"))
+    is_even.then(|| Note.of("even-voters", problem, "add or remove a member to get an odd number"))
 }

@@ -63,7 +63,7 @@ fn part(visits: &Visits, member: &Member) -> Option<Finding> {
     let (id, name, peers) = (member.id, visits.name(member.id), member.peer_urls.join(", "));
     let seen = visits.replication(id);
     let failure = visits.failed.iter().find(|(url, _)| member.client_urls.contains(url));
-    let why = failure.map_or("its client URL leads elsewhere".to_owned(), |it| cause(&it.1));
+    let why = failure.map_or("its client URL does not point to it".to_owned(), |it| cause(&it.1));
     // A learner takes no logins, and says so.
     let answers = visits.of(id).is_some()
         || failure.is_some_and(|(_, error)| error.is(Etcd::NotSupportedForLearner));
@@ -71,21 +71,30 @@ fn part(visits: &Visits, member: &Member) -> Option<Finding> {
         (Some(State::Behind | State::Snapshot), Some(seen)) => {
             let (entries, time) = (seen.entries_behind, seconds(seen.behind_ms));
             let remedy = match seen.state() {
-                State::Snapshot => "wait: the leader is sending it the store",
+                State::Snapshot => "wait for the leader to finish sending it a snapshot",
                 _ => {
-                    "check its disk and network unless `etcdctl member list --replication` shows it gaining"
+                    "check its disk and network, unless `etcdctl member list --replication` \
+                     shows that it is catching up"
                 }
             };
-            ("behind", format!("{name} is {entries} entries and {time} behind"), remedy.to_owned())
+            (
+                "behind",
+                format!("{name} is {entries} entries and {time} behind the leader"),
+                remedy.to_owned(),
+            )
         }
         _ if member.name.is_empty() => {
             let removal = match autopilot(visits) {
                 Some(on) => {
-                    format!("the autopilot removes it after {}", seconds(on.start_within_ms()))
+                    format!(
+                        "wait for the autopilot to remove it after {}",
+                        seconds(on.start_within_ms())
+                    )
                 }
                 None => format!("run `etcdctl member remove {id:x}`"),
             };
-            let problem = format!("member {name} was added at {peers} and has never started");
+            let problem =
+                format!("member {name} was added with peer URLs {peers} but has never started");
             (
                 "unstarted",
                 problem,
@@ -94,23 +103,31 @@ fn part(visits: &Visits, member: &Member) -> Option<Finding> {
         }
         (Some(State::Silent), Some(seen)) if answers => {
             let time = seconds(seen.silent_ms);
-            let problem = format!("{name} runs but has not answered the leader for {time}");
+            let problem =
+                format!("{name} is running but has not responded to the leader for {time}");
             (
                 "cut-off",
                 problem,
-                format!("check the network to {peers}, its peer certificates and its disk"),
+                format!(
+                    "check the network path to {peers}, and the member's peer certificates \
+                     and disk"
+                ),
             )
         }
         (Some(State::Silent) | None, _) if !answers => return Some(down(visits, member, &why)),
         _ if !answers => {
-            let problem = format!("{name} answers the leader but not this client ({why})");
+            let problem = format!("{name} responds to the leader but not to this client ({why})");
             let remedy = "check its --advertise-client-urls, its certificate and the firewall";
             ("client-url", problem, remedy.to_owned())
         }
         _ if member.is_learner => return learner(visits, member),
         _ if visits.of(id).is_some_and(|visit| !visit.serves) => {
-            let problem = format!("{name} runs but serves no linearizable read");
-            ("not-serving", problem, format!("check its log, its disk and the network to {peers}"))
+            let problem = format!("{name} is running but cannot serve linearizable reads");
+            (
+                "not-serving",
+                problem,
+                format!("check its server log, its disk and the network path to {peers}"),
+            )
         }
         _ => return None,
     };
@@ -129,13 +146,15 @@ fn down(visits: &Visits, member: &Member, why: &str) -> Finding {
     };
     let margin = match visits.voters().filter(counts).count().checked_sub(visits.quorum()) {
         // The cluster serves all the same.
-        None => "or cannot be reached from here".to_owned(),
-        Some(0) => "and one more failure loses the quorum".to_owned(),
-        Some(spare) => format!("and {spare} more may fail"),
+        None => "or is unreachable from this host".to_owned(),
+        Some(0) => "and one more failure will cause a loss of quorum".to_owned(),
+        Some(spare) => format!("and the remaining failure tolerance is {spare}"),
     };
     let remedy = autopilot(visits).map_or(removal, |on| {
         let time = seconds(on.dead_after_ms());
-        format!("start it, or add a learner, which the autopilot puts in its place after {time}")
+        format!(
+            "start it, or add a learner, which the autopilot promotes in its place after {time}"
+        )
     });
     Warning.of("down", format!("{name} is down ({why}) {margin}"), &remedy)
 }
@@ -144,18 +163,22 @@ fn learner(visits: &Visits, member: &Member) -> Option<Finding> {
     let (id, name) = (member.id, visits.name(member.id));
     let obstacle = &visits.replication(id)?.obstacle;
     if !obstacle.is_empty() {
-        let problem = format!("learner {name} is not promoted because {obstacle}");
-        return Some(Note.of("learner-waits", problem, "it keeps a copy without a vote"));
+        let problem = format!("learner {name} is not ready for promotion because {obstacle}");
+        return Some(Note.of("learner-waits", problem, "it remains a non-voting member for now"));
     }
-    let remedy = format!("run `etcdctl member promote {id:x}` if it is to vote");
+    let remedy = format!("run `etcdctl member promote {id:x}` to make it a voting member");
     Some(Note.of("learner-ready", format!("learner {name} has caught up"), &remedy))
 }
 
 fn damage(visit: &Visit, name: &str) -> Option<Finding> {
     let damage = Some(&visit.told.damage).filter(|damage| !damage.is_empty())?;
-    let remedy =
-        "stop it and run `etcdutl rebuild` on its data dir, or restore a backup if it is alone";
-    Some(Critical.of("damaged", format!("{name} has found that {damage}"), remedy))
+    let remedy = "stop it and run `etcdutl rebuild` on its data directory, or restore a \
+                  backup if it is the only member";
+    Some(Critical.of(
+        "damaged",
+        format!("{name} detected corruption in its backend: {damage}"),
+        remedy,
+    ))
 }
 
 /// Returns the error of a member's status that has these words.
@@ -164,21 +187,26 @@ fn complaint<'a>(visit: &'a Visit, words: &str) -> Option<&'a String> {
 }
 
 fn room(visit: &Visit, name: &str) -> Option<Finding> {
-    let remedy = "free or enlarge it, or delete keys, compact and run `etcdctl defrag`";
+    let remedy = "free up or add disk space, or delete keys, compact and run `etcdctl defrag`";
     if complaint(visit, "no space left on device").is_some() {
-        let problem = format!("{name} refuses puts because its disk is full");
+        let problem = format!("{name} rejects puts because its disk is full");
         return Some(Critical.of("disk-full", problem, remedy));
     }
     let left = bytes(visit.told.room_bytes.filter(|left| *left < ROOM_LOW_BYTES)?);
-    Some(Warning.of("disk-low", format!("the disk of {name} has {left} left"), remedy))
+    Some(Warning.of(
+        "disk-low",
+        format!("the disk of {name} has only {left} of free space"),
+        remedy,
+    ))
 }
 
 fn hangs(visit: &Visit, name: &str) -> Option<Finding> {
-    let problem = format!("at {name} {}", complaint(visit, "has not answered for")?);
+    let stall = complaint(visit, "has not answered for")?;
+    let problem = format!("{name} reports a disk stall: {stall}");
     Some(Critical.of(
         "disk-hangs",
         problem,
-        "check the device, and send its clients to other members",
+        "check the storage device, and direct clients to the other members",
     ))
 }
 
@@ -186,27 +214,30 @@ fn quota(visit: &Visit, name: &str) -> Option<Finding> {
     let status = &visit.status;
     let percent = status.db_size.saturating_mul(100).checked_div(status.db_size_quota.max(0))?;
     let quota = bytes(status.db_size_quota.unsigned_abs());
-    let problem = format!("the store of {name} fills {percent}% of its quota of {quota}");
-    let remedy = "compact its history, delete keys (`etcdctl du` shows the largest), or raise \
-                  --quota-backend-bytes";
+    let problem = format!("the backend of {name} uses {percent}% of its {quota} quota");
+    let remedy = "compact the key space, delete keys (`etcdctl du` shows the largest \
+                  prefixes), or raise --quota-backend-bytes";
     (percent >= QUOTA_PERCENT).then(|| Warning.of("quota-near", problem, remedy))
 }
 
 fn syncs(visit: &Visit, name: &str) -> Option<Finding> {
     let ms = Some(visit.told.sync_ms).filter(|ms| *ms >= SYNC_SLOW_MS)?;
-    let problem =
-        format!("the disk of {name} took {ms}ms on average for a sync in the last minute");
+    let problem = format!("WAL fsync on {name} took {ms}ms on average in the last minute");
     Some(Warning.of(
         "disk-slow",
         problem,
-        "take other load off it, or move the log to a faster one",
+        "reduce other I/O on that disk, or move the WAL to a faster disk",
     ))
 }
 
 fn backup(visit: &Visit, name: &str) -> Option<Finding> {
     let failures = Some(visit.told.backup_failures).filter(|count| *count >= BACKUP_FAILURES)?;
     let problem = format!("the backup of {name} has failed {failures} times in a row");
-    Some(Warning.of("backup-fails", problem, "`etcdctl backup status --cluster` shows the error"))
+    Some(Warning.of(
+        "backup-fails",
+        problem,
+        "run `etcdctl backup status --cluster` to see the error",
+    ))
 }
 
 fn certificate(one: &Certificate, all: &[Certificate], name: &str) -> Option<Finding> {
@@ -217,18 +248,24 @@ fn certificate(one: &Certificate, all: &[Certificate], name: &str) -> Option<Fin
         _ => format!("expires at {end} ({days} days left)"),
     };
     let (file, subject) = (&one.file, quote(&one.common_name));
-    let replace = "replace the file, which is read again without a restart";
+    let replace = "replace the file, which the member reloads without a restart";
     let (what, remedy, is_vital) = match one.kind() {
         Kind::Own => (format!("certificate {file} of {name}"), replace, true),
         Kind::Authority => {
             // Beside a later one in its file it may be the leftover of a change of authorities.
             let later =
                 |other: &Certificate| other.file == *file && other.not_after > one.not_after;
-            (format!("authority {subject} in {file} of {name}"), replace, !all.iter().any(later))
+            (
+                format!("CA certificate {subject} in {file} of {name}"),
+                replace,
+                !all.iter().any(later),
+            )
         }
-        Kind::Client => {
-            (format!("the certificate of client {subject}"), "give it a new one", false)
-        }
+        Kind::Client => (
+            format!("the certificate of client {subject}"),
+            "issue a new certificate for that client",
+            false,
+        ),
     };
     let level = if is_vital && one.urgency() >= Urgency::Urgent { Critical } else { Warning };
     Some(level.of("certificate", format!("{what} {when}"), remedy))

@@ -158,7 +158,7 @@ pub(super) fn cause(error: &Error) -> String {
             let why = why.rsplit("Error while dialing: ").next().unwrap_or(why);
             why.rsplit("desc = ").next().unwrap_or(why).trim_matches('"').to_owned()
         }
-        Error::DeadlineExceeded { connecting: None } => "no answer in time".to_owned(),
+        Error::DeadlineExceeded { connecting: None } => "the request timed out".to_owned(),
         other => other.message(),
     }
 }

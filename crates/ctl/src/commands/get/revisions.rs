@@ -23,8 +23,11 @@ use crate::{
 };
 
 /// `--at-rev`.
-pub(crate) const AT_REV: Flag =
-    Flag::new("at-rev", Kind::List, "read at each of these revisions, separated by commas");
+pub(crate) const AT_REV: Flag = Flag::new(
+    "at-rev",
+    Kind::List,
+    "comma-separated list of revisions; the read is repeated at each of them",
+);
 
 /// Whether a `get` asks for any of this.
 pub(crate) fn is_asked(flags: &Flags) -> bool {
@@ -37,7 +40,9 @@ pub(crate) fn run(session: &Session, request: RangeRequest) -> Outcome {
     let value_only = flags.bool("print-value-only");
     let style = style(flags)?;
     if style.is_some() && session.format() != Format::Simple {
-        return Err(Failure::bad_args("--decode is only for `--write-out=simple`"));
+        return Err(Failure::bad_args(
+            "--decode requires `--write-out=simple`; for JSON output, use --decode=json",
+        ));
     }
     let revisions = revisions(flags, request.revision)?;
     let several = flags.changed(AT_REV.name());

@@ -36,7 +36,7 @@ pub(super) fn read_loosely(text: &[u8]) -> Result<Compare, Failure> {
         return compare(&line, &target.trim().to_lowercase(), scanned);
     }
     read(text)?;
-    let text = format!("malformed comparison: {line} (there is more behind the value)");
+    let text = format!("malformed comparison: {line} (unexpected text after the value)");
     Err(invalid(text))
 }
 

@@ -105,7 +105,7 @@ impl Script<'_> {
                     items.push(item(text.trim_ascii(), is_new)?);
                     if is_open {
                         let text = String::from_utf8_lossy(text.trim_ascii()).into_owned();
-                        let why = format!("a quote is opened and not closed: {text}");
+                        let why = format!("unterminated quote: {text}");
                         return Err(Failure::new(Code::InvalidInput, why));
                     }
                 }
@@ -207,9 +207,9 @@ mod tests {
             (
                 "mod(\"k\") = \"0\" put k v",
                 3,
-                "malformed comparison: mod(\"k\") = \"0\" put k v (there is more behind the value)",
+                "malformed comparison: mod(\"k\") = \"0\" put k v (unexpected text after the value)",
             ),
-            ("\nput k \"a\n\nmore", 3, "a quote is opened and not closed: put k \"a"),
+            ("\nput k \"a\n\nmore", 3, "unterminated quote: put k \"a"),
             ("\ndelete\n", 3, "invalid txn compare request: delete"),
             (
                 "\nput k '\n\n",

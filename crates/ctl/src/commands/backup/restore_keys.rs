@@ -1,7 +1,6 @@
-//! `backup get-back`: a key or a prefix of a running cluster as it was at some time.
+//! `backup restore-keys`: restores a key or a prefix in a running cluster to an earlier point in time.
 //!
-//! The state of that time is made from the bucket in a temporary folder. What differs is shown, and written
-//! only after a yes.
+//! The backup is restored to a temporary directory. The differences are shown, and written after confirmation.
 
 use std::io::{IsTerminal, Write, stdin, stdout};
 
@@ -26,50 +25,69 @@ use explore::{
 use utl::restore::{self, State};
 
 use super::{
-    FROM, HISTORY, KEY_FILE, bucket,
+    FROM, KEY_FILE, TIMELINE, bucket,
     changes::{Change, Keys, changes, transactions},
 };
 use crate::session::Session;
 
-/// `backup get-back`.
-pub(super) static COMMAND: Command = Command::new("get-back [options] <key>", "Brings a key back as it was at some time, or all keys with a prefix", run).long("Brings a key back into the running cluster as it was at some time, or with --prefix all keys \
-           that\nbegin with it. Shows first what would change, and asks. Keys that were created since stay, \
-           unless\n--delete-newer is given. Nothing is written over what somebody else writes meanwhile.\n\
-           Keys come back without the lease that they had.").example("  etcdctl backup get-back /registry/configmaps/shop/prices --at 15m --from s3://backups/prod").flags(&[
-        Flag::new(
-            "at",
-            Kind::Text,
-            "the time, such as 2026-01-31T14:02:11Z, or 15m for 15 minutes ago",
-        ),
-        Flag::new("revision", Kind::Int, "the revision, instead of a time"),
-        Flag::new("prefix", Kind::Bool, "all keys that begin with it"),
-        Flag::new("delete-newer", Kind::Bool, "delete keys that were created since"),
-        Flag::new("dry-run", Kind::Bool, "only show what would change"),
-        Flag::new("yes", Kind::Bool, "write without a question").short('y'),
-        Flag::new("max-txn-ops", Kind::Uint, "most changes in one transaction").default("128"),
-        FROM,
-        KEY_FILE,
-        HISTORY,
-        REVEAL,
-        MANAGED_FIELDS,
-    ]);
+/// `backup restore-keys`.
+pub(super) static COMMAND: Command = Command::new(
+    "restore-keys [options] <key>",
+    "Restores a key or a prefix in the running cluster to an earlier point in time",
+    run,
+)
+.long(
+    "Restores a key, or with --prefix all keys with that prefix, to its value at an earlier point in\n\
+     time. The command shows the changes and asks for confirmation before it writes them to the\n\
+     running cluster. Keys created after the restore point are kept unless --delete-newer is given.\n\
+     Concurrent writes by other clients are never overwritten. Leases are not restored.",
+)
+.example("  etcdctl backup restore-keys /shop/prices --at 15m --from s3://backups/prod")
+.flags(FLAGS);
+
+/// The earlier name of the command, which scripts may still use.
+pub(super) static OLD_NAME: Command =
+    Command::new("get-back [options] <key>", "Alias of restore-keys", run).flags(FLAGS);
+
+const FLAGS: &[Flag] = &[
+    Flag::new(
+        "at",
+        Kind::Text,
+        "time to restore to, such as 2026-01-31T14:02:11Z, or 15m for 15 minutes ago",
+    ),
+    Flag::new("revision", Kind::Int, "revision to restore to, instead of --at"),
+    Flag::new("prefix", Kind::Bool, "restore all keys with this prefix"),
+    Flag::new("delete-newer", Kind::Bool, "delete keys that were created after the restore point"),
+    Flag::new("dry-run", Kind::Bool, "show the changes without writing them"),
+    Flag::new("yes", Kind::Bool, "write the changes without asking for confirmation").short('y'),
+    Flag::new("max-txn-ops", Kind::Uint, "maximum number of operations in one transaction")
+        .default("128"),
+    FROM,
+    KEY_FILE,
+    TIMELINE,
+    REVEAL,
+    MANAGED_FIELDS,
+];
 
 fn run(invocation: &Invocation) -> Outcome {
     let [key] = invocation.args() else {
-        return Err(Failure::bad_args("backup get-back takes one key"));
+        return Err(Failure::bad_args("backup restore-keys expects exactly one key"));
     };
     let flags = invocation.flags();
     if key.is_empty() && !flags.bool("prefix") {
-        return Err(Failure::bad_args("the key is empty: for all keys, add --prefix"));
+        return Err(Failure::bad_args("the key is empty; to restore all keys, add --prefix"));
     }
     let revision = flags.changed("revision").then(|| flags.int("revision"));
     let target = restore::target(flags.text("at"), revision, restore::now_ms())?;
     if target == Target::Latest {
-        return Err(Failure::bad_args("say of which time: --at"));
+        return Err(Failure::bad_args("no restore point was given: use --at or --revision"));
     }
     let asks = !flags.bool("yes") && !flags.bool("dry-run");
     if asks && !stdin().is_terminal() {
-        return Err(Failure::bad_args("nobody can be asked here: add --yes, or --dry-run"));
+        return Err(Failure::bad_args(
+            "cannot ask for confirmation because standard input is not a terminal; add --yes \
+             or --dry-run",
+        ));
     }
     let session = Session::open(invocation)?;
     let json = match session.format() {
@@ -88,12 +106,16 @@ fn run(invocation: &Invocation) -> Outcome {
     show(&session, &changes, json)?;
     let time = Moment(state.progress.time_ms);
     eprintln!(
-        "{} to be written to have revision {} back, of {time}; now is revision {revision}",
+        "{} to be changed to restore revision {} ({time}); the current revision is {revision}",
         keys(changes.len()),
         state.progress.revision,
     );
     if newer > 0 && !deletes {
-        eprintln!("{} created since, and will stay (--delete-newer deletes them)", keys(newer));
+        eprintln!(
+            "{} newer than the restore point and will be kept; use --delete-newer to delete \
+             newer keys",
+            keys(newer)
+        );
     }
     drop(state);
     if changes.is_empty() || session.flags().bool("dry-run") || asks && !is_confirmed()? {
@@ -123,8 +145,8 @@ fn check_reached(state: &State, target: Target, revision: i64) -> Outcome {
         return Ok(());
     }
     Err(Failure::error(format!(
-        "the backup does not reach so far: it ends at revision {}, {}, and the cluster is at revision \
-         {revision}",
+        "the restore point is beyond the end of the backup: the backup ends at revision {} \
+         ({}), and the cluster is at revision {revision}",
         end.revision,
         Moment(end.time_ms),
     )))
@@ -169,9 +191,11 @@ fn show(session: &Session, changes: &[Change], json: bool) -> Outcome {
 
 /// Asks on the terminal. Only a yes is one.
 fn is_confirmed() -> Result<bool, Failure> {
-    eprint!("Write this? [y/N] ");
+    eprint!("Apply these changes? [y/N] ");
     let mut answer = String::new();
-    stdin().read_line(&mut answer).map_err(|error| Failure::error(format!("read: {error}")))?;
+    stdin()
+        .read_line(&mut answer)
+        .map_err(|error| Failure::error(format!("cannot read standard input: {error}")))?;
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
@@ -182,15 +206,18 @@ fn write(session: &Session, changes: &[Change]) -> Outcome {
     for (request, count) in transactions(changes, ops_max.max(1)) {
         let so_far = |why: &dyn std::fmt::Display| {
             let all = changes.len();
-            let text = format!("{why}; {written} of {all} keys are written, the rest is as it was");
+            let text = format!(
+                "{why}; {written} of {all} keys were restored before the failure; run the \
+                 command again to restore the rest"
+            );
             Failure::error(text)
         };
         let answer = session.run(client.with_timeout(session.timeout()).txn(request));
         if !answer.map_err(|error| so_far(&error))?.succeeded {
-            return Err(so_far(&"somebody has written one of the keys meanwhile"));
+            return Err(so_far(&"another client modified one of the keys during the restore"));
         }
         written += count;
     }
-    eprintln!("{written} written");
+    eprintln!("Keys restored: {written}");
     Ok(())
 }
