@@ -1,6 +1,6 @@
 //! The members of a cluster as one: each request goes to the next member that answers.
 //!
-//! Writes that must not be repeated are sent once. An answer with a redirection is followed.
+//! A write that may have reached a member is never sent to another one. Redirects are followed.
 
 use std::{
     cell::{Cell, RefCell},
@@ -137,7 +137,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Asks one member after the other until one answers.
+    /// Tries one member after the other until one responds, or until a write has been sent.
     pub(crate) fn ask(
         &self,
         request: &Request,
@@ -152,7 +152,8 @@ impl Cluster {
         for at in pinned..pinned + count {
             let at = at % count;
             let endpoint = &endpoints[at];
-            let error = match self.ask_following(endpoint, request, deadline) {
+            let mut sent = false;
+            let error = match self.ask_following(endpoint, request, deadline, &mut sent) {
                 Err(Error::Deadline) => return Err(Error::Deadline),
                 Err(error) => error,
                 Ok(answer) if answer.status / 100 == 5 => server_error(endpoint, answer.status),
@@ -166,6 +167,11 @@ impl Cluster {
                 self.pinned.set((at + 1) % count);
                 return Err(errors.swap_remove(0));
             }
+            // etcdctl 3.4 continues here, and so can apply a write twice.
+            if sent && request.method != "GET" {
+                self.pinned.set((at + 1) % count);
+                break;
+            }
         }
         Err(Error::Cluster(errors))
     }
@@ -176,6 +182,7 @@ impl Cluster {
         endpoint: &Url,
         request: &Request,
         deadline: Option<Instant>,
+        sent: &mut bool,
     ) -> Result<Answer, Error> {
         let mut ask = Ask {
             method: request.method,
@@ -190,7 +197,7 @@ impl Cluster {
             if self.options.debug {
                 show(&ask);
             }
-            let answer = self.transport.exchange(&ask, Bounds { header, deadline });
+            let answer = self.transport.exchange(&ask, Bounds { header, deadline }, sent);
             let answer = answer.map_err(|error| match error {
                 Error::HeaderTimeout => {
                     Error::Other(format!("client: endpoint {endpoint} exceeded header timeout"))
@@ -256,6 +263,35 @@ mod tests {
         request.query = vec![("sorted", b"true".to_vec()), ("quorum", b"false".to_vec())];
         let url = request.url(&endpoint).to_string();
         assert_eq!(url, "http://h:1/base/v2/keys/k?quorum=false&sorted=true");
+    }
+
+    #[test]
+    fn a_write_whose_response_is_lost_is_not_sent_to_the_next_endpoint() {
+        use std::io::Read as _;
+
+        // A server that reads each request and closes the connection without a response.
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = url::parse(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
+        let (received, methods) = std::sync::mpsc::channel();
+        std::thread::spawn(move || {
+            for mut socket in listener.incoming().flatten() {
+                let mut method = [0; 3];
+                socket.read_exact(&mut method).unwrap();
+                received.send(method).unwrap();
+            }
+        });
+        let down = url::parse(&format!("http://{}", loopback::reserve().unwrap())).unwrap();
+        let total_timeout = Duration::from_secs(60);
+        let options =
+            Options { debug: false, header_timeout: None, total_timeout, credentials: None };
+        let transport = Transport::new(tls::ClientOptions::default()).unwrap();
+        let cluster = Cluster::new(transport, options, Vec::new());
+        cluster.endpoints.replace(vec![down, endpoint.clone(), endpoint]);
+        for (method, times) in [("PUT", 1), ("GET", 2)] {
+            cluster.pinned.set(0);
+            assert!(cluster.ask(&Request::new(method, Place::Key(b"k".to_vec())), None).is_err());
+            assert_eq!(methods.try_iter().count(), times, "{method}");
+        }
     }
 
     #[test]

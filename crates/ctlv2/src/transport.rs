@@ -91,21 +91,31 @@ impl Transport {
         made.as_ref().map_err(Error::other)
     }
 
-    /// Sends a request and reads the whole answer.
-    pub(crate) fn exchange(&self, ask: &Ask, bounds: Bounds) -> Result<Answer, Error> {
+    /// Sends a request and reads the whole response. Sets `sent` once the request may have left.
+    pub(crate) fn exchange(
+        &self,
+        ask: &Ask,
+        bounds: Bounds,
+        sent: &mut bool,
+    ) -> Result<Answer, Error> {
         let connector = match ask.url.scheme.as_str() {
             "https" | "unixs" => self.secure()?,
             _ => &self.plain,
         };
-        self.runtime.block_on(exchange(connector, ask, bounds))
+        self.runtime.block_on(exchange(connector, ask, bounds, sent))
     }
 }
 
-async fn exchange(connector: &tls::Connector, ask: &Ask, bounds: Bounds) -> Result<Answer, Error> {
+async fn exchange(
+    connector: &tls::Connector,
+    ask: &Ask,
+    bounds: Bounds,
+    sent: &mut bool,
+) -> Result<Answer, Error> {
     let far = Instant::now() + Duration::from_secs(365 * 24 * 3600);
     let deadline = bounds.deadline.unwrap_or(far);
     let until_head = bounds.header.map_or(far, |time| Instant::now() + time).min(deadline);
-    let response = match timeout_at(until_head, send(connector, ask)).await {
+    let response = match timeout_at(until_head, send(connector, ask, sent)).await {
         // The timer is coarser than some bounds.
         Ok(response) if Instant::now() < until_head => response?,
         _ if until_head == deadline => return Err(Error::Deadline),
@@ -122,7 +132,11 @@ async fn exchange(connector: &tls::Connector, ask: &Ask, bounds: Bounds) -> Resu
 }
 
 /// Opens a connection and sends the request on it; the answer's head.
-async fn send(connector: &tls::Connector, ask: &Ask) -> Result<hyper::Response<Incoming>, Error> {
+async fn send(
+    connector: &tls::Connector,
+    ask: &Ask,
+    sent: &mut bool,
+) -> Result<hyper::Response<Incoming>, Error> {
     let stream = connect(connector, &ask.url).await?;
     let failed = |error: hyper::Error| Error::other(hyper_text(&error));
     let mut sender = Connection::over(Box::new(stream)).await.map_err(failed)?.spawn();
@@ -137,6 +151,7 @@ async fn send(connector: &tls::Connector, ask: &Ask) -> Result<hyper::Response<I
     let body = ask.body.clone().unwrap_or_default();
     let request = request.body(http1::full(Bytes::from(body)));
     let request = request.map_err(|error| Error::other(error.to_string()))?;
+    *sent = true;
     sender.send_request(request).await.map_err(failed)
 }
 

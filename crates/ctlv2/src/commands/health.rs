@@ -101,7 +101,7 @@ fn health(transport: &Transport, client_url: &str) -> Result<bool, String> {
         authorization: String::new(),
         body: None,
     };
-    let answer = transport.exchange(&ask, Bounds::default());
+    let answer = transport.exchange(&ask, Bounds::default(), &mut false);
     let answer =
         answer.map_err(|error| format!("Get {}: {error}", gotext::quote::quote(&place)))?;
     let told: Value =
