@@ -52,7 +52,8 @@ pub(crate) struct Program {
 impl Program {
     /// The binary at `path`, which must exist.
     pub(crate) fn new(name: &str, path: &Path, host: &HostArgs) -> Result<Self> {
-        let path = path.canonicalize().with_context(|| format!("find {}", path.display()))?;
+        let path =
+            path.canonicalize().with_context(|| format!("cannot find {}", path.display()))?;
         Ok(Self { name: name.to_owned(), path, args: host.server_args.clone() })
     }
 
@@ -62,7 +63,7 @@ impl Program {
         etcd: Option<&Path>,
         host: &HostArgs,
     ) -> Result<Vec<Self>> {
-        ensure!(oxetcd.or(etcd).is_some(), "name a server by --oxetcd, --etcd or both");
+        ensure!(oxetcd.or(etcd).is_some(), "no server specified: use --oxetcd, --etcd or both");
         let named = [("oxetcd", oxetcd), ("etcd", etcd)].into_iter();
         named.filter_map(|(name, path)| Some(Self::new(name, path?, host))).collect()
     }
@@ -102,11 +103,12 @@ impl Home {
         let within = |dir: &Path| {
             ensure!(
                 host.allow_tmpfs || !is_in_memory(dir)?,
-                "{} lies in memory: syncs would cost nothing; give --dir, or --allow-tmpfs",
+                "{} is on an in-memory file system, where fsync costs nothing; choose another \
+                 --dir, or use --allow-tmpfs",
                 dir.display()
             );
             let made = tempfile::Builder::new().prefix("oxetcd-bench-").tempdir_in(dir);
-            made.with_context(|| format!("create a folder in {}", dir.display()))
+            made.with_context(|| format!("failed to create a directory in {}", dir.display()))
         };
         Ok(Self { dir: within(&host.dir)?, wal: host.wal_dir.as_deref().map(within).transpose()? })
     }
@@ -131,23 +133,32 @@ impl Home {
             file.sync_all()?;
             Ok(rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?)
         };
-        self.folders().try_for_each(|dir| each_file(&dir, forget)).context("drop the page cache")
+        self.folders()
+            .try_for_each(|dir| each_file(&dir, forget))
+            .context("failed to drop the page cache")
     }
 
     /// Reads the files into the page cache: some virtual machines drop from it with memory to spare.
     pub(crate) fn warm(&self) -> Result<()> {
         let read = |mut file: File| std::io::copy(&mut file, &mut std::io::sink()).map(drop);
-        self.folders().try_for_each(|dir| each_file(&dir, read)).context("read the data folder")
+        self.folders()
+            .try_for_each(|dir| each_file(&dir, read))
+            .context("failed to read the data directory")
     }
 
     /// Bytes of all files of the server, its write-ahead log included.
     pub(crate) fn data_bytes(&self) -> Result<u64> {
-        self.folders().map(|dir| bytes_below(&dir).context("measure the data folder")).sum()
+        self.folders()
+            .map(|dir| {
+                bytes_below(&dir).context("failed to measure the size of the data directory")
+            })
+            .sum()
     }
 
     /// Bytes of the store and the files beside it.
     pub(crate) fn store_bytes(&self) -> Result<u64> {
-        bytes_below(&self.data().join("member/snap")).context("measure the store")
+        bytes_below(&self.data().join("member/snap"))
+            .context("failed to measure the size of the backend")
     }
 
     fn log_tail(&self) -> String {
@@ -209,7 +220,7 @@ impl Ports {
 
     /// Reserves two ports, which stay a server's own across its restarts.
     pub(crate) fn free() -> Result<Self> {
-        let port = || anyhow::Ok(loopback::reserve().context("reserve a port")?.port());
+        let port = || anyhow::Ok(loopback::reserve().context("failed to reserve a port")?.port());
         Ok(Self { client: port()?, peer: port()? })
     }
 }
@@ -255,14 +266,21 @@ impl Server {
         ports: &[Ports],
         index: usize,
     ) -> Result<Self> {
-        let log = File::options().create(true).append(true).open(home.log()).context("open log")?;
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(home.log())
+            .context("failed to open the server log")?;
         let mut command = Command::new(&program.path);
         command
             .arg0("etcd")
             .args(flags(&home.data(), ports, index))
             .args(&program.args)
             .stdin(Stdio::null())
-            .stdout(log.try_clone().context("share log")?)
+            .stdout(
+                log.try_clone()
+                    .context("failed to duplicate the file descriptor of the server log")?,
+            )
             .stderr(log);
         if let Some(folder) = &home.wal {
             command.arg("--wal-dir").arg(folder.path().join("wal"));
@@ -281,7 +299,9 @@ impl Server {
             });
         }
         let started = Instant::now();
-        let child = command.spawn().with_context(|| format!("start {}", program.path.display()))?;
+        let child = command
+            .spawn()
+            .with_context(|| format!("failed to start {}", program.path.display()))?;
         let port = ports[index].client;
         let (host, authority) = ("127.0.0.1".to_owned(), format!("127.0.0.1:{port}"));
         Ok(Self {
@@ -308,11 +328,11 @@ impl Server {
             if let Ok(Ok(_)) = timeout(ATTEMPT_TIMEOUT, read_once(&target)).await {
                 return Ok(self.started.elapsed());
             }
-            if let Some(status) = self.child.try_wait().context("wait for the server")? {
-                bail!("the server ended with {status}:\n{}", home.log_tail());
+            if let Some(status) = self.child.try_wait().context("failed to wait for the server")? {
+                bail!("the server exited with {status}:\n{}", home.log_tail());
             }
             if self.started.elapsed() > START_TIMEOUT {
-                bail!("no answer within {START_TIMEOUT:?}:\n{}", home.log_tail());
+                bail!("the server did not respond within {START_TIMEOUT:?}:\n{}", home.log_tail());
             }
             sleep(ATTEMPT_INTERVAL).await;
         }
@@ -325,18 +345,18 @@ impl Server {
         rustix::process::kill_process(pid, rustix::process::Signal::TERM).context("stop")?;
         let begun = Instant::now();
         while begun.elapsed() < STOP_TIMEOUT {
-            if self.child.try_wait().context("wait for the server")?.is_some() {
+            if self.child.try_wait().context("failed to wait for the server")?.is_some() {
                 return Ok(());
             }
             sleep(Duration::from_millis(10)).await;
         }
-        bail!("the server did not end within {STOP_TIMEOUT:?} of SIGTERM; it was killed")
+        bail!("the server did not exit within {STOP_TIMEOUT:?} of SIGTERM and was killed")
     }
 
     /// Ends the server without a chance to write anything more.
     pub(crate) fn kill(&mut self) -> Result<()> {
-        self.child.kill().context("kill the server")?;
-        self.child.wait().context("wait for the killed server")?;
+        self.child.kill().context("failed to kill the server")?;
+        self.child.wait().context("failed to wait for the killed server")?;
         Ok(())
     }
 }
@@ -399,6 +419,6 @@ mod tests {
             server.ready(&home).await.expect_err("it ended")
         })
         .expect("runtime");
-        assert!(error.to_string().contains("ended with exit status: 1"), "{error}");
+        assert!(error.to_string().contains("exited with exit status: 1"), "{error}");
     }
 }

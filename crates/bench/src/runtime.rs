@@ -9,6 +9,6 @@ pub(crate) fn block_on<F: Future>(future: F) -> Result<F::Output> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .context("start the runtime")?;
+        .context("failed to start the async runtime")?;
     Ok(LocalSet::new().block_on(&runtime, future))
 }

@@ -118,7 +118,8 @@ fn bench_scale_has_every_figure_at_every_size() {
     }
     assert!(!table.split_whitespace().any(|cell| cell == "-"), "{table}");
     assert!(
-        text(&bench("scale --keys=5,5").stderr).contains("--keys must be above zero, and rise")
+        text(&bench("scale --keys=5,5").stderr)
+            .contains("--keys must be positive numbers in ascending order")
     );
 }
 

@@ -7,16 +7,17 @@ use std::{path::PathBuf, time::Duration};
 /// How a server is started, and where.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct HostArgs {
-    /// Folder for data directories; must be on a real disk.
+    /// Directory in which to create data directories; must not be on an in-memory file system.
     #[arg(long, default_value = "/var/tmp")]
     pub(crate) dir: PathBuf,
-    /// Folder for write-ahead logs, on another disk [default: within the data directories].
+    /// Directory in which to create WAL directories, to put them on another disk [default: inside
+    /// the data directories].
     #[arg(long)]
     pub(crate) wal_dir: Option<PathBuf>,
-    /// Accept a --dir that lies in memory.
+    /// Allow --dir to be on an in-memory file system.
     #[arg(long)]
     pub(crate) allow_tmpfs: bool,
-    /// A flag given to every server besides those it needs; may be repeated.
+    /// Additional flag to pass to every server; may be repeated.
     #[arg(long = "server-arg", allow_hyphen_values = true)]
     pub(crate) server_args: Vec<String>,
 }
@@ -24,15 +25,15 @@ pub(crate) struct HostArgs {
 /// Options of `idle`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct IdleArgs {
-    /// The server's binary; called by the name `etcd`.
+    /// Path to the server binary, which is started under the name `etcd`.
     #[arg(long)]
     pub(crate) server: PathBuf,
     #[command(flatten)]
     pub(crate) host: HostArgs,
-    /// Time from its first answer to the reading.
+    /// How long to wait after the server's first response before measuring.
     #[arg(long, default_value = "3s", value_parser = duration)]
     pub(crate) rest: Duration,
-    /// Write the figures as JSON to this file (- for standard output instead of text).
+    /// Write the results as JSON to this file; - prints JSON to standard output instead of text.
     #[arg(long)]
     pub(crate) json: Option<PathBuf>,
 }
@@ -40,22 +41,22 @@ pub(crate) struct IdleArgs {
 /// What `restart` does to a server.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct FillArgs {
-    /// Keys put before the kill.
+    /// Number of keys to write before killing the server.
     #[arg(long, default_value_t = 100_000)]
     pub(crate) keys: u64,
-    /// Bytes of a value.
+    /// Value size in bytes.
     #[arg(long, default_value_t = 1024)]
     pub(crate) val_size: usize,
-    /// Puts per transaction while filling.
+    /// Number of puts per transaction while writing the keys.
     #[arg(long, default_value_t = 1)]
     pub(crate) txn_ops: usize,
-    /// How often every key is put.
+    /// Number of times to write each key.
     #[arg(long, default_value_t = 1)]
     pub(crate) revisions: u64,
-    /// Have the page cache dropped before the restart.
+    /// Drop the server's files from the page cache before the restart.
     #[arg(long)]
     pub(crate) cold: bool,
-    /// Time from the first read after the restart to the reading of memory.
+    /// How long to wait after the first read following the restart before measuring memory.
     #[arg(long, default_value = "2s", value_parser = duration)]
     pub(crate) rest: Duration,
 }
@@ -63,14 +64,14 @@ pub(crate) struct FillArgs {
 /// Options of `restart`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RestartArgs {
-    /// The server's binary; called by the name `etcd`.
+    /// Path to the server binary, which is started under the name `etcd`.
     #[arg(long)]
     pub(crate) server: PathBuf,
     #[command(flatten)]
     pub(crate) host: HostArgs,
     #[command(flatten)]
     pub(crate) fill: FillArgs,
-    /// Write the figures as JSON to this file (- for standard output instead of text).
+    /// Write the results as JSON to this file; - prints JSON to standard output instead of text.
     #[arg(long)]
     pub(crate) json: Option<PathBuf>,
 }
@@ -78,35 +79,38 @@ pub(crate) struct RestartArgs {
 /// Options of `scale`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ScaleArgs {
-    /// The binary of oxetcd; called by the name `etcd`.
+    /// Path to the oxetcd binary, which is started under the name `etcd`.
     #[arg(long)]
     pub(crate) oxetcd: Option<PathBuf>,
-    /// The binary of etcd. With one of the two alone its figures are printed without ratios.
+    /// Path to the etcd binary. If only one server is given, its results are printed without
+    /// ratios.
     #[arg(long)]
     pub(crate) etcd: Option<PathBuf>,
-    /// The sizes, as rising numbers of keys with commas between.
+    /// Comma-separated key counts to measure, in ascending order.
     #[arg(long, value_delimiter = ',', default_value = "10000,100000,1000000,10000000")]
     pub(crate) keys: Vec<u64>,
-    /// Leave out the sizes above this for etcd.
+    /// Skip key counts above this number for etcd.
     #[arg(long, requires = "etcd")]
     pub(crate) etcd_max_keys: Option<u64>,
     #[command(flatten)]
     pub(crate) values: ValueArgs,
-    /// Measured time of the gets, and of the puts, at each size; 0 leaves them out.
+    /// How long to measure gets, and then puts, at each key count; 0 skips them.
     #[arg(long, default_value = "3s", value_parser = duration)]
     pub(crate) duration: Duration,
-    /// Load before what is measured.
+    /// How long to run the workload before measuring.
     #[arg(long, default_value = "1s", value_parser = duration)]
     pub(crate) warmup: Duration,
-    /// Time from the first read after the restart to the reading of memory and disk.
+    /// How long to wait after the first read following the restart before measuring memory and disk
+    /// usage.
     #[arg(long, default_value = "2s", value_parser = duration)]
     pub(crate) rest: Duration,
-    /// Also list all keys by RangeStream, for the time to its first answer and its peak of memory.
+    /// Also list all keys with RangeStream, and measure the time to the first response and the peak
+    /// memory usage.
     #[arg(long)]
     pub(crate) list: bool,
     #[command(flatten)]
     pub(crate) host: HostArgs,
-    /// Write the figures as JSON to this file (- for standard output instead of text).
+    /// Write the results as JSON to this file; - prints JSON to standard output instead of text.
     #[arg(long)]
     pub(crate) json: Option<PathBuf>,
 }
@@ -114,43 +118,44 @@ pub(crate) struct ScaleArgs {
 /// Options of `compare`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CompareArgs {
-    /// The binary of oxetcd; called by the name `etcd`.
+    /// Path to the oxetcd binary, which is started under the name `etcd`.
     #[arg(long)]
     pub(crate) oxetcd: Option<PathBuf>,
-    /// The binary of etcd. With one of the two alone its figures are printed without ratios.
+    /// Path to the etcd binary. If only one server is given, its results are printed without
+    /// ratios.
     #[arg(long)]
     pub(crate) etcd: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) host: HostArgs,
-    /// How often each workload is run on each server; medians are printed.
+    /// Number of times to run each workload on each server; the medians are reported.
     #[arg(long, default_value_t = 3)]
     pub(crate) rounds: usize,
-    /// Measured time of a workload.
+    /// How long to measure each workload.
     #[arg(long, default_value = "10s", value_parser = duration)]
     pub(crate) duration: Duration,
-    /// Load before what is measured.
+    /// How long to run the workload before measuring.
     #[arg(long, default_value = "2s", value_parser = duration)]
     pub(crate) warmup: Duration,
-    /// Before each run, wait until the machine does nothing else, for at most this long.
+    /// Before each run, wait up to this long for the machine to become idle.
     #[arg(long, default_value = "0s", value_parser = duration)]
     pub(crate) await_quiet: Duration,
-    /// Names of the workloads to run, with commas between [default: all].
+    /// Comma-separated names of the workloads to run [default: all].
     #[arg(long, value_delimiter = ',')]
     pub(crate) workloads: Vec<String>,
-    /// A workload of your own as `name=verb --option ...`; may be repeated. `cluster` before the verb
-    /// runs it on three members, `tls` over mutual TLS.
+    /// Custom workload, as `name=command --option ...`; may be repeated. Put `cluster` before the
+    /// command to run it on three members, or `tls` to use mutual TLS.
     #[arg(long = "workload")]
     pub(crate) own: Vec<String>,
-    /// Print the names of the workloads and what they run.
+    /// List the built-in workloads and their command lines.
     #[arg(long)]
     pub(crate) list: bool,
-    /// Keys of the workloads `restart...`.
+    /// Number of keys for the `restart` workloads.
     #[arg(long, default_value_t = 100_000)]
     pub(crate) restart_keys: u64,
-    /// Clients of the workload `tls-reconnect`, each with a connection of its own.
+    /// Number of clients for the `tls-reconnect` workload, each with its own connection.
     #[arg(long, default_value_t = 3000)]
     pub(crate) reconnect_clients: usize,
-    /// Write all runs as JSON to this file (- for standard output instead of text).
+    /// Write all runs as JSON to this file; - prints JSON to standard output instead of text.
     #[arg(long)]
     pub(crate) json: Option<PathBuf>,
 }

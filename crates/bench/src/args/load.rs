@@ -17,76 +17,96 @@ const DEFAULT_TOTAL: u64 = 10_000;
 /// What every load has.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct LoadArgs {
-    /// Members to load, with commas between; connections are shared out among them.
+    /// Comma-separated client endpoints; connections are distributed across them.
     #[arg(long, alias = "endpoint", value_delimiter = ',', default_value = "127.0.0.1:2379",
         value_parser = Endpoint::parse)]
     pub(crate) endpoints: Vec<Endpoint>,
     #[command(flatten)]
     pub(crate) security: SecurityArgs,
-    /// Connections that the clients share.
+    /// Number of gRPC connections, shared by the clients.
     #[arg(long, alias = "conns", default_value_t = 1)]
     pub(crate) connections: usize,
-    /// Clients, each with one request under way.
+    /// Number of concurrent clients, each with one request in flight.
     #[arg(long, default_value_t = 1)]
     pub(crate) clients: usize,
-    /// Requests in all [default without --duration: 10000].
+    /// Total number of requests [default without --duration: 10000].
     #[arg(long)]
     pub(crate) total: Option<u64>,
-    /// Time in which requests are started (10s, 500ms, 2m).
+    /// How long to send requests, such as 500ms, 10s or 2m.
     #[arg(long, value_parser = duration)]
     pub(crate) duration: Option<Duration>,
-    /// Requests per second, started on time whatever the server does (open loop).
+    /// Send this many requests per second, regardless of response times (open loop).
     #[arg(long, value_parser = positive)]
     pub(crate) rate: Option<f64>,
-    /// Load before what is measured.
+    /// How long to run the workload before measuring.
     #[arg(long, default_value = "0s", value_parser = duration)]
     pub(crate) warmup: Duration,
-    /// End the load when nothing was finished for this long.
+    /// Stop the benchmark if no request completes for this long.
     #[arg(long, default_value = "30s", value_parser = duration)]
     pub(crate) stall_timeout: Duration,
-    /// Seed of keys and values.
+    /// Random seed for keys and values.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
-    /// Write the report as JSON to this file (- for standard output instead of text).
+    /// Write the report as JSON to this file; - prints JSON to standard output instead of text.
     #[arg(long)]
     pub(crate) json: Option<PathBuf>,
-    /// Processes of the servers, with commas between, for their processor time, writes and memory:
-    /// summed up.
+    /// Comma-separated process IDs of the servers; the report includes their total CPU time, disk
+    /// writes and memory usage.
     #[arg(long, value_delimiter = ',')]
     pub(crate) server_pid: Vec<u32>,
-    /// What goes on beside the load, which is then measured twice: without it and with it.
-    #[arg(long, value_enum)]
+    /// Background activity to run; the workload is measured once without it and once with it.
+    #[arg(long = "background", alias = "beside", value_name = "ACTIVITY", value_enum)]
     pub(crate) beside: Option<Beside>,
-    /// Keys listed, revisions compacted, leases expired, events caught up on, by --beside.
-    #[arg(long, default_value_t = 100_000)]
+    /// Number of keys, revisions, leases or events that the background activity works on.
+    #[arg(
+        long = "background-keys",
+        alias = "beside-keys",
+        value_name = "COUNT",
+        default_value_t = 100_000
+    )]
     pub(crate) beside_keys: u64,
-    /// Bytes of the values that are put for --beside.
-    #[arg(long, default_value_t = 256)]
+    /// Size in bytes of the values written for the background activity.
+    #[arg(
+        long = "background-val-size",
+        alias = "beside-val-size",
+        value_name = "BYTES",
+        default_value_t = 256
+    )]
     pub(crate) beside_val_size: usize,
-    /// Watchers of --beside catch-up.
-    #[arg(long, default_value_t = 10_000)]
+    /// Number of watchers for --background catch-up.
+    #[arg(
+        long = "background-watchers",
+        alias = "beside-watchers",
+        value_name = "COUNT",
+        default_value_t = 10_000
+    )]
     pub(crate) beside_watchers: u64,
-    /// Seconds that the leases of --beside leases live, from their grant on.
-    #[arg(long, default_value_t = 5)]
+    /// Lease TTL in seconds for --background leases.
+    #[arg(
+        long = "background-ttl",
+        alias = "beside-ttl",
+        value_name = "SECONDS",
+        default_value_t = 5
+    )]
     pub(crate) beside_ttl: i64,
 }
 
 /// TLS and authentication.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct SecurityArgs {
-    /// File with the authorities that sign server certificates [default: the system's].
+    /// Verify server certificates using this CA bundle [default: the system's CAs].
     #[arg(long)]
     pub(crate) cacert: Option<PathBuf>,
-    /// File with the own certificate.
+    /// Path to the client TLS certificate.
     #[arg(long, requires = "key")]
     pub(crate) cert: Option<PathBuf>,
-    /// File with the key of the own certificate.
+    /// Path to the client TLS private key.
     #[arg(long, requires = "cert")]
     pub(crate) key: Option<PathBuf>,
-    /// Take any server certificate.
+    /// Skip verification of server certificates.
     #[arg(long)]
     pub(crate) insecure_skip_tls_verify: bool,
-    /// Who the requests are made as, name:password.
+    /// Authenticate with these credentials, given as name:password.
     #[arg(long, value_parser = user)]
     pub(crate) user: Option<User>,
 }
@@ -94,17 +114,17 @@ pub(crate) struct SecurityArgs {
 /// What goes on beside a load, by a thread and connections of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Beside {
-    /// Ten clients list --beside-keys keys in a loop.
+    /// Ten clients repeatedly list --background-keys keys.
     Lists,
-    /// --beside-keys revisions are compacted.
+    /// Compact --background-keys revisions.
     Compaction,
-    /// A snapshot is read, again and again.
+    /// Download snapshots repeatedly.
     Snapshot,
-    /// A defragmentation is asked for.
+    /// Defragment the backend.
     Defrag,
-    /// --beside-watchers watchers begin in the past and catch up, again and again.
+    /// --background-watchers watchers repeatedly start at a past revision and catch up.
     CatchUp,
-    /// --beside-keys leases, granted before, expire.
+    /// Let --background-keys previously granted leases expire.
     Leases,
 }
 
@@ -123,10 +143,10 @@ impl LoadArgs {
 
     /// Refuses what no load can be made of.
     pub(crate) fn check(&self) -> Result<()> {
-        ensure!(self.clients > 0, "--clients must be above zero");
-        ensure!(self.connections > 0, "--connections must be above zero");
-        ensure!(self.total != Some(0), "--total must be above zero");
-        ensure!(self.duration != Some(Duration::ZERO), "--duration must be above zero");
+        ensure!(self.clients > 0, "--clients must be greater than zero");
+        ensure!(self.connections > 0, "--connections must be greater than zero");
+        ensure!(self.total != Some(0), "--total must be greater than zero");
+        ensure!(self.duration != Some(Duration::ZERO), "--duration must be greater than zero");
         Ok(())
     }
 }
@@ -134,19 +154,19 @@ impl LoadArgs {
 /// Which keys are used.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct KeyArgs {
-    /// Bytes of a key, its prefix included.
+    /// Key size in bytes, including the prefix.
     #[arg(long, default_value_t = 8)]
     pub(crate) key_size: usize,
-    /// What each key begins with.
+    /// Prefix of every key.
     #[arg(long, default_value = "")]
     pub(crate) key_prefix: String,
-    /// Different keys.
+    /// Number of distinct keys.
     #[arg(long, default_value_t = 100_000)]
     pub(crate) key_space_size: u64,
-    /// Take keys in order.
+    /// Use keys in sequential order.
     #[arg(long, alias = "sequential-keys", conflicts_with = "random")]
     pub(crate) sequential: bool,
-    /// Take keys at random (the default).
+    /// Use keys in random order (the default).
     #[arg(long)]
     pub(crate) random: bool,
 }
@@ -167,10 +187,10 @@ impl KeyArgs {
 /// Which values are put.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ValueArgs {
-    /// Bytes of a value.
+    /// Value size in bytes.
     #[arg(long, default_value_t = 256)]
     pub(crate) val_size: usize,
-    /// Take pods of Kubernetes as values, 2 KB each, in place of random bytes.
+    /// Use 2 KB Kubernetes Pod objects as values instead of random bytes.
     #[arg(long, conflicts_with = "val_size")]
     pub(crate) pods: bool,
 }
@@ -208,10 +228,10 @@ impl PutArgs {
 /// Whether a read asks the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Consistency {
-    /// Sees every write acknowledged before it.
+    /// The read reflects every write acknowledged before it started.
     #[value(alias = "l")]
     Linearizable,
-    /// Answered from the member's own store.
+    /// The read is served from the member's local data and may be stale.
     #[value(alias = "s")]
     Serializable,
 }
@@ -221,25 +241,25 @@ pub(crate) enum Consistency {
 pub(crate) struct RangeArgs {
     #[command(flatten)]
     pub(crate) put: PutArgs,
-    /// Kind of read.
+    /// Consistency level of the reads.
     #[arg(long, value_enum, default_value_t = Consistency::Linearizable)]
     pub(crate) consistency: Consistency,
-    /// Short for --consistency serializable.
+    /// Shorthand for --consistency serializable.
     #[arg(long, conflicts_with = "consistency")]
     pub(crate) serializable: bool,
-    /// Keys per read; 1 reads a single key.
+    /// Number of keys in each range; 1 reads a single key.
     #[arg(long, default_value_t = 1)]
     pub(crate) span: u64,
-    /// Ask for at most this many keys; 0 for all.
+    /// Maximum number of keys to return; 0 means no limit.
     #[arg(long, default_value_t = 0)]
     pub(crate) limit: i64,
-    /// Ask for keys without values.
+    /// Return keys without their values.
     #[arg(long)]
     pub(crate) keys_only: bool,
-    /// Ask for the count alone.
+    /// Return only the number of keys.
     #[arg(long)]
     pub(crate) count_only: bool,
-    /// Put every key of the key space first.
+    /// Write every key of the key space before the benchmark starts.
     #[arg(long)]
     pub(crate) fill: bool,
 }
@@ -256,7 +276,7 @@ impl RangeArgs {
 pub(crate) struct TxnPutArgs {
     #[command(flatten)]
     pub(crate) put: PutArgs,
-    /// Puts per transaction.
+    /// Number of puts per transaction.
     #[arg(long, default_value_t = 1)]
     pub(crate) txn_ops: usize,
 }
@@ -266,13 +286,13 @@ pub(crate) struct TxnPutArgs {
 pub(crate) struct TxnMixedArgs {
     #[command(flatten)]
     pub(crate) put: PutArgs,
-    /// Reading transactions per writing transaction.
+    /// Ratio of read transactions to write transactions.
     #[arg(long, default_value = "1", value_parser = positive)]
     pub(crate) rw_ratio: f64,
-    /// Keys per read.
+    /// Number of keys in each read.
     #[arg(long, default_value_t = 1)]
     pub(crate) span: u64,
-    /// Put every key of the key space first.
+    /// Write every key of the key space before the benchmark starts.
     #[arg(long)]
     pub(crate) fill: bool,
 }
@@ -283,15 +303,15 @@ pub(crate) struct TxnMixedArgs {
 pub(crate) struct WatchArgs {
     #[command(flatten)]
     pub(crate) load: LoadArgs,
-    /// Bytes of a key.
+    /// Key size in bytes.
     #[arg(long, default_value_t = 8)]
     pub(crate) key_size: usize,
     #[command(flatten)]
     pub(crate) values: ValueArgs,
-    /// Watchers.
+    /// Number of watchers.
     #[arg(long, default_value_t = 100)]
     pub(crate) watchers: usize,
-    /// Watch streams that the watchers share [default: one per connection].
+    /// Number of watch streams, shared by the watchers [default: one per connection].
     #[arg(long)]
     pub(crate) streams: Option<usize>,
 }
@@ -303,10 +323,10 @@ pub(crate) struct WatchGetArgs {
     pub(crate) load: LoadArgs,
     #[command(flatten)]
     pub(crate) values: ValueArgs,
-    /// Events that each watcher has to catch up on.
+    /// Number of past events that each watcher must catch up on.
     #[arg(long, default_value_t = 8)]
     pub(crate) events: u64,
-    /// Time between two reads.
+    /// Interval between the concurrent reads.
     #[arg(long, default_value = "20ms", value_parser = duration)]
     pub(crate) get_interval: Duration,
 }
@@ -314,16 +334,16 @@ pub(crate) struct WatchGetArgs {
 /// What a software transaction promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Isolation {
-    /// Nothing read is checked.
+    /// Reads are not checked for conflicts.
     #[value(alias = "c")]
     ReadCommitted,
-    /// What was read is still so when it commits.
+    /// The transaction commits only if the keys that it read are unchanged.
     #[value(alias = "r")]
     RepeatableReads,
-    /// All reads are of one revision, and still so when it commits.
+    /// All reads use one revision, and the keys that were read must be unchanged at commit.
     #[value(alias = "s")]
     Serializable,
-    /// And nobody has changed what it writes.
+    /// Like serializable, and the keys that are written must also be unchanged.
     #[value(alias = "ss")]
     SerializableSnapshot,
 }
@@ -335,19 +355,19 @@ pub(crate) struct StmArgs {
     pub(crate) load: LoadArgs,
     #[command(flatten)]
     pub(crate) values: ValueArgs,
-    /// Bytes of a key.
+    /// Key size in bytes.
     #[arg(long, default_value_t = 8)]
     pub(crate) key_size: usize,
-    /// Keys that the transactions meet on.
+    /// Number of keys that the transactions contend for.
     #[arg(long, default_value_t = 1000)]
     pub(crate) keys: u64,
-    /// Keys of a transaction.
+    /// Number of keys per transaction.
     #[arg(long, default_value_t = 1)]
     pub(crate) keys_per_txn: u64,
-    /// Share of the transactions that write.
+    /// Fraction of transactions that write, from 0 to 1.
     #[arg(long, default_value = "0.5")]
     pub(crate) txn_wr_ratio: f64,
-    /// What a transaction promises.
+    /// Isolation level of the transactions.
     #[arg(long, value_enum, default_value_t = Isolation::RepeatableReads)]
     pub(crate) isolation: Isolation,
 }
@@ -357,7 +377,7 @@ pub(crate) struct StmArgs {
 pub(crate) struct LeaseArgs {
     #[command(flatten)]
     pub(crate) load: LoadArgs,
-    /// Seconds that a lease lives.
+    /// Lease TTL in seconds.
     #[arg(long, default_value_t = 60)]
     pub(crate) ttl: i64,
 }

@@ -10,7 +10,7 @@ mod value;
 
 use clap::{Parser, Subcommand};
 
-/// Load generator for etcd and oxetcd.
+/// Benchmark etcd and oxetcd.
 #[derive(Debug, Parser)]
 #[command(name = "bench", disable_version_flag = true)]
 pub(crate) struct Cli {
@@ -25,50 +25,53 @@ pub(crate) enum Command {
     /// A load on a running server.
     #[command(flatten)]
     Verb(Verb),
-    /// Put into the store itself, within this process: no network, no log.
+    /// Benchmark the storage engine in this process, without the network or the WAL.
     #[command(subcommand)]
     Mvcc(mvcc::MvccCommand),
-    /// Start a server, let it rest, print its memory.
+    /// Start a server and measure its memory usage while it is idle.
     Idle(compare::IdleArgs),
-    /// Fill a server, kill it, and time its restart to the first linearizable read.
+    /// Fill a server with keys, kill it, and measure the time from restart to the first
+    /// linearizable read.
     Restart(compare::RestartArgs),
-    /// Run the same loads on two servers in turn and print both.
+    /// Run the same workloads against oxetcd and etcd alternately, and compare the results.
     Compare(compare::CompareArgs),
-    /// Grow a store from size to size; print restart, memory, disk and cost per operation at each.
+    /// Measure restart time, memory, disk usage and CPU per operation as the number of keys grows.
     Scale(compare::ScaleArgs),
-    /// Draw the plots of reports and comparisons (SVG).
+    /// Draw SVG charts from JSON reports and comparisons.
+    #[command(hide = true)]
     Plot(page::PlotArgs),
-    /// Write the page about performance from comparisons.
+    /// Generate the tables of the performance page from JSON comparisons.
+    #[command(hide = true)]
     Page(page::PageArgs),
 }
 
 /// A load on a running server.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Put keys.
+    /// Benchmark puts.
     Put(load::PutArgs),
-    /// Read a key, or a span of keys.
+    /// Benchmark reads of a single key or a range of keys.
     Range(load::RangeArgs),
-    /// Read a key, or a span of keys, as a stream of answers (etcd 3.7).
+    /// Benchmark streaming reads with the RangeStream RPC (etcd 3.7).
     RangeStream(load::RangeArgs),
-    /// Put several keys per transaction.
+    /// Benchmark transactions that put one or more keys.
     TxnPut(load::TxnPutArgs),
-    /// Write as Kubernetes does: compare mod_revision, put, else get.
+    /// Benchmark Kubernetes-style updates: put a key if its mod_revision matches, otherwise get it.
     TxnK8s(load::PutArgs),
-    /// Transactions that read, mixed with transactions that write.
+    /// Benchmark a mix of read and write transactions.
     TxnMixed(load::TxnMixedArgs),
-    /// Many watchers of one key: an operation is an event delivered.
+    /// Benchmark many watchers on one key; each delivered event counts as an operation.
     Watch(load::WatchArgs),
-    /// Watchers each of a key of its own: time from put to event.
+    /// Measure the latency from a put to its watch event, with one key per watcher.
     WatchLatency(load::WatchArgs),
-    /// Watchers that begin in the past, and reads meanwhile: an operation is a watcher that has
-    /// caught up.
+    /// Benchmark watchers that start at a past revision, with concurrent reads; each watcher that
+    /// catches up counts as an operation.
     WatchGet(load::WatchGetArgs),
-    /// Read and write keys in software transactions that are taken again when they conflict.
+    /// Benchmark software transactional memory (STM) transactions, which are retried on conflict.
     Stm(load::StmArgs),
-    /// Grant leases.
+    /// Benchmark lease grants.
     LeaseGrant(load::LeaseArgs),
-    /// Keep leases alive, each client its own, over a stream each.
+    /// Benchmark lease keep-alives, with one lease and one stream per client.
     LeaseKeepalive(load::LeaseArgs),
 }
 

@@ -7,11 +7,11 @@ use std::path::PathBuf;
 /// What is done to the store.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum MvccCommand {
-    /// Put keys.
+    /// Benchmark puts.
     Put(MvccArgs),
-    /// Put keys, then delete each.
+    /// Write keys, then benchmark deleting them.
     Delete(MvccArgs),
-    /// Put keys, then read each.
+    /// Write keys, then benchmark reading them.
     Range(MvccArgs),
 }
 
@@ -22,22 +22,22 @@ pub(crate) struct MvccArgs {
     pub(crate) keys: KeyArgs,
     #[command(flatten)]
     pub(crate) values: ValueArgs,
-    /// Operations.
+    /// Total number of operations.
     #[arg(long, default_value_t = 100_000)]
     pub(crate) total: u64,
-    /// Operations per transaction.
+    /// Number of operations per transaction.
     #[arg(long, default_value_t = 1)]
     pub(crate) txn_ops: u64,
-    /// Operations between two commits of the store.
+    /// Number of operations between backend commits.
     #[arg(long, default_value_t = 10_000)]
     pub(crate) batch_limit: u64,
-    /// Folder for the store; must be on a real disk to say anything about commits.
+    /// Directory for the backend; commit times are meaningful only on a real disk.
     #[arg(long, default_value = "/var/tmp")]
     pub(crate) dir: PathBuf,
-    /// Seed of keys and values.
+    /// Random seed for keys and values.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
-    /// Write the figures as JSON to this file (- for standard output instead of text).
+    /// Write the results as JSON to this file; - prints JSON to standard output instead of text.
     #[arg(long)]
     pub(crate) json: Option<PathBuf>,
 }

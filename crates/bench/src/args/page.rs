@@ -6,10 +6,10 @@ use std::path::PathBuf;
 /// Options of `plot`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct PlotArgs {
-    /// JSON files that a load or `compare` wrote.
+    /// JSON files written by a benchmark or by `compare`.
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
-    /// Folder for the plots.
+    /// Output directory for the charts.
     #[arg(long, default_value = ".")]
     pub(crate) dir: PathBuf,
 }
@@ -17,10 +17,10 @@ pub(crate) struct PlotArgs {
 /// Options of `page`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct PageArgs {
-    /// JSON files that `compare` wrote; their workloads are put on one page.
+    /// JSON files written by `compare`; their workloads are combined on one page.
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
-    /// The page. What stands outside of its generated part is kept.
+    /// Markdown file to update; text outside its generated section is preserved.
     #[arg(long, default_value = "docs/reference/performance.md")]
     pub(crate) out: PathBuf,
 }

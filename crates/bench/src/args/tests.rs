@@ -106,7 +106,7 @@ fn nonsense_is_refused() {
         "put --duration 3d",
         "put --user nobody",
         "put --cert a",
-        "put --beside sleep",
+        "put --background sleep",
         "put --endpoint nowhere",
         "put --endpoint unix:///socket",
         "put --sequential --random",
@@ -129,7 +129,32 @@ fn what_goes_on_beside() {
         ("leases", Beside::Leases),
     ];
     for (name, kind) in kinds {
-        assert_eq!(verb(&format!("put --beside {name}")).load().beside, Some(kind));
+        assert_eq!(verb(&format!("put --background {name}")).load().beside, Some(kind));
+    }
+}
+
+#[test]
+fn background_flags_keep_their_former_names() {
+    for flag in ["--background", "--beside"] {
+        let put = verb(&format!(
+            "put {flag} leases {flag}-keys 1 {flag}-val-size 2 {flag}-watchers 3 {flag}-ttl 4"
+        ));
+        let load = put.load();
+        assert_eq!(load.beside, Some(Beside::Leases));
+        assert_eq!(
+            (load.beside_keys, load.beside_val_size, load.beside_watchers, load.beside_ttl),
+            (1, 2, 3, 4)
+        );
+    }
+}
+
+#[test]
+fn plot_and_page_are_hidden_from_the_help_and_still_parse() {
+    let help = <Cli as clap::CommandFactory>::command().render_help().to_string();
+    assert!(help.contains("\n  compare "), "{help}");
+    for name in ["plot", "page"] {
+        assert!(!help.contains(&format!("\n  {name} ")), "{help}");
+        assert!(Cli::try_parse_from(["bench", name, "compare.json"]).is_ok(), "{name}");
     }
 }
 

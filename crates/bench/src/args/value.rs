@@ -8,7 +8,7 @@ use gotext::duration::GoDuration;
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     match text.parse() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string()),
-        Err(_) if text.starts_with('-') => Err("a time is not below zero".into()),
+        Err(_) if text.starts_with('-') => Err("the duration must not be negative".into()),
         Err(_) => GoDuration::parse(text).map(GoDuration::to_std),
     }
 }
@@ -19,7 +19,7 @@ pub(super) fn user(text: &str) -> Result<User, String> {
         Some((name, password)) if !name.is_empty() => {
             Ok(User { name: name.to_owned(), password: password.to_owned() })
         }
-        _ => Err("a user is name:password".into()),
+        _ => Err("expected name:password".into()),
     }
 }
 
@@ -36,6 +36,6 @@ pub(crate) struct User {
 pub(super) fn positive(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(number) if number > 0.0 && number.is_finite() => Ok(number),
-        _ => Err(format!("{text:?} is no number above zero")),
+        _ => Err(format!("{text:?} is not a positive number")),
     }
 }

@@ -22,8 +22,9 @@ pub(crate) struct MutualTls {
 impl MutualTls {
     /// Picks the port and makes the certificate.
     pub(crate) fn new() -> Result<Self> {
-        let folder = tempfile::tempdir().context("create a folder for certificates")?;
-        let url = format!("https://{}", loopback::reserve().context("reserve a port")?);
+        let folder =
+            tempfile::tempdir().context("failed to create a directory for certificates")?;
+        let url = format!("https://{}", loopback::reserve().context("failed to reserve a port")?);
         let (cert, key) = (folder.path().join("cert.pem"), folder.path().join("key.pem"));
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
         fs::write(&cert, made.cert.pem())?;

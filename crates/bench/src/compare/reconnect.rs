@@ -22,8 +22,8 @@ const STALL: Duration = Duration::from_secs(60);
 /// Kills a server and starts it again. Once it serves, each client makes a connection, a full handshake
 /// and a linearizable read, and stays connected. A client that fails, fails the run.
 pub(crate) async fn measure(program: &Program, host: &HostArgs, clients: usize) -> Result<Figures> {
-    ensure!(clients > 0, "--reconnect-clients must be above zero");
-    loopback::raise_open_files().context("raise the limit of open files")?;
+    ensure!(clients > 0, "--reconnect-clients must be greater than zero");
+    loopback::raise_open_files().context("failed to raise the open file limit")?;
     let (home, ports, tls) = (Home::create(host)?, Ports::free()?, MutualTls::new()?);
     let mut program = program.clone();
     tls.serve(&mut program, ports);
@@ -36,7 +36,7 @@ pub(crate) async fn measure(program: &Program, host: &HostArgs, clients: usize) 
     server.kill()?;
     server = Server::start(&program, &home, ports)?;
     server.ready(&home).await?;
-    let cpu = |pid| procfs::cpu_time(pid).context("read the processor time");
+    let cpu = |pid| procfs::cpu_time(pid).context("failed to read the CPU time");
     let (serving, theirs, ours) = (Instant::now(), cpu(server.pid())?, cpu(std::process::id())?);
     let (mut tasks, outcomes) = (JoinSet::new(), Rc::new(RefCell::new(Vec::new())));
     for _ in 0..clients {
@@ -46,7 +46,11 @@ pub(crate) async fn measure(program: &Program, host: &HostArgs, clients: usize) 
             outcomes.borrow_mut().push(outcome);
         });
     }
-    while timeout(STALL, tasks.join_next()).await.context("wait for clients")?.is_some() {}
+    while timeout(STALL, tasks.join_next())
+        .await
+        .context("failed to wait for the clients")?
+        .is_some()
+    {}
 
     let mut figures = Figures::default();
     let each = 1e6 / clients as f64;
@@ -58,7 +62,9 @@ pub(crate) async fn measure(program: &Program, host: &HostArgs, clients: usize) 
     ] {
         figures.push(name, time.as_secs_f64() * unit, better);
     }
-    figures.push_memory(&procfs::memory(server.pid()).context("read the server's memory")?);
+    figures.push_memory(
+        &procfs::memory(server.pid()).context("failed to read the server's memory usage")?,
+    );
     for outcome in outcomes.take() {
         outcome?;
     }

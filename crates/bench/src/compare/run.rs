@@ -77,13 +77,13 @@ pub(crate) async fn run(args: &CompareArgs) -> Result<bool> {
     }
     let workloads = workloads::select(&args.workloads, &args.own)?;
     let servers = Program::both(args.oxetcd.as_deref(), args.etcd.as_deref(), &args.host)?;
-    ensure!(args.rounds > 0, "--rounds must be above zero");
+    ensure!(args.rounds > 0, "--rounds must be greater than zero");
     let mut runs = Vec::new();
     for round in 0..args.rounds {
         for workload in &workloads {
             for server in in_turn(&servers, round) {
                 let quiet = quiet::wait(args.await_quiet).await;
-                let noise = if quiet { "" } else { " (the machine is not quiet)" };
+                let noise = if quiet { "" } else { " (other processes are using the CPU)" };
                 eprintln!("round {}: {} on {}{noise}", round + 1, workload.name, server.name);
                 runs.push(run_once(args, workload, server, round).await);
             }
@@ -111,7 +111,7 @@ pub(crate) fn complaints(run: &RunResult) -> String {
     let place = format!("{} on {}, round {}", run.workload, run.server, run.round + 1);
     let errors = run.report.iter().flat_map(|report| &report.outcome.errors);
     let refused = errors.map(|error| {
-        format!("refused: {place}: {} x {}: {}\n", error.count, error.code, error.text)
+        format!("request errors: {place}: {} x {}: {}\n", error.count, error.code, error.text)
     });
     let failed = run.error.iter().map(|error| format!("FAILED: {place}: {error}\n"));
     refused.chain(failed).collect()

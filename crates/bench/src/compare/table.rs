@@ -122,7 +122,7 @@ impl Row {
 
 /// The table as text. The spread is the distance between the rounds' extremes as a share of the median.
 pub(crate) fn text(servers: &[String], rows: &[Row]) -> String {
-    let mut out = format!("{:<16} {:<28}", "workload", "figure, median of rounds");
+    let mut out = format!("{:<16} {:<28}", "workload", "metric (median of rounds)");
     for server in servers {
         let _ = write!(out, " {server:>12} {:>6}", "spread");
     }

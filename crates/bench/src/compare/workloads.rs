@@ -77,40 +77,40 @@ const LOADS: &[(&str, &str)] = &[
     ),
     (
         "put-while-lists",
-        "put --clients 100 --connections 10 --val-size 256 --rate 1000 --beside lists",
+        "put --clients 100 --connections 10 --val-size 256 --rate 1000 --background lists",
     ),
     (
         "put-while-compaction",
-        "put --clients 100 --connections 10 --val-size 256 --rate 1000 --beside compaction \
-         --beside-keys 1000000",
+        "put --clients 100 --connections 10 --val-size 256 --rate 1000 --background compaction \
+         --background-keys 1000000",
     ),
     (
         "put-while-snapshot",
-        "put --clients 100 --connections 10 --val-size 256 --rate 1000 --beside snapshot \
-         --beside-keys 500000",
+        "put --clients 100 --connections 10 --val-size 256 --rate 1000 --background snapshot \
+         --background-keys 500000",
     ),
     (
         "put-while-defrag",
-        "put --clients 100 --connections 10 --val-size 256 --rate 1000 --beside defrag \
-         --beside-keys 500000",
+        "put --clients 100 --connections 10 --val-size 256 --rate 1000 --background defrag \
+         --background-keys 500000",
     ),
     (
         "put-while-catch-up",
-        "put --clients 100 --connections 10 --val-size 256 --rate 1000 --beside catch-up",
+        "put --clients 100 --connections 10 --val-size 256 --rate 1000 --background catch-up",
     ),
     (
         "put-while-leases",
-        "put --clients 100 --connections 10 --val-size 256 --rate 1000 --beside leases",
+        "put --clients 100 --connections 10 --val-size 256 --rate 1000 --background leases",
     ),
     (
         "put-while-leases-1m",
         "put --clients 100 --connections 10 --val-size 256 --rate 1000 --duration 70s \
-         --beside leases --beside-keys 1000000 --beside-ttl 60",
+         --background leases --background-keys 1000000 --background-ttl 60",
     ),
     (
         "put-5000-while-snapshot-1g",
-        "put --clients 100 --connections 10 --val-size 256 --rate 5000 --beside snapshot \
-         --beside-keys 1000000 --beside-val-size 1024",
+        "put --clients 100 --connections 10 --val-size 256 --rate 5000 --background snapshot \
+         --background-keys 1000000 --background-val-size 1024",
     ),
     (
         "txn-k8s",
@@ -172,13 +172,14 @@ pub(crate) fn select(names: &[String], own: &[String]) -> Result<Vec<Workload>> 
     }
     for name in names {
         let Some((name, line)) = known.iter().find(|(known, _)| known == name) else {
-            bail!("no workload is called {name:?}; --list shows them");
+            bail!("unknown workload {name:?}; use --list to see the available workloads");
         };
         chosen.push(workload(name, line)?);
     }
     for text in own {
-        let (name, line) = text.split_once('=').context("a workload is name=command line")?;
-        ensure!(!name.is_empty(), "a workload needs a name");
+        let (name, line) =
+            text.split_once('=').context("invalid --workload: expected NAME=COMMAND")?;
+        ensure!(!name.is_empty(), "invalid --workload: the name is empty");
         chosen.push(workload(name, line)?);
     }
     Ok(chosen)
@@ -198,7 +199,7 @@ fn workload(name: &str, line: &str) -> Result<Workload> {
                 Some(("tls", line)) => (Kind::Tls, line),
                 _ => (Kind::Load, line),
             };
-            kind(Box::new(verb(line).with_context(|| format!("workload {name:?}"))?))
+            kind(Box::new(verb(line).with_context(|| format!("invalid workload {name:?}"))?))
         }
     };
     Ok(Workload { name: name.to_owned(), kind })
@@ -209,7 +210,7 @@ pub(crate) fn verb(line: &str) -> Result<Verb> {
     let words = std::iter::once("bench").chain(line.split_whitespace());
     match Cli::try_parse_from(words)?.command {
         Command::Verb(verb) => Ok(verb),
-        _ => bail!("{line:?} is no load"),
+        _ => bail!("{line:?} is not a load command"),
     }
 }
 

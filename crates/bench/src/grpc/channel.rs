@@ -54,18 +54,21 @@ impl Channel {
         let authority = &endpoint.authority;
         let name = if scheme == tls::Scheme::Tls { "https" } else { "http" };
         let heads = Heads::new(name, authority, target.token.as_ref())
-            .with_context(|| format!("endpoint {authority:?}"))?;
+            .with_context(|| format!("invalid endpoint {authority:?}"))?;
         let connected = target.connector.connect(scheme, &endpoint.host, endpoint.port);
         let stream = timeout(CONNECT_TIMEOUT, connected)
             .await
-            .with_context(|| format!("connect to {authority} within {CONNECT_TIMEOUT:?}"))?
-            .with_context(|| format!("connect to {authority}"))?;
+            .with_context(|| {
+                format!("failed to connect to {authority} within {CONNECT_TIMEOUT:?}")
+            })?
+            .with_context(|| format!("failed to connect to {authority}"))?;
         let mut builder = h2::client::Builder::new();
         builder
             .enable_push(false)
             .initial_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        let (sender, task) = front::connect(stream, builder).await.context("start HTTP/2")?;
+        let (sender, task) =
+            front::connect(stream, builder).await.context("HTTP/2 handshake failed")?;
         tokio::task::spawn_local(task);
         Ok(Self { sender, heads: Rc::new(heads) })
     }
@@ -122,12 +125,12 @@ async fn read_answer(response: ResponseFuture, keep: Keep) -> Result<Answer, Fai
     let trailers = body.trailers().await?;
     match trailers.as_ref().and_then(status::of_headers) {
         Some(outcome) => outcome?,
-        None => return Err(Failure::Transport("answer without grpc-status".into())),
+        None => return Err(Failure::Transport("the response has no grpc-status".into())),
     }
     if keep == Keep::Message {
         answer.message = decoder
             .next_message()?
-            .ok_or_else(|| Failure::Transport("answer without a message".into()))?;
+            .ok_or_else(|| Failure::Transport("the response has no message".into()))?;
         decoder.finish()?;
     }
     Ok(answer)

@@ -20,7 +20,7 @@ impl Endpoint {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let endpoint = client::endpoint::Endpoint::parse(text.trim());
         let Address::Tcp(address) = endpoint.address else {
-            return Err("an endpoint is host:port".into());
+            return Err("expected host:port".into());
         };
         match address.rsplit_once(':').map(|(host, port)| (host, port.parse::<u16>())) {
             Some((host, Ok(port))) => Ok(Self {
@@ -29,7 +29,7 @@ impl Endpoint {
                 port,
                 security: endpoint.security,
             }),
-            _ => Err("an endpoint is host:port".into()),
+            _ => Err("expected host:port".into()),
         }
     }
 }

@@ -61,7 +61,7 @@ pub(crate) async fn open(endpoints: &[Endpoint], security: &SecurityArgs) -> Res
         Security::Plain => false,
     };
     let connector = if endpoints.iter().any(is_encrypted) {
-        tls::Connector::new(options).context("read the files of TLS")?
+        tls::Connector::new(options).context("failed to read the TLS files")?
     } else {
         tls::Connector::plain(&options)
     };
@@ -81,9 +81,11 @@ pub(crate) async fn open(endpoints: &[Endpoint], security: &SecurityArgs) -> Res
         let answer = channel
             .unary(Method::Authenticate, message.freeze(), Keep::Message)
             .await
-            .with_context(|| format!("log in as {:?}", user.name))?;
-        let answer = AuthenticateResponse::decode(answer.message).context("read the token")?;
-        let mut token = HeaderValue::from_str(&answer.token).context("use the token")?;
+            .with_context(|| format!("failed to authenticate as {:?}", user.name))?;
+        let answer = AuthenticateResponse::decode(answer.message)
+            .context("failed to decode the auth token")?;
+        let mut token = HeaderValue::from_str(&answer.token)
+            .context("the auth token is not a valid header value")?;
         token.set_sensitive(true);
         targets.iter_mut().for_each(|target| target.token = Some(token.clone()));
     }

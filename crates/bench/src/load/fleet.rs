@@ -12,8 +12,8 @@ pub(crate) struct Fleet {
 impl Fleet {
     /// Opens `connections` connections, to `targets` in turn.
     pub(crate) async fn connect(targets: &[Target], connections: usize) -> Result<Self> {
-        ensure!(connections > 0, "a load needs at least one connection");
-        ensure!(!targets.is_empty(), "a load needs a server");
+        ensure!(connections > 0, "at least one connection is required");
+        ensure!(!targets.is_empty(), "at least one endpoint is required");
         let mut channels = Vec::with_capacity(connections);
         for target in targets.iter().cycle().take(connections) {
             channels.push(Channel::connect(target).await?);

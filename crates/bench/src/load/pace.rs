@@ -53,7 +53,7 @@ impl Pacer {
     pub(crate) fn begin(limit: Limit, rate: Option<f64>) -> Result<Self> {
         let open = match rate {
             Some(rate) => {
-                let timer = Timer::start().context("create a timer")?;
+                let timer = Timer::start().context("failed to create a timer")?;
                 Some((Schedule { nanos_per_request: 1e9 / rate }, timer))
             }
             None => None,

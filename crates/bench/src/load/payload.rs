@@ -34,7 +34,8 @@ impl KeySpace {
         let digits = keys.to_string().len();
         ensure!(
             prefix.len() + digits <= key_bytes,
-            "keys of {key_bytes} bytes cannot hold prefix {prefix:?} and {digits} digits"
+            "a key size of {key_bytes} bytes is too small for prefix {prefix:?} and {digits} \
+             digits; increase --key-size"
         );
         Ok(Self { prefix: Bytes::copy_from_slice(prefix.as_bytes()), key_bytes, keys })
     }

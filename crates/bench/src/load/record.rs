@@ -246,10 +246,10 @@ impl Outcome {
             return Ok(());
         }
         let why = self.errors.iter().max_by_key(|error| error.count).map_or_else(
-            || "the time was too short".to_owned(),
+            || "the duration was too short".to_owned(),
             |error| format!("{} x {}: {}", error.count, error.code, error.text),
         );
-        bail!("no request was answered, nothing was measured: {why}")
+        bail!("no request succeeded, so nothing was measured: {why}")
     }
 }
 

@@ -81,7 +81,7 @@ pub(crate) async fn drive(
                     advanced = (recorder.finished(), Instant::now());
                 } else if advanced.1.elapsed() >= stall {
                     drop(recorder);
-                    run.failed(Failure::Transport(format!("nothing finished for {stall:?}")));
+                    run.failed(Failure::Transport(format!("no request completed for {stall:?}")));
                     break;
                 }
             }

@@ -15,7 +15,8 @@ use svg::{Axis, Chart, Line};
 /// Runs the verb.
 pub(crate) fn run(args: &PlotArgs) -> Result<()> {
     for file in &args.files {
-        let text = fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
+        let text = fs::read_to_string(file)
+            .with_context(|| format!("failed to read {}", file.display()))?;
         if let Ok(comparison) = serde_json::from_str::<Comparison>(&text) {
             for path in of_comparison(&comparison, &args.dir)? {
                 println!("{}", path.display());
@@ -26,7 +27,7 @@ pub(crate) fn run(args: &PlotArgs) -> Result<()> {
             write(&path, &latency_chart(&report.verb, lines))?;
             println!("{}", path.display());
         } else {
-            bail!("{}: neither a report nor a comparison", file.display());
+            bail!("{} is neither a load report nor a comparison", file.display());
         }
     }
     Ok(())
@@ -34,7 +35,7 @@ pub(crate) fn run(args: &PlotArgs) -> Result<()> {
 
 /// Draws what a comparison has to show; the files written.
 pub(crate) fn of_comparison(comparison: &Comparison, dir: &Path) -> Result<Vec<PathBuf>> {
-    fs::create_dir_all(dir).with_context(|| format!("create {}", dir.display()))?;
+    fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     let mut written = Vec::new();
     let mut done: Vec<&str> = Vec::new();
     for run in &comparison.runs {
@@ -58,7 +59,7 @@ pub(crate) fn of_comparison(comparison: &Comparison, dir: &Path) -> Result<Vec<P
     }
     for (verb, lines) in against_clients(comparison) {
         let chart = Chart {
-            title: format!("{verb}: throughput against clients"),
+            title: format!("{verb}: throughput by number of clients"),
             x: Axis { label: "clients".into(), logarithmic: true },
             y: Axis { label: "operations per second".into(), logarithmic: false },
             lines,
@@ -71,7 +72,7 @@ pub(crate) fn of_comparison(comparison: &Comparison, dir: &Path) -> Result<Vec<P
 }
 
 fn write(path: &Path, chart: &Chart) -> Result<()> {
-    fs::write(path, chart.draw()).with_context(|| format!("write {}", path.display()))
+    fs::write(path, chart.draw()).with_context(|| format!("failed to write {}", path.display()))
 }
 
 fn latency_chart(name: &str, lines: Vec<Line>) -> Chart {

@@ -26,15 +26,16 @@ const DISTURBED_CORES: f64 = 0.15;
 pub(crate) fn run(args: &PageArgs) -> Result<()> {
     let mut comparisons = Vec::new();
     for file in &args.files {
-        let text = fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
+        let text = fs::read_to_string(file)
+            .with_context(|| format!("failed to read {}", file.display()))?;
         let comparison: Comparison = serde_json::from_str(&text)
-            .with_context(|| format!("{} is no comparison", file.display()))?;
+            .with_context(|| format!("{} is not a JSON file written by compare", file.display()))?;
         comparisons.push(comparison);
     }
-    ensure!(!comparisons.is_empty(), "a page needs a comparison");
+    ensure!(!comparisons.is_empty(), "at least one comparison file is required");
     let before = fs::read_to_string(&args.out).unwrap_or_default();
     let page = placed(&before, &generated(&comparisons));
-    fs::write(&args.out, page).with_context(|| format!("write {}", args.out.display()))
+    fs::write(&args.out, page).with_context(|| format!("failed to write {}", args.out.display()))
 }
 
 /// The page with its generated part replaced, or put behind what there is.
@@ -56,9 +57,12 @@ fn generated(comparisons: &[Comparison]) -> String {
     let first = &comparisons[0];
     let _ = writeln!(
         out,
-        "`oxetcd bench compare`: each workload on a fresh server in a fresh folder, {} rounds in turn \
-         of {:.0} s each, load generator and\nserver on one machine; medians. Ratios are the first \
-         server's figure over the second's. A closed loop unless the command line has\n`--rate`.\n",
+        "`oxetcd bench compare` runs each workload on a new server with an empty data \
+         directory, for {} rounds of {:.0} s, alternating between\n\
+         the servers. The load generator and the server share one machine. The tables show \
+         medians, and each ratio is the first server's result\n\
+         divided by the second's. A workload is closed-loop unless its command line has \
+         `--rate`.\n",
         first.rounds, first.seconds
     );
     out.push_str(&of_single_servers());
@@ -68,8 +72,9 @@ fn generated(comparisons: &[Comparison]) -> String {
     }
     let _ = writeln!(
         out,
-        "\n## Figures\n\nEach cell: {} (ratio). `oxetcd bench compare --list` has the command lines.\n\n\
-         | load | {} |\n|---|{}",
+        "\n## Results\n\nEach cell shows {} (ratio). `oxetcd bench compare --list` prints the \
+         command line of each workload.\n\n\
+         | workload | {} |\n|---|{}",
         first.servers.join(" / "),
         COLUMNS.join(" | "),
         "---|".repeat(COLUMNS.len())
@@ -90,9 +95,12 @@ fn generated(comparisons: &[Comparison]) -> String {
         }
     }
     out.push_str(&others);
-    out.push_str("\n## What was noisy\n\n");
+    out.push_str("\n## Measurement noise\n\n");
     if noisy.is_empty() {
-        out.push_str("Nothing: the rates of the rounds agree, and nothing else ran.\n");
+        out.push_str(
+            "Throughput was consistent across rounds, and no other process used significant \
+             CPU time.\n",
+        );
     }
     for line in noisy {
         let _ = writeln!(out, "- {line}");
@@ -104,11 +112,13 @@ fn generated(comparisons: &[Comparison]) -> String {
 /// How the workloads are measured that are no loads.
 fn of_single_servers() -> String {
     format!(
-        "`idle`: memory after {rest} s of rest, then `after use`: one client has put {keys} keys with values \
-         of {value} bytes, read each, listed all, and\nis gone, and the server has rested for {rest} s \
-         again. Restarts: `read at start` is what the disk had to read for the process until\nits first \
-         answer (`read_bytes` of `/proc/PID/io`); before a cold one the page cache of the data dir's \
-         files is dropped.\n\n",
+        "The `idle` workload measures memory after {rest} s without requests. For `after use`, \
+         one client writes {keys} keys with {value}-byte values,\n\
+         reads each key, lists all keys and disconnects, and the server is idle for another \
+         {rest} s. In the restart workloads, `read at start` is the\n\
+         amount that the process read from disk before its first response (`read_bytes` in \
+         `/proc/PID/io`). Before a cold restart, the files of the\n\
+         data directory are dropped from the page cache.\n\n",
         rest = REST.as_secs(),
         keys = idle::USED_KEYS,
         value = idle::VALUE_BYTES,
@@ -146,11 +156,11 @@ fn noise<'a>(
             let Some(cell) = cell else { continue };
             if judged && cell.spread() > NOISY {
                 let figure = &row.figure;
-                lines.push(format!("{workload}, {server}: {figure} spread {}", percent(*cell)));
+                lines.push(format!("{workload}, {server}: {figure} varied by {}", percent(*cell)));
             }
             if row.figure == "other cores (noise)" && cell.median > DISTURBED_CORES {
                 let busy = cell.median;
-                lines.push(format!("{workload}, {server}: others kept {busy:.2} cores busy"));
+                lines.push(format!("{workload}, {server}: other processes used {busy:.2} cores"));
             }
         }
     }
@@ -204,7 +214,7 @@ mod tests {
     #[test]
     fn the_method_names_what_is_measured() {
         let text = of_single_servers();
-        assert!(text.contains("put 1000 keys with values of 256 bytes"), "{text}");
+        assert!(text.contains("writes 1000 keys with 256-byte values"), "{text}");
         assert!(text.lines().all(|line| line.len() <= 150), "{text}");
     }
 

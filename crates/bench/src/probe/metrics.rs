@@ -35,13 +35,13 @@ impl DiskMetrics {
 pub(crate) async fn scrape(authority: &str) -> Result<DiskMetrics> {
     let answer = timeout(SCRAPE_TIMEOUT, get(authority, "/metrics"))
         .await
-        .context("scrape /metrics in time")??;
-    disk_metrics(&answer).context("read the write-ahead log's metrics")
+        .context("the request for /metrics timed out")??;
+    disk_metrics(&answer).context("failed to read the WAL metrics")
 }
 
 /// Returns the body of an answer with status 200.
 async fn get(authority: &str, path: &str) -> Result<String> {
-    let stream = TcpStream::connect(authority).await.context("connect for /metrics")?;
+    let stream = TcpStream::connect(authority).await.context("failed to connect for /metrics")?;
     let mut connection = http1::Connection::over(Box::new(stream)).await?;
     let request = http::Request::get(path).header(http::header::HOST, authority);
     let answer = connection.send(request.body(http1::empty())?).await?;

@@ -33,12 +33,12 @@ pub(crate) fn emit(value: &impl Serialize, text: &str, json: Option<&Path>) -> R
         print!("{text}");
         return Ok(());
     };
-    let mut encoded = serde_json::to_string_pretty(value).context("encode the report")?;
+    let mut encoded = serde_json::to_string_pretty(value).context("failed to encode the report")?;
     encoded.push('\n');
     if path == Path::new("-") {
         print!("{encoded}");
         return Ok(());
     }
     print!("{text}");
-    std::fs::write(path, encoded).with_context(|| format!("write {}", path.display()))
+    std::fs::write(path, encoded).with_context(|| format!("failed to write {}", path.display()))
 }

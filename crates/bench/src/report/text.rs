@@ -38,7 +38,7 @@ fn latency_line(out: &mut String, name: &str, summary: &Summary) {
 fn outcome_lines(out: &mut String, outcome: &Outcome) {
     let _ = writeln!(
         out,
-        "  operations   {} in {:.2} s: {:.0} ops/s, {:.0} B of answer each",
+        "  operations   {} in {:.2} s: {:.0} ops/s, {:.0} B per response",
         outcome.ops, outcome.seconds, outcome.ops_per_second, outcome.answer_bytes_per_op
     );
     latency_line(out, "latency", &outcome.latency);
@@ -77,7 +77,7 @@ fn cost_lines(out: &mut String, costs: &Costs) {
         server.push(format!("written {bytes:.0} B/op"));
     }
     if let Some(bytes) = costs.disk_bytes_per_op {
-        server.push(format!("on its disk by all {bytes:.0} B/op"));
+        server.push(format!("written to its disk by all processes {bytes:.0} B/op"));
     }
     if let Some(memory) = &costs.memory {
         server.push(memory_text(memory));
@@ -91,8 +91,8 @@ fn cost_lines(out: &mut String, costs: &Costs) {
         let commits = costs.backend_commits.unwrap_or_default();
         let _ = writeln!(
             out,
-            "  disk         {syncs:.0} log syncs of {ms:.2} ms: {per:.1} ops each; \
-             {commits:.0} store commits"
+            "  disk         {syncs:.0} WAL syncs of {ms:.2} ms: {per:.1} ops each; \
+             {commits:.0} backend commits"
         );
     }
     if let Some(cpu) = costs.client_cpu_ms_per_1000_ops {
@@ -100,7 +100,7 @@ fn cost_lines(out: &mut String, costs: &Costs) {
         match (costs.server_cpu_ms_per_1000_ops, costs.other_cores) {
             // Without the server's share, "other" would mean the server.
             (Some(_), Some(other)) => {
-                let _ = writeln!(out, "; others kept {other:.2} cores busy");
+                let _ = writeln!(out, "; other processes used {other:.2} cores");
             }
             _ => out.push('\n'),
         }
@@ -160,6 +160,6 @@ mod tests {
         value.costs.other_cores = Some(0.1);
         let text = report(&value);
         assert!(text.contains("CPU 20.0 ms/1000 ops (0.50 cores)"), "{text}");
-        assert!(text.contains("others kept 0.10 cores busy"), "{text}");
+        assert!(text.contains("other processes used 0.10 cores"), "{text}");
     }
 }

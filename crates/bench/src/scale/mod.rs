@@ -10,7 +10,7 @@ use store::Store;
 /// Runs the verb. `Ok(false)` when a server failed; the figures up to there are printed all the same.
 pub(crate) async fn run(args: &ScaleArgs) -> Result<bool> {
     let rises = args.keys.first() > Some(&0) && args.keys.is_sorted_by(|a, b| a < b);
-    ensure!(rises, "--keys must be above zero, and rise");
+    ensure!(rises, "--keys must be positive numbers in ascending order");
     let servers = Program::both(args.oxetcd.as_deref(), args.etcd.as_deref(), &args.host)?;
     let mut runs = Vec::new();
     for program in &servers {

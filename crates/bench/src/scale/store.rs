@@ -74,12 +74,12 @@ impl<'a> Store<'a> {
     pub(super) async fn measure(&mut self, keys: u64, figures: &mut Figures) -> Result<()> {
         let has_loads = !self.args.duration.is_zero();
         if has_loads && self.keys > 0 {
-            self.compact().await.context("compact the puts of the size before")?;
+            self.compact().await.context("failed to compact the writes of the previous size")?;
         }
         self.fill(keys, figures).await?;
         self.restart(figures).await?;
         if self.args.list {
-            self.list(figures).await.context("list the keys")?;
+            self.list(figures).await.context("failed to list the keys")?;
         }
         if has_loads {
             let mut first = Store::start(&self.program, self.args).await?;
@@ -169,12 +169,15 @@ impl<'a> Store<'a> {
                 Ok(Ok(None)) => break,
                 Ok(Err(failure)) if failure.code_name() == "Unimplemented" => return Ok(()),
                 Ok(Err(failure)) => return Err(failure.into()),
-                Err(_) => ensure!(last.elapsed() < STALL, "no answer for {STALL:?}"),
+                Err(_) => ensure!(last.elapsed() < STALL, "no response for {STALL:?}"),
             }
             peak = peak.max(private(&self.server)?);
         }
         let least = self.keys * (KEY_BYTES + self.value_bytes) as u64;
-        ensure!(bytes >= least, "the list has {bytes} bytes, the keys and values {least}");
+        ensure!(
+            bytes >= least,
+            "the list returned {bytes} bytes, but the keys and values take at least {least}"
+        );
         for (name, value) in [
             ("list: first answer, ms", (first.unwrap_or(last) - begun).as_secs_f64() * 1e3),
             ("list: last answer, ms", (last - begun).as_secs_f64() * 1e3),
@@ -222,7 +225,7 @@ impl<'a> Store<'a> {
 
     /// Reads the microseconds of processor time that the server has used.
     fn cpu_us(&self) -> Result<f64> {
-        let time = procfs::cpu_time(self.server.pid()).context("read the processor time")?;
+        let time = procfs::cpu_time(self.server.pid()).context("failed to read the CPU time")?;
         Ok(time.0.as_secs_f64() * 1e6)
     }
 
@@ -250,6 +253,7 @@ impl<'a> Store<'a> {
 
 /// Reads the bytes of a server's private memory.
 fn private(server: &Server) -> Result<f64> {
-    let memory = procfs::memory(server.pid()).context("read the server's memory")?;
+    let memory =
+        procfs::memory(server.pid()).context("failed to read the server's memory usage")?;
     Ok(memory.rss_anon_kib as f64 * 1024.0)
 }

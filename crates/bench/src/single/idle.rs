@@ -41,13 +41,14 @@ pub(crate) async fn measure(program: &Program, host: &HostArgs, rest: Duration) 
     let home = Home::create(host)?;
     let mut server = Server::start(program, &home, Ports::free()?)?;
     let started = server.ready(&home).await?;
-    let before = procfs::cpu_time(server.pid()).context("read its processor time")?;
+    let before = procfs::cpu_time(server.pid()).context("failed to read the server's CPU time")?;
     tokio::time::sleep(rest).await;
-    let after = procfs::cpu_time(server.pid()).context("read its processor time")?;
-    let memory = procfs::memory(server.pid()).context("read its memory")?;
-    use_a_little(server.endpoint()).await.context("use it")?;
+    let after = procfs::cpu_time(server.pid()).context("failed to read the server's CPU time")?;
+    let memory =
+        procfs::memory(server.pid()).context("failed to read the server's memory usage")?;
+    use_a_little(server.endpoint()).await.context("failed to write and read the test keys")?;
     tokio::time::sleep(rest).await;
-    let used = procfs::memory(server.pid()).context("read its memory")?;
+    let used = procfs::memory(server.pid()).context("failed to read the server's memory usage")?;
     server.stop().await?;
 
     let mut figures = Figures::default();

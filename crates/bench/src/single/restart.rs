@@ -56,7 +56,7 @@ pub(crate) async fn measure(
         put_all(&targets, fill).await?;
     }
     let fill_seconds = begun.elapsed().as_secs_f64();
-    let full = procfs::memory(server.pid()).context("read the server's memory")?;
+    let full = procfs::memory(server.pid()).context("failed to read the server's memory usage")?;
     server.kill()?;
     let disk = home.data_bytes()?;
     if fill.cold {
@@ -65,13 +65,17 @@ pub(crate) async fn measure(
 
     let mut server = Server::start(program, &home, ports)?;
     let restarted = server.ready(&home).await?;
-    let cpu = procfs::cpu_time(server.pid()).context("read its processor time")?;
-    let read = procfs::read_bytes(server.pid()).context("read what it read")?;
-    let at_read = procfs::memory(server.pid()).context("read its memory")?;
+    let cpu = procfs::cpu_time(server.pid()).context("failed to read the server's CPU time")?;
+    let read =
+        procfs::read_bytes(server.pid()).context("failed to read the server's I/O counters")?;
+    let at_read =
+        procfs::memory(server.pid()).context("failed to read the server's memory usage")?;
     tokio::time::sleep(fill.rest).await;
-    let rested = procfs::memory(server.pid()).context("read its memory")?;
+    let rested =
+        procfs::memory(server.pid()).context("failed to read the server's memory usage")?;
     list_all(&targets, fill).await?;
-    let listed = procfs::memory(server.pid()).context("read its memory")?;
+    let listed =
+        procfs::memory(server.pid()).context("failed to read the server's memory usage")?;
     server.stop().await?;
 
     let mut figures = Figures::default();
@@ -108,14 +112,14 @@ async fn list_all(targets: &[Target], fill: &FillArgs) -> Result<()> {
         let mut message = BytesMut::new();
         frame::encode(&range, &mut message);
         let listed = channel.unary(Method::Range, message.freeze(), Keep::Nothing).await;
-        listed.context("list the keys")?;
+        listed.context("failed to list the keys")?;
     }
     Ok(())
 }
 
 async fn put_all(targets: &[Target], fill: &FillArgs) -> Result<()> {
-    ensure!(fill.keys > 0, "--keys must be above zero");
-    ensure!(fill.txn_ops > 0, "--txn-ops must be above zero");
+    ensure!(fill.keys > 0, "--keys must be greater than zero");
+    ensure!(fill.txn_ops > 0, "--txn-ops must be greater than zero");
     let filling = Filling { targets, connections: FILL_CONNECTIONS, stall: FILL_STALL };
     let space = KeySpace::new("", KEY_BYTES, fill.keys)?;
     let values = Values::new(fill.val_size, 1);

@@ -131,12 +131,12 @@ impl Disturbance {
             Ok(Done { count, took: begun.elapsed() })
         };
         let thread = std::thread::Builder::new().name("beside".to_owned());
-        Ok(Disturbing { stop, thread: thread.spawn(work).context("start a thread")? })
+        Ok(Disturbing { stop, thread: thread.spawn(work).context("failed to start a thread")? })
     }
 
     /// Does it until it is done, or told to stop; how often it was done.
     async fn run(self, stop: &AtomicBool) -> Result<u64> {
-        let target = self.targets.first().context("a server")?;
+        let target = self.targets.first().context("at least one endpoint is required")?;
         let mut done = 0;
         match self.kind {
             Beside::Lists => return self.list(stop).await,
@@ -171,7 +171,9 @@ impl Disturbance {
 
     /// Looks at each lease in turn until it is gone; how many are.
     async fn await_expiry(&self, stop: &AtomicBool) -> Result<u64> {
-        let mut channel = Channel::connect(self.targets.first().context("a server")?).await?;
+        let mut channel =
+            Channel::connect(self.targets.first().context("at least one endpoint is required")?)
+                .await?;
         // The last ones granted go last, though not in the order of their numbers.
         let looked_at = [self.leases / 2, self.leases].into_iter().filter(|id| *id > 0);
         let mut gone = 0;
@@ -180,7 +182,11 @@ impl Disturbance {
             while !stop.load(Ordering::Relaxed) {
                 let answer =
                     call(&mut channel, Method::LeaseTimeToLive, &request, Keep::Message).await?;
-                if LeaseTimeToLiveResponse::decode(answer).context("read an answer")?.ttl < 0 {
+                if LeaseTimeToLiveResponse::decode(answer)
+                    .context("failed to decode a response")?
+                    .ttl
+                    < 0
+                {
                     gone = id;
                     break;
                 }
@@ -214,7 +220,7 @@ impl Disturbance {
         stopping.store(true, Ordering::Relaxed);
         let mut done = 0;
         while let Some(ended) = listers.join_next().await {
-            done += ended.context("a client that lists")??;
+            done += ended.context("a background list client failed")??;
         }
         Ok(done)
     }
@@ -233,11 +239,12 @@ impl Disturbing {
 
 /// The revision of the store now.
 pub(crate) async fn revision(targets: &[Target], space: &KeySpace) -> Result<i64> {
-    let mut channel = Channel::connect(targets.first().context("a server")?).await?;
+    let mut channel =
+        Channel::connect(targets.first().context("at least one endpoint is required")?).await?;
     let range = RangeRequest { key: space.key(0), ..RangeRequest::default() };
     let answer = call(&mut channel, Method::Range, &range, Keep::Message).await?;
-    let header = RangeResponse::decode(answer).context("read an answer")?.header;
-    Ok(header.context("an answer has a header")?.revision)
+    let header = RangeResponse::decode(answer).context("failed to decode a response")?.header;
+    Ok(header.context("the response has no header")?.revision)
 }
 
 /// One call of `method`.

@@ -88,8 +88,8 @@ impl Load for KeepAliveLoad {
             frame::encode(&LeaseGrantRequest { ttl: self.ttl, id: 0 }, &mut message);
             let mut channel = fleet.channel(index);
             let grant = channel.unary(Method::LeaseGrant, message.freeze(), Keep::Message);
-            let answer = timeout(stall, grant).await.context("grant a lease in time")?;
-            let answer = answer.context("grant a lease")?;
+            let answer = timeout(stall, grant).await.context("timed out granting a lease")?;
+            let answer = answer.context("failed to grant a lease")?;
             self.leases.push(LeaseGrantResponse::decode(answer.message)?.id);
         }
         Ok(())
@@ -116,11 +116,11 @@ async fn keep_alive(mut channel: Channel, lease: i64, run: &Run) -> Result<(), F
     while let Some(start) = run.pacer.next_start().await {
         sender.send(framed.clone())?;
         let Some(message) = receiver.next().await? else {
-            return Err(Failure::Transport("the keep-alive stream ended".into()));
+            return Err(Failure::Transport("the keep-alive stream was closed".into()));
         };
         let bytes = message.len() + front::grpc::PREFIX_BYTES;
         let answer = LeaseKeepAliveResponse::decode(message)
-            .map_err(|error| Failure::Transport(format!("keep-alive answer: {error}")))?;
+            .map_err(|error| Failure::Transport(format!("invalid keep-alive response: {error}")))?;
         if answer.id != lease || answer.ttl <= 0 {
             return Err(Failure::Transport("the lease expired".into()));
         }

@@ -89,7 +89,9 @@ fn unary<R: crate::load::unary::Requests + 'static>(requests: R, load: &LoadArgs
 async fn measure(name: &str, args: &LoadArgs, mut load: impl Load) -> Result<Report> {
     let targets = target::open(&args.endpoints, &args.security).await?;
     let fleet = Fleet::connect(&targets, args.connections).await?;
-    load.prepare(&fleet, args.stall_timeout).await.with_context(|| format!("prepare {name}"))?;
+    load.prepare(&fleet, args.stall_timeout)
+        .await
+        .with_context(|| format!("failed to prepare {name}"))?;
     if !args.warmup.is_zero() {
         let limit = Limit::of_duration(args.warmup);
         let run = Run::new(Pacer::begin(limit, args.rate)?);
@@ -110,7 +112,7 @@ async fn measure(name: &str, args: &LoadArgs, mut load: impl Load) -> Result<Rep
         }
     };
     if let Some(disturbance) = &disturbance {
-        disturbance.arm().await.context("what goes on beside the load")?;
+        disturbance.arm().await.context("failed to prepare the background activity")?;
     }
     let first = targets.first().filter(|first| first.scheme() == tls::Scheme::Plain);
     let probe = Probe {
@@ -131,7 +133,7 @@ async fn measure(name: &str, args: &LoadArgs, mut load: impl Load) -> Result<Rep
         outcome.series.insert("quiet".to_owned(), quiet);
     }
     if let Some(disturbing) = disturbing {
-        let done = disturbing.end().context("what goes on beside the load")?;
+        let done = disturbing.end().context("the background activity failed")?;
         outcome.counters.insert("beside".to_owned(), done.count);
         outcome.counters.insert("beside, ms".to_owned(), done.took.as_millis() as u64);
     }
@@ -175,14 +177,19 @@ pub(crate) struct Filling<'a> {
 impl Filling<'_> {
     /// Runs `total` requests of `load`; an error is fatal.
     pub(crate) async fn run(self, mut load: impl Load, total: u64) -> Result<()> {
-        ensure!(total > 0, "nothing to fill");
+        ensure!(total > 0, "there are no keys to write");
         let fleet = Fleet::connect(self.targets, self.connections).await?;
         let run = Run::new(Pacer::begin(Limit::of_total(total), None)?);
         drive(&mut load, &fleet, &run, self.stall, Progress::new("fill")).await;
         let outcome = run.recorder.borrow().outcome();
         match outcome.errors.first() {
             None => Ok(()),
-            Some(error) => bail!("fill: {} x {}: {}", error.count, error.code, error.text),
+            Some(error) => bail!(
+                "failed to write the initial keys: {} x {}: {}",
+                error.count,
+                error.code,
+                error.text
+            ),
         }
     }
 }

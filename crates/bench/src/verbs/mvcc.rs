@@ -31,12 +31,12 @@ pub(crate) fn run(command: &MvccCommand) -> Result<()> {
         MvccCommand::Delete(args) => ("mvcc delete", args),
         MvccCommand::Range(args) => ("mvcc range", args),
     };
-    ensure!(args.total > 0, "--total must be above zero");
-    ensure!(args.txn_ops > 0, "--txn-ops must be above zero");
+    ensure!(args.total > 0, "--total must be greater than zero");
+    ensure!(args.txn_ops > 0, "--txn-ops must be greater than zero");
     let folder = tempfile::Builder::new()
         .prefix("oxetcd-bench-")
         .tempdir_in(&args.dir)
-        .with_context(|| format!("create a folder in {}", args.dir.display()))?;
+        .with_context(|| format!("failed to create a directory in {}", args.dir.display()))?;
     let backend = LmdbBackend::open(folder.path(), LmdbOptions::default())?;
     let backend: Arc<dyn storage::Backend> = Arc::new(backend);
     let store = Store::open(Arc::clone(&backend))?.store;
@@ -48,7 +48,8 @@ pub(crate) fn run(command: &MvccCommand) -> Result<()> {
         MvccCommand::Delete(_) => bench.delete(&mut figures)?,
         MvccCommand::Range(_) => bench.range(&mut figures)?,
     }
-    let memory = procfs::memory(std::process::id()).context("read the memory of this process")?;
+    let memory = procfs::memory(std::process::id())
+        .context("failed to read the memory usage of this process")?;
     figures.push_memory(&memory);
     emit(&figures, &single::lines(name, &figures), args.json.as_deref())
 }
@@ -129,7 +130,7 @@ impl Bench<'_> {
         window: &Window,
     ) -> Result<()> {
         let pid = std::process::id();
-        let cpu = procfs::cpu_time(pid).context("read the processor time of this process")?;
+        let cpu = procfs::cpu_time(pid).context("failed to read the CPU time of this process")?;
         let begun = Instant::now();
         let mut recorder = Recorder::new(begun);
         for _ in 0..self.args.total.div_ceil(self.args.txn_ops) {

@@ -25,7 +25,7 @@ pub(crate) struct Ranges {
 impl Ranges {
     /// The reads of a command line.
     pub(crate) fn new(args: &RangeArgs, method: Method) -> Result<Self> {
-        ensure!(args.span > 0, "--span must be above zero");
+        ensure!(args.span > 0, "--span must be greater than zero");
         Ok(Self {
             space: args.put.keys.space()?,
             picker: args.put.picker(),

@@ -55,10 +55,10 @@ struct Source {
 impl StmLoad {
     /// The load of a command line.
     pub(crate) fn new(args: &StmArgs) -> Result<Self> {
-        ensure!(args.keys > 0, "--keys must be above zero");
-        ensure!(args.keys_per_txn > 0, "--keys-per-txn must be above zero");
-        ensure!(args.keys_per_txn <= args.keys, "--keys-per-txn is more than --keys");
-        ensure!((0.0..=1.0).contains(&args.txn_wr_ratio), "--txn-wr-ratio is from 0 to 1");
+        ensure!(args.keys > 0, "--keys must be greater than zero");
+        ensure!(args.keys_per_txn > 0, "--keys-per-txn must be greater than zero");
+        ensure!(args.keys_per_txn <= args.keys, "--keys-per-txn must not exceed --keys");
+        ensure!((0.0..=1.0).contains(&args.txn_wr_ratio), "--txn-wr-ratio must be between 0 and 1");
         let seed = args.load.seed;
         let plan = Plan {
             space: KeySpace::new("", args.key_size, args.keys)?,
@@ -199,7 +199,7 @@ fn framed(message: &impl Message) -> Bytes {
 }
 
 fn broken(error: &dyn std::fmt::Display) -> Failure {
-    Failure::Transport(format!("answer to a transaction: {error}"))
+    Failure::Transport(format!("invalid transaction response: {error}"))
 }
 
 fn decoded<M: Message + Default>(message: Bytes) -> Result<M, Failure> {

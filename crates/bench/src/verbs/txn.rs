@@ -44,8 +44,8 @@ impl Puts {
     /// The transactions of a command line.
     pub(crate) fn new(args: &TxnPutArgs) -> Result<Self> {
         let ops = args.txn_ops as u64;
-        ensure!(ops > 0, "--txn-ops must be above zero");
-        ensure!(ops <= args.put.keys.key_space_size, "--txn-ops is more than the key space holds");
+        ensure!(ops > 0, "--txn-ops must be greater than zero");
+        ensure!(ops <= args.put.keys.key_space_size, "--txn-ops must not exceed --key-space-size");
         let (space, values) = (args.put.keys.space()?, args.put.values());
         if args.put.keys.sequential {
             return Ok(Self::filling(space, values, ops));
@@ -130,7 +130,8 @@ impl Requests for Updates {
         answer: Bytes,
         recorder: &mut Recorder,
     ) -> Result<(), Failure> {
-        let broken = |what: &str| Failure::Transport(format!("answer to a transaction: {what}"));
+        let broken =
+            |what: &str| Failure::Transport(format!("invalid transaction response: {what}"));
         let answer = TxnResponse::decode(answer).map_err(|error| broken(&error.to_string()))?;
         let revision = if answer.succeeded {
             answer.header.ok_or_else(|| broken("no header"))?.revision
@@ -166,7 +167,7 @@ pub(crate) struct Mixed {
 impl Mixed {
     /// The transactions of a command line.
     pub(crate) fn new(args: &TxnMixedArgs) -> Result<Self> {
-        ensure!(args.span > 0, "--span must be above zero");
+        ensure!(args.span > 0, "--span must be greater than zero");
         Ok(Self {
             space: args.put.keys.space()?,
             picker: args.put.picker(),

@@ -67,10 +67,10 @@ struct Feed {
 impl WatchLoad {
     /// The load of a command line.
     pub(crate) fn new(args: &WatchArgs, spread: Spread) -> Result<Self> {
-        ensure!(args.watchers > 0, "--watchers must be above zero");
+        ensure!(args.watchers > 0, "--watchers must be greater than zero");
         ensure!(args.values.val_size >= STAMP_BYTES, "--val-size must be at least {STAMP_BYTES}");
         let streams = args.streams.unwrap_or(args.load.connections).min(args.watchers);
-        ensure!(streams > 0, "--streams must be above zero");
+        ensure!(streams > 0, "--streams must be greater than zero");
         let keys = match spread {
             Spread::OneKey => 1,
             Spread::OwnKeys => args.watchers as u64,
@@ -106,12 +106,13 @@ impl Load for WatchLoad {
     async fn prepare(&mut self, fleet: &Fleet, stall: Duration) -> Result<()> {
         for index in 0..self.streams {
             let mut channel = fleet.channel(index);
-            let (mut sender, mut receiver) =
-                stream::open(&mut channel, Method::Watch).await.context("open a watch stream")?;
+            let (mut sender, mut receiver) = stream::open(&mut channel, Method::Watch)
+                .await
+                .context("failed to open a watch stream")?;
             for watcher in (index..self.watchers).step_by(self.streams) {
                 let number = if self.spread == Spread::OneKey { 0 } else { watcher as u64 };
                 let created = watch(&mut sender, &mut receiver, self.space.key(number));
-                timeout(stall, created).await.context("create a watcher in time")??;
+                timeout(stall, created).await.context("timed out creating a watcher")??;
             }
             let deliveries = Rc::clone(&self.deliveries);
             self.readers.spawn_local(async move { read(sender, receiver, &deliveries).await });
@@ -142,9 +143,9 @@ async fn watch(sender: &mut Sender, receiver: &mut Receiver, key: Bytes) -> Resu
     let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     let mut framed = BytesMut::new();
     frame::encode(&request, &mut framed);
-    sender.send(framed.freeze()).context("send a watch")?;
-    let message = receiver.next().await.context("create a watcher")?;
-    let answer = WatchResponse::decode(message.context("the watch stream ended")?)?;
+    sender.send(framed.freeze()).context("failed to send a watch request")?;
+    let message = receiver.next().await.context("failed to create a watcher")?;
+    let answer = WatchResponse::decode(message.context("the watch stream was closed")?)?;
     ensure!(answer.created && !answer.canceled, "watch refused: {}", answer.cancel_reason);
     Ok(())
 }
@@ -154,7 +155,7 @@ async fn read(_sender: Sender, mut receiver: Receiver, deliveries: &Deliveries) 
     loop {
         let outcome = match receiver.next().await {
             Ok(Some(message)) => deliveries.take(message),
-            Ok(None) => Err(Failure::Transport("the watch stream ended".into())),
+            Ok(None) => Err(Failure::Transport("the watch stream was closed".into())),
             Err(failure) => Err(failure),
         };
         if let Err(failure) = outcome {
@@ -209,7 +210,9 @@ impl Deliveries {
         for event in answer.events {
             let kv = event.kv.ok_or_else(|| broken("event without a key".into()))?;
             let kv = kv.decode().map_err(|error| broken(error.to_string()))?;
-            let stamp = stamp_of(&kv.value).ok_or_else(|| broken("a foreign value".into()))?;
+            let stamp = stamp_of(&kv.value).ok_or_else(|| {
+                broken("received a value that this benchmark did not write".into())
+            })?;
             self.delivered.set(self.delivered.get() + 1);
             if let Some(run) = &*self.run.borrow() {
                 let start = self.base + Duration::from_nanos(stamp);

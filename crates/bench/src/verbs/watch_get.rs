@@ -48,7 +48,7 @@ pub(crate) struct CatchUps {
 impl CatchUps {
     /// The load of a command line.
     pub(crate) fn new(args: &WatchGetArgs) -> Result<Self> {
-        ensure!(args.events > 0, "--events must be above zero");
+        ensure!(args.events > 0, "--events must be greater than zero");
         Ok(Self {
             clients: args.load.clients,
             events: args.events,
@@ -66,10 +66,11 @@ impl Load for CatchUps {
             let (key, value) = (Bytes::from_static(KEY), self.values.next());
             let message = framed(&PutRequest { key, value, ..PutRequest::default() });
             let put = channel.unary(Method::Put, message, Keep::Message);
-            let answer = timeout(stall, put).await.context("put in time")?.context("put")?;
+            let answer = timeout(stall, put).await.context("a put timed out")?.context("put")?;
             if number == 0 {
-                let answer = PutResponse::decode(answer.message).context("read an answer")?;
-                self.from = answer.header.context("an answer has a header")?.revision;
+                let answer =
+                    PutResponse::decode(answer.message).context("failed to decode a response")?;
+                self.from = answer.header.context("the response has no header")?.revision;
             }
         }
         Ok(())
@@ -117,7 +118,7 @@ async fn watch(mut channel: Channel, from: i64, events: u64, run: &Run) -> Resul
         let (mut seen, mut bytes) = (0, 0);
         while seen < events {
             let Some(message) = receiver.next().await? else {
-                return Err(broken("the stream ended".into()));
+                return Err(broken("the stream was closed".into()));
             };
             bytes += message.len() + front::grpc::PREFIX_BYTES;
             let answer =

@@ -55,8 +55,9 @@ pub(super) async fn run(
                     }
                     continue;
                 };
-                let message = message?.context("a watch stream ended")?;
-                let answer = WatchResponse::decode(message).context("read a watch answer")?;
+                let message = message?.context("a watch stream was closed")?;
+                let answer =
+                    WatchResponse::decode(message).context("failed to decode a watch response")?;
                 if answer.canceled {
                     bail!("a watcher was canceled: {}", answer.cancel_reason);
                 }
