@@ -30,7 +30,7 @@ pub fn hash(password: &[u8], cost: u32, salt: [u8; 16]) -> Option<String> {
     if password.len() > BYTES_MAX {
         return None;
     }
-    assert!(COSTS.contains(&cost), "auth: {cost} is no cost of bcrypt");
+    assert!(COSTS.contains(&cost), "auth: invalid bcrypt cost {cost}");
     let parts = bcrypt::hash_with_salt(password, cost, salt).expect("cost and length were checked");
     Some(parts.format_for_version(bcrypt::Version::TwoA))
 }

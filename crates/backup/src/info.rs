@@ -69,10 +69,10 @@ pub struct Member {
 #[derive(Debug, thiserror::Error)]
 pub enum InfoError {
     /// It is not what a member writes.
-    #[error("info.json of a base cannot be read: {0}")]
+    #[error("cannot parse info.json of a full backup: {0}")]
     Json(#[from] serde_json::Error),
     /// A later release wrote it.
-    #[error("info.json is of version {0}; this release reads version {VERSION}")]
+    #[error("info.json has format version {0}, but this release supports version {VERSION}")]
     Version(u32),
 }
 
@@ -126,10 +126,13 @@ mod tests {
     #[test]
     fn what_is_wrong_is_said() {
         let text = |json: &str| Info::read(json.as_bytes()).unwrap_err().to_string();
-        assert!(text("").contains("info.json of a base cannot be read: EOF"));
+        assert!(text("").contains("cannot parse info.json of a full backup: EOF"));
         assert!(text("{}").contains("missing field `version`"));
         let later = Info { version: 2, ..Info::default() };
         let later = String::from_utf8(later.write()).unwrap();
-        assert_eq!(text(&later), "info.json is of version 2; this release reads version 1");
+        assert_eq!(
+            text(&later),
+            "info.json has format version 2, but this release supports version 1"
+        );
     }
 }

@@ -28,7 +28,7 @@ const RESERVED_BYTES_MAX: u64 = 8 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum PackError {
     /// The pack of this name is not what was stored.
-    #[error("segment {0} is damaged: {1}")]
+    #[error("segment {0} is corrupt: {1}")]
     Damaged(Segment, &'static str),
     /// Reading or writing failed, which says nothing of the pack.
     #[error(transparent)]
@@ -77,7 +77,7 @@ impl<R: Read> Parts<R> {
         let damaged = |why| Err(PackError::Damaged(name, why));
         if !self.take(LABEL_BYTES as u64)? {
             let is_whole = self.part.is_empty() && self.reached == name.last;
-            return if is_whole { Ok(None) } else { damaged("it is cut off") };
+            return if is_whole { Ok(None) } else { damaged("the object is truncated") };
         }
         if self.reached < name.first && BARE.iter().any(|magic| self.part.starts_with(magic)) {
             self.take(PART_BYTES_MAX)?;
@@ -90,14 +90,14 @@ impl<R: Read> Parts<R> {
         let (first, last) = (RaftIndex(label.get_u64_le()), RaftIndex(label.get_u64_le()));
         let (bytes, crc) = (u64::from(label.get_u32_le()), label.get_u32_le());
         if bytes > PART_BYTES_MAX || !self.take(bytes)? {
-            return damaged("a part is cut off");
+            return damaged("a part is truncated");
         }
         let (label, sealed) = self.part.split_at(LABEL_BYTES);
         if checksum(label, sealed) != crc {
-            return damaged("a part has a wrong checksum");
+            return damaged("a part does not match its checksum");
         }
         if first.0.saturating_sub(1) > self.reached.0 || last > name.last {
-            return damaged("it has other entries than its name says");
+            return damaged("its entries do not match the index range in its name");
         }
         self.reached = self.reached.max(last);
         Ok(Some(sealed))

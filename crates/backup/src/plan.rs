@@ -68,16 +68,16 @@ impl Plan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
     /// The bucket has no whole base, or not of the history that was asked for.
-    #[error("there is no backup here")]
+    #[error("no backup found: there is no complete full backup to restore from")]
     Nothing,
     /// The moment is before the oldest base.
-    #[error("nothing before {} is kept", Moment(*.first_ms))]
+    #[error("the target time is before the earliest restore point, {}", Moment(*.first_ms))]
     BeforeFirst {
         /// The first moment that can be restored, in unix milliseconds.
         first_ms: u64,
     },
     /// Entries are missing where the target is.
-    #[error("there is a gap {}", Gap(Moment(*.from_ms), .to_ms.map(Moment)))]
+    #[error("the backup has a gap {}", Gap(Moment(*.from_ms), .to_ms.map(Moment)))]
     Gap {
         /// The last moment before the gap that can be restored, in unix milliseconds.
         from_ms: u64,
@@ -85,13 +85,13 @@ pub enum PlanError {
         to_ms: Option<u64>,
     },
     /// The revision is below that of the oldest base.
-    #[error("nothing before revision {first} is kept")]
+    #[error("the target revision is before the earliest restorable revision, {first}")]
     RevisionBeforeFirst {
         /// The first revision that can be restored.
         first: i64,
     },
     /// Entries are missing where the revision is.
-    #[error("there is a gap {}", Gap(format!("revision {from}"), .to.map(|to| format!("revision {to}"))))]
+    #[error("the backup has a gap {}", Gap(format!("revision {from}"), .to.map(|to| format!("revision {to}"))))]
     RevisionGap {
         /// The store has reached this revision before the gap, and perhaps some more.
         from: i64,

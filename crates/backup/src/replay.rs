@@ -53,13 +53,15 @@ impl Default for Rules {
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
     /// The image of the base cannot be opened as a store.
-    #[error("the image of the base cannot be opened: {0}")]
+    #[error("cannot open the snapshot of the full backup: {0}")]
     Open(#[from] OpenError),
     /// The backend failed.
     #[error(transparent)]
     Storage(#[from] storage::Error),
     /// The image is not of the entry that the name of the base says.
-    #[error("the image of the base ends at entry {found}, its name says {expected}")]
+    #[error(
+        "the snapshot of the full backup ends at entry {found}, but its name has entry {expected}"
+    )]
     OtherBase {
         /// The entry that the image has.
         found: RaftIndex,
@@ -67,7 +69,7 @@ pub enum ReplayError {
         expected: RaftIndex,
     },
     /// A segment belongs to another cluster.
-    #[error("the segment is of cluster {found}, not of {expected}")]
+    #[error("the segment belongs to cluster {found}, expected cluster {expected}")]
     OtherCluster {
         /// Of the segment.
         found: ClusterId,
@@ -83,7 +85,10 @@ pub enum ReplayError {
         to: RaftIndex,
     },
     /// A segment has another entry where it should join.
-    #[error("the segments do not join: after {expected} comes one that follows {found}")]
+    #[error(
+        "the segments are not contiguous: the previous one ends with {expected}, but the next \
+         one follows {found}"
+    )]
     OtherEntry {
         /// The last entry that was applied.
         expected: Joint,
@@ -91,7 +96,7 @@ pub enum ReplayError {
         found: Joint,
     },
     /// No member ever wrote such an entry.
-    #[error("entry {index} is damaged: {what}")]
+    #[error("entry {index} is corrupt: {what}")]
     Entry {
         /// The entry.
         index: RaftIndex,
@@ -100,7 +105,8 @@ pub enum ReplayError {
     },
     /// The store differs from what members had.
     #[error(
-        "after entry {index} the store has hash {:08x}, and members had {:08x} at revision {}",
+        "hash mismatch after entry {index}: the restored data has hash {:08x}, but the cluster \
+         recorded {:08x} at revision {}",
         found.hash, expected.hash, expected.revision
     )]
     Hash {

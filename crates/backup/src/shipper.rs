@@ -185,7 +185,7 @@ impl Shipper {
             self.list_at_ms = now_ms;
         }
         for call in self.calls.expired(now_ms) {
-            self.failed(call, "no answer in time".to_owned(), now_ms);
+            self.failed(call, "the request timed out".to_owned(), now_ms);
         }
     }
 
@@ -250,7 +250,7 @@ impl Shipper {
             }
             (call, answer) => {
                 let kind = std::mem::discriminant(&answer);
-                self.failed(call, format!("an answer of the wrong kind: {kind:?}"), now_ms);
+                self.failed(call, format!("unexpected type of response: {kind:?}"), now_ms);
             }
         }
     }

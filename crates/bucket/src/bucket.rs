@@ -140,7 +140,8 @@ impl Bucket {
         let mut reader = self.read(name).await?;
         let bytes = reader.bytes();
         if bytes > GET_MAX_BYTES {
-            let why = format!("{bytes} bytes are too many to be read at once");
+            let why =
+                format!("the object has {bytes} bytes, which is too large to read into memory");
             return Err(self.attempt("read", name).failed(Kind::TooLarge, why));
         }
         let Some(first) = reader.chunk().await? else { return Ok(Bytes::new()) };
@@ -203,7 +204,8 @@ impl Bucket {
             }
             tokio::time::sleep(Duration::from_millis(100) * 2u32.pow(turn)).await;
         }
-        let why = "others write it again and again, and none of them ends";
+        let why =
+            "concurrent writes to the same object kept conflicting, and none of them completed";
         Err(attempt.failed(Kind::Busy, why))
     }
 
@@ -297,7 +299,7 @@ impl Bucket {
     /// The library's path of an object or of a folder.
     pub(crate) fn path(&self, attempt: &Attempt<'_>, name: &str) -> Result<Path, Error> {
         let name = Path::parse(name).map_err(|error| {
-            let why = format!("no object can have this name ({error})");
+            let why = format!("invalid object name ({error})");
             attempt.failed(Kind::Settings, why)
         })?;
         Ok(self.inner.store.root.parts().chain(name.parts()).collect())

@@ -84,8 +84,9 @@ impl Attempt<'_> {
 
     pub(crate) fn timed_out(&self, limit: Duration) -> Error {
         let limit = gotext::duration::format(limit);
-        let why =
-            format!("no answer within {limit}; look at the network, or set a longer timeout=");
+        let why = format!(
+            "no response within {limit}; check the network, or increase timeout= in the URL"
+        );
         self.failed(Kind::Timeout, why)
     }
 
@@ -105,17 +106,17 @@ impl Attempt<'_> {
             Failure::Cut(text) => {
                 let endpoint = self.place.endpoint.as_deref().unwrap_or_default();
                 let hint = match endpoint.starts_with("http:") {
-                    true => "; if the server speaks TLS, use endpoint=https://",
+                    true => "; if the server uses TLS, set endpoint=https://",
                     false => "",
                 };
                 (Kind::Unreachable, format!("{text}{hint}"))
             }
             Failure::Unreached(text) => {
-                (Kind::Unreachable, format!("{text}; look at endpoint=, region= and the network"))
+                (Kind::Unreachable, format!("{text}; check endpoint=, region= and the network"))
             }
             Failure::Certificate(text) => {
-                let advice = "name its authority with ca=FILE, or use endpoint=http:// if the server \
-                              speaks no TLS";
+                let advice = "specify the server's CA certificate with ca=FILE, or set endpoint=http:// \
+                     if the server does not use TLS";
                 (Kind::Unreachable, format!("{text}; {advice}"))
             }
         }
@@ -125,15 +126,15 @@ impl Attempt<'_> {
         let bucket = &self.place.bucket;
         let said = refusal.to_string();
         let keys = match self.place.provider {
-            Provider::Google => "the service account's file",
-            Provider::Azure => "the account's key or token",
-            _ => "the access key and its secret",
+            Provider::Google => "the service account key file",
+            Provider::Azure => "the account key or SAS token",
+            _ => "the access key ID and secret access key",
         };
         match refusal.code.as_str() {
-            _ if refusal.is_locked() => (Kind::Locked, format!("it is locked ({said})")),
+            _ if refusal.is_locked() => (Kind::Locked, format!("the object is locked ({said})")),
             "RequestTimeTooSkewed" | "RequestExpired" => (Kind::Clock, clock(refusal)),
             "NoSuchBucket" | "ContainerNotFound" => {
-                let why = format!("there is no bucket {bucket}; create it, or correct the URL");
+                let why = format!("bucket {bucket} does not exist; create it, or correct the URL");
                 (Kind::NoBucket, why)
             }
             "InvalidAccessKeyId"
@@ -146,10 +147,10 @@ impl Attempt<'_> {
                 if skewed {
                     return (Kind::Clock, clock(refusal));
                 }
-                (Kind::Keys, format!("the keys are wrong; correct {keys} ({said})"))
+                (Kind::Keys, format!("the credentials are invalid; check {keys} ({said})"))
             }
             "ExpiredToken" | "TokenRefreshRequired" => {
-                (Kind::Keys, format!("the keys have expired; renew {keys} ({said})"))
+                (Kind::Keys, format!("the credentials have expired; renew {keys} ({said})"))
             }
             "PermanentRedirect"
             | "AuthorizationHeaderMalformed"
@@ -157,28 +158,36 @@ impl Attempt<'_> {
             | "IncorrectEndpoint" => (Kind::Settings, self.elsewhere(refusal)),
             "QuotaExceeded" | "XMinioStorageFull" | "InsufficientStorage" => (
                 Kind::Full,
-                format!("there is no room left; make some, or raise the quota ({said})"),
+                format!("the object storage is full; free some space, or raise the quota ({said})"),
             ),
             _ => match refusal.status {
                 status if status.is_redirection() => (Kind::Settings, self.elsewhere(refusal)),
-                StatusCode::NOT_FOUND => (Kind::NotFound, "there is no such object".to_owned()),
+                StatusCode::NOT_FOUND => (Kind::NotFound, "the object does not exist".to_owned()),
                 StatusCode::UNAUTHORIZED => {
-                    (Kind::Keys, format!("the keys are wrong; correct {keys} ({said})"))
+                    (Kind::Keys, format!("the credentials are invalid; check {keys} ({said})"))
                 }
                 StatusCode::FORBIDDEN => {
-                    let why = format!("the keys may not {}; allow them to ({said})", self.verb);
+                    let why = format!(
+                        "access denied; grant the credentials permission to {} objects ({said})",
+                        self.verb
+                    );
                     (Kind::Denied, why)
                 }
                 StatusCode::INSUFFICIENT_STORAGE => {
-                    (Kind::Full, format!("there is no room left ({said})"))
+                    (Kind::Full, format!("the object storage is full ({said})"))
                 }
-                StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
-                    (Kind::Busy, format!("the server asks to try again later ({said})"))
-                }
-                status if status.is_server_error() => {
-                    (Kind::Busy, format!("the server failed; try again later ({said})"))
-                }
-                _ => (Kind::Other, format!("the server refused it ({said})")),
+                StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => (
+                    Kind::Busy,
+                    format!(
+                        "the server is throttling requests or unavailable; try again later \
+                         ({said})"
+                    ),
+                ),
+                status if status.is_server_error() => (
+                    Kind::Busy,
+                    format!("the server reported an internal error; try again later ({said})"),
+                ),
+                _ => (Kind::Other, format!("the server rejected the request ({said})")),
             },
         }
     }
@@ -186,7 +195,10 @@ impl Attempt<'_> {
     fn elsewhere(&self, refusal: &Refusal) -> String {
         match &refusal.region {
             Some(region) => format!("the bucket is in another region; set region={region}"),
-            None => format!("the bucket is elsewhere; correct region= and endpoint= ({refusal})"),
+            None => format!(
+                "the bucket is not served at this endpoint; check region= and endpoint= \
+                 ({refusal})"
+            ),
         }
     }
 }
@@ -195,11 +207,11 @@ fn clock(refusal: &Refusal) -> String {
     let by = match refusal.ahead_s {
         Some(ahead) if ahead.abs() > 1 => {
             let size = gotext::duration::format(Duration::from_secs(ahead.unsigned_abs()));
-            format!("is {size} {} of the server's", if ahead > 0 { "ahead" } else { "short" })
+            format!("is {size} {} the server's", if ahead > 0 { "ahead of" } else { "behind" })
         }
         _ => "differs too much from the server's".to_owned(),
     };
-    format!("this machine's clock {by}; set it, and keep it right with NTP")
+    format!("this machine's clock {by}; correct it, and keep it synchronized with NTP")
 }
 
 /// What this crate's connections reported, below the library's errors.
@@ -228,19 +240,19 @@ fn of_library(error: &object_store::Error) -> (Kind, String) {
         inner = source;
     }
     if let object_store::Error::NotFound { .. } = error {
-        return (Kind::NotFound, "there is no such object".to_owned());
+        return (Kind::NotFound, "the object does not exist".to_owned());
     }
     let Some(io) = inner.downcast_ref::<std::io::Error>() else {
         return (Kind::Other, inner.to_string());
     };
     let text = gotext::error::system(io);
     match io.kind() {
-        std::io::ErrorKind::NotFound => (Kind::NotFound, "there is no such object".to_owned()),
+        std::io::ErrorKind::NotFound => (Kind::NotFound, "the object does not exist".to_owned()),
         std::io::ErrorKind::PermissionDenied => {
-            (Kind::Denied, format!("{text}; this user needs the right to"))
+            (Kind::Denied, format!("{text}; check that this user has access to the directory"))
         }
         std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
-            (Kind::Full, format!("{text}; make room"))
+            (Kind::Full, format!("{text}; free some disk space"))
         }
         _ => (Kind::Other, text),
     }

@@ -113,49 +113,50 @@ const ALIASES: &[(&str, &str)] = &[
 /// Parts of names that belong to secrets.
 const SECRETS: [&str; 6] = ["access-key", "accesskey", "secret", "token", "password", "sas"];
 
-const FORMS: &str =
-    "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER";
+const FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIR";
 
 impl Place {
     /// Understands a URL.
     pub(crate) fn parse(text: &str) -> Result<Place, Error> {
         let shown = without_secrets(text);
         let bad = |why: String| {
-            Error::new(
-                Kind::Settings,
-                format!("the URL of the bucket, {shown}, does not do: {why}"),
-            )
+            Error::new(Kind::Settings, format!("invalid backup URL \"{shown}\": {why}"))
         };
-        let url = Url::parse(text).map_err(|error| bad(format!("{error}; it is {FORMS}")))?;
+        let url = Url::parse(text).map_err(|error| match error {
+            url::ParseError::RelativeUrlWithoutBase => bad(format!("expected {FORMS}")),
+            error => bad(format!("{error}; expected {FORMS}")),
+        })?;
         let provider = match url.scheme() {
             "s3" => Provider::S3,
             "gs" => Provider::Google,
             "az" => Provider::Azure,
             "file" => Provider::Folder,
-            other => return Err(bad(format!("{other}:// is unknown; it is {FORMS}"))),
+            other => return Err(bad(format!("unknown scheme {other}://; expected {FORMS}"))),
         };
         if !url.username().is_empty() || url.password().is_some() {
-            let why = "keys do not belong in it; set them as variables (AWS_ACCESS_KEY_ID and so on) \
-                       or in a file";
+            let why = "the URL must not contain credentials; set them in environment variables (such \
+                 as AWS_ACCESS_KEY_ID) or in a file";
             return Err(bad(why.to_owned()));
         }
         if url.port().is_some() {
-            return Err(bad("a server and its port are set with endpoint=".to_owned()));
+            return Err(bad("use endpoint= to specify a server and port".to_owned()));
         }
         let host = url.host_str().unwrap_or_default();
         let path = decode(url.path()).map_err(&bad)?;
         let (bucket, prefix) = match provider {
             Provider::Folder if !host.is_empty() => {
-                return Err(bad("a folder has three slashes: file:///FOLDER".to_owned()));
+                return Err(bad("a directory URL has three slashes: file:///DIR".to_owned()));
             }
             Provider::Folder => (String::new(), path),
-            _ if host.is_empty() => return Err(bad(format!("no bucket is named; it is {FORMS}"))),
+            _ if host.is_empty() => {
+                return Err(bad(format!("the bucket name is missing; expected {FORMS}")));
+            }
             _ => (host.to_owned(), path),
         };
         let prefix =
             prefix.split('/').filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/");
         if prefix.split('/').any(|part| part == "." || part == "..") {
-            return Err(bad("the path may not have parts that are . or ..".to_owned()));
+            return Err(bad("the path must not contain . or .. components".to_owned()));
         }
         let mut place = Place {
             provider,
@@ -178,7 +179,7 @@ impl Place {
             place.set(&name, value).map_err(&bad)?;
         }
         if place.kms_key.is_some() && !place.sse.as_deref().is_some_and(|sse| sse.contains("kms")) {
-            return Err(bad("kms-key needs sse=aws:kms".to_owned()));
+            return Err(bad("kms-key= requires sse=aws:kms".to_owned()));
         }
         Ok(place)
     }
@@ -199,7 +200,7 @@ impl Place {
             "ca" => self.ca = text().map(PathBuf::from),
             "insecure-skip-verify" => self.insecure_skip_verify = truth(name, &value)?,
             "sse" if ["AES256", "aws:kms", "aws:kms:dsse"].contains(&&*value) => self.sse = text(),
-            "sse" => return Err("sse is AES256, aws:kms or aws:kms:dsse".to_owned()),
+            "sse" => return Err("sse= must be AES256, aws:kms or aws:kms:dsse".to_owned()),
             "kms-key" => self.kms_key = text(),
             "timeout" => self.timeout = time(&value)?,
             "credentials" => self.credentials = Some(given(&value)?),
@@ -216,13 +217,13 @@ impl Place {
         let lower = name.to_lowercase().replace('_', "-");
         if SECRETS.iter().any(|part| lower.contains(part)) {
             return format!(
-                "{name} does not belong in it; set keys as variables (AWS_ACCESS_KEY_ID and so on) or \
-                 in a file that credentials-file= names"
+                "the URL must not contain {name}; set credentials in environment variables \
+                 (such as AWS_ACCESS_KEY_ID) or in the file given by credentials-file="
             );
         }
         if lower == "insecure" {
-            return "there is no insecure=; endpoint=http://HOST connects without TLS, and \
-                    insecure-skip-verify=true takes any certificate"
+            return "unknown parameter insecure; use endpoint=http://HOST to connect without TLS, \
+                 or insecure-skip-verify=true to skip certificate verification"
                 .to_owned();
         }
         let mine = || SETTINGS.iter().filter(|(_, whose)| whose.contains(&self.provider));
@@ -233,10 +234,10 @@ impl Place {
             mine().map(|(known, _)| *known).max_by(|a, b| likeness(a).total_cmp(&likeness(b)));
         let near = alias.or(near.filter(|near| likeness(near) > 0.5));
         match near {
-            Some(near) => format!("there is no setting {name}; did you mean {near}?"),
+            Some(near) => format!("unknown parameter {name}; did you mean {near}?"),
             None => {
                 let all = mine().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
-                format!("there is no setting {name}; these are: {all}")
+                format!("unknown parameter {name}; the valid parameters are: {all}")
             }
         }
     }
@@ -267,7 +268,7 @@ fn without_secrets(text: &str) -> String {
 
 fn decode(path: &str) -> Result<String, String> {
     let bytes = gotext::escape::unescape(path, gotext::escape::Part::Path)?;
-    String::from_utf8(bytes).map_err(|_| "its path is no text".to_owned())
+    String::from_utf8(bytes).map_err(|_| "the path is not valid UTF-8".to_owned())
 }
 
 /// The server's address; with TLS, if nothing else is said.
@@ -280,7 +281,7 @@ fn endpoint(value: &str) -> Result<String, String> {
             && url.password().is_none()
             && url.query().is_none()
     });
-    let usable = usable.ok_or("endpoint is http://HOST:PORT or https://HOST:PORT")?;
+    let usable = usable.ok_or("endpoint= must be http://HOST:PORT or https://HOST:PORT")?;
     Ok(usable.as_str().trim_end_matches('/').to_owned())
 }
 
@@ -288,16 +289,16 @@ fn truth(name: &str, value: &str) -> Result<bool, String> {
     match value {
         "true" | "1" => Ok(true),
         "false" | "0" => Ok(false),
-        _ => Err(format!("{name} is true or false")),
+        _ => Err(format!("{name}= must be true or false")),
     }
 }
 
 fn time(value: &str) -> Result<Duration, String> {
     let time = gotext::duration::parse(value)
-        .map_err(|_| "timeout is a time such as 30s or 2m".to_owned())?;
+        .map_err(|_| "timeout= must be a duration such as 30s or 2m".to_owned())?;
     match time >= Duration::from_millis(100) {
         true => Ok(time),
-        false => Err("timeout is 100ms at least".to_owned()),
+        false => Err("timeout= must be at least 100ms".to_owned()),
     }
 }
 
@@ -311,7 +312,7 @@ fn given(value: &str) -> Result<Given, String> {
         "anonymous" => Given::Anonymous,
         _ => {
             let all = "environment, file, web-identity, container, instance or anonymous";
-            return Err(format!("credentials is {all}"));
+            return Err(format!("credentials= must be {all}"));
         }
     };
     Ok(given)

@@ -83,7 +83,7 @@ impl Chunks {
                 self.left = left;
                 Ok(chunk)
             }
-            _ => Err(attempt.failed(Kind::Other, "it does not have the size that it should have")),
+            _ => Err(attempt.failed(Kind::Other, "the response does not have the expected size")),
         }
     }
 }

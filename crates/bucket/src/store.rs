@@ -93,7 +93,9 @@ fn amazon(place: &Place, options: &Options) -> Result<impl ObjectStore, String> 
     let endpoint = match server.split_once("://") {
         Some((scheme, host)) if !path_style => format!("{scheme}://{}.{host}", place.bucket),
         Some(_) => server,
-        None => return Err("AWS_ENDPOINT_URL is http://HOST:PORT or https://HOST:PORT".to_owned()),
+        None => {
+            return Err("AWS_ENDPOINT_URL must be http://HOST:PORT or https://HOST:PORT".to_owned());
+        }
     };
     let client = client(place, &endpoint, options)?;
     client.guard_completion();
@@ -120,7 +122,9 @@ fn amazon(place: &Place, options: &Options) -> Result<impl ObjectStore, String> 
     let encryption = [("server_side_encryption", &place.sse), ("sse_kms_key_id", &place.kms_key)];
     for (name, value) in encryption {
         if let Some(value) = value {
-            let name = name.parse().map_err(|_| format!("the library has no {name}"))?;
+            let name = name.parse().map_err(|_| {
+                format!("the object storage library does not support the option {name}")
+            })?;
             builder = builder.with_config(name, value);
         }
     }
@@ -149,7 +153,7 @@ fn google(place: &Place, options: &Options) -> Result<impl ObjectStore, String> 
 fn azure(place: &Place, options: &Options) -> Result<impl ObjectStore, String> {
     let account = place.account.as_deref().or(options.variable("AZURE_STORAGE_ACCOUNT"));
     let account = account.or(options.variable("AZURE_STORAGE_ACCOUNT_NAME")).ok_or(
-        "the storage account is not known; set account=NAME in the URL, or AZURE_STORAGE_ACCOUNT",
+        "no storage account is configured; set account=NAME in the URL, or AZURE_STORAGE_ACCOUNT",
     )?;
     let endpoint = match &place.endpoint {
         Some(endpoint) => endpoint.clone(),

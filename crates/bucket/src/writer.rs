@@ -112,7 +112,9 @@ impl Writer {
             None => self.upload.insert(Upload::begin(&self.bucket, &self.name).await?),
         };
         if upload.count == PARTS_MAX {
-            let why = format!("it has more than {PARTS_MAX} parts of {PART_BYTES} bytes");
+            let why = format!(
+                "the object exceeds the size limit of {PARTS_MAX} parts of {PART_BYTES} bytes"
+            );
             return Err(attempt.failed(Kind::Other, why));
         }
         while upload.sending.len() >= PARTS_AT_ONCE {
@@ -134,7 +136,7 @@ impl Writer {
 
 fn joined(sent: Result<Result<(), Error>, tokio::task::JoinError>) -> Result<(), Error> {
     sent.unwrap_or_else(|error| {
-        Err(Error::new(Kind::Other, format!("the upload of a part ended: {error}")))
+        Err(Error::new(Kind::Other, format!("the upload of a part was aborted: {error}")))
     })
 }
 
@@ -142,9 +144,9 @@ impl Upload {
     async fn begin(bucket: &Bucket, name: &str) -> Result<Upload, Error> {
         let attempt = bucket.attempt("write", name);
         let mut mark = [0; 16];
-        SystemRandom::new()
-            .fill(&mut mark)
-            .map_err(|_| attempt.failed(Kind::Other, "the system gives no random numbers"))?;
+        SystemRandom::new().fill(&mut mark).map_err(|_| {
+            attempt.failed(Kind::Other, "the system's random number generator failed")
+        })?;
         let mark = format!("{:032x}", u128::from_be_bytes(mark));
         let mut attributes = Attributes::new();
         if !bucket.is_folder() {
@@ -162,7 +164,7 @@ impl Upload {
 impl Bucket {
     /// Whose upload the object of this name was; nothing if there is none.
     async fn mark(&self, name: &str) -> Result<Option<String>, Error> {
-        let attempt = self.attempt("look for", name);
+        let attempt = self.attempt("look up", name);
         let path = self.path(&attempt, name)?;
         let options = GetOptions { head: true, ..GetOptions::default() };
         let found = self.objects().get_opts(&path, options);

@@ -93,8 +93,8 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
         handle: handle.clone(),
     };
     let thread = std::thread::Builder::new().name("backup".to_owned());
-    let thread = thread.spawn(move || work.run(&inbox)).context("start a thread")?;
-    tracing::info!(to = place, "the backup begins");
+    let thread = thread.spawn(move || work.run(&inbox)).context("failed to start a thread")?;
+    tracing::info!(to = place, "starting continuous backup");
     Ok(Backup::new(messages, status, place, thread))
 }
 
@@ -209,7 +209,7 @@ impl Shipping {
             Some(Event::Done { number, answer })
         });
         if let Err(error) = begun {
-            let answer = Answer::Failed(format!("start a thread: {error}"));
+            let answer = Answer::Failed(format!("failed to start a thread: {error}"));
             let _ended = self.messages.send(Message::Tell(Event::Done { number, answer }));
         }
     }

@@ -15,7 +15,7 @@ impl Damaged {
     /// Whether there are any, in words.
     pub fn reason(&self) -> Option<String> {
         let rows = self.0.load(Ordering::Relaxed);
-        (rows > 0).then(|| format!("{rows} stored rows are damaged"))
+        (rows > 0).then(|| format!("{rows} backend rows are corrupt"))
     }
 
     /// The store was replaced.

@@ -62,7 +62,7 @@ impl From<storage::Error> for Failure {
         if error.is_damage() {
             return Error::Corrupt.into();
         }
-        fatal("failed to read the store", &error)
+        fatal("failed to read from the backend", &error)
     }
 }
 

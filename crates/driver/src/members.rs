@@ -142,7 +142,7 @@ async fn promote_at_leader(
                 Promotion::Done(members) => return Ok(members),
                 Promotion::Refused(failure) => return Err(failure),
                 Promotion::Retry(error) => {
-                    tracing::debug!(%url, %error, "failed to promote at the leader");
+                    tracing::debug!(%url, %error, "failed to forward a member promotion to the leader");
                 }
             }
         }

@@ -139,7 +139,8 @@ impl Threads {
         if let Some(options) = &options.backup {
             // Before anything of the log can go.
             handle.progress().hold_log(Some(RaftIndex(0)));
-            let backup = backup::start(handle, options.clone()).context("start the backup")?;
+            let backup = backup::start(handle, options.clone())
+                .context("failed to start continuous backup")?;
             handle.set_backup(backup);
         }
         start_network(handle, options, &parts.remotes, &parts.founders);
@@ -214,7 +215,10 @@ fn spawn(
         }
         work(&handle);
     };
-    std::thread::Builder::new().name(name.to_owned()).spawn(work).context("start a thread")
+    std::thread::Builder::new()
+        .name(name.to_owned())
+        .spawn(work)
+        .context("failed to start a thread")
 }
 
 /// A member that neither talks to others nor applies anything yet.
@@ -258,7 +262,7 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
         peers: Arc::new(peers),
         snap_dir: options.snap_dir.clone(),
         fs: options.fs.clone(),
-        lists: Arc::new(RangeReaders::start().context("start threads that read")?),
+        lists: Arc::new(RangeReaders::start().context("failed to start the reader threads")?),
         backup: Arc::default(),
     }))
 }

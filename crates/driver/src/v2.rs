@@ -109,7 +109,7 @@ pub async fn sync(ports: V2Keys) {
             let method = Bytes::from_static(b"SYNC");
             let request = V2Request { method, ..V2Request::default() };
             if let Err(failure) = ports.through_raft(request).await {
-                tracing::debug!(error = %failure.message(), "failed to have keys expire");
+                tracing::debug!(error = %failure.message(), "failed to expire v2 keys");
             }
         }
     }

@@ -94,13 +94,13 @@ impl fmt::Display for Obstacle {
         match self {
             Obstacle::Permanent => write!(f, "it is a permanent learner"),
             Obstacle::Unstarted => write!(f, "it has not started"),
-            Obstacle::Silent => write!(f, "it does not answer the leader"),
-            Obstacle::Snapshot => write!(f, "it is still receiving the store"),
+            Obstacle::Silent => write!(f, "it is not responding to the leader"),
+            Obstacle::Snapshot => write!(f, "it is still receiving a snapshot"),
             Obstacle::Behind(entries) => write!(f, "it is {entries} entries behind"),
             Obstacle::Unproven => write!(f, "it has been in sync for less than {stable}s"),
             Obstacle::UnstableQuorum => write!(f, "too few voters have been in sync for {stable}s"),
             Obstacle::SilentVoter(id) => {
-                write!(f, "voter {id} is silent and has to come back or be removed first")
+                write!(f, "voter {id} is not responding and must recover or be removed first")
             }
         }
     }

@@ -225,7 +225,7 @@ impl<T> Log<T> {
         let Some(ready) = self.gathered.ready else { return Ok(None) };
         let Gathered { hard_state, entries, bytes, .. } = std::mem::take(&mut self.gathered);
         let saved = self.wal.save(hard_state.as_ref(), &entries);
-        saved.attempt("failed to write the write-ahead log")?;
+        saved.attempt("failed to write to the WAL")?;
         Ok(Some(LogDone::Saved { ready, bytes }))
     }
 
@@ -244,7 +244,7 @@ impl<T> Log<T> {
             Then::Record(record, token) => {
                 self.wal
                     .save_snapshot(&record)
-                    .attempt("failed to record a snapshot in the write-ahead log")?;
+                    .attempt("failed to record a snapshot in the WAL")?;
                 let index = RaftIndex(record.index);
                 let Some(token) = token else {
                     return Ok(LogDone::Released(index, self.release(index)));
@@ -254,7 +254,7 @@ impl<T> Log<T> {
             }
             Then::Follow(index, token) => {
                 // A commit index alone is not synced when it is saved.
-                self.wal.sync().attempt("failed to sync the write-ahead log")?;
+                self.wal.sync().attempt("failed to sync the WAL")?;
                 Ok(LogDone::Restored(index, self.release(index), token))
             }
         }

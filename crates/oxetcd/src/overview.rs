@@ -3,17 +3,18 @@
 use std::ffi::OsString;
 
 const OVERVIEW: &str = "\
-oxetcd is etcd, etcdctl and etcdutl in one file.
+oxetcd is etcd, etcdctl and etcdutl in a single binary.
 
-  oxetcd [server] [flags]   a member of a cluster (etcd)
-  oxetcd ctl COMMAND        the client (etcdctl): get, put, member, snapshot, shell, ...
-  oxetcd utl COMMAND        work on the files of a stopped member (etcdutl): check, restore, export, ...
-  oxetcd bench COMMAND      a load generator
-  oxetcd gateway start      a TCP proxy
-  oxetcd grpc-proxy start   a gRPC proxy
-  oxetcd sh [-c LINE]       a small sh for images that have none
+  oxetcd [server] [flags]   Run a cluster member (etcd)
+  oxetcd ctl COMMAND        Send requests to a cluster (etcdctl): get, put, member, snapshot, shell, ...
+  oxetcd utl COMMAND        Work on data directories and snapshots (etcdutl): check, restore, export, ...
+  oxetcd bench COMMAND      Benchmark a cluster
+  oxetcd gateway start      Run a TCP proxy
+  oxetcd grpc-proxy start   Run a gRPC proxy
+  oxetcd sh [-c LINE]       Run a minimal shell, for container images that have none
 
-Each takes --help. Copied or linked as etcd, etcdctl, etcdutl or sh, the file is that program.
+Run any command with --help for details. If the binary is copied or linked under the name etcd,
+etcdctl, etcdutl or sh, it behaves as that program.
 ";
 
 /// Prints the overview if the arguments ask for help, or begin with a word that names no program.
@@ -23,7 +24,7 @@ pub(crate) fn answer(args: &[OsString]) -> bool {
     match first {
         "help" | "--help" | "-help" | "-h" => println!("{OVERVIEW}"),
         _ if first.is_empty() || first.starts_with('-') => {}
-        _ => eprintln!("{first:?} is none of the programs here.\n\n{OVERVIEW}"),
+        _ => eprintln!("unknown command {first:?}\n\n{OVERVIEW}"),
     }
     first == "help"
 }

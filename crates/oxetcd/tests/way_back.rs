@@ -33,7 +33,7 @@ fn an_export_can_be_repeated_lowered_and_taken_back() {
     check(&member, export, 1, "stop the member first");
     member.terminate();
     check(&member, &format!("{export} --target-version 3.8"), 1, "3.8 cannot be exported");
-    check(&member, &format!("{export} --wal-dir none"), 1, "no write-ahead log in none");
+    check(&member, &format!("{export} --wal-dir none"), 1, "no WAL found in none");
     assert!(!is_of_etcd(&member));
     check(&member, export, 0, "Exported for etcd 3.7");
     check(&member, export, 0, "of etcd 3.7 already");

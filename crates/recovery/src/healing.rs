@@ -116,7 +116,7 @@ pub fn next_step(view: &View, request: &Request) -> Step {
     match (view.members.member(old), heir(view.members, old)) {
         // A member that heals has stopped, so this request comes from a damaged copy of its data.
         (Some(_), _) if view.is_running && !request.dry_run => {
-            Step::Answer(Answer::Wait("a member with this id is running".to_owned()))
+            Step::Answer(Answer::Wait("a member with this ID is still running".to_owned()))
         }
         (Some(damaged), heir) => {
             let step = may_leave(view, old, heir.is_some()).and_then(|()| match heir {
@@ -150,11 +150,12 @@ fn may_leave(view: &View, old: MemberId, has_heir: bool) -> Result<(), String> {
     let fit = members.voters().filter(|voter| voter.id != old && view.is_fit(voter.id)).count();
     if fit <= voters / 2 && !is_on(Mutant::HealingCostsQuorum) {
         return Err(format!(
-            "without it {fit} of {voters} voters are sound and up to date, which is no quorum"
+            "without this member, only {fit} of {voters} voters are intact and up to date, \
+             which is not a quorum"
         ));
     }
     if view.leader == old || !view.is_fit(view.leader) {
-        return Err("the leader, which would send the store, is damaged".to_owned());
+        return Err("the leader, which would send the snapshot, has corrupt data".to_owned());
     }
     let is_unfinished = |id: &MemberId| {
         heir(members, *id).is_some_and(|(heir, votes)| {
@@ -164,19 +165,24 @@ fn may_leave(view: &View, old: MemberId, has_heir: bool) -> Result<(), String> {
     // Two leaders may have added an heir each: the lower id goes first.
     let rivals = members.members().map(|member| member.id).filter(|id| !has_heir || *id < old);
     match members.removed().chain(rivals).find(is_unfinished) {
-        Some(other) => Err(format!("member {other} heals first")),
+        Some(other) => Err(format!("member {other} must finish healing first")),
         None => Ok(()),
     }
 }
 
 fn add_heir(members: &Membership, damaged: &Member) -> Result<Step, String> {
     if members.learners().count() >= members.max_learners() {
-        return Err("--max-learners leaves no room for the learner that takes its place".to_owned());
+        return Err(
+            "the --max-learners limit does not allow adding the replacement member as a learner"
+                .to_owned(),
+        );
     }
     // An heir that is damaged before its promotion passes the vote on.
     let votes = !damaged.is_learner || awaited_vote(members, damaged.id).is_some();
     let id = heir_ids(damaged.id, votes).find(|id| !members.is_removed(*id));
-    let id = id.ok_or_else(|| format!("its healing was called off {HEIRS_MAX} times"))?;
+    let id = id.ok_or_else(|| {
+        format!("healing of this member has already been aborted {HEIRS_MAX} times")
+    })?;
     let heir = Member { id, peer_urls: nowhere(damaged.id), is_learner: true, ..Member::default() };
     Ok(propose(ConfChangeType::ConfChangeAddLearnerNode, id, membership::member_to_json(&heir)))
 }

@@ -67,12 +67,12 @@ impl Plan {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The cluster works.
-    #[error("the cluster has a quorum")]
+    #[error("the cluster has quorum")]
     HasQuorum,
     /// The cluster would work, and lose nothing.
     #[error(
-        "{found} of {voters} voters have sound data, which is a quorum: start them and let them reach each \
-         other, and nothing is lost; --force recovers all the same"
+        "{found} of {voters} voters have intact data, which is a quorum: start them and \
+         restore the network between them to avoid data loss, or use --force to recover anyway"
     )]
     QuorumFound {
         /// The sound voters.
@@ -82,12 +82,12 @@ pub enum Refusal {
     },
     /// All that were found are damaged or removed.
     #[error(
-        "no member with sound data was found: name more data dirs, or restore a backup (etcdutl restore, \
-         etcdutl snapshot restore)"
+        "no member with usable data was found: fix any problem reported above, specify more \
+         data directories, or restore a backup (etcdutl restore, etcdutl snapshot restore)"
     )]
     NoSurvivor,
     /// The operator's choice is none.
-    #[error("member {0} cannot go on: it is damaged, was removed, or was not found")]
+    #[error("cannot recover from member {0}: it has corrupt data, was removed, or was not found")]
     Unfit(MemberId),
 }
 

@@ -31,7 +31,8 @@ const BATCH_BYTES: usize = 16 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The plan is out of date.
-    #[error("the log has moved to entry {} since the plan was made: the cluster has had a leader", .0.index)]
+    #[error("the Raft log has advanced to entry {} since the plan was made, so the cluster has had \
+         a leader in the meantime", .0.index)]
     Moved(Position),
     /// An entry is none that a member writes.
     #[error("entry {0} cannot be applied: {1}")]

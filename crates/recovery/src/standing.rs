@@ -91,7 +91,10 @@ pub enum Fault {
     #[error("it has the CORRUPT alarm")]
     Alarm,
     /// A database lies there that the next start makes the store.
-    #[error("its database is not taken over yet: start oxetcd on it, which needs no quorum")]
+    #[error(
+        "its etcd database has not been converted yet: start oxetcd on it once, which does not \
+         require quorum"
+    )]
     Unopened,
 }
 
@@ -158,7 +161,7 @@ impl Standing {
             }
             Err(error @ wal::Error::Io { .. }) => Err(error),
             Err(error) => {
-                let fault = Some(Fault::Files(format!("its log is damaged: {error}")));
+                let fault = Some(Fault::Files(format!("its WAL is corrupt: {error}")));
                 Ok((Standing { fault, ..own }, 0))
             }
         }
@@ -179,10 +182,14 @@ impl Standing {
         };
         let applied = machine.applied().0;
         if applied < first {
-            self.note(Fault::Files(format!("its store ends at {applied}, before its log begins")));
+            self.note(Fault::Files(format!(
+                "its backend is at index {applied}, which is before the start of its WAL"
+            )));
         }
         if self.last.take_if(|last| last.index < applied).is_some() {
-            self.note(Fault::Files(format!("its log ends before entry {applied} of its store")));
+            self.note(Fault::Files(format!(
+                "its WAL ends before index {applied}, which its backend has applied"
+            )));
         }
         let (mut next, mut rows) = (Some(scrub::Position::default()), 0);
         while let Some(at) = next {
@@ -193,7 +200,7 @@ impl Standing {
             };
         }
         if rows > 0 {
-            self.note(Fault::Rows(format!("{rows} stored rows are damaged")));
+            self.note(Fault::Rows(format!("{rows} backend rows are corrupt")));
         }
         self.read_state(&machine.shared(), applied);
         Ok(())

@@ -82,7 +82,7 @@ fn two_damaged_members_heal_one_after_the_other() {
     let Answer::Join { heir, .. } = heal(&mut members, 5, &[1, 2, 3]) else { panic!("no heir") };
     assert_eq!(members.member(MemberId(heir)).unwrap().peer_urls, peer(5).urls);
     assert_eq!(healing::awaited_vote(&members, MemberId(heir)), Some(MemberId(5)));
-    assert!(waits(heal(&mut members, 4, &[1, 2, 3]), "member 5 heals first"));
+    assert!(waits(heal(&mut members, 4, &[1, 2, 3]), "member 5 must finish healing first"));
     assert_eq!(heal(&mut members, 5, &[1, 2, 3, heir]), Answer::Gone);
     assert_eq!(members.voters().count(), 5);
     assert!(matches!(heal(&mut members, 4, &[1, 2, 3]), Answer::Join { .. }));
@@ -90,8 +90,8 @@ fn two_damaged_members_heal_one_after_the_other() {
 
 #[test]
 fn a_member_stays_while_the_quorum_needs_it_or_its_heir_has_no_room() {
-    assert!(waits(heal(&mut cluster(2, 1), 2, &[1]), "no quorum"));
-    assert!(waits(heal(&mut cluster(3, 1), 3, &[1, 3]), "no quorum"));
+    assert!(waits(heal(&mut cluster(2, 1), 2, &[1]), "not a quorum"));
+    assert!(waits(heal(&mut cluster(3, 1), 3, &[1, 3]), "not a quorum"));
     assert!(waits(heal(&mut cluster(5, 1), 5, &[2, 3, 4]), "the leader"));
     assert!(waits(heal(&mut cluster(6, 1), 5, &[1, 2, 3, 4]), "--max-learners"));
 }
@@ -103,7 +103,9 @@ fn a_damaged_copy_cannot_have_its_running_member_removed() {
     let step = |dry_run| {
         healing::next_step(&view, &Request { cluster: 9, member: 3, urls: peer(3).urls, dry_run })
     };
-    assert!(matches!(step(false), Step::Answer(Answer::Wait(why)) if why.contains("is running")));
+    assert!(
+        matches!(step(false), Step::Answer(Answer::Wait(why)) if why.contains("is still running"))
+    );
     assert!(matches!(step(true), Step::Propose(_)), "a running member may ask whether it can stop");
 }
 

@@ -253,7 +253,7 @@ fn write_log(
 pub(crate) fn random_id() -> Result<u64, Failure> {
     let mut id = [0; 8];
     let filled = SystemRandom::new().fill(&mut id);
-    filled.map_err(|_| Failure::error("the system has no random numbers"))?;
+    filled.map_err(|_| Failure::error("the system's random number generator failed"))?;
     // Zero is nobody's id.
     Ok(u64::from_be_bytes(id).max(1))
 }

@@ -76,7 +76,7 @@ static COMPACT: Command = Command::new(
     |invocation| run(invocation, 1, compact),
 )
 .flags(&[
-    Flag::new("output", Kind::Text, "the file to write, which must not be there yet").short('o')
+    Flag::new("output", Kind::Text, "path of the output file, which must not exist").short('o')
 ]);
 
 static GET: Command = Command::new(
@@ -173,7 +173,7 @@ fn get(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<(), 
     };
     let key = match invocation.flags().text("parse-format") {
         "ascii-encoded" => key.clone(),
-        "hex" => from_hex(key).ok_or_else(|| Failure::error("the key is not written in hex"))?,
+        "hex" => from_hex(key).ok_or_else(|| Failure::error("the key is not valid hexadecimal"))?,
         other => return Err(Failure::error(format!("parseBytes: unsupported format: {other}"))),
     };
     let value = bucket_at(file, buckets)?.get(&key).map_err(Failure::error)?;
@@ -310,7 +310,7 @@ mod tests {
             (&["nope", "k"][..], "bucket not found"),
             (&["meta", "no"], "Error key not found for key: \"no\" hex: \"6e6f\""),
             (&["meta", "term", "--format=x"], "formatBytes: unsupported format: x"),
-            (&["meta", "abc", "--parse-format=hex"], "the key is not written in hex"),
+            (&["meta", "abc", "--parse-format=hex"], "the key is not valid hexadecimal"),
         ] {
             let words = [&[ETCD_3_7], words].concat();
             assert_eq!(output(get, &GET, &words).unwrap_err(), expected);

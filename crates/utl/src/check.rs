@@ -66,13 +66,13 @@ pub fn check(data_dir: &Path, wal_dir: Option<PathBuf>) -> Result<String, Failur
             match LmdbBackend::open(&store_dir, LmdbOptions::default()) {
                 Ok(store) => store_of(&store, ends.as_ref(), &mut findings)?,
                 Err(error @ storage::Error::Locked(_)) => return Err(Failure::error(error)),
-                Err(error) => findings.fault(&format!("store: {error}")),
+                Err(error) => findings.fault(&format!("backend: {error}")),
             }
         } else {
-            findings.say("store: its rows were not read, for pages are damaged");
+            findings.say("backend: rows were not checked because pages are corrupt");
         }
     } else {
-        findings.fault(&format!("store: {} is missing", store_dir.display()));
+        findings.fault(&format!("backend: {} is missing", store_dir.display()));
     }
     let Findings { mut text, faults } = findings;
     if faults == 0 {
@@ -88,11 +88,11 @@ fn are_pages_sound(store_dir: &Path, findings: &mut Findings) -> Result<bool, Fa
     let _held = engine::hold(store_dir).map_err(Failure::error)?;
     let before = findings.faults;
     let checked = engine::check_pages(store_dir, &mut |what| {
-        findings.fault(&format!("store: {what}"));
+        findings.fault(&format!("backend: {what}"));
     });
     match checked {
-        Ok(pages) => findings.say(&format!("store: {pages} pages in use")),
-        Err(error) => findings.fault(&format!("store: {error}")),
+        Ok(pages) => findings.say(&format!("backend: {pages} pages in use")),
+        Err(error) => findings.fault(&format!("backend: {error}")),
     }
     Ok(findings.faults == before)
 }
@@ -109,8 +109,8 @@ fn log(wal_dir: &Path, findings: &mut Findings) -> Option<LogEnds> {
             let last = log.entries.last().map_or(at.index, |entry| entry.index);
             let state = log.hard_state;
             findings.say(&format!(
-                "log: snapshot at index {}, {} entries behind it up to index {last}; \
-                 term {}, vote {:x}, commit {}",
+                "WAL: snapshot at index {}, followed by {} entries up to index {last}; term \
+                 {}, vote {:x}, commit {}",
                 at.index,
                 log.entries.len(),
                 state.term,
@@ -120,7 +120,7 @@ fn log(wal_dir: &Path, findings: &mut Findings) -> Option<LogEnds> {
             Some(LogEnds { first: at.index, last })
         }
         Err(error) => {
-            findings.fault(&format!("log: {error}"));
+            findings.fault(&format!("WAL: {error}"));
             None
         }
     }
@@ -165,21 +165,22 @@ fn store_of(
     for bucket in Bucket::ALL {
         rows += rows_of(&*view, bucket, findings)?;
     }
-    findings.say(&format!("store: {rows} rows read"));
+    findings.say(&format!("backend: {rows} rows read"));
     let index = match schema::read_consistent(&*view) {
         Ok(consistent) => consistent.map_or(0, |(RaftIndex(index), _)| index),
         Err(error) => {
-            findings.fault(&format!("store: {error}"));
+            findings.fault(&format!("backend: {error}"));
             return Ok(());
         }
     };
-    findings.say(&format!("store: it has applied index {index}"));
+    findings.say(&format!("backend: applied index {index}"));
     let Some(LogEnds { first, last }) = ends else { return Ok(()) };
     if index > *last {
-        findings.fault(&format!("the store is at index {index}, the log ends at {last}"));
+        findings.fault(&format!("the backend is at index {index}, but the WAL ends at {last}"));
     }
     if index < *first {
-        findings.fault(&format!("the store is at index {index}, the log begins after {first}"));
+        findings
+            .fault(&format!("the backend is at index {index}, but the WAL begins after {first}"));
     }
     Ok(())
 }
@@ -192,19 +193,19 @@ fn rows_of(view: &dyn ReadTx, bucket: Bucket, findings: &mut Findings) -> Result
             rows += 1;
             if let Err(what) = judge(view, bucket, key, value) {
                 let key = storage::Damage { bucket, key: key.to_vec() };
-                findings.fault(&format!("store: {key}: {what}"));
+                findings.fault(&format!("backend: {key}: {what}"));
             }
             ControlFlow::Continue(())
         });
         match scanned {
             Ok(()) => return Ok(rows),
             Err(storage::Error::Damaged(damage)) if damage.key > from => {
-                findings.fault(&format!("store: {damage}: the checksum does not match"));
+                findings.fault(&format!("backend: {damage}: the checksum does not match"));
                 from = damage.key;
                 from.push(0);
             }
             Err(error) if error.is_damage() => {
-                findings.fault(&format!("store: {error}"));
+                findings.fault(&format!("backend: {error}"));
                 return Ok(rows);
             }
             Err(error) => return Err(Failure::error(error)),
@@ -223,16 +224,21 @@ fn judge(view: &dyn ReadTx, bucket: Bucket, key: &[u8], value: &[u8]) -> Result<
                 Err(error) if error.is_damage() => return Ok(()),
                 row => row.map_err(|error| error.to_string())?,
             };
-            let row = row.ok_or("it is not in the index")?;
-            let record = revision::decode(&row).ok_or("its record in the index cannot be read")?;
+            let row = row.ok_or("the row is missing from the revision index")?;
+            let record = revision::decode(&row)
+                .ok_or("its record in the revision index cannot be decoded")?;
             let same = record.key == &kv.key[..]
                 && (deleted
                     || (record.create_revision, record.version, record.lease)
                         == (kv.create_revision, kv.version, kv.lease));
-            if same { Ok(()) } else { Err("the index says something else of it".to_owned()) }
+            if same {
+                Ok(())
+            } else {
+                Err("the row does not match its record in the revision index".to_owned())
+            }
         }
         Bucket::Revision => match view.get(Bucket::Key, key) {
-            Ok(None) => Err("the index has it, and the store does not".to_owned()),
+            Ok(None) => Err("the revision index refers to a row that does not exist".to_owned()),
             Err(error) if !error.is_damage() => Err(error.to_string()),
             _ => Ok(()),
         },

@@ -133,7 +133,7 @@ const MEMBER_DIR: Flag =
 /// Not a command of etcd.
 static CHECK: Command = Command::new(
     "check --data-dir {data dir}",
-    "Reads and compares everything a member that does not run has on its disk",
+    "Checks a stopped member's WAL, snapshot files and backend for corruption",
     |invocation| {
         require(invocation, &["data-dir"])?;
         Ok(check::check(&path_of(invocation, "data-dir"), some_path(invocation, "wal-dir"))?)
@@ -166,7 +166,7 @@ static DEFRAG: Command =
 /// Not a command of etcd.
 static EXPORT: Command = Command::new(
     "export --data-dir {data dir}",
-    "Makes the data dir of a member that does not run one that etcd starts from",
+    "Converts a stopped member's data directory to etcd's format, for rolling back to etcd",
     |invocation| {
         require(invocation, &["data-dir"])?;
         Ok(way_back::run(invocation.flags(), timeout(invocation))?)
@@ -227,21 +227,39 @@ static MIGRATE: Command = Command::new(
 /// Not a command of etcd.
 static FROM_BACKUP: Command = Command::new(
     "restore --from {url} --data-dir {output dir} [options]",
-    "Restores a member from a continuous backup, as it was at any time or revision",
+    "Restores a member from a continuous backup to a point in time or a revision",
     from_backup,
 )
 .flags(&[
-    Flag::new("at", Kind::Text, "The time to go back to, such as 2026-01-31T14:02:11Z, or 15m"),
+    Flag::new(
+        "at",
+        Kind::Text,
+        "Point in time to restore, such as 2026-01-31T14:02:11Z, or 15m for 15 minutes ago \
+         (default: the latest state)",
+    ),
     Flag::new("data-dir", Kind::Text, "Path to the output data directory"),
-    Flag::new("dry-run", Kind::Bool, "Only say what would be restored"),
-    Flag::new("encryption-key", Kind::Text, "The file with the secret key of the backup"),
-    Flag::new("from", Kind::Text, "Required. Where the backup is, as --backup-url has it"),
-    Flag::new("history", Kind::Text, "Take the state from this history, as --dry-run names it"),
+    Flag::new("dry-run", Kind::Bool, "Show what would be restored without writing anything"),
+    Flag::new(
+        "encryption-key",
+        Kind::Text,
+        "Path to the age secret key file that decrypts the backup",
+    ),
+    Flag::new(
+        "from",
+        Kind::Text,
+        "Required. URL of the backup, in the same form as the server's --backup-url",
+    ),
     PEER_URLS,
     INITIAL_CLUSTER,
     TOKEN,
     NAME,
-    Flag::new("revision", Kind::Int, "The revision to go back to"),
+    Flag::new("revision", Kind::Int, "Revision to restore (default: the latest state)"),
+    Flag::new(
+        "timeline",
+        Kind::Text,
+        "Timeline to restore from, as printed by --dry-run (alias: --history)",
+    )
+    .others(&["history"]),
     WAL_DIR,
 ]);
 
@@ -343,7 +361,7 @@ fn from_backup(invocation: &Invocation) -> Result<String, Ended> {
     require(invocation, &["from"])?;
     let flags = invocation.flags();
     let revision = flags.changed("revision").then(|| flags.int("revision"));
-    let history = Some(flags.text("history").to_owned()).filter(|name| !name.is_empty());
+    let history = Some(flags.text("timeline").to_owned()).filter(|name| !name.is_empty());
     Ok(restore::restore(&restore::FromBackup {
         url: flags.text("from").to_owned(),
         key_file: some_path(invocation, "encryption-key"),

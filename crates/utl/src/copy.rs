@@ -132,7 +132,9 @@ fn feed<S: Source>(
             let mut cursor = bucket.cursor();
             while let Some(entry) = cursor.next().map_err(Failure::error)? {
                 if entry.is_bucket {
-                    return Err(Failure::error("the database has a bucket within a bucket"));
+                    return Err(Failure::error(
+                        "the database contains a nested bucket, which is not supported",
+                    ));
                 }
                 while let Some((key, value)) = edited.next_if(|(key, _)| &key[..] < entry.key) {
                     put(writer, key, value.as_deref())?;
@@ -156,7 +158,7 @@ fn buckets<S: Source>(db: &Db<S>, names: &mut BTreeSet<Vec<u8>>) -> Result<(), F
     let mut root = db.root().cursor();
     while let Some(entry) = root.next().map_err(Failure::error)? {
         if !entry.is_bucket {
-            return Err(Failure::error("the root of the database has an entry that is no bucket"));
+            return Err(Failure::error("the database has a top-level entry that is not a bucket"));
         }
         names.insert(entry.key.to_vec());
         if names.len() > BUCKETS_MAX {

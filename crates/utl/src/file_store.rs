@@ -45,11 +45,11 @@ impl<S: Source + Send + Sync> Backend for FileStore<S> {
     }
 
     fn commit(&self, _: &[Op]) -> Result<(), Error> {
-        Err(Error::Engine("the file is only read".into()))
+        Err(Error::Engine("the file is opened read-only".into()))
     }
 
     fn replace(&self, _: &mut dyn Iterator<Item = Result<Op, Error>>) -> Result<(), Error> {
-        Err(Error::Engine("the file is only read".into()))
+        Err(Error::Engine("the file is opened read-only".into()))
     }
 
     fn size(&self) -> Result<Size, Error> {

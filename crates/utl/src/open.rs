@@ -18,15 +18,15 @@ const RETRY: Duration = Duration::from_millis(50);
 /// What files begin with that are no database yet. A database begins with the number of its first
 /// page, which is 0.
 const WRAPPED: [(&[u8], &str); 9] = [
-    (b"\x1f\x8b", "a gzip file: unpack it first"),
-    (b"PK\x03\x04", "a zip file: unpack it first"),
-    (b"\x28\xb5\x2f\xfd", "a zstd file: unpack it first"),
-    (b"\xfd7zXZ\0", "an xz file: unpack it first"),
-    (b"BZh", "a bzip2 file: unpack it first"),
-    (b"\x04\x22\x4d\x18", "an lz4 file: unpack it first"),
-    (b"7z\xbc\xaf\x27\x1c", "a 7z file: unpack it first"),
-    (b"Salted__", "encrypted by openssl: decrypt it first"),
-    (b"age-encr", "encrypted by age: decrypt it first"),
+    (b"\x1f\x8b", "a gzip file: decompress it first"),
+    (b"PK\x03\x04", "a zip file: extract it first"),
+    (b"\x28\xb5\x2f\xfd", "a zstd file: decompress it first"),
+    (b"\xfd7zXZ\0", "an xz file: decompress it first"),
+    (b"BZh", "a bzip2 file: decompress it first"),
+    (b"\x04\x22\x4d\x18", "an lz4 file: decompress it first"),
+    (b"7z\xbc\xaf\x27\x1c", "a 7z file: extract it first"),
+    (b"Salted__", "encrypted with openssl: decrypt it first"),
+    (b"age-encr", "encrypted with age: decrypt it first"),
 ];
 
 /// How long to wait for a lock; `None` for ever.
@@ -70,7 +70,9 @@ pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
     let name = path.display();
     // A pipe has no length, and cannot be read from where one likes.
     if !fs::metadata(path).is_ok_and(|file| file.is_file()) {
-        return Err(Failure::error(format!("{name} is no plain file: write it into one first")));
+        return Err(Failure::error(format!(
+            "{name} is not a regular file: save the data to a file first"
+        )));
     }
     if file.is_empty() {
         return Err(Failure::error(format!("{name} is empty")));

@@ -63,9 +63,9 @@ const PLACE: &str = "utl/rebuild.rs";
 const DAMAGED_NAME: &str = "oxetcd.damaged";
 
 /// Why a peer's image is not enough.
-const NO_V2_KEYS: &str = "the peer does not hand on the keys of the v2 API, which a member must have: \
-                          try another peer, or remove this member (etcdctl member remove) and add it \
-                          with an empty data dir";
+const NO_V2_KEYS: &str = "the peer's snapshot does not include the v2 API keys, which a member requires: try \
+     another peer, or remove this member (etcdctl member remove) and add it again with an \
+     empty data directory";
 
 /// What to rebuild, and from whom.
 pub struct Rebuild {
@@ -126,14 +126,17 @@ pub fn rebuild(config: &Rebuild) -> Result<String, Failure> {
         ("term", image.term.into()),
         ("log-ends-at", log.last.into()),
     ];
-    console::info(PLACE, "the store will be read from the image at the next start", &fields);
+    console::info(PLACE, "the backend will be loaded from the snapshot at the next start", &fields);
     log.wal.close().map_err(Failure::error)?;
     let kept = match damaged {
-        Some(path) => format!("The old store is {}; remove it when all is well.\n", path.display()),
+        Some(path) => format!(
+            "The old backend is in {}. Delete it after you have verified the member.\n",
+            path.display()
+        ),
         None => String::new(),
     };
     Ok(format!(
-        "Member {} has the store of its peers at index {}. Start it.\n{kept}",
+        "Member {} was rebuilt from a peer's snapshot at index {}. Start it.\n{kept}",
         log.member, image.index
     ))
 }
@@ -141,12 +144,13 @@ pub fn rebuild(config: &Rebuild) -> Result<String, Failure> {
 impl Log {
     fn open(wal_dir: &Path) -> Result<Log, Failure> {
         let unsound = |error: wal::Error| {
-            let advice = "without its log the member can only come back as a new one: --replace";
-            Failure::error(format!("the write-ahead log cannot be used: {error}; {advice}"))
+            let advice =
+                "without its WAL, the member can only rejoin as a new member: use --replace";
+            Failure::error(format!("cannot use the WAL: {error}; {advice}"))
         };
         let records = Wal::valid_snapshots(&OsFs, wal_dir).map_err(unsound)?;
         let newest = records.into_iter().max_by_key(|snapshot| snapshot.index);
-        let at = newest.ok_or_else(|| Failure::error("the log has no snapshot record"))?;
+        let at = newest.ok_or_else(|| Failure::error("the WAL has no snapshot record"))?;
         let options = wal::Options { zero_fill: false, ..wal::Options::default() };
         let (wal, log) = Wal::open(Arc::new(OsFs), wal_dir, &at, options).map_err(unsound)?;
         let last = log.entries.last().map_or(at.index, |entry| entry.index);
@@ -161,8 +165,8 @@ impl Log {
             return Ok(image);
         }
         Err(Failure::error(format!(
-            "the peer has applied index {}, and the log of this member begins after {}: \
-             try again later, or with another peer",
+            "the peer has only applied index {}, but this member's WAL begins after {}: try \
+             again later, or use another peer",
             image.index, self.at.index
         )))
     }
@@ -207,12 +211,15 @@ impl Image {
         let view = small.read().map_err(Failure::error)?;
         let consistent = meta::read_consistent(&*view).map_err(Failure::error)?;
         let Some((RaftIndex(index), term)) = consistent.filter(|(_, term)| term.0 > 0) else {
-            return Err(Failure::error("the image does not say which entry it ends with"));
+            return Err(Failure::error(
+                "the snapshot does not record its last applied index and term",
+            ));
         };
         let members = Membership::load(&*view, cluster, 0).map_err(Failure::error)?;
         if members.member(member).is_none() {
             let message = format!(
-                "member {member} is not part of the cluster any more: --replace adds it anew"
+                "member {member} is no longer part of the cluster: use --replace to add it as \
+                 a new member"
             );
             return Err(Failure::error(message));
         }

@@ -64,12 +64,16 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
     }
     ensure!(
         found.unclear.is_empty() || wishes.force,
-        "a member runs and has not told its standing, so the cluster may have a quorum: give the peer \
-         certificates (--cacert, --cert, --key), or stop that member, or go on with --force"
+        "a running member did not report its Raft state, so the cluster may still have quorum: \
+         specify the peer certificates (--cacert, --cert, --key), stop that member, or use \
+         --force"
     );
     let (order, name) = (&plan.order, plan.order.survivor.label());
     let dir = found.dirs.get(&order.survivor.id).with_context(|| {
-        format!("the data dir of {name} was not given: run this on its machine, or choose another with --from")
+        format!(
+            "the data directory of {name} was not specified: run this command on that member's \
+             machine, or choose another member with --from"
+        )
     })?;
     if !config.yes {
         confirm()?;
@@ -77,10 +81,14 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
         let again = collect::collect(config, &asker)?;
         ensure!(
             again.unclear.is_empty() || wishes.force,
-            "a member has come back since the plan was shown: run this again"
+            "a member has become reachable since the plan was shown: run this command again"
         );
         let again = plan::plan(&again.standings, wishes, salt)?;
-        ensure!(again == plan, "the members have changed since the plan was shown: run this again");
+        ensure!(
+            again == plan,
+            "the state of the members has changed since the plan was shown: run this command \
+             again"
+        );
     }
     let (new, aside) = apply(dir, order, &asker)?;
     let others = found.dirs.iter().filter(|(id, _)| **id != order.survivor.id);
@@ -93,10 +101,11 @@ fn nothing_to_do(found: &Found) -> Option<String> {
     let cluster = ClusterId(found.cluster());
     match plan::plan(&found.standings, Wishes::default(), 0) {
         Err(Refusal::HasQuorum) => {
-            Some(format!("Cluster {cluster} has a quorum: nothing to recover.\n"))
+            Some(format!("Cluster {cluster} has quorum: nothing to recover.\n"))
         }
         Err(Refusal::QuorumFound { voters: 1, .. }) => Some(format!(
-            "The only voter of cluster {cluster} is sound: nothing to recover. Start it if it is stopped.\n"
+            "The only voter of cluster {cluster} has intact data: nothing to recover. Start it \
+             if it is stopped.\n"
         )),
         _ => None,
     }
@@ -104,15 +113,21 @@ fn nothing_to_do(found: &Found) -> Option<String> {
 
 fn mark<'a>(mut dirs: impl Iterator<Item = &'a DataDir>, by: u64) -> Result<()> {
     let marked = dirs.try_for_each(|dir| dir.write(&Superseded { by }));
-    marked.context("the cluster is recovered, but an old member's data dir is not marked")
+    marked.context(
+        "the cluster was recovered, but an old member's data directory could not be marked as \
+         superseded",
+    )
 }
 
 fn confirm() -> Result<()> {
-    print!("Type \"yes\" to go on: ");
+    print!("Type \"yes\" to continue: ");
     std::io::stdout().flush()?;
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer)?;
-    ensure!(answer.trim() == "yes", "not confirmed, and nothing was changed; scripts give --yes");
+    ensure!(
+        answer.trim() == "yes",
+        "the recovery was not confirmed, and nothing was changed; use --yes to skip the prompt"
+    );
     Ok(())
 }
 
@@ -126,7 +141,7 @@ fn apply(dir: &DataDir, order: &Order, asker: &Asker) -> Result<(Standing, Strin
     dir.remove::<Failure>()?;
     dir.write(order)?;
     drop(held);
-    println!("Waiting for member {} to restart and copy its store.", MemberId(order.survivor.id));
+    println!("Waiting for member {} to restart and copy its backend.", MemberId(order.survivor.id));
     let new = verify(dir, order, asker);
     // An order that was not taken must not surprise a later start.
     dir.remove::<Order>()?;
@@ -139,19 +154,21 @@ fn verify(dir: &DataDir, order: &Order, asker: &Asker) -> Result<Standing> {
     while dir.path_of::<Order>().exists() {
         ensure!(
             began.elapsed() < plan::ORDER_VALID,
-            "the member does not take the order: stop it, and run this again"
+            "the running member did not pick up the recovery request: stop it, and run this \
+             command again"
         );
         std::thread::sleep(PAUSE);
     }
     // The member holds the data dir while it works.
     drop(dir.hold()?);
     if let Some(Failure(why)) = dir.read()? {
-        bail!("{why}; the member stays as it was");
+        bail!("{why}; the member's data was not changed");
     }
     let is_done = collect::owner(dir)?.cluster_id == order.new_cluster;
     ensure!(
         is_done,
-        "the member has not carried out the order, and stays as it was: its log says why"
+        "the member did not perform the recovery, and its data was not changed: see its server \
+         log for the cause"
     );
     let began = Instant::now();
     while began.elapsed() < VERIFY_LIMIT {
@@ -164,5 +181,8 @@ fn verify(dir: &DataDir, order: &Order, asker: &Asker) -> Result<Standing> {
         }
         std::thread::sleep(PAUSE);
     }
-    bail!("the data dir is recovered, but the member does not serve: its log says why")
+    bail!(
+        "the data directory was recovered, but the member is not serving requests: see its \
+         server log for the cause"
+    )
 }

@@ -81,11 +81,10 @@ pub fn restore(config: &FromBackup) -> Result<String, Failure> {
     {
         let last = state.revision;
         return Err(Failure::error(format!(
-            "the backup has no revision {wanted}: it ends at revision {last}"
+            "the backup does not contain revision {wanted}: it ends at revision {last}"
         )));
     }
-    let notes: String =
-        restored.damage.iter().map(|what| format!("passed over: {what}\n")).collect();
+    let notes: String = restored.damage.iter().map(|what| format!("skipped: {what}\n")).collect();
     let v2 = write_image(&*restored.backend, &folder.path.join("snapshot"))?;
     drop(restored);
     let store = folder.path.join(state::STORE);
@@ -101,8 +100,8 @@ pub fn restore(config: &FromBackup) -> Result<String, Failure> {
     };
     snapshot::restore_with_v2(&member, Some(&v2))?;
     Ok(format!(
-        "{about}{notes}restored revision {} of {}, {} entries after the base; hashes compared: {}\n\
-         revisions continue after {revision}\n",
+        "{about}{notes}restored revision {} as of {}; entries replayed after the full backup: \
+         {}; hashes verified: {}\nnew revisions start after {revision}\n",
         state.revision,
         Moment(state.time_ms),
         state.entries,
@@ -122,8 +121,8 @@ fn continue_at(catalog: &Catalog) -> i64 {
 
 fn describe(fetch: &Fetch, plan: &Plan) -> String {
     let what = match plan.target {
-        Target::Latest => "the newest state".to_owned(),
-        Target::Time(ms) => format!("the state of {}", Moment(ms)),
+        Target::Latest => "the latest state".to_owned(),
+        Target::Time(ms) => format!("the state as of {}", Moment(ms)),
         Target::Revision(revision) => format!("revision {revision}"),
     };
     let nearest = match plan.is_reached {
@@ -138,9 +137,8 @@ fn describe(fetch: &Fetch, plan: &Plan) -> String {
     let members = fetch.info(plan).map(|info| info.members).unwrap_or_default();
     let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
     format!(
-        "{what}{nearest}\n\
-         cluster {}, members {}, history {}\n\
-         base of {}, revision {}; {} segments after it; {} to fetch\n",
+        "target: {what}{nearest}\ncluster {}, members {}, timeline {}\n\
+         full backup of {} at revision {}; segments to replay: {}; download size: {}\n",
         plan.history.cluster,
         names.join(", "),
         plan.history,

@@ -32,12 +32,14 @@ use crate::{
 pub(crate) const ALL_STOPPED: Flag = Flag::new(
     "all-stopped",
     Kind::Bool,
-    "All members are stopped and get the same export: lower the cluster version if need be",
+    "Confirm that all members are stopped and will be exported for the same version, which \
+     allows lowering the cluster version",
 );
 pub(crate) const TARGET: Flag = Flag::new(
     "target-version",
     Kind::Text,
-    "The release of etcd that is to start: 3.5, 3.6 or 3.7 (default: the cluster version)",
+    "Version of etcd that will use the data directory: 3.5, 3.6 or 3.7 (default: the cluster \
+     version)",
 );
 
 /// Exports the data dir that the flags name; returns what is to be said.
@@ -50,13 +52,16 @@ pub(crate) fn run(flags: &Flags, timeout: Timeout) -> Result<String, Failure> {
     let files = Files::new(Arc::new(OsFs), data_dir.join("member/snap"), wal_dir.clone());
     // etcd does not know the mark, and would bring the old cluster back beside the recovered one.
     if data_dir.join(Superseded::PATH).exists() {
-        let why = "the cluster was recovered without this member: see etcdutl rebuild --replace";
+        let why = "the cluster was recovered without this member: use etcdutl rebuild --replace to \
+             rejoin it";
         return Err(Failure::error(why));
     }
     let database = open::find(data_dir)?;
     if !wal::Wal::exists(&OsFs, &wal_dir)? {
         let dir = wal_dir.display();
-        return Err(Failure::error(format!("no write-ahead log in {dir}: see --wal-dir")));
+        return Err(Failure::error(format!(
+            "no WAL found in {dir}: specify its location with --wal-dir"
+        )));
     }
     let _explained = engine::explain_signals(data_dir);
     let told = match database {
@@ -64,9 +69,9 @@ pub(crate) fn run(flags: &Flags, timeout: Timeout) -> Result<String, Failure> {
         Database::File(path) => from_file(&files, &path, target, timeout),
     };
     // Also after a failure: the member has to start again.
-    let handed = [files.snap_dir(), &wal_dir]
-        .into_iter()
-        .try_for_each(|dir| hand_to_owner(dir).map_err(|error| exit::io("chown in", dir, &error)));
+    let handed = [files.snap_dir(), &wal_dir].into_iter().try_for_each(|dir| {
+        hand_to_owner(dir).map_err(|error| exit::io("change the owner of files in", dir, &error))
+    });
     told.and_then(|told| handed.map(|()| told))
 }
 
@@ -77,7 +82,10 @@ fn from_store(files: &Files, path: &Path, target: Target) -> Result<String, Fail
     })?;
     let told = write(files, &store, target)?;
     let aside = files.snap_dir().join(EXPORTED_NAME);
-    Ok(format!("{told}The former store is {}; remove it once etcd serves.\n", aside.display()))
+    Ok(format!(
+        "{told}The oxetcd backend was moved to {}. Delete it once etcd is serving requests.\n",
+        aside.display()
+    ))
 }
 
 /// Repeats an export. There is work only if the first one was for a newer release.
@@ -95,7 +103,10 @@ fn from_file(
     if target.release.is_some_and(|release| release < version) {
         return write(files, &store, target);
     }
-    Ok(format!("Nothing to do: this is a data dir of etcd {} already.\n", short(version)))
+    Ok(format!(
+        "Nothing to do: the data directory is already in the format of etcd {}.\n",
+        short(version)
+    ))
 }
 
 fn write(files: &Files, store: &dyn Backend, target: Target) -> Result<String, Failure> {
@@ -104,7 +115,7 @@ fn write(files: &Files, store: &dyn Backend, target: Target) -> Result<String, F
         progress.get_or_insert_with(|| Progress::new("writing the database", total)).add(bytes);
     })?;
     Ok(format!(
-        "Exported for etcd {}: {}, {} bytes, up to entry {} of the log.\n",
+        "Exported for etcd {}: {}, {} bytes, up to Raft index {}.\n",
         short(done.release),
         files.snap_dir().join(DB_NAME).display(),
         done.bytes,

@@ -143,7 +143,7 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
         let log = data_dir.join("member/wal/0000000000000000-0000000000000000.wal");
         flip(&log, "<VALUE 007>")?;
         let (sound, told) = etcdutl(&program, &["check", "--data-dir", &dir])?;
-        ensure!(!sound && told.contains("FAULT: log: walpb: crc mismatch"), "{told}");
+        ensure!(!sound && told.contains("FAULT: WAL: walpb: crc mismatch"), "{told}");
 
         // A log that is damaged before its end has lost promises: no start, and no word of it served.
         let member = cluster.member(victim);

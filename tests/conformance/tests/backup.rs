@@ -226,7 +226,7 @@ async fn what_cannot_be_done_is_said() -> Result<()> {
         (&["backup", "verify", "--from", &url], "no backup"),
         (&["backup", "get-back", "--yes", "--from", &url], "expects exactly one key"),
         (&["backup", "get-back", "a", "--yes", "--from", &url], "use --at or --revision"),
-        (&["backup", "get-back", "a", "--yes", "--at", "noon"], "is no time"),
+        (&["backup", "get-back", "a", "--yes", "--at", "noon"], "invalid --at"),
     ] {
         let text = said(words)?;
         ensure!(text.contains(expected) && text.contains("exit "), "{words:?}: {text}");
@@ -312,7 +312,7 @@ async fn a_restore_passes_a_broken_base_and_brings_v2_keys_back() -> Result<()> 
     let data_dir = shipped.member.data_dir().join("");
     fs::remove_dir_all(&data_dir)?;
     let said = shipped.restore(&data_dir, &["--revision", "9999"])?;
-    ensure!(said.contains("has no revision 9999") && !data_dir.exists(), "{said}");
+    ensure!(said.contains("does not contain revision 9999") && !data_dir.exists(), "{said}");
 
     fs::write(shipped.newest("base")?.join("db"), "")?;
     // A merge of all segments that has come out empty.
@@ -320,12 +320,15 @@ async fn a_restore_passes_a_broken_base_and_brings_v2_keys_back() -> Result<()> 
     let name = last.file_name().context("a name")?.to_string_lossy();
     fs::write(last.with_file_name(format!("{:016x}{}", 1, &name[16..])), "")?;
     let said = shipped.restore(&data_dir, &[])?;
-    ensure!(said.matches("passed over: ").count() == 2 && !said.contains("exit "), "{said}");
+    ensure!(said.matches("skipped: ").count() == 2 && !said.contains("exit "), "{said}");
     assert_eq!(fs::read_dir(&data_dir)?.count(), 1);
 
     fs::write(shipped.newest("log")?, "")?;
     let said = shipped.any(&["backup", "verify", "--from", &shipped.url])?;
-    ensure!(said.contains("it is cut off; the last state before it is --revision "), "{said}");
+    ensure!(
+        said.contains("is truncated; the last restorable state before it is --revision "),
+        "{said}"
+    );
 
     shipped.member.restart().await?;
     let keys = shipped.http("GET /v2/keys").await?;

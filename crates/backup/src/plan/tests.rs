@@ -78,8 +78,14 @@ fn the_shortest_way_is_taken() {
     // Nothing newer is known: the end is what there was then.
     assert_eq!(plan(Target::Time(99_000)), "40 34-60 61-61 and no further");
     assert_eq!(plan(Target::Revision(99)), "40 34-60 61-61 and no further");
-    assert_eq!(plan(Target::Time(9_999)), "nothing before 1970-01-01T00:00:10Z is kept");
-    assert_eq!(plan(Target::Revision(9)), "nothing before revision 10 is kept");
+    assert_eq!(
+        plan(Target::Time(9_999)),
+        "the target time is before the earliest restore point, 1970-01-01T00:00:10Z"
+    );
+    assert_eq!(
+        plan(Target::Revision(9)),
+        "the target revision is before the earliest restorable revision, 10"
+    );
 }
 
 #[test]
@@ -87,16 +93,22 @@ fn what_is_missing_is_named() {
     let of = [(1, &[10, 50][..], &[(11, 20), (31, 49), (51, 60), (71, 80)][..])];
     let catalog = catalog(&of);
     let plan = |target| show(catalog.plan(target, None));
-    let gap = "there is a gap between 1970-01-01T00:00:20Z and 1970-01-01T00:00:50Z";
+    let gap = "the backup has a gap between 1970-01-01T00:00:20Z and 1970-01-01T00:00:50Z";
     assert_eq!(plan(Target::Time(20_500)), gap);
     assert_eq!(plan(Target::Time(45_000)), gap);
-    assert_eq!(plan(Target::Revision(30)), "there is a gap between revision 20 and revision 50");
+    assert_eq!(
+        plan(Target::Revision(30)),
+        "the backup has a gap between revision 20 and revision 50"
+    );
     assert_eq!(
         plan(Target::Time(65_000)),
-        "there is a gap after 1970-01-01T00:01:00Z, and nothing later can be restored"
+        "the backup has a gap after 1970-01-01T00:01:00Z, and nothing later can be restored"
     );
     assert_eq!(plan(Target::Latest), "50 51-60 and no further");
-    assert_eq!(show(Catalog::default().plan(Target::Latest, None)), "there is no backup here");
+    assert_eq!(
+        show(Catalog::default().plan(Target::Latest, None)),
+        "no backup found: there is no complete full backup to restore from"
+    );
 }
 
 #[test]
@@ -118,7 +130,10 @@ fn the_newest_history_that_has_it_counts() {
     let gap = PlanError::Gap { from_ms: 20_000, to_ms: Some(30_000) };
     assert_eq!(plan(Target::Time(25_000)), Err(gap));
     assert_eq!(show(catalog.plan(Target::Latest, Some(history(1)))), "10 11-20");
-    assert_eq!(show(catalog.plan(Target::Latest, Some(history(9)))), "there is no backup here");
+    assert_eq!(
+        show(catalog.plan(Target::Latest, Some(history(9)))),
+        "no backup found: there is no complete full backup to restore from"
+    );
 }
 
 #[test]

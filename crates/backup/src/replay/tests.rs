@@ -190,7 +190,10 @@ fn hashes_on_the_way_are_compared() {
     assert_eq!(with(HashKv { revision: 99, ..noted }).unwrap(), 0);
     assert_eq!(with(HashKv { compact_revision: 3, ..noted }).unwrap(), 0);
     let error = with(HashKv { hash: 5, ..noted }).unwrap_err();
-    assert!(error.to_string().contains("and members had 00000005 at revision 11"), "{error}");
+    assert!(
+        error.to_string().contains("but the cluster recorded 00000005 at revision 11"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -207,16 +210,26 @@ fn what_is_wrong_is_said() {
     let mut other = ten_puts();
     other.entries[4].data = Entry::default().data;
     let joint = replay(0, &[original.segment(0, 5), other.segment(5, 9)]);
-    assert!(joint.starts_with("the segments do not join: after entry 5 of term 1 ("), "{joint}");
+    assert!(
+        joint.starts_with(
+            "the segments are not contiguous: the previous one ends with entry 5 of term 1 ("
+        ),
+        "{joint}"
+    );
     // Also where they overlap.
     let joint = replay(0, &[original.segment(0, 5), other.segment(3, 9)]);
-    assert!(joint.starts_with("the segments do not join: after entry 5 of term 1 ("), "{joint}");
+    assert!(
+        joint.starts_with(
+            "the segments are not contiguous: the previous one ends with entry 5 of term 1 ("
+        ),
+        "{joint}"
+    );
 
     for (kind, data, what) in [
-        (EntryType::EntryNormal, &b"\xff"[..], "entry 1 is damaged: no request"),
-        (EntryType::EntryConfChange, b"\xff", "entry 1 is damaged: no conf change"),
-        (EntryType::EntryConfChange, b"", "entry 1 is damaged: a malformed conf change"),
-        (EntryType::EntryConfChangeV2, b"", "entry 1 is damaged: it has type 2"),
+        (EntryType::EntryNormal, &b"\xff"[..], "entry 1 is corrupt: no request"),
+        (EntryType::EntryConfChange, b"\xff", "entry 1 is corrupt: no conf change"),
+        (EntryType::EntryConfChange, b"", "entry 1 is corrupt: a malformed conf change"),
+        (EntryType::EntryConfChangeV2, b"", "entry 1 is corrupt: it has type 2"),
     ] {
         let mut writer = Writer::new(CLUSTER, Joint::default());
         writer.entry(&Entry { index: 1, term: 1, r#type: kind as i32, data: data.into() });
@@ -227,11 +240,11 @@ fn what_is_wrong_is_said() {
     let mut writer = Writer::new(ClusterId(9), Joint::default());
     writer.entry(&original.entries[0]);
     let text = replay(0, &[Segment::read(writer.finish()).unwrap()]);
-    assert_eq!(text, "the segment is of cluster 9, not of 7");
+    assert_eq!(text, "the segment belongs to cluster 9, expected cluster 7");
 
     let backend = Arc::new(original.states[3].0.fork());
     let opened =
         Replay::open(backend, CLUSTER, Rules::default(), &original.base(4), Target::Latest);
     let text = opened.err().unwrap().to_string();
-    assert_eq!(text, "the image of the base ends at entry 3, its name says 4");
+    assert_eq!(text, "the snapshot of the full backup ends at entry 3, but its name has entry 4");
 }

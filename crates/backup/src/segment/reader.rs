@@ -16,13 +16,16 @@ use super::{
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SegmentError {
     /// It does not begin as one.
-    #[error("it is no segment of a backup")]
+    #[error("not a backup segment")]
     NoSegment,
     /// A later release wrote it.
-    #[error("its format is of version {0}; this release reads version {VERSION}")]
+    #[error("the segment has format version {0}, but this release supports version {VERSION}")]
     Version(u32),
     /// Bytes are missing, were added or have changed.
-    #[error("its checksum is {found:08x}, and says {said:08x}: it is cut off or damaged")]
+    #[error(
+        "checksum mismatch (computed {found:08x}, stored {said:08x}): the segment is truncated \
+         or corrupt"
+    )]
     Checksum {
         /// Computed.
         found: u32,
@@ -73,7 +76,7 @@ impl Segment {
                     entries += 1;
                 }
                 Read::Frame(Frame::Mark(mark)) if time_ms > Some(mark.time_ms) => {
-                    return Err(wrong("time goes back".to_owned()));
+                    return Err(wrong("a timestamp is earlier than the previous one".to_owned()));
                 }
                 Read::Frame(Frame::Mark(mark)) => time_ms = Some(mark.time_ms),
                 Read::Frame(Frame::Hash(_)) => {}
@@ -83,8 +86,10 @@ impl Segment {
                 }
                 Read::End(count) => {
                     let after = rest.len();
-                    let what =
-                        format!("{entries} entries, said to be {count}, and {after} bytes after");
+                    let what = format!(
+                        "found {entries} entries, but the end frame declares {count} and \
+                             is followed by {after} bytes"
+                    );
                     return Err(wrong(what));
                 }
             }
@@ -169,17 +174,17 @@ enum Read {
 /// Takes the next frame. Nothing is copied, so that no length that is said can make memory grow.
 fn read_frame(rest: &mut Bytes) -> Result<Read, String> {
     if rest.len() < FRAME_HEADER_BYTES {
-        return Err("the end is missing".to_owned());
+        return Err("the end frame is missing".to_owned());
     }
     let (kind, bytes) = (rest.get_u8(), rest.get_u32_le() as usize);
     if bytes > rest.len() {
-        return Err(format!("a frame of {bytes} bytes where {} are left", rest.len()));
+        return Err(format!("a frame declares {bytes} bytes, but only {} remain", rest.len()));
     }
     let mut content = rest.split_to(bytes);
     let frame = match (kind, bytes) {
         (kind::ENTRY, _) => {
             let entry = Entry::decode(content);
-            Frame::Entry(entry.map_err(|error| format!("an entry cannot be read: {error}"))?)
+            Frame::Entry(entry.map_err(|error| format!("cannot decode an entry: {error}"))?)
         }
         (kind::MARK, 9) => {
             Frame::Mark(Mark { time_ms: content.get_u64_le(), exact: content.get_u8() & 1 != 0 })
@@ -189,7 +194,7 @@ fn read_frame(rest: &mut Bytes) -> Result<Read, String> {
             Frame::Hash(HashKv { hash: content.get_u32_le(), compact_revision, revision })
         }
         (kind::END, 8) => return Ok(Read::End(content.get_u64_le())),
-        _ => return Err(format!("a frame of kind {kind:#04x} with {bytes} bytes")),
+        _ => return Err(format!("invalid frame of kind {kind:#04x} and length {bytes}")),
     };
     Ok(Read::Frame(frame))
 }
@@ -197,10 +202,13 @@ fn read_frame(rest: &mut Bytes) -> Result<Read, String> {
 /// Refuses an entry that is not the one after `last`.
 fn follows(entry: &Entry, last: Joint) -> Result<(), String> {
     if last.index.0.checked_add(1) != Some(entry.index) {
-        return Err(format!("entry {} comes after {last}", entry.index));
+        return Err(format!("entry {} does not follow {last}", entry.index));
     }
     if entry.term < last.term.0 {
-        return Err(format!("entry {} is of term {}, after {last}", entry.index, entry.term));
+        return Err(format!(
+            "entry {} has term {}, which is lower than the term of {last}",
+            entry.index, entry.term
+        ));
     }
     Ok(())
 }

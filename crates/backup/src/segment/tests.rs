@@ -120,11 +120,14 @@ fn what_is_wrong_is_said() {
         bytes[at] = byte;
         bytes
     };
-    assert_eq!(text(Vec::new()), "it is no segment of a backup");
-    assert_eq!(text(with(0, b'x')), "it is no segment of a backup");
-    assert_eq!(text(with(8, 9)), "its format is of version 9; this release reads version 1");
-    assert!(text(with(60, 9)).contains("cut off or damaged"));
-    assert!(text(bytes[..bytes.len() - 1].to_vec()).contains("cut off or damaged"));
+    assert_eq!(text(Vec::new()), "not a backup segment");
+    assert_eq!(text(with(0, b'x')), "not a backup segment");
+    assert_eq!(
+        text(with(8, 9)),
+        "the segment has format version 9, but this release supports version 1"
+    );
+    assert!(text(with(60, 9)).contains("truncated or corrupt"));
+    assert!(text(bytes[..bytes.len() - 1].to_vec()).contains("truncated or corrupt"));
 
     let sealed = |mut bytes: Vec<u8>| {
         bytes.truncate(bytes.len() - CRC_BYTES);
@@ -132,17 +135,28 @@ fn what_is_wrong_is_said() {
         bytes.extend_from_slice(&crc.to_le_bytes());
         text(bytes)
     };
-    assert_eq!(sealed(with(HEADER_BYTES, b'?')), "at byte 48: a frame of kind 0x3f with 9 bytes");
-    assert!(sealed(with(HEADER_BYTES + 4, 0xff)).contains("a frame of 4278190089 bytes where"));
+    assert_eq!(
+        sealed(with(HEADER_BYTES, b'?')),
+        "at byte 48: invalid frame of kind 0x3f and length 9"
+    );
+    assert!(
+        sealed(with(HEADER_BYTES + 4, 0xff)).contains("a frame declares 4278190089 bytes, but")
+    );
     let skipped = with(24, 5);
-    assert_eq!(sealed(skipped), "at byte 62: entry 5 comes after entry 5 of term 2 (01020304)");
+    assert_eq!(sealed(skipped), "at byte 62: entry 5 does not follow entry 5 of term 2 (01020304)");
     let later = with(32, 9);
-    assert!(sealed(later).contains("entry 5 is of term 3, after entry 4 of term 9"));
+    assert!(
+        sealed(later)
+            .contains("entry 5 has term 3, which is lower than the term of entry 4 of term 9")
+    );
     let count = bytes.len() - CRC_BYTES - 8;
-    assert!(sealed(with(count, 9)).contains("3 entries, said to be 9, and 0 bytes after"));
+    assert!(
+        sealed(with(count, 9))
+            .contains("found 3 entries, but the end frame declares 9 and is followed by 0 bytes")
+    );
     let without_end = bytes[..bytes.len() - CRC_BYTES - 13].to_vec();
     let without_end = [without_end, vec![0; CRC_BYTES]].concat();
-    assert!(sealed(without_end).contains("the end is missing"));
+    assert!(sealed(without_end).contains("the end frame is missing"));
 }
 
 #[derive(Clone, Debug)]

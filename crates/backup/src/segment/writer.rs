@@ -55,7 +55,7 @@ impl Writer {
     pub fn entry(&mut self, entry: &Entry) {
         let (index, last) = (RaftIndex(entry.index), self.last);
         assert!(index == last.index.next(), "segment: entry {index} does not follow {last}");
-        assert!(entry.term >= last.term.0, "segment: entry {index} is of a term before {last}");
+        assert!(entry.term >= last.term.0, "segment: entry {index} has a lower term than {last}");
         let data = without_secrets(&entry.data);
         self.last = Joint { index, term: api::ids::Term(entry.term), crc: None };
         self.entries += 1;
@@ -112,7 +112,7 @@ impl Writer {
     /// # Panics
     /// When it has no entry.
     pub fn finish(mut self) -> Bytes {
-        assert!(self.entries > 0, "segment: it needs an entry");
+        assert!(self.entries > 0, "segment: at least one entry is required");
         self.frame(kind::END, &self.entries.to_le_bytes());
         self.bytes.reserve_exact(CRC_BYTES);
         let crc = crc32c::crc32c(&self.bytes);

@@ -268,7 +268,8 @@ impl Shipper {
         if !follows {
             // Nothing that was agreed on looks so.
             self.status.failures += 1;
-            self.status.last_error = format!("the log does not go on after {}", line.next);
+            self.status.last_error =
+                format!("the Raft log is not contiguous at index {}", line.next);
             self.leave();
             self.list_at_ms = now_ms;
             return;
@@ -316,7 +317,7 @@ impl Shipper {
     pub(super) fn gone(&mut self, index: RaftIndex, now_ms: u64) {
         self.first = self.first.max(index.next());
         self.state.first = self.state.first.max(self.first);
-        self.status.last_error = format!("the log does not have entry {index} any more");
+        self.status.last_error = format!("entry {index} is no longer in the WAL");
         self.leave();
         self.list_at_ms = now_ms;
     }

@@ -75,12 +75,12 @@ impl Doing {
     /// In a few words.
     pub fn text(self) -> &'static str {
         match self {
-            Doing::Starting => "looks at the bucket",
-            Doing::Following => "follows the leader",
-            Doing::Joining => "looks for the place to go on",
-            Doing::Beginning => "makes the first base",
-            Doing::Shipping => "ships",
-            Doing::Overflowing => "lets the log go: it is full",
+            Doing::Starting => "reading the state of the backup",
+            Doing::Following => "following the leader",
+            Doing::Joining => "finding the position to resume from",
+            Doing::Beginning => "taking the first full backup",
+            Doing::Shipping => "uploading",
+            Doing::Overflowing => "discarding WAL entries: the size limit was reached",
         }
     }
 }

@@ -88,7 +88,9 @@ impl AmazonKeys {
             Source::WebIdentity(identity) => identity.exchange(&self.options).await,
             Source::Container { url, token, token_file } => {
                 let token = match token_file {
-                    Some(file) => Some(for_header(&read_file(file)?, "the container's token")?),
+                    Some(file) => {
+                        Some(for_header(&read_file(file)?, "the container authorization token")?)
+                    }
                     None => token.clone(),
                 };
                 let headers = token.as_deref().map(|token| ("authorization", token));
@@ -100,15 +102,17 @@ impl AmazonKeys {
                 let giver = giver.map_err(|error| Failure::Keys(error.to_string()))?;
                 let answer = giver.ask(Method::GET, url, headers.as_slice()).await;
                 let failed = |failure| {
-                    let why = format!("no keys from the container's address {url}: {failure}");
+                    let why = format!(
+                        "failed to get credentials from the container endpoint {url}: {failure}"
+                    );
                     Failure::Keys(why)
                 };
                 of_machine(&answer.map_err(failed)?)
             }
             Source::Instance { url } => of_instance(url).await.map_err(|failure| {
                 Failure::Keys(format!(
-                    "no keys are given, and the machine's metadata at {url} have none ({failure}); \
-                     {ADVICE}"
+                    "no credentials are configured, and the instance metadata service at {url} \
+                     provided none ({failure}); {ADVICE}"
                 ))
             }),
         }
@@ -132,8 +136,8 @@ impl AmazonKeys {
             return identity.exchange(&self.options).await;
         }
         let text = format!(
-            "the profile {name} of {shown} has no aws_access_key_id and aws_secret_access_key; other \
-             ways, such as sso and credential_process, are not supported"
+            "profile {name} in {shown} must set aws_access_key_id and aws_secret_access_key; \
+             other methods, such as sso and credential_process, are not supported"
         );
         Err(Failure::Keys(text))
     }
@@ -155,7 +159,7 @@ fn source(place: &Place, options: &Options, service: &str) -> Result<Source, Str
     let named = place.credentials_file.is_some() || place.profile.is_some();
     let identity = web_identity(options, service);
     let container = container(options);
-    let missing = |what: &str| format!("the URL wants keys from {what}");
+    let missing = |what: &str| format!("the URL requests credentials from {what}");
     match place.credentials {
         Some(Given::Environment) if variables => Ok(Source::Variables),
         Some(Given::Environment) => {
@@ -163,9 +167,7 @@ fn source(place: &Place, options: &Options, service: &str) -> Result<Source, Str
             Err(missing(&format!("the environment, but {names} are not set")))
         }
         Some(Given::File) => file.map(Source::File).ok_or_else(|| {
-            missing(
-                "a file, but there is neither credentials-file= nor AWS_SHARED_CREDENTIALS_FILE",
-            )
+            missing("a file, but neither credentials-file= nor AWS_SHARED_CREDENTIALS_FILE is set")
         }),
         Some(Given::WebIdentity) => identity.map(Source::WebIdentity).ok_or_else(|| {
             missing("a web identity, but AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN are not set")
@@ -174,15 +176,17 @@ fn source(place: &Place, options: &Options, service: &str) -> Result<Source, Str
             missing("the container, but AWS_CONTAINER_CREDENTIALS_FULL_URI is not set")
         }),
         Some(Given::Instance) => instance(place, options)
-            .ok_or_else(|| missing("the machine's metadata, which may not be asked here")),
-        Some(Given::Anonymous) => Err("anonymous requests need no keys".to_owned()),
+            .ok_or_else(|| missing("the instance metadata service, but access to it is disabled")),
+        Some(Given::Anonymous) => Err("anonymous requests do not use credentials".to_owned()),
         None if named => file.map(Source::File).ok_or_else(|| ADVICE.to_owned()),
         None if variables => Ok(Source::Variables),
         None => {
             let of_file = file.filter(|file| file.path.exists()).map(Source::File);
             let found = identity.map(Source::WebIdentity).or(of_file).or(container);
             let found = found.or_else(|| instance(place, options));
-            found.ok_or_else(|| format!("no keys are given; {ADVICE}; {}", super::OF_MACHINE))
+            found.ok_or_else(|| {
+                format!("no credentials are configured; {ADVICE}; {}", super::OF_MACHINE)
+            })
         }
     }
 }
@@ -231,7 +235,7 @@ fn instance(place: &Place, options: &Options) -> Option<Source> {
 
 impl WebIdentity {
     async fn exchange(&self, options: &Options) -> Result<Fresh<AwsCredential>, Failure> {
-        let token = for_header(&read_file(&self.token_file)?, "the token of the web identity")?;
+        let token = for_header(&read_file(&self.token_file)?, "the web identity token")?;
         let WebIdentity { url, role, session, .. } = self;
         let escape = |text: &str| gotext::escape::escape(text, gotext::escape::Part::Query);
         let (role, session, token) = (escape(role), escape(session), escape(&token));
@@ -242,8 +246,10 @@ impl WebIdentity {
         let giver = Giver::far(url, options).map_err(|error| Failure::Keys(error.to_string()))?;
         let answer = giver.ask(Method::GET, &query, &[]).await;
         let failed = |failure| {
-            let why = format!("{url} gives no keys for the web identity: {failure}");
-            Failure::Keys(format!("{why}; look at AWS_ROLE_ARN and at the role's trust policy"))
+            let why = format!(
+                "failed to exchange the web identity token for credentials at {url}: {failure}"
+            );
+            Failure::Keys(format!("{why}; check AWS_ROLE_ARN and the role's trust policy"))
         };
         let answer = answer.map_err(failed)?;
         let answer = String::from_utf8_lossy(&answer);
@@ -265,7 +271,7 @@ async fn of_instance(url: &str) -> Result<Fresh<AwsCredential>, Failure> {
     let giver = Giver::near().map_err(|error| Failure::Keys(error.to_string()))?;
     let ttl = ("x-aws-ec2-metadata-token-ttl-seconds", "600");
     let token = giver.ask(Method::PUT, &format!("{url}/latest/api/token"), &[ttl]).await?;
-    let token = for_header(&String::from_utf8_lossy(&token), "the token of the metadata")?;
+    let token = for_header(&String::from_utf8_lossy(&token), "the instance metadata token")?;
     let token = [("x-aws-ec2-metadata-token", token.as_str())];
     let roles = format!("{url}/latest/meta-data/iam/security-credentials/");
     let role = giver.ask(Method::GET, &roles, &token).await?;
@@ -289,8 +295,8 @@ fn of_machine(answer: &[u8]) -> Result<Fresh<AwsCredential>, Failure> {
 fn credential(id: &str, secret: &str, token: Option<&str>) -> Result<AwsCredential, Failure> {
     let token = token.map(|token| for_header(token, "the session token")).transpose()?;
     Ok(AwsCredential {
-        key_id: for_header(id, "the access key")?,
-        secret_key: for_header(secret, "the secret of the access key")?,
+        key_id: for_header(id, "the access key ID")?,
+        secret_key: for_header(secret, "the secret access key")?,
         token,
     })
 }

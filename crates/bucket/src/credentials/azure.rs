@@ -22,8 +22,8 @@ use crate::{
 /// Where the metadata of Azure's machines are.
 const METADATA: &str = "http://169.254.169.254";
 
-const ADVICE: &str = "set AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN, or credentials-file=FILE in the \
-                      URL, with one of them in the file";
+const ADVICE: &str = "set AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN, or add credentials-file=FILE to the \
+     URL, where FILE contains the account key or SAS token";
 
 #[derive(Debug)]
 enum Source {
@@ -69,15 +69,16 @@ impl AzureKeys {
             Some(Given::Instance) => instance(place, options),
             Some(Given::Container | Given::Anonymous) => {
                 let all = "environment, file, web-identity, instance or anonymous";
-                return Err(format!("credentials is {all} for az://"));
+                return Err(format!("for az://, credentials= must be {all}"));
             }
             None => match file.or(variable) {
                 Some(source) => Some(source),
                 None => directory(options, client)?.or_else(|| instance(place, options)),
             },
         };
-        let source =
-            source.ok_or_else(|| format!("no keys are given; {ADVICE}; {}", super::OF_MACHINE))?;
+        let source = source.ok_or_else(|| {
+            format!("no credentials are configured; {ADVICE}; {}", super::OF_MACHINE)
+        })?;
         Ok(AzureKeys { source, options: options.clone(), kept: Renewed::default() })
     }
 
@@ -95,13 +96,17 @@ impl AzureKeys {
                 let failed = |error: object_store::Error| {
                     let why = crate::error::failure(&error)
                         .map_or(error.to_string(), |failure| failure.to_string());
-                    let advice = "look at AZURE_CLIENT_ID, AZURE_TENANT_ID and what the application \
-                                  trusts";
-                    Failure::Keys(format!("Azure's directory gives no keys: {why}; {advice}"))
+                    let advice = "check AZURE_CLIENT_ID, AZURE_TENANT_ID and the credentials that the \
+                         application trusts";
+                    Failure::Keys(format!(
+                        "failed to get credentials from Microsoft Entra ID: {why}; {advice}"
+                    ))
                 };
                 let keys = provider.get_credential().await.map_err(failed)?;
                 let AzureCredential::BearerToken(token) = &*keys else {
-                    return Err(Failure::Keys("Azure's directory gave no token".to_owned()));
+                    return Err(Failure::Keys(
+                        "Microsoft Entra ID did not return a token".to_owned(),
+                    ));
                 };
                 let token = for_header(token, "the token")?;
                 Ok(Fresh::of_file(AzureCredential::BearerToken(token)))
@@ -116,8 +121,8 @@ impl AzureKeys {
                 let (token, time) =
                     answer.and_then(|answer| token(&answer)).map_err(|failure| {
                         Failure::Keys(format!(
-                            "no keys are given, and the machine's metadata at {url} have none \
-                             ({failure}); {ADVICE}"
+                            "no credentials are configured, and the instance metadata service \
+                             at {url} provided none ({failure}); {ADVICE}"
                         ))
                     })?;
                 Ok(Fresh::lasting(AzureCredential::BearerToken(token), time))
@@ -158,7 +163,9 @@ fn directory(options: &Options, client: &Client) -> Result<Option<Source>, Strin
         None => builder,
     };
     let store = builder.build();
-    let store = store.map_err(|_| "AZURE_CLIENT_ID and what goes with it do not do".to_owned())?;
+    let store = store.map_err(|_| {
+        "AZURE_CLIENT_ID and the related variables are not a valid configuration".to_owned()
+    })?;
     Ok(Some(Source::Directory(store.credentials().clone())))
 }
 
@@ -171,7 +178,7 @@ fn instance(place: &Place, options: &Options) -> Option<Source> {
 /// An account's key, which is base 64, or a signature, which is the query of a URL.
 fn credential(text: &str, what: &str) -> Result<AzureCredential, Failure> {
     let text = for_header(text, what)?;
-    let bad = || Failure::Keys(format!("{what} is neither the key of an account nor a signature"));
+    let bad = || Failure::Keys(format!("{what} is neither a storage account key nor a SAS token"));
     if text.contains("sig=") {
         let pairs = split_sas(&text).map_err(|_| bad())?;
         return Ok(AzureCredential::SASToken(pairs));

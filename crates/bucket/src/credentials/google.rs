@@ -21,8 +21,8 @@ use crate::{
     requests::{Client, Failure},
 };
 
-const ADVICE: &str = "set GOOGLE_APPLICATION_CREDENTIALS to the file of a service account, or credentials-file=FILE in \
-     the URL";
+const ADVICE: &str = "set GOOGLE_APPLICATION_CREDENTIALS to a service account key file, or add \
+     credentials-file=FILE to the URL";
 
 #[derive(Debug)]
 enum Source {
@@ -55,11 +55,14 @@ impl GoogleKeys {
             (Some(Given::File) | None, Some(file)) => Some(Source::File(file)),
             (Some(Given::File), None) => None,
             (Some(_), _) => {
-                return Err("credentials is file, instance or anonymous for gs://".to_owned());
+                return Err(
+                    "for gs://, credentials= must be file, instance or anonymous".to_owned()
+                );
             }
         };
-        let source =
-            source.ok_or_else(|| format!("no keys are given; {ADVICE}; {}", super::OF_MACHINE))?;
+        let source = source.ok_or_else(|| {
+            format!("no credentials are configured; {ADVICE}; {}", super::OF_MACHINE)
+        })?;
         let (client, kept) = (client.clone(), Renewed::default());
         Ok(GoogleKeys { source, client, kept, signer: Mutex::default() })
     }
@@ -70,7 +73,7 @@ impl GoogleKeys {
                 let signer = self.signer(path)?;
                 let token = signer.get_credential().await;
                 let failed = |error| {
-                    Failure::Keys(format!("{} does not sign requests: {error}", path.display()))
+                    Failure::Keys(format!("cannot sign requests with {}: {error}", path.display()))
                 };
                 let bearer = for_header(&token.map_err(failed)?.bearer, "the token")?;
                 Ok(Fresh::of_file(GcpCredential { bearer }))
@@ -83,8 +86,8 @@ impl GoogleKeys {
                 let (bearer, time) =
                     answer.and_then(|answer| token(&answer)).map_err(|failure| {
                         Failure::Keys(format!(
-                            "no keys are given, and the machine's metadata at {url} have none \
-                             ({failure}); {ADVICE}"
+                            "no credentials are configured, and the instance metadata service \
+                             at {url} provided none ({failure}); {ADVICE}"
                         ))
                     })?;
                 Ok(Fresh::lasting(GcpCredential { bearer }, time))
@@ -106,7 +109,7 @@ impl GoogleKeys {
             .build();
         // The library's error may quote the file.
         let store = store.map_err(|_| {
-            Failure::Keys(format!("{} is no key file of a service account", path.display()))
+            Failure::Keys(format!("{} is not a valid service account key file", path.display()))
         })?;
         let signer = store.credentials().clone();
         *kept = Some((text, signer.clone()));

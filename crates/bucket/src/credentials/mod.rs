@@ -42,7 +42,8 @@ const PAUSE: Duration = Duration::from_secs(5);
 const KEYS_MAX_BYTES: usize = 256 << 10;
 
 /// The advice for operators who give no keys because their machine has some.
-const OF_MACHINE: &str = "for the keys of a cloud's machine, set credentials=instance in the URL";
+const OF_MACHINE: &str =
+    "to use the identity of a cloud instance, set credentials=instance in the URL";
 
 /// Whether the cloud's usual metadata address may be asked. Never by default: outside of a cloud, anybody
 /// may have that address.
@@ -120,7 +121,7 @@ impl<T> Renewed<T> {
 fn no_keys(failure: Failure) -> object_store::Error {
     let failure = match failure {
         Failure::Keys(text) => Failure::Keys(text),
-        other => Failure::Keys(format!("no keys: {other}")),
+        other => Failure::Keys(format!("failed to get credentials: {other}")),
     };
     object_store::Error::Generic { store: "keys", source: Box::new(failure) }
 }
@@ -131,17 +132,20 @@ fn for_header(text: &str, what: &str) -> Result<String, Failure> {
     let text = text.trim();
     match !text.is_empty() && text.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
         true => Ok(text.to_owned()),
-        false => Err(Failure::Keys(format!("{what} is empty, or has letters that no key has"))),
+        false => Err(Failure::Keys(format!("{what} is empty or contains invalid characters"))),
     }
 }
 
 /// Reads a small file. Its name may stand in errors, its text never.
 fn read_file(path: &Path) -> Result<String, Failure> {
-    let failed = |why: String| Failure::Keys(format!("no keys: {why}"));
+    let failed = |why: String| Failure::Keys(format!("failed to read credentials: {why}"));
     let about = std::fs::metadata(path);
     let about = about.map_err(|error| failed(gotext::error::file("open", path, &error)))?;
     if !about.is_file() || about.len() > KEYS_MAX_BYTES as u64 {
-        return Err(failed(format!("{} is no file with keys", path.display())));
+        return Err(failed(format!(
+            "{} is not a regular file, or is too large for a credentials file",
+            path.display()
+        )));
     }
     std::fs::read_to_string(path).map_err(|error| failed(gotext::error::file("read", path, &error)))
 }
@@ -178,7 +182,9 @@ impl Giver {
         }
         let request = request.body(Bytes::new().into());
         // The address may have a token in it.
-        let request = request.map_err(|_| Failure::Keys("no keys: a wrong address".to_owned()))?;
+        let request = request.map_err(|_| {
+            Failure::Keys("failed to get credentials: invalid URL or header".to_owned())
+        })?;
         let answer = async {
             let mut body = self.client.send(request).await?.into_body();
             let mut text = Vec::new();
@@ -186,7 +192,7 @@ impl Giver {
                 let frame = frame.map_err(|error| Failure::Cut(error.to_string()))?;
                 text.extend_from_slice(frame.data_ref().map_or(&b""[..], |data| &data[..]));
                 if text.len() > KEYS_MAX_BYTES {
-                    return Err(Failure::Cut("the answer is too long".to_owned()));
+                    return Err(Failure::Cut("the response is too large".to_owned()));
                 }
             }
             Ok(Bytes::from(text))
@@ -195,7 +201,7 @@ impl Giver {
             Ok(answer) => answer,
             Err(_) => {
                 let limit = gotext::duration::format(self.limit);
-                Err(Failure::Cut(format!("no answer within {limit}")))
+                Err(Failure::Cut(format!("no response within {limit}")))
             }
         }
     }
@@ -204,12 +210,15 @@ impl Giver {
 /// A field of an answer in JSON.
 fn field<'a>(answer: &'a Value, name: &str) -> Result<&'a str, Failure> {
     let field = answer.get(name).and_then(Value::as_str);
-    field.ok_or_else(|| Failure::Keys(format!("no keys: the answer has no {name}")))
+    field.ok_or_else(|| {
+        Failure::Keys(format!("failed to get credentials: the response has no {name}"))
+    })
 }
 
 fn json(text: &[u8]) -> Result<Value, Failure> {
-    serde_json::from_slice(text)
-        .map_err(|_| Failure::Keys("no keys: the answer is no JSON".to_owned()))
+    serde_json::from_slice(text).map_err(|_| {
+        Failure::Keys("failed to get credentials: the response is not valid JSON".to_owned())
+    })
 }
 
 /// The time until a moment such as `2026-12-23T12:00:00Z`; none is over.

@@ -78,7 +78,7 @@ async fn a_web_identity_is_exchanged() {
         .with("AWS_ROLE_ARN", "arn:aws:iam::1:role/r")
         .with("AWS_ENDPOINT_URL_STS", &format!("http://{}", server.address()));
     let refusal = keys("", &options).await.unwrap_err();
-    assert!(refusal.contains("look at AWS_ROLE_ARN") && !refusal.contains("a.b-c"), "{refusal}");
+    assert!(refusal.contains("check AWS_ROLE_ARN") && !refusal.contains("a.b-c"), "{refusal}");
     let answer = "<R><Credentials><AccessKeyId>id</AccessKeyId><SecretAccessKey>secret\
                   </SecretAccessKey><SessionToken>t</SessionToken><Expiration>2100-01-01T00:00:00Z\
                   </Expiration></Credentials></R>";
@@ -99,7 +99,7 @@ async fn containers_are_told_whom_to_ask() {
     assert_eq!(keys("", &options).await, Ok(three("id", "secret", Some("t"))));
     server.page("GET /v1/keys", "{}");
     let refusal = keys("", &options).await.unwrap_err();
-    assert_eq!(refusal, "no keys: the answer has no Token");
+    assert_eq!(refusal, "failed to get credentials: the response has no Token");
 }
 
 #[tokio::test]
@@ -111,7 +111,10 @@ async fn metadata_are_asked_when_an_operation_runs_and_there_is_nothing_else() {
     assert_eq!(server.seen().0, Vec::<String>::new());
     let error = found.get_credential().await.unwrap_err();
     let refusal = crate::error::failure(&error).unwrap().to_string();
-    assert!(refusal.starts_with("no keys are given, and the machine's metadata at"), "{refusal}");
+    assert!(
+        refusal.starts_with("no credentials are configured, and the instance metadata service"),
+        "{refusal}"
+    );
     assert!(refusal.contains("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"), "{refusal}");
 
     let roles = "GET /latest/meta-data/iam/security-credentials/";
@@ -125,12 +128,15 @@ async fn metadata_are_asked_when_an_operation_runs_and_there_is_nothing_else() {
 fn without_leave_nobody_is_asked() {
     let none = Options::default();
     let refusal = amazon("", &none).unwrap_err();
-    assert!(refusal.starts_with("no keys are given; set AWS_ACCESS_KEY_ID"), "{refusal}");
+    assert!(
+        refusal.starts_with("no credentials are configured; set AWS_ACCESS_KEY_ID"),
+        "{refusal}"
+    );
     let refusal = amazon("?credentials=instance", &none).unwrap_err();
-    assert!(refusal.ends_with("which may not be asked here"), "{refusal}");
+    assert!(refusal.ends_with("but access to it is disabled"), "{refusal}");
     for url in ["gs://b", "az://b?account=a", "gs://b?credentials=instance"] {
         let refusal = crate::Bucket::open(url, &none).unwrap_err().to_string();
-        assert!(refusal.contains("no keys are given; set"), "{refusal}");
+        assert!(refusal.contains("no credentials are configured; set"), "{refusal}");
     }
 }
 
@@ -139,7 +145,7 @@ async fn keys_that_no_header_can_have_are_refused() {
     let options =
         Options::default().with("AWS_ACCESS_KEY_ID", "a").with("AWS_SECRET_ACCESS_KEY", "b");
     let refusal = keys("", &options.with("AWS_SESSION_TOKEN", "t\u{7}u")).await.unwrap_err();
-    assert_eq!(refusal, "the session token is empty, or has letters that no key has");
+    assert_eq!(refusal, "the session token is empty or contains invalid characters");
 }
 
 #[tokio::test]

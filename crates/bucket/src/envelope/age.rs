@@ -96,7 +96,7 @@ pub(super) fn read_header(keys: &Keys, source: &mut impl BufRead) -> io::Result<
     let mut found = None;
     let mut stanzas = 0;
     if line(source, &mut header)? != VERSION {
-        return Err(io::Error::other(damaged("it has no header of age")));
+        return Err(io::Error::other(damaged("the age header is missing")));
     }
     loop {
         let first = line(source, &mut header)?;
@@ -106,11 +106,11 @@ pub(super) fn read_header(keys: &Keys, source: &mut impl BufRead) -> io::Result<
             let code = BASE64.decode(code).unwrap_or_default();
             return match hmac::verify(&mac(&key), &header[..covered], &code) {
                 Ok(()) => Ok(key),
-                Err(_) => Err(io::Error::other(damaged("its header was altered"))),
+                Err(_) => Err(io::Error::other(damaged("the age header failed authentication"))),
             };
         }
         let Some(stanza) = first.strip_prefix("-> ") else {
-            return Err(io::Error::other(damaged("its header is none of age")));
+            return Err(io::Error::other(damaged("the age header is malformed")));
         };
         stanzas += 1;
         let mut body = String::new();
@@ -134,7 +134,7 @@ fn line(source: &mut impl BufRead, header: &mut Vec<u8>) -> io::Result<String> {
         let room = HEADER_MAX_BYTES - header.len();
         let buffer = source.fill_buf()?;
         if buffer.is_empty() || room == 0 {
-            let why = if room == 0 { "its header has no end" } else { "it is cut off" };
+            let why = if room == 0 { "the age header is too long" } else { "it is truncated" };
             return Err(io::Error::other(damaged(why)));
         }
         let buffer = &buffer[..buffer.len().min(room)];
@@ -145,7 +145,7 @@ fn line(source: &mut impl BufRead, header: &mut Vec<u8>) -> io::Result<String> {
         if end.is_some() {
             let line = header[begin..header.len() - 1].to_vec();
             return String::from_utf8(line)
-                .map_err(|_| io::Error::other(damaged("its header is no text")));
+                .map_err(|_| io::Error::other(damaged("the age header is not valid UTF-8")));
         }
     }
 }
@@ -171,10 +171,11 @@ fn unwrap(keys: &Keys, stanza: &str, body: &str) -> Option<FileKey> {
 fn unreadable(keys: &Keys, recipients: usize) -> Error {
     let text = match keys.decrypt() {
         true => format!(
-            "the object is encrypted for {recipients} other keys; give the secret key that belongs to one \
-             of them"
+            "the object is encrypted for {recipients} other public keys; provide the secret \
+             key for one of them"
         ),
-        false => "the object is encrypted; give the file with its secret key (AGE-SECRET-KEY-1...)"
+        false => "the object is encrypted; provide the file that contains its secret key \
+             (AGE-SECRET-KEY-1...)"
             .to_owned(),
     };
     Error::new(Kind::Keys, text)

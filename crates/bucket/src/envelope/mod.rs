@@ -1,5 +1,6 @@
-//! What objects are wrapped in: zstd, and if there are keys, encryption in the format of the `age` tool.
-//! Without us, `age -d -i KEY object | zstd -d` has the content back.
+//! The envelope of backup data: zstd compression and, if keys are configured, `age` encryption.
+//! `age -d -i KEY FILE | zstd -d` opens one envelope. An object under `log/` holds several envelopes,
+//! each behind a label, and must be split first: see docs/internals/backup-format.md.
 //!
 //! [`seal`] and [`open`] are for objects in memory, [`Sealer`] and [`Opener`] for large ones; all four
 //! read and write the same. What is read may be anything: it has a limit, is checked to its last byte, and
@@ -51,7 +52,7 @@ pub fn open(keys: &Keys, data: impl AsRef<[u8]>, limit: u64) -> Result<Vec<u8>, 
 }
 
 fn damaged(why: &str) -> Error {
-    Error::new(Kind::Damaged, format!("the object is damaged: {why}"))
+    Error::new(Kind::Damaged, format!("the object is corrupt: {why}"))
 }
 
 #[cfg(test)]

@@ -105,7 +105,7 @@ impl<R: BufRead> Decrypter<R> {
         let key = read_header(keys, &mut source)?;
         let mut nonce = [0; NONCE];
         source.read_exact(&mut nonce).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => io::Error::other(damaged("it is cut off")),
+            io::ErrorKind::UnexpectedEof => io::Error::other(damaged("it is truncated")),
             _ => error,
         })?;
         let pieces = Pieces::new(&key, &nonce);
@@ -135,14 +135,15 @@ impl<R: BufRead> Decrypter<R> {
                             .open_in_place(number, Aad::empty(), &mut piece)
                             .is_ok()
                 });
-                let why = if is_cut { "it is cut off" } else { "it was altered, or is cut off" };
+                let why =
+                    if is_cut { "it is truncated" } else { "it was modified or is truncated" };
                 self.piece.clear();
                 return Err(io::Error::other(damaged(why)));
             }
         }
         self.pieces.count += 1;
         if self.piece.is_empty() && self.pieces.count > 1 {
-            return Err(io::Error::other(damaged("it ends with an empty piece")));
+            return Err(io::Error::other(damaged("it ends with an empty chunk")));
         }
         Ok(())
     }

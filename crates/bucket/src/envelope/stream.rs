@@ -134,8 +134,7 @@ impl<R: Read> Read for Opener<R> {
                 Ok(bytes)
             }
             None => {
-                let text =
-                    format!("the object has more than the {} bytes that it may have", self.limit);
+                let text = format!("the object exceeds the size limit of {} bytes", self.limit);
                 Err(io::Error::other(Error::new(Kind::TooLarge, text)))
             }
         }
@@ -149,7 +148,7 @@ pub(super) fn error(error: io::Error) -> Error {
         Err(error) => error,
     };
     match error.kind() {
-        io::ErrorKind::UnexpectedEof => damaged("it is cut off"),
+        io::ErrorKind::UnexpectedEof => damaged("it is truncated"),
         // What zstd finds has no number of the system.
         io::ErrorKind::Other if error.raw_os_error().is_none() => {
             damaged(&format!("it cannot be decompressed ({error})"))

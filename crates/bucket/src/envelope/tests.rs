@@ -54,9 +54,9 @@ fn wrong_keys_are_named() {
     let sealed = seal(&keys(), "secret");
     let error = open(&Keys::default(), &sealed, 100).unwrap_err();
     assert_eq!(error.kind(), Kind::Keys);
-    assert!(error.to_string().contains("give the file with its secret key"), "{error}");
+    assert!(error.to_string().contains("provide the file that contains its secret key"), "{error}");
     let error = open(&other_keys(), &sealed, 100).unwrap_err();
-    assert!(error.to_string().contains("encrypted for 1 other keys"), "{error}");
+    assert!(error.to_string().contains("encrypted for 1 other public keys"), "{error}");
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn pieces_that_are_missing_at_the_end_are_found() {
     let begin = sealed.windows(5).position(|part| part == b"\n--- ").unwrap() + 49;
     let cut = &sealed[..begin + 16 + 2 * (65_536 + 16)];
     let error = open(&keys(), cut, u64::MAX).unwrap_err();
-    assert_eq!(error.to_string(), "the object is damaged: it is cut off");
+    assert_eq!(error.to_string(), "the object is corrupt: it is truncated");
 }
 
 #[test]

@@ -24,21 +24,21 @@ fn urls_name_bucket_prefix_and_settings() {
 #[test]
 fn unknown_settings_are_refused_with_the_nearest() {
     let cases = [
-        ("s3://b?regoin=x", "there is no setting regoin; did you mean region?"),
+        ("s3://b?regoin=x", "unknown parameter regoin; did you mean region?"),
         ("s3://b?force-path-style=true", "did you mean path-style?"),
         ("s3://b?endpoint-ca=x", "did you mean ca?"),
-        ("s3://b?insecure=true", "endpoint=http://HOST connects without TLS"),
-        ("gs://b?region=x", "there is no setting region"),
-        ("file:///b?region=x", "these are: timeout"),
-        ("s3://b?sse=kms", "sse is AES256, aws:kms or aws:kms:dsse"),
-        ("s3://b?kms-key=k", "kms-key needs sse=aws:kms"),
-        ("s3://b?timeout=5", "timeout is a time such as 30s or 2m"),
+        ("s3://b?insecure=true", "endpoint=http://HOST to connect without TLS"),
+        ("gs://b?region=x", "unknown parameter region"),
+        ("file:///b?region=x", "the valid parameters are: timeout"),
+        ("s3://b?sse=kms", "sse= must be AES256, aws:kms or aws:kms:dsse"),
+        ("s3://b?kms-key=k", "kms-key= requires sse=aws:kms"),
+        ("s3://b?timeout=5", "timeout= must be a duration such as 30s or 2m"),
         ("s3://b?credentials=", "credentials= has no value"),
-        ("s3:///x", "no bucket is named"),
-        ("s3://b:9000/x", "a server and its port are set with endpoint="),
+        ("s3:///x", "the bucket name is missing"),
+        ("s3://b:9000/x", "use endpoint= to specify a server and port"),
         ("file://var/x", "three slashes"),
-        ("http://b/x", "http:// is unknown"),
-        ("/var/x", "file:///FOLDER"),
+        ("http://b/x", "unknown scheme http://"),
+        ("/var/x", "file:///DIR"),
     ];
     for (url, text) in cases {
         let refusal = refusal(url);

@@ -60,7 +60,8 @@ impl Body for Answer {
             match left.checked_sub(bytes) {
                 Some(rest) => *left = rest,
                 None => {
-                    let text = format!("a page of names has more than {PAGE_MAX_BYTES} bytes");
+                    let text =
+                        format!("a page of the object listing exceeds {PAGE_MAX_BYTES} bytes");
                     return Poll::Ready(Some(Err(failed(Failure::Cut(text)))));
                 }
             }

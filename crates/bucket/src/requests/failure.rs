@@ -39,7 +39,7 @@ impl Failure {
             Some(source) => source.to_string(),
             None => error.to_string(),
         };
-        Failure::Cut(format!("the connection was cut: {reason}"))
+        Failure::Cut(format!("the connection was interrupted: {reason}"))
     }
 
     /// What the library makes of it. It tries again what may pass. Every request of this crate may be

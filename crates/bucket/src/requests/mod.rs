@@ -144,7 +144,7 @@ fn address(mut request: HttpRequest) -> Result<(Origin, http::Request<HttpReques
     let (origin, host) = Origin::of(request.uri())?;
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
     let path = Uri::try_from(path)
-        .map_err(|error| Failure::Unreached(format!("no path of a request: {error}")))?;
+        .map_err(|error| Failure::Unreached(format!("invalid request path: {error}")))?;
     *request.uri_mut() = path;
     let headers = request.headers_mut();
     headers.insert(HOST, host);

@@ -29,7 +29,7 @@ impl Origin {
         let port = uri.port_u16().unwrap_or(usual);
         let name = if port == usual { host.clone() } else { format!("{host}:{port}") };
         let name = HeaderValue::try_from(name)
-            .map_err(|_| Failure::Unreached(format!("{host:?} is no name of a host")))?;
+            .map_err(|_| Failure::Unreached(format!("{host:?} is not a valid host name")))?;
         Ok((Origin { scheme, host, port }, name))
     }
 }

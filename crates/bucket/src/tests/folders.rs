@@ -39,7 +39,7 @@ async fn objects_are_written_once_and_read_listed_deleted() {
     assert_eq!(deleted, Deleted { gone: gone.to_vec(), locked: vec![] });
     let error = bucket.get("v1/a").await.unwrap_err();
     assert_eq!(error.kind(), Kind::NotFound);
-    assert!(error.to_string().ends_with("in/side/v1/a: there is no such object"), "{error}");
+    assert!(error.to_string().ends_with("in/side/v1/a: the object does not exist"), "{error}");
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ async fn a_file_that_is_no_key_is_named() {
     let error = bucket.list("").await.unwrap_err();
     assert_eq!(error.kind(), Kind::Keys);
     assert!(
-        error.to_string().ends_with("Cargo.toml is no key file of a service account"),
+        error.to_string().ends_with("Cargo.toml is not a valid service account key file"),
         "{error}"
     );
 }

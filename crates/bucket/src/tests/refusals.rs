@@ -12,20 +12,24 @@ async fn errors_say_what_where_why_and_what_to_do() {
         (
             answer(403, "InvalidAccessKeyId", "no"),
             Kind::Keys,
-            "correct the access key and its secret",
+            "check the access key ID and secret access key",
         ),
-        (answer(403, "SignatureDoesNotMatch", "no"), Kind::Keys, "the keys are wrong"),
-        (answer(400, "ExpiredToken", "old"), Kind::Keys, "the keys have expired"),
-        (answer(403, "AccessDenied", "no"), Kind::Denied, "the keys may not read; allow them to"),
-        (answer(404, "NoSuchBucket", "none"), Kind::NoBucket, "there is no bucket b; create it"),
-        (answer(404, "NoSuchKey", "none"), Kind::NotFound, "there is no such object"),
-        (answer(403, "RequestTimeTooSkewed", "no"), Kind::Clock, "keep it right with NTP"),
-        (answer(301, "PermanentRedirect", "no"), Kind::Settings, "correct region= and endpoint="),
-        (answer(507, "QuotaExceeded", "full"), Kind::Full, "there is no room left"),
+        (answer(403, "SignatureDoesNotMatch", "no"), Kind::Keys, "the credentials are invalid"),
+        (answer(400, "ExpiredToken", "old"), Kind::Keys, "the credentials have expired"),
+        (
+            answer(403, "AccessDenied", "no"),
+            Kind::Denied,
+            "grant the credentials permission to read",
+        ),
+        (answer(404, "NoSuchBucket", "none"), Kind::NoBucket, "bucket b does not exist; create it"),
+        (answer(404, "NoSuchKey", "none"), Kind::NotFound, "the object does not exist"),
+        (answer(403, "RequestTimeTooSkewed", "no"), Kind::Clock, "keep it synchronized with NTP"),
+        (answer(301, "PermanentRedirect", "no"), Kind::Settings, "check region= and endpoint="),
+        (answer(507, "QuotaExceeded", "full"), Kind::Full, "the object storage is full"),
         (
             answer(418, "Teapot", "tea"),
             Kind::Other,
-            "the server refused it (418 I'm a teapot, Teapot",
+            "the server rejected the request (418 I'm a teapot, Teapot",
         ),
     ];
     for (fault, kind, text) in cases {
@@ -47,7 +51,7 @@ async fn a_busy_server_is_tried_again_and_then_named() {
     }
     let error = bucket.list("").await.unwrap_err();
     assert_eq!(error.kind(), Kind::Busy);
-    let text = "cannot list s3://b/etcd: the server asks to try again later (503 Service Unavailable, \
+    let text = "cannot list s3://b/etcd: the server is throttling requests or unavailable; try again later (503 Service Unavailable, \
                 SlowDown: Please reduce your request rate.)";
     assert_eq!(error.to_string(), text);
 }
@@ -64,7 +68,7 @@ async fn a_server_that_hangs_is_given_up() {
     let deleted = bucket.delete(&["a".to_owned()]).await.unwrap_err();
     for error in [read, written, deleted] {
         assert_eq!(error.kind(), Kind::Timeout);
-        assert!(error.to_string().contains("no answer within 300ms"), "{error}");
+        assert!(error.to_string().contains("no response within 300ms"), "{error}");
     }
 }
 
@@ -85,7 +89,7 @@ async fn a_server_without_tls_is_named() {
     let url = format!("s3://b?endpoint=https://{}&timeout=5s", server.address());
     let bucket = Bucket::open(&url, &options()).unwrap();
     let error = bucket.list("").await.unwrap_err();
-    assert!(error.to_string().contains("use endpoint=http://"), "{error}");
+    assert!(error.to_string().contains("set endpoint=http://"), "{error}");
 }
 
 #[tokio::test]
@@ -97,8 +101,8 @@ async fn a_connection_that_is_always_cut_is_named() {
     }
     let error = bucket.get("a").await.unwrap_err();
     assert_eq!(error.kind(), Kind::Unreachable);
-    assert!(error.to_string().contains("the connection was cut"), "{error}");
-    assert!(error.to_string().ends_with("use endpoint=https://"), "{error}");
+    assert!(error.to_string().contains("the connection was interrupted"), "{error}");
+    assert!(error.to_string().ends_with("set endpoint=https://"), "{error}");
 }
 
 #[tokio::test]

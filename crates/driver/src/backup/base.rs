@@ -45,7 +45,8 @@ pub(super) fn make(
         spread.pass(handle.progress().stopping(), chunk.len());
         if room::keeper::pins_too_much(handle, &*view) {
             return Err(io::Error::other(
-                "it kept too much freed space of the store from being used again",
+                "the full backup was aborted because its read transaction kept too much free \
+                 space in the backend from being reused",
             ));
         }
         if objects.is_late() || handle.progress().stopping() {
@@ -59,7 +60,7 @@ pub(super) fn make(
     sealer.write_all(sum.finish().as_ref())?;
     let Hashed { target, sum, bytes } = sealer.finish()?;
     let written = objects.wait(target.into_inner().finish())?;
-    ensure!(written == Put::Created, "another base has the name {name}");
+    ensure!(written == Put::Created, "a full backup named {name} already exists");
 
     let members = handle.shared().membership().members().map(member).collect();
     let info = Info {
@@ -77,12 +78,12 @@ pub(super) fn make(
     read_back(objects, name, &info)?;
     let name = Object::Info(history, base).to_string();
     let written = objects.wait(objects.bucket.put(&name, info.write().into()))?;
-    ensure!(written == Put::Created, "another object has the name {name}");
+    ensure!(written == Put::Created, "an object named {name} already exists");
     tracing::info!(
         index = base.index.0,
         revision = base.revision,
         bytes,
-        "made a base of the backup"
+        "completed a full backup"
     );
     Ok(base)
 }
@@ -92,7 +93,7 @@ pub(super) fn read_back(objects: &Objects, image: Object, info: &Info) -> Result
     let mut read = Hashed::new(io::sink());
     io::copy(&mut objects.read(image)?, &mut read)?;
     let sum = gotext::hex::encode(read.sum.finish().as_ref());
-    ensure!(sum == info.sha256, "{image}: it is not what was stored there");
+    ensure!(sum == info.sha256, "{image}: the stored object does not match its checksum");
     Ok(())
 }
 
@@ -103,7 +104,7 @@ fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, Base, HashKv)> {
         storage_loop::flush(handle);
         let time_ms = unix_ms();
         let view = handle.backend().read()?;
-        let (index, term) = schema::read_consistent(&*view)?.context("the store is empty")?;
+        let (index, term) = schema::read_consistent(&*view)?.context("the backend is empty")?;
         let revision = mvcc::revision_of(&*view, near)?;
         let compacted = schema::meta::read_scheduled_compact(&*view)?.unwrap_or(-1);
         match handle.shared().store().hash_kv(revision) {
@@ -111,10 +112,10 @@ fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, Base, HashKv)> {
                 return Ok((view, Base { index, term, revision, time_ms }, hash));
             }
             Ok(_) | Err(mvcc::ReadError::Compacted) => {}
-            Err(error) => return Err(error).context("hash the store"),
+            Err(error) => return Err(error).context("failed to hash the key space"),
         }
     }
-    bail!("compactions come faster than the store can be hashed")
+    bail!("failed to hash the key space: compactions interrupted every attempt")
 }
 
 fn member(member: &membership::Member) -> info::Member {

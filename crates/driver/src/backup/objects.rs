@@ -63,7 +63,7 @@ impl Objects {
     pub(super) fn open(url: &str, key_file: Option<&Path>) -> Result<Objects> {
         let bucket = Bucket::open(url, &bucket::Options::of_process())?;
         let keys = key_file.map(Keys::read).transpose()?.unwrap_or_default();
-        let threads = threads().context("start a thread")?;
+        let threads = threads().context("failed to start a thread")?;
         Ok(Objects { bucket, keys, threads, end: Instant::now() })
     }
 
@@ -98,7 +98,7 @@ impl Objects {
         operation: impl Future<Output = Result<T, bucket::Error>>,
     ) -> Result<T> {
         let done = self.threads.block_on(tokio::time::timeout_at(self.end.into(), operation));
-        Ok(done.ok().context("no answer in time")??)
+        Ok(done.ok().context("the request timed out")??)
     }
 
     pub(super) fn read(&self, object: Object) -> Result<Blocking<Reader>> {

@@ -66,11 +66,15 @@ impl Verifier {
             tracing::warn!(
                 needed = room,
                 free = size.room,
-                "no room to prove the backup by a restore"
+                "not enough free disk space for a test restore; verifying the backup by \
+                 checksums only"
             );
             ("checksums", check(objects, plan))
         } else if lacks_memory(|name| fs::read_to_string(format!("/sys/fs/cgroup/{name}")).ok()) {
-            tracing::warn!("the container has too little memory to prove the backup by a restore");
+            tracing::warn!(
+                "not enough memory in the container for a test restore; verifying the backup \
+                 by checksums only"
+            );
             ("checksums", check(objects, plan))
         } else {
             let restored = self.restore(handle, objects, plan);
@@ -78,9 +82,9 @@ impl Verifier {
             ("restore", restored)
         };
         match &proven {
-            Ok(()) => tracing::info!(by = how, "proved the backup"),
+            Ok(()) => tracing::info!(by = how, "verified the backup"),
             Err(error) => {
-                tracing::warn!(by = how, error = format!("{error:#}"), "failed to prove the backup")
+                tracing::warn!(by = how, error = format!("{error:#}"), "backup verification failed")
             }
         }
         proven
@@ -90,8 +94,12 @@ impl Verifier {
         let said = self.folder.join("errors");
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.folder);
         let errors = made.and_then(|()| File::create(&said));
-        let errors = errors.with_context(|| format!("create {}", said.display()))?;
-        let mut child = self.command(plan).stderr(errors).spawn().context("start a restore")?;
+        let errors = errors.with_context(|| format!("failed to create {}", said.display()))?;
+        let mut child = self
+            .command(plan)
+            .stderr(errors)
+            .spawn()
+            .context("failed to start the test restore")?;
         // Where memory runs out, the system is to end the restore and not the member.
         let _not_allowed = fs::write(format!("/proc/{}/oom_score_adj", child.id()), "1000");
         let status = look_after(handle, objects, &mut child).inspect_err(|_| {
@@ -99,7 +107,7 @@ impl Verifier {
         })?;
         let said = fs::read_to_string(said).unwrap_or_default();
         let why = said.lines().last().unwrap_or_default().trim_start_matches("Error: ");
-        ensure!(status.success(), "the restore failed ({status}): {why}");
+        ensure!(status.success(), "the test restore failed ({status}): {why}");
         Ok(())
     }
 
@@ -139,9 +147,12 @@ fn look_after(handle: &Handle, objects: &Objects, child: &mut Child) -> Result<E
         if let Some(status) = child.try_wait()? {
             return Ok(status);
         }
-        ensure!(!handle.progress().stopping(), "the member stops");
-        ensure!(!objects.is_late(), "the restore took too long");
-        ensure!(handle.backend().size()?.room >= ROOM_MIN_BYTES, "the restore filled the disk");
+        ensure!(!handle.progress().stopping(), "the member is shutting down");
+        ensure!(!objects.is_late(), "the test restore timed out");
+        ensure!(
+            handle.backend().size()?.room >= ROOM_MIN_BYTES,
+            "the test restore was aborted because the disk is almost full"
+        );
         std::thread::sleep(LOOK);
     }
 }

@@ -32,13 +32,16 @@ impl Watchman {
             None => {}
             Some(None) => tracing::info!("the backup has caught up"),
             Some(Some(Trouble::Failing)) => {
-                tracing::warn!(error = status.last_error, "the backup cannot be stored");
+                tracing::warn!(
+                    error = status.last_error,
+                    "failed to write the backup to object storage"
+                );
             }
             Some(Some(Trouble::Behind)) => tracing::warn!(
                 lag = %GoDuration::from(Duration::from_millis(status.behind_ms)),
                 entries = status.entries_behind,
                 error = status.last_error,
-                "the backup is behind: what is written now would be lost with the cluster"
+                "the backup is lagging; recent writes cannot be restored from it yet"
             ),
         }
     }

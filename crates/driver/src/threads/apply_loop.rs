@@ -114,7 +114,7 @@ impl ApplyLoop {
         };
         let mut rest = Rest::new(handle, &self.outlets);
         if let Err(error) = self.apply.restore(at, &**handle.backend(), &mut rest, install) {
-            fatal("failed to recover from a snapshot of the leader", &error);
+            fatal("failed to restore the snapshot received from the leader", &error);
         }
         handle.observers().metrics().snapshots_applying.dec();
         tracing::info!("applied-index" = at.0.0, "applied snapshot");
@@ -187,7 +187,7 @@ impl Around for Rest<'_> {
                 say_version(handle, version, last);
                 handle.events().cluster_version();
             }
-            Effect::UnknownRequest => tracing::warn!("passed over an entry of an unknown kind"),
+            Effect::UnknownRequest => tracing::warn!("skipped a Raft entry of unknown type"),
             Effect::AddPeer { id, peer_urls } => handle.network().add(id, &peer_urls),
             Effect::UpdatePeer { id, peer_urls } => handle.network().update(id, &peer_urls),
             Effect::RemovePeer(id) => handle.network().remove(id),

@@ -40,7 +40,7 @@ pub(crate) fn run(handle: &Handle, ended: &mpsc::Receiver<()>) {
     match store.origin() {
         Origin::Rows => {}
         Origin::Refused(error) => {
-            tracing::warn!(%error, "could not use the checkpoint of the index; read all revisions");
+            tracing::warn!(%error, "could not use the index checkpoint; rebuilt the index from all revisions");
         }
         Origin::Checkpoint { revision, added, removed } => {
             tracing::info!(revision, added, removed, "restored the index from its checkpoint");
@@ -53,11 +53,12 @@ pub(crate) fn run(handle: &Handle, ended: &mpsc::Receiver<()>) {
         let began = Instant::now();
         let free_bytes = disk_room(handle.snap_dir()).unwrap_or(u64::MAX);
         let step = checkpointer.step(store, free_bytes).unwrap_or_else(|error| {
-            tracing::warn!(%error, "gave up the checkpoint of the index; a start reads all revisions");
+            tracing::warn!(%error, "disabled the index checkpoint; the next start will rebuild the index from all \
+                 revisions");
             CheckpointStep::Unused
         });
         if let CheckpointStep::Sealed { revision, bytes } = step {
-            tracing::info!(revision, bytes, "saved a checkpoint of the index");
+            tracing::info!(revision, bytes, "saved an index checkpoint");
         }
         pause = step.pause(began.elapsed());
     }

@@ -60,7 +60,9 @@ fn tick(handle: &Handle, now: u64, actions: &mut Vec<LeaseAction>) -> Option<Ter
 /// not offer them again for a while.
 async fn revoke_all(handle: Handle, ids: Vec<LeaseId>, term: Term, permits: Arc<Semaphore>) {
     if !handle.reader().ensure_leadership().await {
-        tracing::warn!("ignored expired leases: this member does not lead any more");
+        tracing::warn!(
+            "skipped revoking expired leases because this member is no longer the leader"
+        );
         return;
     }
     for id in ids {

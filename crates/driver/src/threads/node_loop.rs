@@ -92,10 +92,10 @@ impl NodeLoop {
         match self.consensus.tick(now_ms) {
             Ticked::Passed => {}
             Ticked::HandingOver => {
-                tracing::warn!("the disk of the write-ahead log does not answer: handing over");
+                tracing::warn!("the WAL disk is stalled; transferring leadership");
             }
             Ticked::SteppedDown => {
-                tracing::warn!("the disk of the write-ahead log does not answer: stepping down");
+                tracing::warn!("the WAL disk is stalled; stepping down as leader");
                 return;
             }
             Ticked::Kept => return,
@@ -219,7 +219,7 @@ impl consensus::Hands for Busy<'_> {
             Job::Record(snapshot) => {
                 if let Some(metadata) = &snapshot.metadata {
                     let (index, term) = (metadata.index, metadata.term);
-                    tracing::info!(index, term, "recorded a snapshot of the log");
+                    tracing::info!(index, term, "recorded a Raft snapshot");
                 }
                 self.log(LogJob::Snapshot(snapshot));
             }
@@ -235,12 +235,13 @@ impl consensus::Hands for Busy<'_> {
                 handle.proposer().waiters().answer([(ticket, Err(failure))]);
             }
             Job::Refused(_, Refusal::LogLost) => fatal(
-                "the data dir of this member was lost or replaced",
-                &"the other members have its word for entries that are not in its log; remove the member \
-                  (etcdctl member remove), add it anew (etcdctl member add) and start it with an empty data dir",
+                "the data directory of this member was lost or replaced",
+                &"this member acknowledged entries that are no longer in its Raft log; \
+                     remove the member (etcdctl member remove), add it again (etcdctl member \
+                     add), and start it with an empty data directory",
             ),
             Job::Refused(from, refusal) => {
-                tracing::warn!("remote-peer-id" = %from, error = %refusal, "refused a message");
+                tracing::warn!("remote-peer-id" = %from, error = %refusal, "rejected a Raft message");
             }
         }
         Ok(())

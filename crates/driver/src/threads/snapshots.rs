@@ -13,7 +13,7 @@ const DATABASE: &str = ".snap.db";
 /// begins: the one of that index may be about to become the store.
 pub(crate) fn purge(snap_dir: &Path, keep: usize, index: RaftIndex) {
     if let Err(error) = purge_databases(snap_dir, keep, index) {
-        tracing::warn!(%error, "failed to purge databases of snapshots");
+        tracing::warn!(%error, "failed to purge snapshot database files");
     }
 }
 
@@ -53,7 +53,7 @@ pub fn remove_covered(snap_dir: &Path, applied: RaftIndex) {
         Ok(())
     };
     if let Err(error) = remove() {
-        tracing::warn!(%error, "failed to remove databases of snapshots");
+        tracing::warn!(%error, "failed to remove snapshot database files");
     }
 }
 

@@ -128,7 +128,7 @@ impl Logger {
     /// Writes what is left. Nothing is written after this.
     pub(crate) fn close(self) {
         if let Err(error) = self.log.close() {
-            tracing::warn!(%error, "failed to close the write-ahead log");
+            tracing::warn!(%error, "failed to close the WAL");
         }
     }
 }

@@ -32,7 +32,7 @@ impl Sink for Outlets {
 /// The store as the hub reads it.
 fn history(handle: &Handle) -> StoreHistory<'_> {
     StoreHistory::new(handle.shared().store(), |error| {
-        fatal("failed to read a replaced value for watchers", error)
+        fatal("failed to read a previous value for watchers", error)
     })
 }
 

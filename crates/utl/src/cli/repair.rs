@@ -15,43 +15,62 @@ use crate::{exit::chain, rebuild, recover};
 const CACERT: Flag =
     Flag::new("cacert", Kind::Text, "verify certificates of the peers using this CA bundle");
 const CERT: Flag =
-    Flag::new("cert", Kind::Text, "identify to the peers using this TLS certificate file");
-const KEY: Flag = Flag::new("key", Kind::Text, "identify to the peers using this TLS key file");
+    Flag::new("cert", Kind::Text, "authenticate to the peers using this TLS certificate file");
+const KEY: Flag = Flag::new("key", Kind::Text, "authenticate to the peers using this TLS key file");
 
 pub(super) static RECOVER: Command = Command::new(
     "recover --data-dir {data dir} [options]",
-    "Brings back a cluster that has lost its quorum, from the best member that is left",
+    "Recovers a cluster that has lost quorum from its most up-to-date surviving member",
     recover,
 )
 .flags(&[
     Flag::new(
         "bump-revision",
         Kind::Uint32,
-        "Raise the revision by so much, and compact all history",
+        "Increase the revision by this amount and compact all earlier revisions (use \
+         1000000000 for Kubernetes)",
     ),
     CACERT,
     CERT,
     Flag::new(
         "data-dir",
         Kind::Texts,
-        "The data directory of a member, running or stopped; may be repeated",
+        "Path to the data directory of a running or stopped member; may be repeated",
     ),
-    Flag::new("dry-run", Kind::Bool, "Only show the members and the plan"),
-    Flag::new("force", Kind::Bool, "Go on although the members might still make a quorum"),
-    Flag::new("from", Kind::Text, "The name or id of the member to go on, instead of the best"),
+    Flag::new(
+        "dry-run",
+        Kind::Bool,
+        "Show the members and the recovery plan without changing anything",
+    ),
+    Flag::new(
+        "force",
+        Kind::Bool,
+        "Recover even if the members might still form a quorum, or the data directory was \
+         superseded by an earlier recovery",
+    ),
+    Flag::new(
+        "from",
+        Kind::Text,
+        "Name or ID of the member to recover from (default: the most up-to-date member with \
+         intact data)",
+    ),
     Flag::new(
         "insecure-skip-tls-verify",
         Kind::Bool,
-        "Take any certificate of the peers, as --peer-auto-tls does",
+        "Skip verification of peer certificates, as needed for clusters that use --peer-auto-tls",
     ),
     KEY,
     Flag::new(
         "peer-urls",
         Kind::List,
-        "Peer URLs to ask beside those that the data directories know",
+        "Peer URLs to query in addition to those recorded in the data directories",
     ),
-    Flag::new("wal-dir", Kind::Texts, "The WAL directory of each --data-dir, in their order"),
-    Flag::new("yes", Kind::Bool, "Do not ask"),
+    Flag::new(
+        "wal-dir",
+        Kind::Texts,
+        "Path to the WAL directory of each --data-dir, in the same order; may be repeated",
+    ),
+    Flag::new("yes", Kind::Bool, "Skip the confirmation prompt"),
 ]);
 
 fn recover(invocation: &Invocation) -> Result<String, Ended> {
@@ -62,10 +81,13 @@ fn recover(invocation: &Invocation) -> Result<String, Ended> {
     }
     let (roots, wals) = (flags.list("data-dir"), flags.list("wal-dir"));
     if !wals.is_empty() && wals.len() != roots.len() {
-        return Err(Failure::bad_args("give one --wal-dir for each --data-dir, or none").into());
+        return Err(Failure::bad_args("specify one --wal-dir for each --data-dir, or none").into());
     }
     if !invocation.args().is_empty() {
-        return Err(Failure::bad_args("recover takes no arguments: repeat --data-dir").into());
+        return Err(Failure::bad_args(
+            "recover takes no arguments; repeat --data-dir for each data directory",
+        )
+        .into());
     }
     let dir = |(at, root)| DataDir::new(Path::new(root), wals.get::<usize>(at).map(Path::new));
     let bump_revision = u32::try_from(flags.uint("bump-revision")).map_err(Failure::bad_args)?;
@@ -96,26 +118,32 @@ fn peer_urls(invocation: &Invocation) -> Result<Vec<String>, Failure> {
 
 pub(super) static REBUILD: Command = Command::new(
     "rebuild --data-dir {data dir} --endpoints {peers}",
-    "Makes the damaged store of a member that does not run anew from a healthy peer",
+    "Rebuilds a stopped member's corrupt backend from a healthy peer",
     rebuild,
 )
 .flags(&[
     CACERT,
     CERT,
     MEMBER_DIR,
-    Flag::new("endpoints", Kind::Text, "Required. Client endpoints of other members."),
+    Flag::new("endpoints", Kind::Text, "Required. Comma-separated client URLs of other members."),
     KEY,
     Flag::new(
         "peer-urls",
         Kind::List,
-        "With --replace: the peer URLs of a member that was removed already",
+        "With --replace, the peer URLs to use if the member has already been removed from the \
+         cluster",
     ),
     Flag::new(
         "replace",
         Kind::Bool,
-        "Come back as a new member, for one whose log is damaged; with --user, of root",
+        "Rejoin with a new member ID, for a member that has a corrupt WAL or was removed; \
+         requires the root role if authentication is enabled",
     ),
-    Flag::new("user", Kind::Text, "name:password of a user who may take snapshots"),
+    Flag::new(
+        "user",
+        Kind::Text,
+        "Credentials (name:password) of a user with permission to take snapshots",
+    ),
     WAL_DIR,
 ]);
 

@@ -171,3 +171,13 @@ fn flags_stand_anywhere() {
     assert_eq!(failure(&["--data-dir", "/no", "defrag"]).0, 1);
     assert!(wrong(&["--data-dri", "/no", "defrag"]).contains("did you mean --data-dir?"));
 }
+
+#[test]
+fn history_is_an_alias_of_timeline() {
+    let dir = tempfile::tempdir().unwrap();
+    let from = format!("--from=file://{}", dir.path().display());
+    for flag in ["--timeline=x", "--history=x"] {
+        let (_, message) = failure(&["restore", &from, "--dry-run", flag]);
+        assert!(message.contains("\"x\" is not a valid timeline name"), "{flag}: {message}");
+    }
+}

@@ -60,7 +60,7 @@ impl Peers {
         }
         if let Some(user) = &self.user {
             let Some((name, password)) = user.split_once(':') else {
-                return Err(Failure::bad_args("--user wants name:password"));
+                return Err(Failure::bad_args("invalid --user: expected name:password"));
             };
             let (name, password) = (name.to_owned(), password.to_owned());
             config.credentials = Some(Credentials::Password { name, password });
@@ -99,7 +99,7 @@ pub(super) fn exchange(
         Ok(member)
     });
     let advice =
-        "the member was removed from the cluster: run this again, and it goes on from there";
+        "the member has already been removed from the cluster: run this command again to continue";
     outcome.map_err(|failure| match removed {
         true => Failure::error(format!("{failure}; {advice}")),
         false => failure,
@@ -114,10 +114,11 @@ fn first<T>(
 ) -> Result<T, Failure> {
     let endpoints = Endpoint::parse_list(&peers.endpoints);
     if endpoints.is_empty() {
-        return Err(Failure::bad_args("--endpoints names no peer"));
+        return Err(Failure::bad_args("--endpoints must contain at least one client URL"));
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::error(format!("start a runtime: {error}")))?;
+    let runtime = runtime
+        .map_err(|error| Failure::error(format!("failed to start the async runtime: {error}")))?;
     let mut last = None;
     for endpoint in endpoints {
         let name = endpoint.as_str().to_owned();
@@ -128,7 +129,7 @@ fn first<T>(
             Err(failure) => {
                 let fields =
                     [("endpoint", name.into()), ("error", failure.message().to_owned().into())];
-                console::warn(PLACE, "no image from this peer", &fields);
+                console::warn(PLACE, "failed to get a snapshot from this peer", &fields);
                 last = Some(failure);
             }
         }
@@ -151,12 +152,15 @@ async fn connect(
     if header.cluster_id != cluster.0 {
         let other = ClusterId(header.cluster_id);
         return Err(Failure::error(format!(
-            "it belongs to cluster {other}, not to {cluster}; after a recovery, run `etcdutl recover` on \
-             this data dir first, which finds that out"
+            "the peer belongs to cluster {other}, not to {cluster}; if the cluster was \
+             recovered, first run `etcdutl recover` on this data directory to mark it as \
+             superseded"
         )));
     }
     if header.member_id == member.0 {
-        return Err(Failure::error("it is the member that is to be rebuilt"));
+        return Err(Failure::error(
+            "the endpoint belongs to the member being rebuilt; use another member's endpoint",
+        ));
     }
     Ok(client)
 }
@@ -182,9 +186,9 @@ async fn readd(
     let was = old.dir.roster().into_iter().find(|known| known.id == member.0).unwrap_or_default();
     let peer_urls = if old.urls.is_empty() { was.urls } else { old.urls.to_vec() };
     if peer_urls.is_empty() {
-        let advice = "name its addresses with --peer-urls";
+        let advice = "specify its peer URLs with --peer-urls";
         return Err(Failure::error(format!(
-            "member {member} is not part of the cluster any more: {advice}"
+            "member {member} is no longer part of the cluster: {advice}"
         )));
     }
     if let Some(there) =
@@ -193,9 +197,9 @@ async fn readd(
         let id = MemberId(there.id);
         return match there.name.is_empty() {
             true => Ok(id),
-            false => {
-                Err(Failure::error(format!("member {id} has started in the place of {member}")))
-            }
+            false => Err(Failure::error(format!(
+                "member {member} has already been replaced by member {id}, which has started"
+            ))),
         };
     }
     let request = MemberAddRequest { peer_urls, is_learner: was.is_learner || old.as_learner };
@@ -203,7 +207,7 @@ async fn readd(
     let added = added.member.unwrap_or_default();
     let fields =
         [("old-id", member.to_string().into()), ("new-id", MemberId(added.id).to_string().into())];
-    console::info(PLACE, "the member has a new id", &fields);
+    console::info(PLACE, "added the member with a new ID", &fields);
     Ok(MemberId(added.id))
 }
 
@@ -229,7 +233,7 @@ async fn download(client: &Client, path: &Path) -> Result<(), Failure> {
     while let Some(piece) = answers.next().await.map_err(failed)? {
         let done = piece.blob.len() as u64;
         let progress = progress.get_or_insert_with(|| {
-            Progress::new("receiving the image", done + piece.remaining_bytes)
+            Progress::new("receiving the snapshot", done + piece.remaining_bytes)
         });
         file.write_all(&piece.blob).map_err(|error| io("write", path, &error))?;
         progress.add(done);

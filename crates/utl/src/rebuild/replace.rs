@@ -35,8 +35,9 @@ pub fn replace(config: &Rebuild) -> Result<String, Failure> {
     // Held to the end: a server that runs has it.
     let _lock = held.lock_store().map_err(Failure::error)?;
     let owner = Wal::owner(&OsFs, dir.wal()).map_err(|error| {
-        let advice = "remove the member (etcdctl member remove), and add it with an empty data dir";
-        Failure::error(format!("no segment of the log says whose it is: {error}; {advice}"))
+        let advice = "if the member uses a separate WAL directory, specify --wal-dir; otherwise remove \
+             the member (etcdctl member remove) and add it again with an empty data directory";
+        Failure::error(format!("cannot read the member ID from any WAL segment: {error}; {advice}"))
     })?;
     let recovered = dir.read::<Superseded>().map_err(chain)?.map(|mark| mark.by);
     let (cluster, member) =
@@ -48,15 +49,17 @@ pub fn replace(config: &Rebuild) -> Result<String, Failure> {
     let staged = held.stage().map_err(chain)?;
     let (id, image) = make(config, cluster, &leaving, &staged)?;
     let (label, next) = match recovered {
-        Some(_) => {
-            ("before-recovery", format!(", then give it a vote: etcdctl member promote {id}"))
-        }
+        Some(_) => (
+            "before-recovery",
+            format!(", then promote it to a voter: etcdctl member promote {id}"),
+        ),
         None => ("damaged", ".".to_owned()),
     };
     let aside = staged.swap(label).map_err(chain)?;
     Ok(format!(
-        "Member {member} is member {id} now, and has the store of its peers at index {}. Start it{next}\n\
-         What it had is in {aside}; remove it when all is well.\n",
+        "Member {member} was replaced by member {id}, built from a peer's snapshot at index \
+         {}. Start it{next}\nIts old data is in {aside}. Delete it after you have verified \
+         that no data is missing.\n",
         image.index
     ))
 }

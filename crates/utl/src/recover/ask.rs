@@ -38,7 +38,9 @@ impl Asker {
         self.runtime.block_on(join_all(urls.iter().map(async |url| {
             match tokio::time::timeout(ANSWER_LIMIT, self.ask_one(url)).await {
                 Ok(reply) => reply.unwrap_or_else(|error| Reply::Unclear(format!("{error:#}"))),
-                Err(_) => Reply::Unclear("it takes connections and does not answer".to_owned()),
+                Err(_) => {
+                    Reply::Unclear("the peer accepts connections but does not respond".to_owned())
+                }
             }
         })))
     }
@@ -58,8 +60,8 @@ impl Asker {
         let request = http::Request::get(format!("{PATH}?{QUORUM_QUERY}")).header("host", host);
         let answer = connection.send(request.body(http1::empty())?).await?;
         let status = answer.status();
-        ensure!(status != 404, "it runs etcd, or an earlier release of oxetcd");
-        ensure!(status.is_success(), "it answers {status}");
+        ensure!(status != 404, "the peer runs etcd or an earlier release of oxetcd");
+        ensure!(status.is_success(), "the peer responded with {status}");
         let body = connection.collect(answer.into_body(), ANSWER_BYTES_MAX).await?;
         Ok(Reply::Told(serde_json::from_slice(&body)?))
     }

@@ -46,7 +46,7 @@ impl Found {
     pub(super) fn named(&self, text: &str) -> Result<Option<u64>> {
         let mut ids = self.standings.iter().map(|one| one.member);
         let id = ids.find(|id| self.label(*id) == text || MemberId(*id).to_string() == text);
-        ensure!(id.is_some() || text.is_empty(), "--from: no member {text:?} was found");
+        ensure!(id.is_some() || text.is_empty(), "--from: member {text:?} was not found");
         Ok(id)
     }
 
@@ -81,7 +81,7 @@ impl Found {
 pub(super) fn owner(dir: &DataDir) -> Result<Metadata> {
     Wal::owner(&OsFs, dir.wal()).with_context(|| {
         format!(
-            "{} is no log of a member: leave this data dir out, or give --wal-dir",
+            "{} does not contain a valid WAL: specify --wal-dir, or omit this data directory",
             dir.wal().display()
         )
     })
@@ -101,8 +101,9 @@ pub(super) fn collect(config: &Recover, asker: &Asker) -> Result<Found> {
 
     let first = local.first().map(|(owner, ..)| owner.cluster_id);
     let first = first.or(found.standings.first().map(|one| one.cluster));
-    let first = first
-        .with_context(|| format!("no member answers, and no --data-dir was given{unclear}"))?;
+    let first = first.with_context(|| {
+        format!("no member responded, and no --data-dir was specified{unclear}")
+    })?;
     let heirs = found.standings.iter().filter(|one| one.supersedes(first));
     let cluster = heirs.max_by_key(|one| one.removed.len()).map_or(first, |one| one.cluster);
     found.standings.retain(|one| one.cluster == cluster);
@@ -117,19 +118,24 @@ pub(super) fn collect(config: &Recover, asker: &Asker) -> Result<Found> {
         ensure!(own == wanted, "{path} belongs to cluster {own}, not to {wanted}");
         if let Some(Superseded { by }) = dir.read()?.filter(|_| !config.wishes.force) {
             bail!(
-                "the cluster of {path} was recovered already, as {}; --force recovers it once more",
+                "the cluster of {path} has already been recovered as cluster {}; use --force \
+                 to recover it again",
                 ClusterId(by)
             );
         }
         let Some(standing) = found.standings.iter().find(|one| one.member == id.0) else {
             bail!(
-                "a member runs on {path} and has not told its standing: give the peer certificates (--cacert, \
-                 --cert, --key) or its peer URL (--peer-urls), or stop it{unclear}"
+                "a member is running on {path} but did not report its Raft state: specify the \
+                 peer certificates (--cacert, --cert, --key) or its peer URL (--peer-urls), or \
+                 stop it{unclear}"
             );
         };
         let is_copy = !is_in_use && standing.state != recovery::standing::State::Stopped;
-        ensure!(!is_copy, "member {id} runs, but not on {path}");
-        ensure!(found.dirs.insert(id.0, dir.clone()).is_none(), "two data dirs are of member {id}");
+        ensure!(!is_copy, "member {id} is running with a data directory other than {path}");
+        ensure!(
+            found.dirs.insert(id.0, dir.clone()).is_none(),
+            "two of the data directories belong to member {id}; specify only one"
+        );
     }
     found.standings.sort_by_key(|one| !found.dirs.contains_key(&one.member));
     Ok(found)

@@ -27,7 +27,7 @@ pub(super) fn table(found: &Found) -> String {
     let missing =
         members.iter().filter(|peer| found.standings.iter().all(|one| one.member != peer.id));
     rows.extend(
-        missing.map(|peer| row(peer.id, ["no answer", "", "", "", "", ""].map(String::from))),
+        missing.map(|peer| row(peer.id, ["unreachable", "", "", "", "", ""].map(String::from))),
     );
     rows.sort();
     let mut text = cli::format::table(&HEADINGS, &rows);
@@ -38,7 +38,7 @@ pub(super) fn table(found: &Found) -> String {
     }
     text.extend(found.unclear.iter().map(|(url, why)| format!("{url}: {why}\n")));
     for dir in &found.superseded {
-        text += &format!("{}: left behind by an earlier recovery\n", dir.root().display());
+        text += &format!("{}: superseded by an earlier recovery\n", dir.root().display());
     }
     text
 }
@@ -57,7 +57,7 @@ fn cells(one: &Standing) -> [String; 6] {
         number(last.index),
         number(one.commit),
         number(one.revision.unsigned_abs()),
-        if one.fault.is_some() { "unusable" } else { "sound" }.to_owned(),
+        if one.fault.is_some() { "unusable" } else { "intact" }.to_owned(),
     ]
 }
 
@@ -65,27 +65,29 @@ fn cells(one: &Standing) -> [String; 6] {
 pub(super) fn plan(found: &Found, plan: &Plan) -> String {
     let (name, last) = (plan.order.survivor.label(), plan.order.last.index);
     let mut text = format!(
-        "Plan: {name} goes on as the only member of a new cluster. All other members of cluster {} are refused.\n\
-         Kept: its whole log, up to entry {last}.\n",
+        "Plan: {name} becomes the only member of a new cluster, which rejects all other \
+         members of cluster {}.\nKept: its entire Raft log, up to entry {last}.\n",
         ClusterId(plan.order.cluster)
     );
     if last > plan.certain {
         let first = plan.certain + 1;
         text += &format!(
-            "  Entries {first} to {last} take effect, though their clients may have had no answer.\n"
+            "  Entries {first} to {last} will be applied, although their clients may not have \
+             received a response.\n"
         );
     }
     for (id, index) in &plan.ahead {
         text += &format!(
-            "Lost: what {} has and {name} has not, up to entry {index}.\n",
+            "Lost: entries that {} has and {name} does not, up to entry {index}.\n",
             found.label(*id)
         );
     }
     if !plan.unheard.is_empty() {
         let names: Vec<String> = plan.unheard.iter().map(|id| found.label(*id)).collect();
         text += &format!(
-            "At risk: writes after entry {} that have not reached {name}; the logs of {} were not read.\n  \
-             Make sure that these are down, and not only cut off from here.\n",
+            "At risk: writes after entry {} that did not reach {name}; the Raft logs of {} \
+             could not be read.\n  Make sure that those members are down, and not just \
+             unreachable from this machine.\n",
             plan.certain,
             names.join(", ")
         );
@@ -96,9 +98,14 @@ pub(super) fn plan(found: &Found, plan: &Plan) -> String {
     match plan.order.bump_revision {
         0 if plan.loses_nothing() => {}
         0 => {
-            text += "Revisions of lost writes are given out again; for Kubernetes add --bump-revision=1000000000.\n"
+            text += "The revisions of lost writes will be reused; for Kubernetes, add \
+                 --bump-revision=1000000000.\n"
         }
-        bump => text += &format!("The revision rises by {bump}, and all history is compacted.\n"),
+        bump => {
+            text += &format!(
+                "The revision will increase by {bump}, and all earlier revisions will be compacted.\n"
+            )
+        }
     }
     text
 }
@@ -107,15 +114,13 @@ pub(super) fn plan(found: &Found, plan: &Plan) -> String {
 pub(super) fn done(name: &str, new: &Standing, aside: &str) -> String {
     let state = match new.state {
         State::Serving => "It accepts writes.",
-        _ => {
-            "Its new data dir was read back without a fault. Start it, with the flags that it had."
-        }
+        _ => "Its new data directory was verified. Start it with the same flags as before.",
     };
     format!(
-        "Recovered: {name} is cluster {} at revision {}. {state}\n\
-         Its old data is in {aside}; remove it when all is well.\n\
-         Bring the others back one at a time: `etcdutl rebuild --replace` for one that has its data dir, \
-         `etcdctl member add --learner` for a new one.\n",
+        "Recovered: {name} is now the only member of cluster {}, at revision {}. {state}\n\
+         Its old data is in {aside}. Delete it after you have verified the cluster.\n\
+         Add the other members one at a time: use `etcdutl rebuild --replace` for a member \
+         that still has its data directory, or `etcdctl member add --learner` for a new one.\n",
         ClusterId(new.cluster),
         new.revision
     )

@@ -19,7 +19,7 @@ pub fn plan(
     history: Option<&str>,
 ) -> Result<Plan, Failure> {
     let named = history.map(|name| {
-        let unknown = || Failure::bad_args(format!("{name:?} is no history of a backup"));
+        let unknown = || Failure::bad_args(format!("{name:?} is not a valid timeline name"));
         History::parse(name).ok_or_else(unknown)
     });
     let plan = catalog.plan(target, named.transpose()?);
@@ -39,11 +39,13 @@ fn one_cluster(catalog: &Catalog, plan: Plan) -> Result<Plan, Failure> {
     }
     let newest = |cluster: &ClusterId| {
         let mut histories = catalog.histories.keys().filter(|of| of.cluster == *cluster);
-        histories.next_back().map(|history| format!("  --history {history}  (cluster {cluster})"))
+        histories.next_back().map(|history| format!("  --timeline {history}  (cluster {cluster})"))
     };
     let lines: Vec<String> = clusters.iter().filter_map(newest).collect();
     Err(Failure::bad_args(format!(
-        "this backup has several clusters; the last one is {}. Say which one is meant:\n{}",
+        "this URL contains backups of several clusters, and the target falls in cluster {}. \
+         Select a timeline with one of:\n\
+         {}",
         plan.history.cluster,
         lines.join("\n")
     )))

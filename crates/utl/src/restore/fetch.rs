@@ -123,7 +123,7 @@ impl Fetch {
         let name = Object::Image(plan.history, plan.base);
         let _inside = self.runtime.enter();
         let reader = self.read(name)?;
-        let progress = Progress::new("fetching the base", reader.bytes());
+        let progress = Progress::new("downloading the full backup", reader.bytes());
         let mut source =
             Summed { source: Blocking::new(reader), sum: Context::new(&SHA256), progress };
         let mut opener = Opener::new(&self.keys, &mut source, IMAGE_BYTES_MAX)
@@ -142,7 +142,9 @@ impl Fetch {
         let sum = gotext::hex::encode(source.sum.finish().as_ref());
         match sum == info.sha256 {
             true => Ok(info),
-            false => Err(Fault::Damaged(format!("{name}: it is not what was stored there"))),
+            false => Err(Fault::Damaged(format!(
+                "{name}: the stored object does not match its checksum"
+            ))),
         }
     }
 

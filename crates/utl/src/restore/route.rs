@@ -52,7 +52,7 @@ impl<'a> Route<'a> {
                 }
                 _ => {
                     return Err(Failure::error(format!(
-                        "{why}; no older base leads to this state"
+                        "{why}; no older full backup can be used to restore this state"
                     )));
                 }
             }
@@ -62,7 +62,7 @@ impl<'a> Route<'a> {
     /// Applies segments, as far as the target.
     pub(super) fn apply(&mut self, replay: &mut Replay) -> Result<(), Failure> {
         let mut progress =
-            Progress::new("applying", self.end.0.saturating_sub(self.plan.base.index.0));
+            Progress::new("replaying entries", self.end.0.saturating_sub(self.plan.base.index.0));
         while !self.plan.segments.is_empty() && !replay.progress().is_reached {
             let (name, _) = self.plan.segments.remove(0);
             let applied = self.fetch.segment(self.plan.history, name, |part| {
@@ -80,7 +80,8 @@ impl<'a> Route<'a> {
             if !self.go_on(&contents, at.index) {
                 let (revision, time) = (at.revision, Moment(at.time_ms));
                 return Err(Failure::error(format!(
-                    "{why}; the last state before it is --revision {revision}, of {time}"
+                    "{why}; the last restorable state before it is --revision {revision}, as \
+                     of {time}"
                 )));
             }
         }

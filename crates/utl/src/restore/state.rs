@@ -64,7 +64,7 @@ impl State {
         let hash = replay.hash().map_err(Failure::error)?;
         if (hash.hash, hash.revision) != (info.hash_kv, info.revision) {
             let (found, expected) = (hash.hash, info.hash_kv);
-            let message = format!("the base has hash {found:08x}, not {expected:08x}");
+            let message = format!("the full backup has hash {found:08x}, expected {expected:08x}");
             return Err(Failure::error(message));
         }
         route.apply(&mut replay)?;
@@ -86,7 +86,8 @@ impl Keys {
     /// Answers a request as a member would have: the keys, and whether there are more.
     pub fn range(&self, request: &RangeRequest) -> Result<(Vec<KeyValue>, bool), Failure> {
         let answer = self.0.range(&RangeQuery::from(request));
-        let answer = answer.map_err(|error| Failure::error(format!("read the backup: {error}")))?;
+        let answer = answer
+            .map_err(|error| Failure::error(format!("failed to read the backup: {error}")))?;
         let kvs: Result<Vec<_>, _> = answer.kvs.iter().map(|kv| kv.decode()).collect();
         Ok((kvs.map_err(Failure::error)?, answer.more))
     }

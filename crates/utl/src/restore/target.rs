@@ -20,14 +20,16 @@ pub fn target(at: &str, revision: Option<i64>, now_ms: u64) -> Result<Target, Fa
     match (at, revision) {
         ("", None) => Ok(Target::Latest),
         ("", Some(revision)) if revision > 0 => Ok(Target::Revision(revision)),
-        ("", Some(revision)) => Err(Failure::bad_args(format!("there is no revision {revision}"))),
+        ("", Some(revision)) => Err(Failure::bad_args(format!(
+            "invalid --revision {revision}: it must be greater than zero"
+        ))),
         (at, None) => time(at, now_ms).map(Target::Time).ok_or_else(|| {
             Failure::bad_args(format!(
-                "--at {at:?} is no time. Say 2026-01-31T14:02:11Z, \"2026-01-31 14:02:11\" (UTC), or 15m for a \
-                 quarter of an hour ago"
+                "invalid --at {at:?}: expected a time such as 2026-01-31T14:02:11Z or \
+                 \"2026-01-31 14:02:11\" (UTC), or a duration such as 15m for 15 minutes ago"
             ))
         }),
-        (_, Some(_)) => Err(Failure::bad_args("--at and --revision cannot both be given")),
+        (_, Some(_)) => Err(Failure::bad_args("--at and --revision cannot be used together")),
     }
 }
 
@@ -67,7 +69,7 @@ mod tests {
         }
         for text in ["yesterday", "2025-13-31", "0s", "14:02", "2025-12-31T25:00:00Z"] {
             let error = target(text, None, NOON).unwrap_err().to_string();
-            assert!(error.contains("is no time"), "{text}: {error}");
+            assert!(error.contains("invalid --at"), "{text}: {error}");
         }
     }
 

@@ -21,7 +21,9 @@ pub(crate) fn verified(path: &Path, skip: bool) -> Result<DbFile, Failure> {
     let len = file.len();
     if len < SHA256_OUTPUT_LEN as u64 {
         let name = path.display();
-        return Err(Failure::error(format!("{name} has only {len} bytes: it is no snapshot")));
+        return Err(Failure::error(format!(
+            "{name} is not a valid snapshot: it has only {len} bytes"
+        )));
     }
     let has_hash = len % SECTOR_BYTES == SHA256_OUTPUT_LEN as u64;
     if !has_hash {
@@ -30,9 +32,10 @@ pub(crate) fn verified(path: &Path, skip: bool) -> Result<DbFile, Failure> {
             // Nothing is won by skipping the check of what is cut off, or no database at all.
             false => Err(match Db::open(file) {
                 Ok(_) => Failure::error("snapshot missing hash but --skip-hash-check=false"),
-                Err(error) => {
-                    Failure::error(format!("{} is no whole snapshot: {error}", path.display()))
-                }
+                Err(error) => Failure::error(format!(
+                    "{} is truncated or not a snapshot: {error}",
+                    path.display()
+                )),
             }),
         };
     }

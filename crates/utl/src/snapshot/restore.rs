@@ -166,7 +166,7 @@ impl Places {
             }
             Ok(entries) => {
                 if let Some(name) = first_of(entries) {
-                    return Err(told(format!("not empty: there is {name:?}")));
+                    return Err(told(format!("not empty: it contains {name:?}")));
                 }
             }
         }
@@ -176,7 +176,8 @@ impl Places {
             let dir = wal_dir.display().to_string();
             let entries = fs::read_dir(&wal_dir).map_err(|error| io("read", &wal_dir, &error))?;
             if let Some(name) = first_of(entries) {
-                let message = format!("wal-dir {dir:?} exists and is not empty: there is {name:?}");
+                let message =
+                    format!("wal-dir {dir:?} exists and is not empty: it contains {name:?}");
                 return Err(Failure::error(message));
             }
         }
@@ -256,7 +257,7 @@ fn latest_revision<S: Source>(db: &Db<S>) -> Result<i64, Failure> {
 fn bump(latest: i64, amount: u64) -> Result<[Op; 2], Failure> {
     let new = i64::try_from(amount).ok().and_then(|amount| latest.checked_add(amount));
     let Some(main) = new else {
-        return Err(Failure::error("--bump-revision leads past the last revision"));
+        return Err(Failure::error("--bump-revision is too large: the revision would overflow"));
     };
     let fields = [
         ("latest-revision", latest.into()),

@@ -149,12 +149,16 @@ fn bad_snapshots_are_refused_and_nothing_is_written() {
     let cases: [(&[u8], bool, &str); 13] = [
         (b"", false, "is empty"),
         (b"", true, "is empty"),
-        (b"short", true, "has only 5 bytes: it is no snapshot"),
-        (b"\x1f\x8b\x08\0\0\0\0\0\0\x03", false, "is a gzip file: unpack it first"),
-        (b"PK\x03\x04\x14\0\0\0\x08\0", true, "is a zip file: unpack it first"),
+        (b"short", true, "is not a valid snapshot: it has only 5 bytes"),
+        (b"\x1f\x8b\x08\0\0\0\0\0\0\x03", false, "is a gzip file: decompress it first"),
+        (b"PK\x03\x04\x14\0\0\0\x08\0", true, "is a zip file: extract it first"),
         (&ETCD_3_7[..81_920], false, "snapshot missing hash but --skip-hash-check=false"),
-        (&ETCD_3_7[..40_000], false, "is no whole snapshot: file is truncated: it has 40000 bytes"),
-        (&[7; 24_000], false, "is no whole snapshot: invalid database"),
+        (
+            &ETCD_3_7[..40_000],
+            false,
+            "is truncated or not a snapshot: file is truncated: it has 40000 bytes",
+        ),
+        (&[7; 24_000], false, "is truncated or not a snapshot: invalid database"),
         (&ETCD_3_7[..40_000], true, "file is truncated: it has 40000 bytes, its pages need 81920"),
         (&flipped, false, "expected sha256 [160 153 91 162"),
         (&other_version, true, "version mismatch"),
@@ -193,15 +197,15 @@ fn bad_configurations_are_refused_and_nothing_is_written() {
     );
     let wal_dir = Some(dir.path().to_owned());
     let told = refused(Restore { wal_dir, ..good.clone() });
-    assert!(told.ends_with("exists and is not empty: there is \"snap\""), "{told}");
+    assert!(told.ends_with("exists and is not empty: it contains \"snap\""), "{told}");
     let bump_revision = u64::MAX;
     let told = refused(Restore { bump_revision, mark_compacted: true, ..good.clone() });
-    assert!(told.contains("last revision"), "{told}");
+    assert!(told.contains("would overflow"), "{told}");
 
     fs::create_dir(dir.path().join("data")).unwrap();
     fs::write(dir.path().join("data/x"), "").unwrap();
     let told = restore(&good).unwrap_err().to_string();
-    assert!(told.ends_with("not empty: there is \"x\""), "{told}");
+    assert!(told.ends_with("not empty: it contains \"x\""), "{told}");
     assert_eq!(fs::read_dir(dir.path().join("data")).unwrap().count(), 1);
 }
 
@@ -226,7 +230,7 @@ fn a_folder_without_a_store_has_no_hash_and_stays_as_it_is() {
     assert!(told.ends_with(": is a directory"), "{told}");
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     let told = status(Path::new("/dev/null"), NOW).unwrap_err().to_string();
-    assert!(told.contains("is no plain file"), "{told}");
+    assert!(told.contains("is not a regular file"), "{told}");
 }
 
 #[test]

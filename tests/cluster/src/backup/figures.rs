@@ -105,8 +105,8 @@ pub async fn restore(cluster: &mut Cluster, url: &str, megabytes: usize) -> Resu
 
 /// Finds the number of segments in what `etcdutl restore` says.
 fn segments(said: &str) -> Result<usize> {
-    let (before, _) = said.split_once(" segments after it").context("a number of segments")?;
-    Ok(before.rsplit(' ').next().unwrap_or_default().parse()?)
+    let (_, after) = said.split_once("segments to replay: ").context("a number of segments")?;
+    Ok(after.split(';').next().unwrap_or_default().parse()?)
 }
 
 /// Loads the cluster and one without a backup in turns, for a second each, and compares neighbouring rounds.

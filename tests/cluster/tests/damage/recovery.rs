@@ -73,7 +73,11 @@ fn a_running_survivor_of_three_is_recovered_and_the_old_members_are_refused() ->
         cluster.member(survivor).kill();
         cluster.member(old[0]).start()?;
         is_refused(cluster, old[0]).await?;
-        expect(etcdutl(cluster, "recover --yes", &old[..1], "")?, false, &["recovered already"])?;
+        expect(
+            etcdutl(cluster, "recover --yes", &old[..1], "")?,
+            false,
+            &["already been recovered"],
+        )?;
         cluster.restart(survivor).await?;
 
         for slot in old {
@@ -104,11 +108,15 @@ fn a_learner_goes_on_when_the_five_voters_are_gone_damaged_or_behind() -> Result
         expect(
             etcdutl(cluster, "recover --yes", &[1], "")?,
             false,
-            &["no member with sound data"],
+            &["no member with usable data"],
         )?;
 
-        let plan =
-            ["Plan: m6-0", "m2-0: 1 stored rows are damaged", "Lost: what m2-0 has", "At risk"];
+        let plan = [
+            "Plan: m6-0",
+            "m2-0: 1 backend rows are corrupt",
+            "Lost: entries that m2-0 has",
+            "At risk",
+        ];
         expect(etcdutl(cluster, "recover --dry-run --yes", &[0, 1, 5], "")?, true, &plan)?;
         expect(etcdutl(cluster, "recover", &[0, 1, 5], "no\n")?, false, &["not confirmed"])?;
         ensure!(!cluster.member(5).data_dir().join("member.before-recovery").exists());
@@ -147,9 +155,13 @@ fn of_two_running_survivors_of_five_with_tls_the_better_goes_on_and_the_other_en
         expect(
             etcdutl(cluster, "recover --yes", &[0], "")?,
             false,
-            &["has not told its standing"],
+            &["did not report its Raft state"],
         )?;
-        expect(etcdutl(cluster, &recover, &[0], "")?, false, &["data dir of m2-0 was not given"])?;
+        expect(
+            etcdutl(cluster, &recover, &[0], "")?,
+            false,
+            &["data directory of m2-0 was not specified"],
+        )?;
         cluster.member(0).start()?;
         expect(etcdutl(cluster, &recover, &[1], "")?, true, &["It accepts writes"])?;
         is_refused(cluster, 0).await?;
@@ -181,7 +193,7 @@ fn damaged_members_heal_but_not_while_the_quorum_needs_them() -> Result<()> {
         cluster.member(2).kill();
         cluster.member(0).start()?;
         let waits = async || {
-            ensure!(cluster.member(0).log().contains("which is no quorum"), "it does not wait");
+            ensure!(cluster.member(0).log().contains("which is not a quorum"), "it does not wait");
             Ok(())
         };
         until(waits, READY_LIMIT).await?;

@@ -199,7 +199,7 @@ fn late_answers_do_not_count() {
     assert_eq!((request.deadline_ms, &request.work), (3000, &Work::List { after: String::new() }));
     let number = request.number;
     shipper.handle(Event::Log(state), 3000, &mut Vec::new());
-    assert_eq!(shipper.status().last_error, "no answer in time");
+    assert_eq!(shipper.status().last_error, "the request timed out");
     let mut none = Vec::new();
     let answer = Answer::Listing(Vec::new());
     shipper.handle(Event::Done { number, answer }, 3100, &mut none);
@@ -261,7 +261,7 @@ fn behind_a_gap_that_was_filled_nothing_is_written_again() {
     bench.run(60_000);
     let status = bench.shipper.status();
     assert_eq!((bench.end().0, status.histories, status.entries_behind), (72, 1, 0));
-    assert!(!status.last_error.contains("does not have"), "{status:?}");
+    assert!(!status.last_error.contains("no longer in the WAL"), "{status:?}");
 }
 
 #[test]

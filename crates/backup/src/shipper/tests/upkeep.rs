@@ -36,7 +36,7 @@ fn a_segment_that_is_cut_off_is_healed_by_a_base() {
     bench.bucket.last_entry().unwrap().get_mut().clear();
     load(&mut bench, 10_000);
     let status = bench.shipper.status();
-    assert!(status.last_error.ends_with("it is cut off"), "{status:?}");
+    assert!(status.last_error.ends_with("the object is truncated"), "{status:?}");
     assert_eq!((bench.end().0, status.bases, status.lost), (30, 2, 1));
 }
 
