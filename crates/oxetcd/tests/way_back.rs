@@ -36,9 +36,9 @@ fn an_export_can_be_repeated_lowered_and_taken_back() {
     check(&member, &format!("{export} --wal-dir none"), 1, "no WAL found in none");
     assert!(!is_of_etcd(&member));
     check(&member, export, 0, "Exported for etcd 3.7");
-    check(&member, export, 0, "of etcd 3.7 already");
+    check(&member, export, 0, "already in the format of etcd 3.7");
     check(&member, &format!("{export} --target-version 3.5"), 0, "Exported for etcd 3.5");
-    check(&member, export, 0, "of etcd 3.5 already");
+    check(&member, export, 0, "already in the format of etcd 3.5");
     assert!(is_of_etcd(&member) && member.path("data/member/snap/oxetcd.exported").exists());
     member.restart();
     check(&member, "ctl get a", 0, "kept");
@@ -51,7 +51,12 @@ fn a_member_that_stops_during_a_downgrade_leaves_a_data_dir_of_etcd() {
         check(&member, &format!("ctl downgrade enable {target}"), 0, "success");
         member.wait_for("The server is ready to downgrade");
         assert!(ended_in_order(member.terminate()) && is_of_etcd(&member), "{}", member.log());
-        check(&member, "utl export --data-dir data", 0, &format!("of etcd {target} already"));
+        check(
+            &member,
+            "utl export --data-dir data",
+            0,
+            &format!("already in the format of etcd {target}"),
+        );
         member.restart();
         check(&member, "ctl get a", 0, "kept");
     }
