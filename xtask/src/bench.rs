@@ -1,4 +1,5 @@
-//! `bench`: a comparison of a release build with a real etcd 3.5, and the page made of it.
+//! `bench`: compares a release build with a real etcd, and writes the performance page. The etcd is
+//! the one that `REAL_ETCD` names, or else 3.5 from Debian.
 
 use anyhow::Result;
 
@@ -9,7 +10,7 @@ use crate::{
 
 /// Builds, fetches, compares, draws, writes. `options` go to `oxetcd bench compare`.
 pub(crate) fn run(options: &[String]) -> Result<()> {
-    let etcd = peers::etcd_35()?;
+    let etcd = std::env::var_os("REAL_ETCD").map_or_else(peers::etcd_35, |path| Ok(path.into()))?;
     // Optimized as a whole, like the files of a release.
     let mut build = command("cargo");
     sh(build.env("CARGO_PROFILE_RELEASE_LTO", "fat").args(["build", "--release", "-p", "oxetcd"]))?;

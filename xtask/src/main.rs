@@ -32,8 +32,8 @@ cargo xtask TASK
   sim [OPTION..]    run seeds of the simulator; options: --seeds N, --from SEED, --threads N, --release
   mutants [--seeds N] [--threads N] [--mutant NAME,..]
                     look for the first seed that catches each mutant; of all, write docs/internals/mutants.md
-  bench [OPTION..]  compare a release build with a real etcd 3.5 and write docs/reference/performance.md from it;
-                    options are those of `oxetcd bench compare`
+  bench [OPTION..]  compare a release build with a real etcd ($REAL_ETCD, or 3.5) and write
+                    docs/reference/performance.md; options are those of `oxetcd bench compare`
   dist [OPTION..]   the files of a release: images, archives, deb, rpm, chart, checksums; options:
                     --arch amd64|arm64, --binary PATH, --out DIR, --repository HOST/PATH,
                     --revision N, --trial (packaging/README.md)

@@ -148,8 +148,16 @@ const RESTARTS: [(&str, &str); 4] = [
     ("restart-2rev-cold", "restart --revisions 2 --cold"),
 ];
 /// Loads on three members, as their command lines.
-const CLUSTERS: [(&str, &str); 1] =
-    [("cluster-put-1000", "cluster put --clients 1000 --connections 99 --val-size 256")];
+const CLUSTERS: [(&str, &str); 3] = [
+    ("cluster-put-1000", "cluster put --clients 1000 --connections 99 --val-size 256"),
+    // These two are not saturated. A busy Kubernetes control plane writes at about this rate.
+    (
+        "cluster-txn-500",
+        "cluster txn-k8s --key-prefix /registry/pods/default/ --key-size 48 --key-space-size 5000 \
+         --val-size 3400 --clients 50 --connections 3 --rate 500",
+    ),
+    ("cluster-get-1", "cluster range --fill --key-space-size 1000 --clients 1 --connections 1"),
+];
 
 /// All workloads with the command lines they stand for.
 pub(crate) fn list() -> Vec<(&'static str, &'static str)> {

@@ -1,5 +1,6 @@
 //! Plots of finished runs: latency over time, throughput against clients.
 
+mod bars;
 pub(crate) mod page;
 mod svg;
 
