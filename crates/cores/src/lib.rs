@@ -1,7 +1,7 @@
 //! The threads that serve connections, and those that do slow work beside them.
 //!
-//! Each thread of [`Cores`] has a runtime of its own and keeps its connections. A connection with a long
-//! answer moves to a thread of low priority until that is sent ([`LongAnswer`]). Other threads hand over
+//! Each thread of [`Cores`] has a runtime of its own and keeps its connections. A connection with a large
+//! response moves to a background thread until that is sent ([`LongAnswer`]). Other threads hand over
 //! results by the batch ([`JobBatch`]). Work that blocks or takes long goes to [`blocking`] or to
 //! [`Workers`].
 

@@ -1,58 +1,79 @@
-//! Priorities of threads: those that serve requests, or measure them, get their turn
-//! soon, and those that do slow work give way to them.
+//! Scheduling hints that let short requests overtake long-running work.
 //!
-//! To give way is for work that takes long and holds no lock that a request waits for, or for moments
-//! alone: a thread that has lost its processor while it holds one would keep the request waiting all
-//! the longer.
+//! All threads of a member keep the nice value of the process. A higher one would rank a thread below
+//! every other process on the host, and one busy neighbour would then starve whoever waits for that
+//! thread or for a lock that it holds. Threads differ in their *time slice* instead, which changes when
+//! a thread runs but not its share of the CPU: since Linux 6.12, a waking thread preempts one that has
+//! a longer slice.
 //!
-//! A thread begins with what the thread that starts it has asked for. What the system does not know
-//! or does not allow is left as it is.
+//! A new thread inherits the slice of its parent. Kernels that do not know or allow a hint ignore it.
 
-use std::mem::size_of;
+use std::{io, mem::size_of, thread};
 
-/// How much a thread that gives way does so to all others: to an eighth of a share and less.
-pub const NICENESS: libc::c_int = 10;
-/// How long a prompt thread runs before others have their turn. A shorter time means an earlier one:
-/// since Linux 6.12 a thread that wakes goes before one that asks for longer.
+/// Time slice of the threads that a short request passes through.
 const SHORT_NANOS: u64 = 200_000;
+/// Time slice of long-running work. The longer it is, the more often a short request is picked first.
+/// It stays below one timer tick at 250 Hz, because before Linux 6.17 a thread that could not preempt
+/// on waking has to wait until the slice is over.
+const LONG_NANOS: u64 = 3_000_000;
+/// Nice value of child processes that nobody waits for.
+const NICENESS: libc::c_int = 10;
 
-/// Has this thread give way, and run as long as any other. It never goes before a process that gives
-/// way itself.
+/// Marks this thread as doing long-running work: threads with a shorter slice preempt it, and it keeps
+/// a full share of the CPU. It should call [`yield_now`] regularly.
 pub fn set_background() {
-    // SAFETY: it reads and changes the priority of this thread, whose number 0 stands for, alone.
-    // Where that is not allowed it goes on as it is.
-    let _same_as_before = unsafe {
-        let own = libc::getpriority(libc::PRIO_PROCESS, 0);
-        libc::setpriority(libc::PRIO_PROCESS, 0, NICENESS.max(own))
-    };
-    set_normal_slice();
+    set_slice(LONG_NANOS);
 }
 
-/// Lets those have the processor now that wait for it and may have it. For work that gives way, every
-/// tenth of a millisecond or so: a thread that wakes up with its share used up is not let in at once,
-/// and who has the processor then keeps it until something happens there, or until the next tick of
-/// the clock, up to 4 ms later.
+/// Lets the scheduler switch to a waiting thread if one is due. Long-running work calls this about every
+/// 100 µs, while it holds no lock.
+///
+/// A thread that wakes just after it has run may not preempt at once, and the kernel looks again only at
+/// the next timer tick, up to 4 ms later. Reading the thread's CPU clock makes the kernel update its
+/// accounting and look now. `sched_yield` would do that too, but it also forfeits the rest of the slice,
+/// which leaves the caller less than a tenth of a CPU that it shares with a busy process.
 pub fn yield_now() {
-    std::thread::yield_now();
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the pointer is to a live structure of the right type.
+    let _unused = unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
 }
 
-/// Has this thread run soon after it wakes, for a short time. It gets no more of the processors than
-/// before.
+/// Runs `start` on a temporary thread with a raised nice value, which the processes that it starts
+/// inherit. Use it only for work that no client waits for.
+pub fn niced<T: Send>(start: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().spawn_scoped(scope, || {
+            // SAFETY: on Linux this changes the calling thread only.
+            let _best_effort =
+                unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICENESS.max(niceness())) };
+            start()
+        })?;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
+/// Returns the nice value of this thread.
+pub fn niceness() -> libc::c_int {
+    // SAFETY: the call takes no pointers and changes nothing.
+    unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) }
+}
+
+/// Makes this thread run soon after it wakes. Its share of the CPU does not change.
 pub fn set_short_slice() {
     set_slice(SHORT_NANOS);
 }
 
-/// Has this thread run as long as any other.
+/// Restores the kernel's default time slice for this thread.
 pub fn set_normal_slice() {
     set_slice(0);
 }
 
-/// While it lives, its thread is prompt.
+/// Gives the current thread a short time slice until it is dropped.
 #[derive(Debug)]
 pub struct ShortSlice(());
 
 impl ShortSlice {
-    /// Begins.
+    /// Shortens the slice of this thread.
     pub fn begin() -> Self {
         set_short_slice();
         Self(())
@@ -65,7 +86,7 @@ impl Drop for ShortSlice {
     }
 }
 
-/// Sets how long this thread runs at a time; 0 for as long as usual.
+/// Sets the time slice of this thread; 0 restores the default.
 fn set_slice(nanos: u64) {
     let Some(mut own) = attributes() else { return };
     if own.sched_policy != libc::SCHED_OTHER as u32 {
@@ -97,13 +118,12 @@ fn attributes() -> Option<libc::sched_attr> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use std::thread;
+    use std::{
+        sync::atomic::{AtomicBool, Ordering},
+        time::Duration,
+    };
 
-    fn own() -> libc::c_int {
-        // SAFETY: it reads the priority of this thread.
-        unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) }
-    }
+    use super::*;
 
     fn slice() -> Option<u64> {
         attributes().map(|own| own.sched_runtime)
@@ -119,30 +139,65 @@ mod tests {
     }
 
     #[test]
-    fn only_the_thread_that_asks_gives_way() {
-        let before = own();
-        let there = thread::spawn(|| {
-            set_background();
-            own()
-        });
-        assert_eq!(there.join().unwrap(), NICENESS.max(before));
-        assert_eq!(own(), before);
+    fn hints_change_the_slice_of_one_thread_and_no_nice_value() {
+        let before = (niceness(), slice());
+        for (hint, nanos) in [(set_short_slice as fn(), SHORT_NANOS), (set_background, LONG_NANOS)]
+        {
+            let thread = thread::spawn(move || {
+                hint();
+                (niceness(), slice())
+            });
+            let after = thread.join().unwrap();
+            // Kernels before 6.12 ignore the slice.
+            assert!(after == (before.0, Some(nanos)) || after == before, "{after:?}");
+            assert_eq!((niceness(), slice()), before);
+        }
     }
 
     #[test]
-    fn a_prompt_thread_has_the_priority_that_it_had() {
-        let here = slice();
-        let thread = thread::spawn(|| {
-            let before = own();
-            set_short_slice();
-            (before == own(), slice(), there(set_background))
+    fn niced_work_leaves_its_caller_unchanged() {
+        let before = niceness();
+        assert_eq!(niced(|| Ok(niceness())).unwrap(), NICENESS.max(before));
+        assert_eq!(niceness(), before);
+    }
+
+    /// Compares the CPU time of two threads on one CPU, so other load on the machine does not matter.
+    #[test]
+    fn background_work_keeps_its_share_beside_a_busy_thread() {
+        fn cpu_time() -> Duration {
+            let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+            // SAFETY: the pointer is to a live structure of the right type.
+            unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
+            Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+        }
+        fn pin_to_this_cpu() {
+            // SAFETY: all zeros are an empty set, and the kernel reads no more than its size.
+            let pinned = unsafe {
+                let mut set: libc::cpu_set_t = std::mem::zeroed();
+                libc::CPU_SET(libc::sched_getcpu() as usize, &mut set);
+                libc::sched_setaffinity(0, size_of_val(&set), &raw const set)
+            };
+            assert_eq!(pinned, 0);
+        }
+        static DONE: AtomicBool = AtomicBool::new(false);
+        let work = thread::spawn(|| {
+            pin_to_this_cpu();
+            let busy = thread::spawn(|| {
+                while !DONE.load(Ordering::Relaxed) {
+                    std::hint::black_box(());
+                }
+                cpu_time()
+            });
+            set_background();
+            while cpu_time() < Duration::from_millis(200) {
+                yield_now();
+            }
+            DONE.store(true, Ordering::Relaxed);
+            (cpu_time(), busy.join().unwrap())
         });
-        let (same, prompt, giving) = thread.join().unwrap();
-        assert!(same);
-        // Systems that know no such time tell 0, or always the same.
-        assert!(prompt == Some(SHORT_NANOS) || prompt == here);
-        assert_eq!(giving, here);
-        assert_eq!(slice(), here);
+        // Equal shares are expected. A nice value of 10 or `sched_yield` gives 1 to 9 or worse.
+        let (background, busy) = work.join().unwrap();
+        assert!(busy < 3 * background, "{background:?} against {busy:?}");
     }
 
     #[test]

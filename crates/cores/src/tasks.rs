@@ -1,8 +1,8 @@
 //! Tasks and blocking work that connections begin.
 //!
-//! A connection with a long answer is polled by a thread that gives way. A task that is spawned there
-//! stays there, and a thread for blocking work that is started there keeps the low priority for as long
-//! as it lives. So both begin on the thread that the connection comes back to.
+//! A connection with a large response is polled by a background thread. A task spawned there would stay
+//! there and queue behind other large responses, and a blocking thread started there would inherit its
+//! long time slice. Both therefore start on the connection's home thread.
 
 use std::{cell::RefCell, future::Future};
 
@@ -21,8 +21,8 @@ pub(crate) fn send_home(runtime: Handle) {
     HOMEWARD.set(Some(runtime));
 }
 
-/// Runs a task on the thread that the present connection is at home on, which gives way to nobody;
-/// outside of connections on the present runtime.
+/// Runs a task on the home thread of the current connection, or on the current runtime outside of a
+/// connection.
 pub fn spawn<F>(work: F) -> JoinHandle<F::Output>
 where
     F: Future<Output: Send> + Send + 'static,
@@ -30,7 +30,7 @@ where
     HOMEWARD.with_borrow(Clone::clone).unwrap_or_else(Handle::current).spawn(work)
 }
 
-/// Runs `work` on a thread that may block and does not give way. Fails when the member stops.
+/// Runs `work` on a thread that may block. Fails when the member stops.
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {
@@ -46,17 +46,15 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
-    use crate::{Cores, LongAnswer};
+    use crate::{Cores, LongAnswer, priority};
 
     /// The name of this thread, and its niceness.
     fn thread() -> (String, libc::c_int) {
-        // SAFETY: it reads the priority of this thread.
-        let niceness = unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) };
-        (std::thread::current().name().unwrap_or_default().to_owned(), niceness)
+        (std::thread::current().name().unwrap_or_default().to_owned(), priority::niceness())
     }
 
     #[test]
-    fn work_begun_during_a_long_answer_does_not_give_way() {
+    fn work_begun_during_a_large_response_runs_at_home_and_nothing_is_niced() {
         let (_, usual) = thread();
         let cores = Cores::start().unwrap();
         let (told, heard) = mpsc::channel();
@@ -70,10 +68,10 @@ mod tests {
             }
         });
         for _ in 0..2 {
-            let (is_long, (connection, _), task, blocking) = heard.recv().unwrap();
+            let (is_long, (connection, niceness), task, blocking) = heard.recv().unwrap();
             assert_eq!(connection.starts_with("long-"), is_long, "{connection}");
             assert!(task.0.starts_with("client-"), "{task:?}");
-            assert_eq!((task.1, blocking.1), (usual, usual));
+            assert_eq!([niceness, task.1, blocking.1], [usual; 3]);
         }
     }
 }

@@ -54,7 +54,7 @@ impl Drop for Counted {
 }
 
 impl Cores {
-    /// Starts one thread per core of the machine, and as many that give way for long answers.
+    /// Starts one thread per CPU, and as many background threads for large responses.
     pub fn start() -> Result<Cores> {
         let count = std::thread::available_parallelism().map_or(1, usize::from);
         let start = |number| Core::start(format!("client-{number}"), priority::set_short_slice);

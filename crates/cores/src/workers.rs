@@ -9,6 +9,8 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use crate::priority;
+
 type Job = Box<dyn FnOnce() + Send>;
 
 /// The threads. They end when this is dropped.
@@ -30,6 +32,7 @@ impl Workers {
                     let job = jobs.lock().recv();
                     let Ok(job) = job else { return };
                     job();
+                    priority::yield_now();
                 }
             })?;
         }

@@ -128,7 +128,7 @@ struct Shipping {
 
 impl Shipping {
     fn run(&mut self, inbox: &mpsc::Receiver<Message>) {
-        objects::lower_priority();
+        cores::priority::set_background();
         let mut end: Option<Instant> = None;
         let mut tick = 0;
         loop {

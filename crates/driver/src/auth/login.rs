@@ -6,7 +6,7 @@
 //! stored hash and the password, keyed with a secret of this process. Because the stored hash is in
 //! it, what was kept dies with the password it was about, and not with every change of the store.
 //!
-//! The threads that compare have a low priority: what they do can wait for everything else.
+//! Comparisons run on background threads, at most one for every two CPUs, which short requests preempt.
 
 use std::{collections::HashMap, io, sync::Arc};
 
@@ -196,7 +196,7 @@ impl Inner {
     }
 }
 
-/// Threads that compare, of low priority.
+/// Starts the background threads that hash and compare passwords.
 fn workers(count: usize) -> io::Result<Workers> {
     Workers::start("passwords", count, priority::set_background)
 }
@@ -291,11 +291,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_threads_that_compare_give_way() {
-        // SAFETY: it reads the priority of the thread.
-        let own = || unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) };
-        let there = workers(1).unwrap().run(own).await;
-        assert_eq!(there, Some(priority::NICENESS.max(own())));
+    async fn the_threads_that_compare_are_not_niced() {
+        let there = workers(1).unwrap().run(priority::niceness).await;
+        assert_eq!(there, Some(priority::niceness()));
     }
 
     #[test]

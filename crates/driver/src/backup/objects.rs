@@ -1,6 +1,6 @@
 //! The bucket as the shipper uses it: everything in it is compressed, and encrypted if there is a key.
 //!
-//! Requests run on threads of their own, which give way to those that serve clients: signing, TLS and
+//! Requests run on background threads, which those that serve clients preempt: signing, TLS and
 //! compression are most of what a backup costs.
 
 use std::{
@@ -38,12 +38,6 @@ pub(super) struct Objects {
     end: Instant,
 }
 
-/// Puts this thread behind those that serve clients, and shortens its time slice.
-pub(super) fn lower_priority() {
-    priority::set_background();
-    priority::set_short_slice();
-}
-
 /// Starts the threads, once. They last as long as the process: a member that stops waits for no request.
 fn threads() -> io::Result<runtime::Handle> {
     static RUNTIME: Mutex<Option<Runtime>> = Mutex::new(None);
@@ -54,7 +48,7 @@ fn threads() -> io::Result<runtime::Handle> {
     let mut builder = runtime::Builder::new_multi_thread();
     builder.worker_threads(1).thread_name("backup-io").max_blocking_threads(FILE_THREADS_MAX);
     Ok(runtime
-        .insert(builder.on_thread_start(lower_priority).enable_all().build()?)
+        .insert(builder.on_thread_start(priority::set_background).enable_all().build()?)
         .handle()
         .clone())
 }

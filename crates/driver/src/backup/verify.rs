@@ -95,11 +95,9 @@ impl Verifier {
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.folder);
         let errors = made.and_then(|()| File::create(&said));
         let errors = errors.with_context(|| format!("failed to create {}", said.display()))?;
-        let mut child = self
-            .command(plan)
-            .stderr(errors)
-            .spawn()
-            .context("failed to start the test restore")?;
+        let mut command = self.command(plan);
+        let child = cores::priority::niced(|| command.stderr(errors).spawn());
+        let mut child = child.context("failed to start the test restore")?;
         // Where memory runs out, the system is to end the restore and not the member.
         let _not_allowed = fs::write(format!("/proc/{}/oom_score_adj", child.id()), "1000");
         let status = look_after(handle, objects, &mut child).inspect_err(|_| {
@@ -111,7 +109,7 @@ impl Verifier {
         Ok(())
     }
 
-    /// The process inherits the low priority of this thread, and the bucket's keys in the environment.
+    /// The process inherits the bucket's credentials in the environment.
     fn command(&self, plan: &Plan) -> Command {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("etcdctl").args(["backup", "verify", "--from", &self.url]);

@@ -1,8 +1,8 @@
 //! Long range reads: off the threads that serve connections, in steps, few at once.
 //!
-//! Whoever reads a hundred thousand keys takes a processor, and each of the store's locks for moments
-//! again and again. So few threads read ranges, one for two cores, which give way to those that serve
-//! everybody, and each reads a limited number of keys for one answer before it goes on with the next.
+//! Reading a hundred thousand keys occupies a CPU and takes the store's locks many times. So ranges are
+//! read by background threads, one for every two CPUs, which short requests preempt (`cores::priority`).
+//! Each reads a limited number of keys for one response before it continues with the next.
 //! The first keys are read at once, by the thread of the connection: most ranges have no more.
 //!
 //! An answer is held until its client has read it. How many bytes of such answers there may be before
@@ -25,7 +25,7 @@ use crate::{failure::Failure, limits::LONG_ANSWERS_BYTES};
 
 /// Keys of a range that are read at once.
 const FIRST_KEYS: i64 = 256;
-/// Keys that are read before other threads may have the processor.
+/// Keys that are read between two calls of [`priority::yield_now`].
 const TURN_KEYS: i64 = 250;
 /// Such turns for one answer before another has its own.
 const STEP_TURNS: i64 = 40;

@@ -196,6 +196,7 @@ fn send_view(
         hash.update(&chunk);
         left -= chunk.len() as u64;
         post(left, chunk)?;
+        priority::yield_now();
         if let Some(taking) = watch.late(Instant::now()) {
             let size = size::bytes(total);
             tracing::warn!(
