@@ -5,6 +5,14 @@
 //! more than is read has to wait, by flow control; budgets of a library that end a connection instead
 //! lie beyond what flow control lets through. etcd's gRPC library works the same way.
 //!
+//! These limits close a connection that abuses the protocol:
+//!
+//! | abuse | limit for each connection |
+//! |---|---|
+//! | very many tiny DATA frames that are not read | [`SMALL_FRAMES_MAX_BYTES`], about a million frames |
+//! | calls that are cancelled as soon as they start | [`CANCELLED_MAX`] that the server has not yet seen |
+//! | a header block that never ends | about 1.25 times [`HEADERS_MAX_BYTES`] |
+//!
 //! Some limits cannot be set, and stay as the libraries have them:
 //!
 //! | limit | value | why that does |
@@ -27,19 +35,19 @@ use hyper::{client::conn::http2 as client, server::conn::http1};
 pub const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// Received bytes that may wait on one connection of a server. In etcd's gRPC library only streams have
 /// such a limit in effect: a call that is not read holds up no other one. Here a hundred of them do not.
-///
-/// The HTTP/2 library ends connections on which too many small frames wait, at half of this in bytes
-/// of its own: see [`FRAME_BYTES`].
 pub const CONNECTION_WINDOW_BYTES: u32 = 512 << 20;
-/// What a waiting frame costs the HTTP/2 library, about; it counts what that is more than the bytes of
-/// the frame.
-const FRAME_BYTES: u32 = 256;
+/// Memory that the HTTP/2 library may spend on the overhead of small unread DATA frames, for each
+/// connection of a server. Flow control counts payload alone, so without this limit one-byte frames could
+/// take 256 times the connection window. Beyond it the connection is closed with ENHANCE_YOUR_CALM.
+pub const SMALL_FRAMES_MAX_BYTES: usize = 256 << 20;
+/// The library charges each unread frame this size less its payload.
+pub const FRAME_BYTES: u32 = 256;
 /// The smallest message of gRPC.
 const MESSAGE_MIN_BYTES: u32 = 5;
 // A stream full of the smallest messages waits, and its connection goes on.
 const _: () = assert!(
     STREAM_WINDOW_BYTES / MESSAGE_MIN_BYTES * (FRAME_BYTES - MESSAGE_MIN_BYTES)
-        <= CONNECTION_WINDOW_BYTES / 2
+        <= SMALL_FRAMES_MAX_BYTES as u32
 );
 
 /// Received bytes that may wait on one stream of a client: a watch that is read slowly, a snapshot.
@@ -100,6 +108,7 @@ pub fn http2_server(builder: &mut h2::server::Builder) {
         .initial_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_header_list_size(HEADERS_MAX_BYTES)
+        .data_frame_budget(SMALL_FRAMES_MAX_BYTES)
         .max_send_buffer_size(SEND_MAX_BYTES)
         .max_pending_accept_reset_streams(CANCELLED_MAX)
         .max_concurrent_reset_streams(GIVEN_UP_MAX)

@@ -114,6 +114,39 @@ async fn calls_that_were_cancelled_before_a_server_looked_end_no_connection() {
 }
 
 #[tokio::test]
+async fn a_flood_of_tiny_frames_closes_the_connection_at_the_memory_limit() {
+    let (data, headers, settings, go_away) = (0, 1, 4, 7);
+    let allowed = http_limits::SMALL_FRAMES_MAX_BYTES / (http_limits::FRAME_BYTES as usize - 1);
+    assert!(allowed < http_limits::STREAM_WINDOW_BYTES as usize, "flow control would allow more");
+    let (mut near, far) = duplex(16 << 20);
+    serve(far);
+    let mut next = async |bytes: &[u8], wanted: &[u8]| {
+        near.write_all(bytes).await.unwrap();
+        loop {
+            let mut head = [0; 9];
+            near.read_exact(&mut head).await.unwrap();
+            let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
+            near.read_exact(&mut payload).await.unwrap();
+            if wanted.contains(&head[3]) {
+                return (head[3], payload);
+            }
+        }
+    };
+    let preface = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(settings, 0, 0, &[])].concat();
+    next(&preface, &[settings]).await;
+    // The server's windows apply once its settings are acknowledged.
+    let unread = [frame(settings, 1, 0, &[]), frame(headers, 4, 1, b"\x83\x86\x04\x07/unread")];
+    let tiny = frame(data, 0, 1, &[0]);
+    let request = |stream| frame(headers, 5, stream, &[0x83, 0x84, 0x86]);
+    let within = [unread.concat(), tiny.repeat(allowed - 100), request(3)].concat();
+    assert_eq!(next(&within, &[headers, go_away]).await.0, headers);
+    let beyond = [tiny.repeat(200), request(5)].concat();
+    let (kind, payload) = next(&beyond, &[headers, go_away]).await;
+    assert_eq!(kind, go_away);
+    assert_eq!(payload[4..8], u32::from(h2::Reason::ENHANCE_YOUR_CALM).to_be_bytes());
+}
+
+#[tokio::test]
 async fn answers_that_nobody_reads_hold_up_no_others_of_their_connection() {
     const UNREAD: usize = 3;
     const MESSAGES: usize = 30_000;
