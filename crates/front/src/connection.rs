@@ -1,6 +1,6 @@
 //! A connection, from its first byte on: which HTTP its client speaks, and who goes on with it.
 
-use std::{fmt, io, time::Duration};
+use std::{fmt, io, net::SocketAddr, time::Duration};
 
 use http::Extensions;
 use http_limits::SILENCE;
@@ -8,9 +8,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     application::Application,
-    authority::AuthorityShim,
+    authority::AuthorityFilter,
     h2, http1,
     preface::{Preface, Rewound},
+    refusal,
 };
 
 /// Which versions of HTTP a client may speak.
@@ -42,13 +43,15 @@ pub struct Settings {
 /// Why a connection ended early.
 #[derive(Debug)]
 pub enum Broken {
-    /// A mistake in HTTP/1, or its connection failed.
+    /// An HTTP/1 protocol or connection error.
     Http1(hyper::Error),
-    /// A mistake in HTTP/2.
+    /// The client did not begin with the HTTP/2 preface.
+    Preface(::h2::Error),
+    /// An HTTP/2 connection error.
     Http2(::h2::Error),
     /// The connection failed.
     Socket(io::Error),
-    /// The client does not answer pings.
+    /// The client did not respond to a keepalive ping.
     Silent,
     /// The client pings too often.
     TooManyPings,
@@ -58,17 +61,57 @@ impl fmt::Display for Broken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Broken::Http1(error) => error.fmt(f),
-            Broken::Http2(error) => error.fmt(f),
+            Broken::Preface(error) | Broken::Http2(error) => error.fmt(f),
             Broken::Socket(error) => error.fmt(f),
-            Broken::Silent => f.write_str("the client does not answer pings"),
+            Broken::Silent => f.write_str("the client did not respond to a keepalive ping"),
             Broken::TooManyPings => f.write_str("got too many pings from the client"),
         }
     }
 }
 
-/// Serves a connection to its end. `known` goes with each of its requests.
+impl Broken {
+    /// Logs the error if it means that the server rejected the client, not that the client went away.
+    fn log_refusal(&self, remote: Option<SocketAddr>) {
+        let cause = match self {
+            Broken::Http1(error) => return refusal::log_http1(remote, error),
+            Broken::Preface(_) => {
+                "the client did not send the HTTP/2 preface, and this port serves only gRPC; check its \
+                 endpoint and TLS settings"
+            }
+            Broken::Http2(error) if !error.is_library() => return,
+            Broken::Http2(error) if error.reason() == Some(::h2::Reason::ENHANCE_YOUR_CALM) => {
+                "the client exceeded a limit on HTTP/2 headers, frames or resets"
+            }
+            Broken::Http2(_) => "the client violated the HTTP/2 protocol or sent an invalid header",
+            Broken::TooManyPings => {
+                "the client sends keepalive pings too often; see --grpc-keepalive-min-time"
+            }
+            Broken::Socket(_) | Broken::Silent => return,
+        };
+        refusal::log(remote, cause, self);
+    }
+}
+
+/// Serves a connection until it closes. `known` is attached to each of its requests. Whatever is rejected
+/// before `application` sees it is logged with the address `remote`.
 pub async fn serve<S, A>(
+    stream: S,
+    remote: Option<SocketAddr>,
+    application: A,
+    known: Extensions,
+    settings: &Settings,
+) -> Result<(), Broken>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    A: Application,
+{
+    let served = serve_any_version(stream, remote, application, known, settings).await;
+    served.inspect_err(|broken| broken.log_refusal(remote))
+}
+
+async fn serve_any_version<S, A>(
     mut stream: S,
+    remote: Option<SocketAddr>,
     application: A,
     known: Extensions,
     settings: &Settings,
@@ -91,7 +134,7 @@ where
     let is_http2 = preface.is_http2() || settings.versions == Versions::Http2;
     let stream = Rewound::new(preface, stream);
     if is_http2 {
-        return h2::serve(AuthorityShim::new(stream), application, known, settings).await;
+        return h2::serve(AuthorityFilter::new(stream), remote, application, known, settings).await;
     }
     http1::serve(stream, application, known).await.map_err(Broken::Http1)
 }

@@ -16,9 +16,13 @@ mod h2;
 mod http1;
 pub mod payload;
 mod preface;
+pub mod refusal;
 pub mod reply;
+#[cfg(test)]
+mod testing;
 
 pub use self::h2::{call::Call, client::connect, exchange::has_room};
 pub use application::{Application, Next};
+pub use authority::INVALID_AUTHORITY;
 pub use body::Incoming;
 pub use connection::{Broken, Settings, Versions, serve};

@@ -69,7 +69,12 @@ async fn serve_connection(
     let stream = match accept_within(ARRIVAL, &acceptor, stream).await {
         Some(Ok((stream, _))) => stream,
         Some(Err(error)) => return crate::tls_setup::log_refusal("peer", remote, &error),
-        None => return tracing::debug!(?remote, "peer connection without a request"),
+        None => {
+            return tracing::debug!(
+                ?remote,
+                "closed a peer connection that sent no request in time"
+            );
+        }
     };
     let stopping = ports.clone();
     let answer = |request| {
@@ -78,7 +83,8 @@ async fn serve_connection(
     };
     let shutdown = async move { stopping.progress().wait_peers_stopping().await };
     if let Err(error) = transport::serve_connection(stream, stalled, answer, shutdown).await {
-        tracing::debug!(%error, "peer connection ended");
+        front::refusal::log_http1(remote, &error);
+        tracing::debug!(%error, ?remote, "peer connection closed with an error");
     }
 }
 

@@ -1,340 +1,264 @@
-//! Captured and composed connections through the shim, cut at every place.
+use httlib_hpack::{Decoder, Encoder};
+use http::uri::Authority;
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom, seq::SliceRandom};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use std::{
-    collections::VecDeque,
-    io,
-    pin::Pin,
-    task::{Context, Poll, Waker},
-    time::Duration,
+use super::*;
+use crate::{
+    Versions,
+    h2::frames::{DATA, GOAWAY, RST_STREAM},
+    testing::{frame, greeting, read_frame, serve},
 };
 
-use proptest::{collection::vec, prelude::*};
-use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
+const VALID: [&[u8]; 4] = [b"127.0.0.1:2379", b"[::1]:2379", b"etcd-0.etcd.svc", b"u%41@h:1"];
+/// Values that real clients send, and some that none should.
+const INVALID: [&[u8]; 10] = [
+    b"#initially=[http://127.0.0.1:2379]",
+    b"127.0.0.1:2379,127.0.0.2:2379",
+    b"run%2Fetcd.sock",
+    b"/run/etcd.sock",
+    b"https://[::1]:2379",
+    b"localhost:2379/",
+    b"",
+    b"\xff\xfe",
+    b"a\0b\r\n",
+    b"h\xc3\xb6st",
+];
 
-use super::{AuthorityShim, scanner::LOOKED_AT_MAX};
+type Field = (Vec<u8>, Vec<u8>);
 
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-
-/// All that etcdctl 3.4.37 sent for `--endpoints http://127.0.0.1:27380 defrag`: SETTINGS,
-/// HEADERS, WINDOW_UPDATE, DATA, PING and so on.
-const DEFRAG: &str = "505249202a20485454502f322e300d0a0d0a534d0d0a0d0a00000004000000000000000004\
-    010000000000007a0104000000018386459a60a924882d9dcb6571afa066a925a87510ac5f2cb60e6a4b527f4190\
-    9d29aee30c044eae05c0b86e09d65e075f8b1d75d0620d263d4c4d65647a8b9acac8b4c7602bb2caecff40027465\
-    864d833505b11f40899acac8b24d494f6a7f8669f7dd71c72d408d25062d495875996ee5b1063d5f03332e340000\
-    05000100000001000000000000000806010000000002041010090e07070000040800000000000000000500000806\
-    000000000002041010090e0707";
-/// `http://127.0.0.1:27380` and what becomes of it, in Huffman code.
-const HUFFMAN: (&str, &str) =
-    ("9d29aee30c044eae05c0b86e09d65e07", "9d29aeeb2c844eae05c0b86e09d65e07");
-
-fn bytes(hex: &str) -> Vec<u8> {
-    assert!(hex.len().is_multiple_of(2));
-    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+fn field(name: &str, value: impl AsRef<[u8]>) -> Field {
+    (name.into(), value.as_ref().to_vec())
 }
 
-fn replace(whole: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
-    let at = whole.windows(old.len()).position(|window| window == old).unwrap();
-    [&whole[..at], new, &whole[at + old.len()..]].concat()
+/// A client that uses every representation that HPACK and HTTP/2 allow.
+struct Client {
+    rng: StdRng,
+    encoder: Encoder<'static>,
+    /// Share of the requests with an invalid authority.
+    invalid: f64,
 }
 
-/// The captured connection with its `:authority` given as a plain literal.
-fn plain_defrag(authority: &[u8]) -> Vec<u8> {
-    let huffman = [&[0x41, 0x90], bytes(HUFFMAN.0).as_slice()].concat();
-    let plain = [&[0x41, authority.len() as u8], authority].concat();
-    let mut whole = replace(&bytes(DEFRAG), &huffman, &plain);
-    let length = PREFACE.len() + 9 + 9;
-    whole[length + 2] = (0x7a + plain.len() - huffman.len()) as u8;
-    whole
-}
+impl Client {
+    fn new(seed: u64, invalid: f64) -> Client {
+        Client { rng: StdRng::seed_from_u64(seed), encoder: Encoder::default(), invalid }
+    }
 
-/// A stream that answers each read with one piece, and is not ready before it.
-struct Pieces {
-    pieces: VecDeque<Vec<u8>>,
-    ready: bool,
-}
-
-impl AsyncRead for Pieces {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        _cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        self.ready = !self.ready;
-        if self.ready {
-            return Poll::Pending;
+    /// Returns an authority and what the application must see.
+    fn authority(&mut self) -> (Vec<u8>, &'static [u8]) {
+        let rng = &mut self.rng;
+        if !rng.random_bool(self.invalid) {
+            let valid = *VALID.choose(rng).unwrap();
+            return (valid.to_vec(), valid);
         }
-        if let Some(mut piece) = self.pieces.pop_front() {
-            let rest = piece.split_off(piece.len().min(buf.remaining()));
-            buf.put_slice(&piece);
-            if !rest.is_empty() {
-                self.pieces.push_front(rest);
+        let length = match rng.random_range(0..40) {
+            // Larger than the dynamic table, and larger than a frame.
+            0 => rng.random_range(4000..20_000),
+            1..8 => rng.random_range(1..200),
+            _ => return (INVALID.choose(rng).unwrap().to_vec(), INVALID_AUTHORITY.as_bytes()),
+        };
+        let mut value: Vec<u8> = (0..length).map(|_| rng.random()).collect();
+        value[rng.random_range(0..length)] = b'/';
+        (value, INVALID_AUTHORITY.as_bytes())
+    }
+
+    /// Returns the frames of a request and the fields that the response must echo, sorted.
+    fn request(&mut self, stream: u32) -> (Vec<u8>, Vec<Field>) {
+        let (authority, seen) = self.authority();
+        let rng = &mut self.rng;
+        let path = format!("/etcdserverpb.KV/{}", rng.random_range(0..4));
+        let mut fields = vec![
+            field(":method", "POST"),
+            field(":scheme", "http"),
+            field(":path", &path),
+            field(":authority", authority),
+        ];
+        fields.shuffle(rng);
+        fields.push(field("content-type", "application/grpc"));
+        let mut echoed = vec![field("authority", seen), field("path", path)];
+        // Short values fill the table with many entries, and long ones evict them.
+        for _ in 0..rng.random_range(0..8) {
+            let length = if rng.random_ratio(1, 150) { 2500 } else { rng.random_range(0..3) };
+            let extra = field(&format!("x-{}", rng.random_range(0..40)), "v".repeat(length));
+            fields.push(extra.clone());
+            echoed.push(extra);
+        }
+        echoed.sort();
+        let block = self.encode(fields);
+        (self.frames(stream, &block), echoed)
+    }
+
+    fn encode(&mut self, fields: Vec<Field>) -> Vec<u8> {
+        let (rng, mut block) = (&mut self.rng, Vec::new());
+        if rng.random_ratio(1, 60) {
+            let size = *[0, 100, 700, 4096, 4096, 4096].choose(rng).unwrap();
+            self.encoder.update_max_dynamic_size(size, &mut block).unwrap();
+        }
+        for (name, value) in fields {
+            let indexing =
+                [Encoder::WITH_INDEXING; 4].into_iter().chain([Encoder::NEVER_INDEXED, 0]);
+            let indexing = *indexing.collect::<Vec<_>>().choose(rng).unwrap();
+            let huffman = rng.random::<u8>() & (Encoder::HUFFMAN_NAME | Encoder::HUFFMAN_VALUE);
+            let best = if rng.random_ratio(4, 5) { Encoder::BEST_FORMAT } else { 0 };
+            self.encoder.encode((name, value, indexing | huffman | best), &mut block).unwrap();
+        }
+        block
+    }
+
+    fn frames(&mut self, stream: u32, mut block: &[u8]) -> Vec<u8> {
+        let rng = &mut self.rng;
+        let has_body = rng.random();
+        let (mut frames, mut kind) = (Vec::new(), HEADERS);
+        loop {
+            let most = block.len().min(PAYLOAD_MAX_BYTES - 300);
+            let length = if rng.random() { most } else { rng.random_range(0..=most) };
+            let (mut payload, mut flags) = (block[..length].to_vec(), 0);
+            block = &block[length..];
+            if kind == HEADERS {
+                flags = rng.random::<u8>() & (PADDED | PRIORITY) | u8::from(!has_body);
+                if flags & PRIORITY != 0 {
+                    payload = [&[0, 0, 0, 0, 15], &payload[..]].concat();
+                }
+                if flags & PADDED != 0 {
+                    let padding: u8 = rng.random();
+                    payload = [&[padding], &payload[..], &vec![0; padding.into()]].concat();
+                }
+            }
+            let is_last = block.is_empty() && rng.random_ratio(9, 10);
+            frames.extend(frame(kind, flags | (END_HEADERS * u8::from(is_last)), stream, &payload));
+            if is_last {
+                break;
+            }
+            kind = CONTINUATION;
+        }
+        if has_body {
+            // A body that looks like a header block must not be taken for one.
+            let body = frame(HEADERS, END_HEADERS, stream, b"\x41\x01/");
+            frames.extend(frame(DATA, END_STREAM, stream, &body));
+        }
+        frames
+    }
+}
+
+/// Passes bytes through a filter. Its source and its reader both use pieces of random sizes.
+async fn filtered(bytes: &[u8], rng: &mut StdRng) -> Vec<u8> {
+    let (mut near, far) = tokio::io::duplex(*[1, 7, 100, 1 << 20].choose(rng).unwrap());
+    let write = async move { near.write_all(bytes).await.unwrap() };
+    let read = async {
+        let (mut filter, mut output) = (AuthorityFilter::new(far), Vec::new());
+        loop {
+            let mut piece = vec![0; *[1, 9, 500, 9000].choose(rng).unwrap()];
+            match filter.read(&mut piece).await.unwrap() {
+                0 => return output,
+                count => output.extend_from_slice(&piece[..count]),
             }
         }
-        Poll::Ready(Ok(()))
-    }
-}
-
-/// Reads `pieces` through the shim, with buffers of `room` bytes.
-fn through(pieces: impl IntoIterator<Item = Vec<u8>>, room: usize) -> Vec<u8> {
-    let pieces = pieces.into_iter().filter(|piece| !piece.is_empty()).collect();
-    let mut shim = AuthorityShim::new(Pieces { pieces, ready: false });
-    let mut cx = Context::from_waker(Waker::noop());
-    let mut answer = Vec::new();
-    let mut memory = vec![0; room];
-    loop {
-        let mut buf = ReadBuf::new(&mut memory);
-        match Pin::new(&mut shim).poll_read(&mut cx, &mut buf) {
-            Poll::Pending => assert!(buf.filled().is_empty()),
-            Poll::Ready(Err(error)) => panic!("{error}"),
-            Poll::Ready(Ok(())) if buf.filled().is_empty() => return answer,
-            Poll::Ready(Ok(())) => answer.extend_from_slice(buf.filled()),
-        }
-    }
-}
-
-fn cut(whole: &[u8], at: usize) -> [Vec<u8>; 2] {
-    [whole[..at].to_vec(), whole[at..].to_vec()]
-}
-
-/// `sent` becomes `expected` whatever the pieces and buffers.
-fn assert_becomes(sent: &[u8], expected: &[u8]) {
-    for at in 0..=sent.len() {
-        assert_eq!(through(cut(sent, at), 4096), expected, "cut at {at}");
-        assert_eq!(through(cut(sent, at), 5), expected, "cut at {at}, small buffers");
-    }
-    for size in 1..12 {
-        let pieces = || sent.chunks(size).map(<[u8]>::to_vec);
-        assert_eq!(through(pieces(), 4096), expected, "pieces of {size}");
-        assert_eq!(through(pieces(), 1), expected, "pieces of {size}, buffers of one byte");
-    }
-}
-
-fn frame(kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
-    let length = (payload.len() as u32).to_be_bytes();
-    [&length[1..], &[kind, flags, 0, 0, 0, 1], payload].concat()
-}
-
-fn connection(frames: &[Vec<u8>]) -> Vec<u8> {
-    [PREFACE, &frames.concat()].concat()
-}
-
-fn literal(first: u8, value: &[u8]) -> Vec<u8> {
-    [&[first, value.len() as u8], value].concat()
-}
-
-#[test]
-fn the_captured_huffman_form_is_rewritten() {
-    let sent = bytes(DEFRAG);
-    assert_becomes(&sent, &replace(&sent, &bytes(HUFFMAN.0), &bytes(HUFFMAN.1)));
-}
-
-#[test]
-fn the_plain_form_is_rewritten() {
-    let sent = plain_defrag(b"http://127.0.0.1:27380");
-    assert_becomes(&sent, &plain_defrag(b"httpB33127.0.0.1:27380"));
-    let sent = plain_defrag(b"https://[::1]:2379/");
-    assert_becomes(&sent, &plain_defrag(b"httpsB33[::1]:23793"));
-}
-
-#[test]
-fn every_slash_of_a_huffman_value_is_rewritten() {
-    for (sent, expected) in [
-        // http://127.0.0.1:27380/foo/bar
-        (
-            "9d29aee30c044eae05c0b86e09d65e03129cec463b3f",
-            "9d29aeeb2c844eae05c0b86e09d65e03329cecc63b3f",
-        ),
-        // https://[::1]:2379/
-        ("9d29ad171863ff772e07ff9704cbafb1", "9d29ad175967ff772e07ff9704cbafb3"),
-        // http://{a}~|\/x : symbols of 11 to 19 bits
-        ("9d29aee30c7ffe1fffbffdff9fffc18f3f", "9d29aeeb2cfffe1fffbffdff9fffc19f3f"),
-        ("9d29aee30c7f", "9d29aeeb2cff"),
-        ("9d29ad171863", "9d29ad175967"),
-    ] {
-        let whole = |value: &str, first: u8| {
-            let value = bytes(value);
-            let field = [&[first, 0x80 | value.len() as u8], value.as_slice()].concat();
-            connection(&[frame(4, 0, &[]), frame(1, 4, &field)])
-        };
-        for first in [0x41, 0x01, 0x11] {
-            assert_becomes(&whole(sent, first), &whole(expected, first));
-        }
-    }
-}
-
-#[test]
-fn padding_and_priority_are_minded() {
-    let block = |value| [&[0x83, 0x3f, 0xe1, 0x1f], literal(0x41, value).as_slice()].concat();
-    let whole = |value| {
-        let block = block(value);
-        let padding = literal(0x41, b"http://padding");
-        let pad = padding.len() as u8;
-        connection(&[
-            frame(1, 0x28, &[&[pad, 0, 0, 0, 0, 9], block.as_slice(), &padding].concat()),
-            frame(1, 0x20, &[&[0x41, 5, 0, 0, 9], block.as_slice()].concat()),
-            frame(1, 0x08, &[&[pad], block.as_slice(), &padding].concat()),
-            frame(0, 0x08, &[&[pad], block.as_slice(), &padding].concat()),
-            frame(1, 0x0c, &block),
-        ])
     };
-    let sent = whole(b"http://a");
-    let rewritten = through([sent.clone()], 4096);
-    let changed = sent.iter().zip(&rewritten).filter(|(sent, got)| sent != got).count();
-    assert_eq!(changed, 3 * 3, "three frames with one value each");
-    assert_becomes(&sent, &rewritten);
-}
-
-#[test]
-fn nothing_else_is_touched() {
-    let url = b"http://a/b";
-    let field = literal(0x41, url);
-    let headers = [
-        literal(0x44, url),
-        [literal(0x40, url), literal(0x41, b"http:8080")[1..].to_vec()].concat(),
-        [literal(0x40, &field), field[1..].to_vec()].concat(),
-        literal(0x41, b"127.0.0.1:2379/"),
-        literal(0x41, b"http:/"),
-        literal(0x41, b"https:/"),
-        literal(0x41, b"httpx://a"),
-        [&[0x7f, 1], &field[1..]].concat(),
-        // Length runs past the frame.
-        [&[0x41, 30], url.as_slice()].concat(),
-        [&[0x41, 0x7f, 0xff, 0xff, 0xff, 0xff, 0x0f], field.as_slice()].concat(),
-        // http:/x/y/z/w
-        [&[0x41, 0x89], bytes("9d29aee31e58f4c7b6").as_slice()].concat(),
-    ];
-    for header in headers {
-        let sent = connection(&[frame(1, 4, &header), frame(0, 1, &field), frame(9, 4, &field)]);
-        assert_becomes(&sent, &sent);
-    }
-    let request = b"GET / HTTP/1.1\r\nHost: http://a\r\n\r\n";
-    let http1 = [request.as_slice(), &frame(1, 4, &field)].concat();
-    assert_becomes(&http1, &http1);
-}
-
-#[test]
-fn a_connection_without_a_find_is_left_alone() {
-    let plain = |count: u8| vec![frame(1, 4, &literal(0x41, b"a:1")); usize::from(count)];
-    let url = frame(1, 4, &literal(0x41, b"http://a:1"));
-    let changed = frame(1, 4, &literal(0x41, b"httpB33a:1"));
-    let late = [plain(LOOKED_AT_MAX), vec![url.clone()]].concat();
-    assert_becomes(&connection(&late), &connection(&late));
-    // One find, and the connection is followed to its end.
-    let frames = |value: Vec<u8>| {
-        let last = plain(LOOKED_AT_MAX - 1);
-        let long = [plain(100), plain(100), plain(100)].concat();
-        connection(&[last, vec![value.clone()], long, vec![value]].concat())
-    };
-    assert_eq!(through([frames(url)], 4096), frames(changed));
-}
-
-#[test]
-fn a_stream_that_ends_inside_a_value_loses_nothing() {
-    let sent = bytes(DEFRAG);
-    let value = sent.windows(16).position(|window| window == bytes(HUFFMAN.0)).unwrap();
-    for end in value..value + 6 {
-        assert_eq!(through([sent[..end].to_vec()], 4096), sent[..end], "end at {end}");
-    }
-}
-
-/// The authority that the HTTP library reads.
-async fn served(sent: Vec<u8>) -> String {
-    let (mut client, server) = tokio::io::duplex(64 * 1024);
-    client.write_all(&sent).await.unwrap();
-    let request = async {
-        let mut library = h2::server::handshake(AuthorityShim::new(server)).await.unwrap();
-        let (request, _respond) = library.accept().await.expect("a request").expect("a good one");
-        request.uri().authority().expect("an HTTP/2 request has one").to_string()
-    };
-    tokio::time::timeout(Duration::from_secs(5), request).await.expect("a request in time")
+    tokio::join!(write, read).1
 }
 
 #[tokio::test]
-async fn the_http_library_accepts_the_result() {
-    assert_eq!(served(bytes(DEFRAG)).await, "httpB33127.0.0.1:27380");
-    for (sent, expected) in [
-        ("http://127.0.0.1:27380/foo/bar", "httpB33127.0.0.1:273803foo3bar"),
-        ("https://[::1]:2379/", "httpsB33[::1]:23793"),
-        ("localhost:2379", "localhost:2379"),
-    ] {
-        assert_eq!(served(plain_defrag(sent.as_bytes())).await, expected);
-    }
-}
-
-/// A header block's fields; `:authority` literals only if `authority`.
-fn fields(authority: bool) -> impl Strategy<Value = Vec<u8>> {
-    let firsts: &[u8] = if authority { &[0x41, 0x01, 0x11] } else { &[0x42, 0x02, 0x12, 0x44] };
-    let value = prop_oneof!["(http|https|)(:|://|)[a-z0-9/:]{0,12}", ".{0,8}"];
-    let field = prop_oneof![
-        any::<u8>().prop_map(|index| vec![0x80 | index]),
-        (proptest::sample::select(firsts), value.clone())
-            .prop_map(|(first, value)| literal(first, value.as_bytes())),
-        (value.clone(), value).prop_map(|(name, value)| {
-            [literal(0x40, name.as_bytes()), literal(0, value.as_bytes())[1..].to_vec()].concat()
-        }),
-    ];
-    vec(field, 0..6).prop_map(|fields| fields.concat())
-}
-
-fn frames(authority: bool) -> impl Strategy<Value = Vec<u8>> {
-    let frame = prop_oneof![
-        fields(authority).prop_map(|block| frame(1, 4, &block)),
-        fields(authority).prop_map(|block| frame(0, 1, &block)),
-        (0_u8..2, 2_u8..12, vec(any::<u8>(), 0..20))
-            .prop_map(|(flags, kind, payload)| frame(kind, flags, &payload)),
-    ];
-    vec(frame, 0..12).prop_map(|frames| connection(&frames))
-}
-
-fn pieces(whole: &[u8], sizes: &[usize]) -> Vec<Vec<u8>> {
-    let mut rest = whole;
-    let mut pieces = Vec::new();
-    for size in sizes {
-        let (piece, after) = rest.split_at(rest.len().min(*size));
-        pieces.push(piece.to_vec());
-        rest = after;
-    }
-    pieces.push(rest.to_vec());
-    pieces
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(256))]
-
-    #[test]
-    fn bytes_without_such_a_header_pass(
-        noise in vec(any::<u8>(), 0..300),
-        preface in any::<bool>(),
-        sizes in vec(1_usize..40, 0..20),
-        room in 1_usize..64,
-    ) {
-        let sent = if preface { [PREFACE, &noise].concat() } else { noise };
-        prop_assert_eq!(through(pieces(&sent, &sizes), room), sent);
-    }
-
-    #[test]
-    fn other_headers_pass(
-        sent in frames(false),
-        sizes in vec(1_usize..40, 0..20),
-        room in 1_usize..64,
-    ) {
-        prop_assert_eq!(through(pieces(&sent, &sizes), room), sent);
-    }
-
-    #[test]
-    fn pieces_make_no_difference(
-        sent in frames(true),
-        sizes in vec(1_usize..40, 0..20),
-        room in 1_usize..64,
-        noise in vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
-    ) {
-        let mut sent = sent;
-        for (at, byte) in noise {
-            let at = at.index(sent.len());
-            sent[at] = byte;
+async fn no_authority_fails_a_call() {
+    for seed in 0..48 {
+        let mut client = Client::new(seed, [0.02, 0.3, 1.0][seed as usize % 3]);
+        let piece = [5, 61, 1000, 1 << 20][seed as usize % 4];
+        let (connection, _server) = serve(Versions::All, None, piece);
+        let (mut reader, mut writer) = tokio::io::split(connection);
+        let mut decoder = Decoder::default();
+        let mut bytes = greeting();
+        for stream in (1..300).step_by(2) {
+            let (frames, expected) = client.request(stream);
+            bytes.extend(frames);
+            let response = async {
+                loop {
+                    let (head, payload) = read_frame(&mut reader).await.expect("a response");
+                    let is_error = [RST_STREAM, GOAWAY].contains(&head.kind);
+                    assert!(!is_error, "seed {seed}, stream {stream}: {head:?} {payload:?}");
+                    if head.kind == HEADERS {
+                        return payload;
+                    }
+                }
+            };
+            let (written, mut block) = tokio::join!(writer.write_all(&bytes), response);
+            written.unwrap();
+            bytes.clear();
+            let mut fields = Vec::new();
+            decoder.decode(&mut block, &mut fields).unwrap();
+            let mut echoed: Vec<Field> =
+                fields.into_iter().map(|(name, value, _)| (name, value)).collect();
+            assert_eq!(echoed.remove(0), field(":status", "200"));
+            echoed.sort();
+            assert_eq!(echoed, expected, "seed {seed}, stream {stream}");
         }
-        let whole = through([sent.clone()], 1 << 16);
-        prop_assert_eq!(whole.len(), sent.len());
-        prop_assert_eq!(through(pieces(&sent, &sizes), room), whole);
+    }
+}
+
+#[tokio::test]
+async fn connections_with_valid_authorities_pass_unchanged() {
+    for seed in 0..20 {
+        let mut client = Client::new(seed, 0.0);
+        let mut bytes = greeting();
+        (0..100).for_each(|number| bytes.extend(client.request(2 * number + 1).0));
+        assert!(filtered(&bytes, &mut client.rng).await == bytes, "seed {seed}");
+        // Whole frames are not even copied.
+        let mut filter = AuthorityFilter::new(());
+        assert_eq!(filter.filter(&bytes), bytes.len());
+        assert_eq!((filter.ready.capacity(), filter.partial.capacity()), (0, 0));
+    }
+}
+
+#[tokio::test]
+async fn pipelined_and_corrupt_input_is_filtered_alike_in_any_pieces() {
+    for seed in 0..200 {
+        let mut client = Client::new(seed, 0.5);
+        let mut bytes = greeting();
+        (0..10).for_each(|number| bytes.extend(client.request(2 * number + 1).0));
+        let rng = &mut client.rng;
+        for _ in 0..seed % 4 {
+            let at = rng.random_range(0..bytes.len());
+            bytes[at] = rng.random();
+        }
+        assert!(filtered(&bytes, rng).await == filtered(&bytes, rng).await, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_name_may_refer_to_a_replaced_entry() {
+    let mut table = hpack::Table::default();
+    let replacement = b"\x01\x07invalid".to_vec();
+    assert_eq!(table.rewrite(b"\x41\x01/"), Ok(Some(replacement.clone())));
+    // Index 62 names the replaced entry: first with an invalid value, then with a valid one.
+    assert_eq!(table.rewrite(b"\x0f\x2f\x01#"), Ok(Some(replacement.clone())));
+    assert_eq!(table.rewrite(b"\x7e\x01a"), Ok(Some(b"\x41\x01a".to_vec())));
+    // Index 62 is now the valid entry, and 63 the replaced one.
+    assert_eq!(table.rewrite(b"\xbe"), Ok(None));
+    assert_eq!(table.rewrite(b"\x7e\x01#"), Ok(Some(replacement.clone())));
+    assert_eq!(table.rewrite(b"\xbf"), Ok(Some(b"\xbe".to_vec())));
+    assert_eq!(table.rewrite(b"\xc0"), Ok(Some(replacement)));
+}
+
+#[test]
+fn huffman_coded_values_are_kept_exactly_when_the_library_accepts_them() {
+    for byte in 0..=u8::MAX {
+        for value in [vec![byte], vec![b'a', byte, b'b'], vec![b'[', byte, b']']] {
+            let mut block = Vec::new();
+            let input = (1, value.clone(), Encoder::HUFFMAN_VALUE);
+            Encoder::default().encode(input, &mut block).unwrap();
+            let is_kept = hpack::Table::default().rewrite(&block) == Ok(None);
+            assert_eq!(is_kept, Authority::try_from(&value[..]).is_ok(), "{value:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_endless_header_block_closes_the_connection() {
+    for payload in [&[][..], &[0x83; PAYLOAD_MAX_BYTES]] {
+        let (mut connection, server) = serve(Versions::All, None, 4 * BLOCK_MAX_BYTES);
+        let mut bytes = [greeting(), frame(HEADERS, 0, 1, &[])].concat();
+        while bytes.len() < 2 * BLOCK_MAX_BYTES {
+            bytes.extend(frame(CONTINUATION, 0, 1, payload));
+        }
+        connection.write_all(&bytes).await.unwrap();
+        assert!(matches!(server.await.unwrap(), Err(crate::Broken::Http2(_))));
     }
 }

@@ -14,10 +14,12 @@ pub(crate) mod exchange;
 pub(crate) mod frames;
 mod keep_alive;
 mod ping_limit;
+mod resets;
 mod socket;
 
 use std::{
     future::poll_fn,
+    net::SocketAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -59,6 +61,7 @@ type Work = FuturesUnordered<Pin<Box<dyn Future<Output = ()> + Send>>>;
 /// Serves a connection whose client speaks HTTP/2. `known` goes with each of its requests.
 pub(crate) async fn serve<S, A>(
     stream: S,
+    remote: Option<SocketAddr>,
     application: A,
     known: Extensions,
     settings: &Settings,
@@ -68,6 +71,7 @@ where
     A: Application,
 {
     let (socket, outgoing) = Outgoing::new(stream, settings.ping_min.map(PingLimit::new));
+    outgoing.lock().log_resets(remote);
     let ended = drive(socket, outgoing.clone(), application, known, settings).await;
     if let Err(Broken::TooManyPings) = ended {
         outgoing.lock().say_too_many_pings();
@@ -94,7 +98,7 @@ where
         Err(error) => {
             // A client that speaks something else gets the server's first frame all the same.
             let _gone = poll_fn(|cx| outgoing.lock().poll_flush(cx)).await;
-            return Err(Broken::Http2(error));
+            return Err(if error.is_io() { Broken::Http2(error) } else { Broken::Preface(error) });
         }
     };
     let keep_alive = settings.ping_interval.and_then(|interval| {

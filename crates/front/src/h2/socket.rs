@@ -18,6 +18,7 @@
 use std::{
     cell::Cell,
     io::{self, IoSlice},
+    net::SocketAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -34,6 +35,7 @@ use tokio::{
 use super::{
     frames::{ACK, DATA, Frames, HEADERS, PING, PREFACE, go_away},
     ping_limit::PingLimit,
+    resets::Resets,
 };
 
 /// A buffer this long is sent before more is taken. Each write wakes the client: with half of this a list
@@ -65,6 +67,8 @@ pub(super) struct Outgoing<S> {
     /// Whether the library would have read more.
     held_back: bool,
     pings: Option<Pings>,
+    /// `None` on the client's end of a connection.
+    resets: Option<Resets>,
 }
 
 /// State for deciding whether a client pings too often.
@@ -94,7 +98,7 @@ impl Pings {
     }
 
     fn received(&mut self, bytes: &[u8]) {
-        self.received.follow(bytes, |head| match head.kind {
+        self.received.follow(bytes, |head, _| match head.kind {
             HEADERS => {
                 self.last_stream = self.last_stream.max(head.stream);
                 self.has_calls = true;
@@ -108,7 +112,7 @@ impl Pings {
     }
 
     fn sent(&mut self, bytes: &[u8]) {
-        self.sent.follow(bytes, |head| self.has_answered |= matches!(head.kind, DATA | HEADERS));
+        self.sent.follow(bytes, |head, _| self.has_answered |= matches!(head.kind, DATA | HEADERS));
     }
 }
 
@@ -120,7 +124,8 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
     pub(super) fn new(stream: S, limit: Option<PingLimit>) -> (Socket<S>, Arc<Mutex<Outgoing<S>>>) {
         let pings = limit.map(Pings::new);
         let (buffer, room) = (BytesMut::new(), TURN_BYTES);
-        let outgoing = Outgoing { stream, buffer, heard: false, room, held_back: false, pings };
+        let outgoing =
+            Outgoing { stream, buffer, heard: false, room, held_back: false, pings, resets: None };
         let outgoing = Arc::new(Mutex::new(outgoing));
         (Socket(outgoing.clone()), outgoing)
     }
@@ -164,6 +169,17 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
             self.buffer = roomy;
         }
         self.buffer.extend_from_slice(bytes);
+        if let Some(pings) = &mut self.pings {
+            pings.sent(bytes);
+        }
+        if let Some(resets) = &mut self.resets {
+            resets.sent(bytes);
+        }
+    }
+
+    /// Logs the streams that the library rejects. Must be called before anything is written.
+    pub(super) fn log_resets(&mut self, remote: Option<SocketAddr>) {
+        self.resets = Some(Resets::new(remote));
     }
 
     /// Ends a turn. `has_more`: requests wait, and the next turn is theirs. Returns whether reading was
@@ -245,9 +261,6 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Socket<S> {
             ready!(outgoing.poll_flush(cx))?;
         }
         outgoing.add(bytes);
-        if let Some(pings) = &mut outgoing.pings {
-            pings.sent(bytes);
-        }
         Poll::Ready(Ok(bytes.len()))
     }
 
@@ -266,9 +279,6 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Socket<S> {
                 break;
             }
             outgoing.add(part);
-            if let Some(pings) = &mut outgoing.pings {
-                pings.sent(part);
-            }
             taken += part.len();
         }
         Poll::Ready(Ok(taken))

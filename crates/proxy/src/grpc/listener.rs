@@ -69,9 +69,13 @@ pub(crate) async fn serve(listener: Listener, proxy: Proxy, surface: Surface) ->
 }
 
 async fn serve_connection(stream: TcpStream, acceptor: Acceptor, proxy: Proxy, surface: Surface) {
+    let remote = stream.peer_addr().ok();
     let accepted = tokio::time::timeout(SILENCE, acceptor.accept(stream)).await;
     let (stream, identity) = match accepted {
         Ok(Ok(accepted)) => accepted,
+        Ok(Err(error)) if !error.error.is_closed() => {
+            return front::refusal::log(remote, "the TLS handshake failed", &error);
+        }
         Ok(Err(error)) => {
             tracing::debug!(%error, "rejected connection");
             return;
@@ -80,7 +84,7 @@ async fn serve_connection(stream: TcpStream, acceptor: Acceptor, proxy: Proxy, s
     };
     let settings = *proxy.connections();
     let entrance = Entrance { proxy, surface, encrypted: identity.is_tls };
-    if let Err(error) = front::serve(stream, entrance, Extensions::new(), &settings).await {
+    if let Err(error) = front::serve(stream, remote, entrance, Extensions::new(), &settings).await {
         tracing::debug!(%error, "client connection ended");
     }
 }

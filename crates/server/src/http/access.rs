@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use config::Config;
-use front::reply::go_error;
+use front::{INVALID_AUTHORITY, reply::go_error};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use tonic::body::Body;
 
@@ -50,7 +50,12 @@ impl Access {
         }
     }
 
-    /// The answer to a request that is not let in.
+    /// Checks `--host-whitelist`. The name that stands in for all invalid authorities never matches.
+    fn allows(&self, host: &str) -> bool {
+        self.hosts.as_ref().is_none_or(|hosts| host != INVALID_AUTHORITY && hosts.contains(host))
+    }
+
+    /// Returns the response to a request that is not allowed.
     pub(super) fn refuse<B>(
         &self,
         status: &MemberStatus,
@@ -58,7 +63,7 @@ impl Access {
     ) -> Option<Response<Body>> {
         if request.extensions().get::<Encrypted>().is_none() {
             let host = host_name(request);
-            if self.hosts.as_ref().is_none_or(|hosts| hosts.contains(host)) {
+            if self.allows(host) {
                 return None;
             }
             tracing::warn!(host, "rejecting HTTP request to prevent DNS rebinding attacks");
@@ -146,6 +151,18 @@ mod tests {
         assert_eq!(host(""), "");
         let request = Request::builder().uri("http://b:1/x").body(()).unwrap();
         assert_eq!(host_name(&request), "b");
+    }
+
+    #[test]
+    fn an_invalid_authority_matches_no_whitelist() {
+        // Neither a `Host` header nor an entry for the replacement lets the request in.
+        let request = Request::builder().uri(format!("http://{INVALID_AUTHORITY}/version"));
+        let request = request.header("host", "a").body(()).unwrap();
+        let hosts = listed(["a", INVALID_AUTHORITY].map(String::from).into_iter());
+        let restricted = Access { hosts, ..access(&[]) };
+        assert!(restricted.allows("a"));
+        assert!(!restricted.allows(host_name(&request)));
+        assert!(access(&[]).allows(host_name(&request)));
     }
 
     #[test]

@@ -54,7 +54,7 @@ pub(crate) async fn serve(bound: Bound, handle: Handle, settings: HttpSettings, 
             let socket = match socket.arrive() {
                 Ok(socket) => socket,
                 Err(error) => {
-                    tracing::warn!(%error, "failed to take over a client connection");
+                    tracing::warn!(%error, "failed to register a client connection with its worker thread; closing it");
                     return;
                 }
             };
@@ -153,8 +153,8 @@ async fn serve_connection(
         known.insert(Encrypted);
     }
     let settings = for_surface(settings, router.surface, identity.is_tls);
-    if let Err(error) = front::serve(stream, router, known, &settings).await {
-        tracing::debug!(%error, ?remote, "client connection ended");
+    if let Err(error) = front::serve(stream, remote, router, known, &settings).await {
+        tracing::debug!(%error, ?remote, "client connection closed with an error");
     }
 }
 

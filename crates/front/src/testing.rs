@@ -1,0 +1,95 @@
+//! A small application behind the real server stack, and a client that sends raw frames to it.
+
+use std::{future::pending, net::SocketAddr, time::Duration};
+
+use http::{Extensions, HeaderValue, Request, Response, request::Parts};
+use tokio::{
+    io::{AsyncReadExt as _, DuplexStream},
+    task::JoinHandle,
+};
+use tonic::body::Body;
+
+use crate::{
+    Application, Broken, Call, Incoming, Next, Settings, Versions,
+    h2::frames::{HEAD_BYTES, Head, PREFACE},
+};
+
+/// Responds with the request's authority, path and `x-` headers. Never responds to `/unread`.
+#[derive(Clone)]
+struct Echo;
+
+impl Application for Echo {
+    type Method = ();
+
+    async fn route(&self, request: Request<Incoming>) -> Response<Body> {
+        if request.uri().path() == "/unread" {
+            pending::<()>().await;
+        }
+        let mut response = Response::new(Body::empty());
+        let authority = request.uri().authority().map_or("", |authority| authority.as_str());
+        for (name, value) in [("authority", authority), ("path", request.uri().path())] {
+            response.headers_mut().insert(name, HeaderValue::from_str(value).unwrap());
+        }
+        for (name, value) in request.headers() {
+            if name.as_str().starts_with("x-") {
+                response.headers_mut().append(name, value.clone());
+            }
+        }
+        response
+    }
+
+    fn method(&self, _: &Parts) -> Option<()> {
+        None
+    }
+
+    fn receive_max(&self) -> usize {
+        1 << 20
+    }
+
+    fn answer(&self, (): (), call: Call) -> Next {
+        Next::Route(Box::new(call))
+    }
+
+    fn stopping(&self) -> impl Future<Output = ()> + Send + 'static {
+        pending()
+    }
+}
+
+/// Serves one connection with at most two streams. Neither side reads more than `piece` bytes at once.
+pub(crate) fn serve(
+    versions: Versions,
+    remote: Option<SocketAddr>,
+    piece: usize,
+) -> (DuplexStream, JoinHandle<Result<(), Broken>>) {
+    let (near, far) = tokio::io::duplex(piece);
+    let settings = Settings {
+        versions,
+        concurrent_streams_max: 2,
+        ping_interval: None,
+        ping_timeout: Duration::ZERO,
+        ping_min: None,
+    };
+    let served = async move { crate::serve(far, remote, Echo, Extensions::new(), &settings).await };
+    (near, tokio::spawn(served))
+}
+
+/// The client's preface and an empty SETTINGS frame.
+pub(crate) fn greeting() -> Vec<u8> {
+    [&PREFACE[..], &frame(4, 0, 0, &[])].concat()
+}
+
+pub(crate) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    [&Head { length: payload.len(), kind, flags, stream }.encode(), payload].concat()
+}
+
+/// Reads a frame, or returns `None` when the server has closed the connection.
+pub(crate) async fn read_frame(
+    stream: &mut (impl tokio::io::AsyncRead + Unpin),
+) -> Option<(Head, Vec<u8>)> {
+    let mut head = [0; HEAD_BYTES];
+    stream.read_exact(&mut head).await.ok()?;
+    let head = Head::parse(&head);
+    let mut payload = vec![0; head.length];
+    stream.read_exact(&mut payload).await.ok()?;
+    Some((head, payload))
+}
