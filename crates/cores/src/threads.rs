@@ -103,7 +103,7 @@ impl Core {
             .event_interval(TURNS)
             .global_queue_interval(TURNS)
             .build()
-            .context("start a runtime for clients")?;
+            .context("failed to start a runtime for client connections")?;
         let handle = runtime.handle().clone();
         let (new, mut taken) = mpsc::unbounded_channel::<MakeTask>();
         let work = move || {
@@ -120,7 +120,7 @@ impl Core {
             runtime.shutdown_background();
         };
         let thread = std::thread::Builder::new().name(name).spawn(work);
-        let thread = Some(thread.context("start a thread for clients")?);
+        let thread = Some(thread.context("failed to start a thread for client connections")?);
         Ok(Core { new: Some(new), runtime: handle, load: Arc::default(), thread })
     }
 }

@@ -40,7 +40,7 @@ pub(crate) async fn members(
             "discovery-srv" = domain,
             "found-cluster" = members.as_ref().map_or_else(|_| String::new(), |all| all.join(",")),
             error = members.as_ref().err(),
-            "looked up members by SRV"
+            "looked up cluster members in DNS SRV records"
         );
         match members {
             Ok(members) => found.members.extend(members),
@@ -130,7 +130,9 @@ fn host_port(host: &str, port: u16) -> String {
 /// The address of `host:port`, by preference one of IPv4.
 async fn resolve(host: &str) -> io::Result<SocketAddr> {
     let (name, port) = host.rsplit_once(':').unwrap_or((host, ""));
-    let port = port.parse().map_err(|_| io::Error::other(format!("{host} has no port")))?;
+    let port = port
+        .parse()
+        .map_err(|_| io::Error::other(format!("invalid address {host:?}: expected HOST:PORT")))?;
     let name = name.trim_start_matches('[').trim_end_matches(']');
     let found = tls::look_up(name, port).await.map_err(io::Error::other)?;
     Ok(*found.first().expect("a host that is found has an address"))

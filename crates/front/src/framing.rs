@@ -17,8 +17,11 @@ pub enum FrameError {
 impl std::fmt::Display for FrameError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Compressed(flag) => write!(f, "message with compression flag {flag}"),
-            Self::Truncated => f.write_str("stream ended within a message"),
+            Self::Compressed(flag) => write!(
+                f,
+                "received a compressed gRPC message (flag {flag}), but compression was not negotiated"
+            ),
+            Self::Truncated => f.write_str("the stream closed in the middle of a gRPC message"),
         }
     }
 }

@@ -176,7 +176,7 @@ async fn hash_kv(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body
                 }
                 // As in `status`: the member stops rather than to go on without its store.
                 mvcc::ReadError::Storage(error) => {
-                    driver::fatal::fatal("failed to read the store", &error)
+                    driver::fatal::fatal("failed to read the backend", &error)
                 }
             };
             go_error(StatusCode::BAD_REQUEST, text)

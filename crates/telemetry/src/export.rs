@@ -60,7 +60,10 @@ pub(crate) async fn run(mut spans: Spans, mut closing: watch::Receiver<bool>, to
             for part in batch.chunks(BATCH_SPANS) {
                 let sent = timeout(FAREWELL, collector.send(part)).await;
                 if !matches!(sent, Ok(Ok(()))) {
-                    tracing::warn!(spans = batch.len(), "traces were lost at the stop");
+                    tracing::warn!(
+                        spans = batch.len(),
+                        "failed to export the remaining traces during shutdown; they were dropped"
+                    );
                     break;
                 }
             }
@@ -105,7 +108,9 @@ impl Collector {
             let refused = match timeout(TRY, self.send(batch)).await {
                 Ok(Ok(())) => return,
                 Ok(Err(refused)) => refused,
-                Err(_) => Refused::unreached(anyhow::anyhow!("no answer in {TRY:?}")),
+                Err(_) => Refused::unreached(anyhow::anyhow!(
+                    "the trace collector did not respond within {TRY:?}"
+                )),
             };
             let wait = refused.again.map(|least| pause.max(least));
             let Some(wait) = wait.filter(|wait| Instant::now() + *wait <= end) else {
@@ -129,13 +134,13 @@ impl Collector {
         let message = self.request(batch).encode_to_vec();
         let mut body = BytesMut::with_capacity(message.len() + 5);
         body.put_u8(0);
-        body.put_u32(u32::try_from(message.len()).context("a batch is below 4 GiB")?);
+        body.put_u32(u32::try_from(message.len()).context("the batch of spans exceeds 4 GiB")?);
         body.extend_from_slice(&message);
         let request = Request::post(format!("http://{}{PATH}", self.to.address))
             .header(CONTENT_TYPE, "application/grpc")
             .header("te", "trailers")
             .body(Body::new(Full::new(body.freeze())))
-            .context("the collector's address")?;
+            .context("invalid trace collector address; check --distributed-tracing-address")?;
         let response = self.connection().await?.send_request(request).await?;
         let (head, body) = response.into_parts();
         let body = body.collect().await?;
@@ -145,11 +150,13 @@ impl Collector {
     /// The connection, a new one if the last has ended.
     async fn connection(&mut self) -> Result<&mut Sender> {
         if self.connection.as_ref().is_none_or(Sender::is_closed) {
-            let socket = TcpStream::connect(&self.to.address).await.context("connect")?;
+            let socket = TcpStream::connect(&self.to.address)
+                .await
+                .context("failed to connect to the trace collector")?;
             let (sender, connection) = handshake(socket, None).await?;
             tokio::spawn(async move {
                 if let Err(error) = connection.await {
-                    tracing::debug!(%error, "the connection to the collector ended");
+                    tracing::debug!(%error, "the connection to the trace collector closed with an error");
                 }
             });
             self.connection = Some(sender);

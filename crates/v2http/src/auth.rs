@@ -98,7 +98,7 @@ impl V2 {
         };
         let value = event.node.value.as_deref().unwrap_or_default();
         serde_json::from_str(value).map_err(|error| {
-            let message = format!("a resource of v2 auth is no JSON: {error}").into();
+            let message = format!("a stored v2 user or role is not valid JSON: {error}").into();
             let code = api::error::Code::Internal;
             V2Failure::Member(driver::failure::Failure::new(code, message))
         })

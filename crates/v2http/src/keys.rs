@@ -58,7 +58,11 @@ fn parse(method: &Method, below: &[u8], form: &Form, now: i64) -> Result<KeyRequ
         return Err(error(Code::InvalidForm, "incorrect key prefix"));
     }
     if path.matches('/').count() > V2_PATH_PARTS_MAX {
-        return Err(error(Code::InvalidField, "the path has too many parts"));
+        let cause = format!(
+            "the key is nested too deeply: the limit is {} path segments",
+            V2_PATH_PARTS_MAX - 1
+        );
+        return Err(error(Code::InvalidField, &cause));
     }
     let named = |key: &str| format!("invalid value for \"{key}\"");
     let number =

@@ -23,7 +23,7 @@ impl Authenticator {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         // Half of the cores at most: writes go on while users log in.
         let passwords = Passwords::new(checked_cost(config.bcrypt_cost()), (cores / 2).max(1))
-            .context("start the threads that compare passwords")?;
+            .context("failed to start the password hashing threads")?;
         let trusts_certificates = config.client_tls().client_cert_auth;
         let logins = Semaphore::new(LOGINS_AT_ONCE_MAX);
         let ends_watches = config.watch_needs_right();

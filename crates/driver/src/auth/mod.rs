@@ -268,7 +268,7 @@ impl Authenticator {
                 Err(Error::AuthFailed.into())
             }
             Response::Authenticate { response, revision } => Ok((response, revision)),
-            other => unreachable!("a login was answered by {other:?}"),
+            other => unreachable!("unexpected response to an Authenticate request: {other:?}"),
         }
     }
 }

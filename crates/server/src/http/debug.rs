@@ -62,7 +62,7 @@ async fn pprof_page(
         biased;
         page = profile::page(name, &query, symbols, unflushed) => page,
         () = handle.progress().wait_stopping(), if name == "profile" => {
-            Page::Refused(StatusCode::SERVICE_UNAVAILABLE, "the member stops".to_owned())
+            Page::Refused(StatusCode::SERVICE_UNAVAILABLE, "the profile was cancelled because the member is shutting down".to_owned())
         }
     };
     match page {

@@ -175,7 +175,7 @@ async fn sickness(ports: &Probes, query: &Form) -> Option<String> {
     if let Some(reason) = ports.store().damaged().reason()
         && !excluded("CORRUPT")
     {
-        tracing::warn!(reason, "serving /health false; the store is damaged");
+        tracing::warn!(reason, "serving /health false; the backend is corrupt");
         return Some(reason);
     }
     if !serializable && ports.progress().leader() == MemberId(0) {

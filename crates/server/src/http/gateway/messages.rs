@@ -137,7 +137,7 @@ impl Answers {
             }
             let frame = match self.body.frame().await {
                 Some(frame) => frame?,
-                None => return Err(Status::internal("the answer has no end")),
+                None => return Err(Status::internal("the gRPC response ended without a status")),
             };
             match frame.into_data() {
                 Ok(data) => self.decoder.push(data),

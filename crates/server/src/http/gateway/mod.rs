@@ -84,7 +84,8 @@ impl Gateway {
             return Ok(self.lines(method, answers, feeding).await);
         }
         let message = answers.next().await?;
-        let message = message.ok_or_else(|| Status::internal("the answer has no message"))?;
+        let message =
+            message.ok_or_else(|| Status::internal("the gRPC response contains no message"))?;
         let json = json(method, &message)?;
         // The status comes last: a call may fail after its message.
         answers.next().await?;
