@@ -107,7 +107,7 @@ impl Client {
 
     fn frames(&mut self, stream: u32, mut block: &[u8]) -> Vec<u8> {
         let rng = &mut self.rng;
-        let has_body = rng.random();
+        let has_body: bool = rng.random();
         let (mut frames, mut kind) = (Vec::new(), HEADERS);
         loop {
             let most = block.len().min(PAYLOAD_MAX_BYTES - 300);
@@ -172,7 +172,9 @@ async fn no_authority_fails_a_call() {
             let response = async {
                 loop {
                     let (head, payload) = read_frame(&mut reader).await.expect("a response");
-                    let is_error = [RST_STREAM, GOAWAY].contains(&head.kind);
+                    // A reset with NO_ERROR only says that the response did not need the body.
+                    let is_error =
+                        head.kind == GOAWAY || (head.kind == RST_STREAM && payload != [0; 4]);
                     assert!(!is_error, "seed {seed}, stream {stream}: {head:?} {payload:?}");
                     if head.kind == HEADERS {
                         return payload;
