@@ -104,6 +104,7 @@ pub(crate) const RESERVED: &[(&str, &[&str])] = &[
         &[
             "config",
             "discovery",
+            "front",
             "telemetry",
             "tokens",
             "tls",
