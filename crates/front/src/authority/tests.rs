@@ -1,3 +1,5 @@
+//! Tests the filter with an independent HPACK encoder, alone and in front of the real server.
+
 use httlib_hpack::{Decoder, Encoder};
 use http::uri::Authority;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom, seq::SliceRandom};

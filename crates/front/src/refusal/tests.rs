@@ -1,3 +1,5 @@
+//! Tests the rate limit, and that each kind of rejection reaches the log.
+
 use std::{io, sync::Arc};
 
 use httlib_hpack::Encoder;
