@@ -20,8 +20,7 @@ static LIMIT: Mutex<Limit> = Mutex::new(Limit { recent: Vec::new(), suppressed: 
 
 /// Logs a rejection unless the rate limit is reached. `remote` is `None` on a unix socket.
 pub fn log(remote: Option<SocketAddr>, cause: &'static str, error: &dyn Display) {
-    let ip = remote.map(|address| address.ip());
-    let Some(suppressed) = LIMIT.lock().admit(Instant::now(), ip, cause) else { return };
+    let Some(suppressed) = admit(remote, cause) else { return };
     tracing::warn!(
         "remote-addr" = remote.map(|address| address.to_string()).unwrap_or_default(),
         cause,
@@ -29,6 +28,12 @@ pub fn log(remote: Option<SocketAddr>, cause: &'static str, error: &dyn Display)
         suppressed,
         "rejected a request or connection below the gRPC layer"
     );
+}
+
+/// Applies the rate limit to a line that the caller writes. If the line may be logged, returns how
+/// many were suppressed since the previous one.
+pub fn admit(remote: Option<SocketAddr>, cause: &str) -> Option<u64> {
+    LIMIT.lock().admit(Instant::now(), remote.map(|address| address.ip()), cause)
 }
 
 /// Logs the error that closed an HTTP/1 connection, if it means that a request was rejected.
@@ -47,20 +52,20 @@ pub fn log_http1(remote: Option<SocketAddr>, error: &hyper::Error) {
 
 struct Limit {
     /// The lines of the last period.
-    recent: Vec<(Instant, Option<IpAddr>, &'static str)>,
+    recent: Vec<(Instant, Option<IpAddr>, String)>,
     suppressed: u64,
 }
 
 impl Limit {
     /// Decides whether to log a line. If so, returns how many were suppressed since the previous one.
-    fn admit(&mut self, now: Instant, ip: Option<IpAddr>, cause: &'static str) -> Option<u64> {
+    fn admit(&mut self, now: Instant, ip: Option<IpAddr>, cause: &str) -> Option<u64> {
         self.recent.retain(|(at, ..)| now.duration_since(*at) < PERIOD);
-        let is_repeated = self.recent.iter().any(|line| (line.1, line.2) == (ip, cause));
+        let is_repeated = self.recent.iter().any(|line| line.1 == ip && line.2 == cause);
         if is_repeated || self.recent.len() >= LINES_MAX {
             self.suppressed += 1;
             return None;
         }
-        self.recent.push((now, ip, cause));
+        self.recent.push((now, ip, cause.to_owned()));
         Some(std::mem::take(&mut self.suppressed))
     }
 }

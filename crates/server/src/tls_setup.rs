@@ -154,15 +154,19 @@ fn local_address(config: &Config) -> Option<IpAddr> {
     found
 }
 
-/// Says in the log why a connection to the `side` listener was refused. One that came and went is
-/// not worth a warning.
+/// Logs why a connection to the `side` listener was rejected, subject to the rate limit. A client that
+/// only connects and disconnects, such as a TCP probe, is logged at debug level.
 pub(crate) fn log_refusal(side: &str, remote: Option<SocketAddr>, rejected: &Rejected) {
     let Rejected { error, server_name, names } = rejected;
+    let address = remote;
     let remote = remote.map(|address| address.to_string()).unwrap_or_default();
     if error.is_closed() {
         tracing::debug!("remote-addr" = remote, %error, "rejected connection on {side} endpoint");
         return;
     }
+    let Some(suppressed) = front::refusal::admit(address, &format!("{side}: {error}")) else {
+        return;
+    };
     let texts = |names: &CertificateNames| {
         let addresses: Vec<String> = names.ip_addresses.iter().map(IpAddr::to_string).collect();
         (strings(&addresses), strings(&names.dns_names))
@@ -174,6 +178,7 @@ pub(crate) fn log_refusal(side: &str, remote: Option<SocketAddr>, rejected: &Rej
         "ip-addresses" = addresses.as_ref().map(tracing::field::display),
         "dns-names" = hosts.as_ref().map(tracing::field::display),
         %error,
+        suppressed = (suppressed > 0).then_some(suppressed),
         "rejected connection on {side} endpoint"
     );
 }
