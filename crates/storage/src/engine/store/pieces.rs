@@ -8,6 +8,10 @@
 //! is the complement of what a whole row would have; so no row is both. The pieces are in a database
 //! beside the buckets, under number of the bucket, key and number of the piece. The first large value
 //! makes the store one of format 3, which earlier releases refuse to open.
+//!
+//! The key of a piece does not contain the length of the row key. A range from the first to the last
+//! piece of `team1` therefore also contains the pieces of `team10`. Use [`pieces_of`] to find the pieces
+//! of one row.
 
 use std::{borrow::Cow, ops::Bound};
 
@@ -120,6 +124,18 @@ pub(in crate::engine) fn between<'k>(
     (Bound::Included(first), Bound::Included(last))
 }
 
+/// Iterates over the keys and contents of the pieces of one row, in order.
+fn pieces_of<'t>(
+    pieces: Database<Bytes, Bytes>,
+    txn: &'t RoTxn<'_, WithoutTls>,
+    (bucket, key): (Bucket, &[u8]),
+) -> Result<impl Iterator<Item = heed::Result<(&'t [u8], &'t [u8])>> + use<'t>, heed::Error> {
+    let (first, last) = (place(bucket, key, 0), place(bucket, key, u32::MAX));
+    let range = pieces.range(txn, &between(&first, &last))?;
+    let length = first.len();
+    Ok(range.filter(move |entry| !matches!(entry, Ok((place, _)) if place.len() != length)))
+}
+
 /// Puts a row behind the last one; `false` when its key is not above that.
 pub(super) fn append(
     database: Database<Bytes, Bytes>,
@@ -158,8 +174,10 @@ impl DataFile {
         to: usize,
         (bucket, key): (Bucket, &[u8]),
     ) -> Result<(), heed::Error> {
-        let (first, last) = (place(bucket, key, 0), place(bucket, key, u32::MAX));
-        self.pieces[to].delete_range(txn, &between(&first, &last)).map(drop)
+        let places = pieces_of(self.pieces[to], txn, (bucket, key))?
+            .map(|entry| entry.map(|(place, _)| place.to_vec()))
+            .collect::<Result<Vec<_>, _>>()?;
+        places.iter().try_for_each(|place| self.pieces[to].delete(txn, place).map(drop))
     }
 }
 
@@ -191,9 +209,7 @@ impl LmdbRead<'_> {
         let failed = |error| self.backend.read_error(bucket, key, error);
         let bytes = head.bytes as usize;
         let mut value = Vec::with_capacity(bytes);
-        let (first, last) = (place(bucket, key, 0), place(bucket, key, u32::MAX));
-        let txn: &RoTxn<'_, WithoutTls> = &self.txn;
-        for entry in self.pieces.range(txn, &between(&first, &last)).map_err(failed)? {
+        for entry in pieces_of(self.pieces, &self.txn, (bucket, key)).map_err(failed)? {
             let (_, piece) = entry.map_err(failed)?;
             self.note_scanned(piece);
             if value.len() + piece.len() > bytes {

@@ -233,3 +233,17 @@ fn a_large_value_fits_into_scattered_free_pages() {
     lmdb.commit(&[put(Bucket::Key, &revision(rows + 4), value(1 << 20, 0))]).unwrap();
     assert_eq!(fs::metadata(&lmdb.data_file).unwrap().len(), before);
 }
+
+#[test]
+fn large_rows_whose_names_share_a_prefix_stay_separate() {
+    let dir = tempfile::tempdir().unwrap();
+    let [short, long] = ["team1", "team10"].map(Buf::from);
+    let ops = [(&short, 1), (&long, 2)]
+        .map(|(name, seed)| put(Bucket::AuthRoles, name, value(20_000, seed)));
+    open(dir.path()).commit(&ops).unwrap();
+    let lmdb = open(dir.path());
+    let role = |name: &Buf, seed| (name.to_vec(), value(20_000, seed).to_vec());
+    assert!(rows(&*lmdb.read().unwrap(), Bucket::AuthRoles) == [role(&short, 1), role(&long, 2)]);
+    lmdb.commit(&[Op::Delete { bucket: Bucket::AuthRoles, key: short }]).unwrap();
+    assert!(rows(&*lmdb.read().unwrap(), Bucket::AuthRoles) == [role(&long, 2)]);
+}
