@@ -44,6 +44,12 @@ impl CheckpointRules {
         CheckpointRules { versions_min, step_bytes: 1, chunk_keys: chunk_keys.max(1) }
     }
 
+    /// Changes the number of versions at which a store gets a checkpoint, so that tests can run the
+    /// default rules on a small store.
+    pub fn starting_at(self, versions_min: u64) -> CheckpointRules {
+        CheckpointRules { versions_min, ..self }
+    }
+
     /// The changes of the index from the beginning of one checkpoint to that of the next.
     pub(crate) fn interval(&self, versions: u64) -> i64 {
         (versions / SHARE).max(self.versions_min / 2).max(1) as i64

@@ -98,7 +98,7 @@ impl Piece {
             }
             let mut copy = Chunk::clone(chunk);
             for from in (from..to).step_by(keys_max) {
-                encode(&copy.extract(from..to.min(from + keys_max)));
+                encode(&copy.extract(from..to.min(from.saturating_add(keys_max))));
             }
         }
         (versions, newest)

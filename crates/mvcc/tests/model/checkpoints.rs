@@ -138,7 +138,7 @@ impl Node {
 /// starts that had to add to a checkpoint and remove from it.
 fn run(seed: u64, backend: Arc<dyn Backend>) -> usize {
     let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
-    let (keys, chunk_keys) = [(10, 2), (60, 5), (200, 30), (1500, 1000)][seed as usize % 4];
+    let (keys, chunk_keys) = [(10, 2), (60, 5), (200, 30), (1500, usize::MAX)][seed as usize % 4];
     let (mut node, mut telling) = (Node::open(backend, MemFs::new(), chunk_keys), 0);
     for turn in 0..800 {
         match random.below(200) {
@@ -314,4 +314,30 @@ fn writing_hurries_only_when_changes_overtake_it() {
     (0..2).for_each(|_| assert!(!step(&mut node).pause(Default::default()).is_zero()));
     node.fill("c");
     assert!(step(&mut node).pause(Default::default()).is_zero());
+}
+
+/// A compaction joins the chunk at which the checkpoint continues with its predecessor, so the next
+/// block begins in the middle of a chunk.
+#[test]
+fn the_default_rules_write_a_checkpoint_while_a_compaction_joins_chunks() {
+    let mut node = Node::open(Arc::new(MemBackend::new()), MemFs::new(), 8);
+    let dir = CheckpointDir::new(Arc::new(node.fs.clone()), "/".into());
+    let rules = CheckpointRules::default().starting_at(20);
+    node.checkpointer = Checkpointer::new(&node.member.store, dir, rules);
+    // Four blocks of the default size.
+    for number in 0..4000 {
+        node.member.put(&format!("{number:04}/{}", "k".repeat(500)), "v");
+    }
+    node.member.flush();
+    for _begin_and_first_block in 0..2 {
+        let step = node.checkpointer.step(&node.member.store, ROOM).unwrap();
+        assert!(matches!(step, CheckpointStep::Wrote { .. }));
+    }
+    for hundred in 0..40 {
+        node.member.delete(&format!("{hundred:02}02"), &format!("{hundred:02}99~"));
+    }
+    node.member.put("last", "v");
+    node.member.compact(node.member.store.revision()).unwrap();
+    node.seal();
+    assert!(matches!(node.restarted().origin(), Origin::Checkpoint { removed: 1.., .. }));
 }
