@@ -6,9 +6,11 @@
 
 use std::{
     fs::{self, File},
+    hash::{BuildHasher, RandomState},
+    io,
     os::{
         fd::AsRawFd,
-        unix::fs::{MetadataExt, OpenOptionsExt},
+        unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
     },
     path::{Path, PathBuf},
 };
@@ -21,6 +23,8 @@ const RESERVE_BYTES: u64 = 32 << 20;
 const TAKE_ABOVE_BYTES: u64 = 128 << 20;
 /// It is given up when less than this is left, and taken again when that leaves twice as much.
 const RELEASE_BELOW_BYTES: u64 = 16 << 20;
+/// The size of one write when the reserve has to be filled with data.
+const FILL_BYTES: u64 = 1 << 20;
 
 /// Free bytes of a file system.
 #[derive(Clone, Copy)]
@@ -105,6 +109,43 @@ impl Volume {
         let file = options.open(&self.dir).ok()?;
         // SAFETY: a plain system call on a descriptor that is open.
         let code = unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, RESERVE_BYTES as libc::off_t) };
-        (code == 0).then_some(Reserve::Held { _file: file })
+        (code == 0 && fill_if_sparse(&file).is_ok()).then_some(Reserve::Held { _file: file })
+    }
+}
+
+/// Makes sure that the reserve occupies disk blocks. OpenZFS accepts `fallocate` without allocating any,
+/// and does not store zeros or duplicates, so it gets data that cannot be compressed.
+fn fill_if_sparse(file: &File) -> io::Result<()> {
+    if file.metadata()?.blocks() >= RESERVE_BYTES / 512 {
+        return Ok(());
+    }
+    let (random, mut chunk) = (RandomState::new(), Vec::new());
+    for offset in (0..RESERVE_BYTES).step_by(FILL_BYTES as usize) {
+        chunk.clear();
+        let words = (offset..offset + FILL_BYTES).step_by(size_of::<u64>());
+        chunk.extend(words.flat_map(|at| random.hash_one(at).to_le_bytes()));
+        file.write_all_at(&chunk, offset)?;
+    }
+    file.sync_data()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use super::*;
+
+    #[test]
+    fn a_reserve_without_blocks_is_filled_with_incompressible_data() {
+        // This is what `fallocate` leaves on OpenZFS.
+        let file = tempfile::tempfile().unwrap();
+        file.set_len(RESERVE_BYTES).unwrap();
+        fill_if_sparse(&file).unwrap();
+        let first_word = |offset| {
+            let mut word = [0; 8];
+            file.read_exact_at(&mut word, offset).map(|()| word).unwrap()
+        };
+        let words: HashSet<_> = (0..RESERVE_BYTES).step_by(4096).map(first_word).collect();
+        assert_eq!(words.len() as u64, RESERVE_BYTES / 4096);
     }
 }
