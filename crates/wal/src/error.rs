@@ -91,6 +91,11 @@ pub enum Error {
         /// The term of the snapshot.
         term: u64,
     },
+    /// The last segment has the highest possible sequence number, or the last entry the highest index.
+    #[error(
+        "wal: cannot create the next file: the sequence number or entry index is at its maximum"
+    )]
+    NumbersExhausted,
     /// There is a log already.
     #[error("file already exists")]
     Exists,

@@ -270,7 +270,7 @@ impl Wal {
             }) && !is_on(Mutant::VoteForgotten);
             for entry in entries {
                 assert!(
-                    entry.index <= wal.last_index + 1,
+                    entry.index <= wal.last_index.saturating_add(1),
                     "entry {} would leave a gap in the log after {}",
                     entry.index,
                     wal.last_index

@@ -124,7 +124,9 @@ impl Index {
                 let info = &mut self.info[chunk];
                 let before = entry.current();
                 let version = match &before {
-                    Some(meta) => Version::put(revision, meta.create_revision, meta.version + 1),
+                    Some(meta) => {
+                        Version::put(revision, meta.create_revision, meta.version.saturating_add(1))
+                    }
                     None => Version::put(revision, main, 1),
                 };
                 info.stale += u32::from(!entry.is_stale());

@@ -350,3 +350,24 @@ fn a_view_tells_its_revision() {
     backend.commit(&ops).unwrap();
     assert_eq!((at(3001), open(&backend).store.revision()), (3002, 3002));
 }
+
+#[test]
+fn extreme_numbers_on_the_disk_do_not_overflow() {
+    let with = |main, sub, version| {
+        let (backend, stored) =
+            (MemBackend::new(), key::RevisionKey::new(Revision { main, sub }, false));
+        let record = revision::Record { key: b"k", create_revision: 2, version, lease: 0 };
+        backend.commit(&[revision::put(&stored.to_bytes(), &record)]).unwrap();
+        Store::open(Arc::new(backend))
+    };
+    for (main, sub) in [(i64::MAX, 0), (2, 1 << 32), (2, i64::MAX)] {
+        assert!(matches!(with(main, sub, 1), Err(Error::Corrupt { .. })), "{main}, {sub}");
+    }
+    let store = with(key::REVISION_MAX, 0, i64::MAX).unwrap().store;
+    put(&store, &mut Vec::new(), "k", "v");
+    assert_eq!(store.revision(), key::REVISION_MAX + 1);
+
+    let backend = MemBackend::new();
+    backend.commit(&[meta::put_finished_compact(i64::MAX)]).unwrap();
+    assert!(matches!(Store::open(Arc::new(backend)), Err(Error::Corrupt { .. })));
+}

@@ -12,6 +12,11 @@ use crate::{Bucket, Op};
 pub const KEY_BYTES: usize = 17;
 /// Length of the revision key of a delete.
 pub const TOMBSTONE_BYTES: usize = 18;
+/// The highest main revision that is accepted from a file. It leaves room for further writes, so that
+/// arithmetic on revisions cannot overflow.
+pub const REVISION_MAX: i64 = i64::MAX - (1 << 40);
+/// The highest sub revision that the key index can hold.
+const SUB_MAX: i64 = u32::MAX as i64;
 
 /// A revision key, on the stack.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,8 +52,8 @@ impl std::ops::Deref for RevisionKey {
     }
 }
 
-/// The revision of a key and whether it is that of a delete; `None` for bytes that are no revision
-/// key.
+/// Returns the revision of a key and whether it is a tombstone, or `None` if the bytes are not a revision
+/// key or the revision is out of range.
 pub fn decode(key: &[u8]) -> Option<(Revision, bool)> {
     let tombstone = match key.len() {
         KEY_BYTES => false,
@@ -57,7 +62,8 @@ pub fn decode(key: &[u8]) -> Option<(Revision, bool)> {
     };
     let main = i64::from_be_bytes(key[..8].try_into().expect("a slice of 8 bytes"));
     let sub = i64::from_be_bytes(key[9..17].try_into().expect("a slice of 8 bytes"));
-    (key[8] == b'_' && main >= 0 && sub >= 0).then_some((Revision { main, sub }, tombstone))
+    let in_range = (0..=REVISION_MAX).contains(&main) && (0..=SUB_MAX).contains(&sub);
+    (key[8] == b'_' && in_range).then_some((Revision { main, sub }, tombstone))
 }
 
 /// Stores an encoded `mvccpb.KeyValue`, or of a delete one with only the key.
@@ -95,8 +101,8 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
         fn order_and_round_trip(
-            a in (0..i64::MAX, 0..i64::MAX, any::<bool>()),
-            b in (0..i64::MAX, 0..i64::MAX, any::<bool>()),
+            a in (0..=REVISION_MAX, 0..=SUB_MAX, any::<bool>()),
+            b in (0..=REVISION_MAX, 0..=SUB_MAX, any::<bool>()),
         ) {
             let key = |(main, sub, tomb)| RevisionKey::new(Revision { main, sub }, tomb);
             prop_assert_eq!(decode(&key(a)), Some((Revision { main: a.0, sub: a.1 }, a.2)));

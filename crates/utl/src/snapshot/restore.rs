@@ -256,7 +256,9 @@ fn latest_revision<S: Source>(db: &Db<S>) -> Result<i64, Failure> {
 /// remember newer revisions than the snapshot has learn that theirs are gone.
 fn bump(latest: i64, amount: u64) -> Result<[Op; 2], Failure> {
     let new = i64::try_from(amount).ok().and_then(|amount| latest.checked_add(amount));
-    let Some(main) = new else {
+    // Leave room for the writes that follow.
+    let Some(main) = new.filter(|main| *main <= storage::schema::key::REVISION_MAX - (1 << 40))
+    else {
         return Err(Failure::error("--bump-revision is too large: the revision would overflow"));
     };
     let fields = [

@@ -77,14 +77,15 @@ impl Wal {
     /// this, the log is whole: the new segment gets its name when its header is durable.
     pub(super) fn cut(&mut self) -> Result<(), Error> {
         self.flush()?;
+        let next = self.tail().name.sequence.checked_add(1).zip(self.last_index.checked_add(1));
+        let (sequence, first_index) = next.ok_or(Error::NumbersExhausted)?;
+        let name = Name { sequence, first_index };
         self.at_tail(self.file().truncate(self.offset), "truncate")?;
         self.sync_tail()?;
         let (temporary, file) = match self.prepared.take() {
             Some(prepared) => (prepared.path, prepared.file),
             None => prepare::on_demand(&*self.fs, &self.dir, &self.options)?,
         };
-        let sequence = self.tail().name.sequence + 1;
-        let name = Name { sequence, first_index: self.last_index + 1 };
         self.segments.push(Segment { name, file });
         self.offset = 0;
         self.stats_before = self.stats;

@@ -58,7 +58,7 @@ impl LmdbRead<'_> {
             }
             let done = work();
             // Nothing is left to be ahead of.
-            next.store(i64::MAX / 2, Ordering::Relaxed);
+            next.store(i64::MAX, Ordering::Relaxed);
             done
         });
         self.backend.read_around(true);
@@ -75,10 +75,10 @@ fn fetch(
 ) -> Result<(), heed::Error> {
     let txn = env.read_txn()?;
     loop {
-        let main = next.fetch_add(STRIDE, Ordering::Relaxed);
-        if main > last {
+        let advance = |main: i64| (main < last).then(|| main.saturating_add(STRIDE));
+        let Ok(main) = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, advance) else {
             return Ok(());
-        }
+        };
         let key = RevisionKey::new(Revision { main, sub: 0 }, false);
         database.get_greater_than_or_equal_to(&txn, &key)?;
     }
