@@ -93,8 +93,8 @@ pub struct Limits {
     pub grpc_bytes_max: usize,
     /// Revisions removed by one compaction step (`--compaction-batch-limit`).
     pub compaction_batch: usize,
-    /// Pause between compaction steps (`--compaction-sleep-interval`).
-    pub compaction_pause: Duration,
+    /// The fixed pause between compaction steps, if either compaction flag is set.
+    pub compaction_pause: Option<Duration>,
     /// Applied entries between two snapshots of the log (`--snapshot-count`).
     pub snapshot_count: u64,
     /// Entries kept in memory behind a snapshot (`--snapshot-catchup-entries`).
@@ -153,7 +153,9 @@ impl Limits {
             watch_stream_max: 128,
             grpc_bytes_max: request_bytes_max.saturating_add(GRPC_OVERHEAD_BYTES),
             compaction_batch: usize::try_from(config.compaction_batch_revisions()).unwrap_or(1000),
-            compaction_pause: config.compaction_pause().to_std(),
+            compaction_pause: (config.compaction_batch_limit() > 0
+                || !config.compaction_sleep_interval().is_zero())
+            .then(|| config.compaction_pause().to_std()),
             snapshot_count: if_zero(config.snapshot_count(), defaults.snapshot_count()),
             catchup_entries: if_zero(
                 config.snapshot_catchup_entries(),

@@ -30,7 +30,7 @@ pub use query::{RangeAnswer, RangeQuery, SortOrder, SortTarget};
 pub use recent::RecentLimits;
 pub use storage::Error;
 pub use store::{
-    CheckpointStep, Checkpointer, Compaction, Deleted, HashKv, Opened, Replaced, Stats, Store,
-    WriteTxn, revision_of,
+    CheckpointStep, Checkpointer, Compaction, CompactionStep, Deleted, HashKv, Opened, Replaced,
+    Stats, Store, WriteTxn, revision_of,
 };
 pub use threads::Threads;

@@ -92,13 +92,16 @@ pub async fn run(handle: Handle, automatic: Automatic) {
 
 /// Defragments once, and leaves `spare` bytes of the disk free meanwhile.
 async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
-    // Revisions that are about to be removed are not copied.
-    let compacted = handle.shared().store().compact_revision();
-    while tokio::time::timeout(LOOK, handle.compactions().wait(compacted)).await.is_err() {
+    // Revisions that are about to be removed are not copied. The oldest request waits only for the
+    // compactions that came before it.
+    let oldest = handle.room().requests.lock().iter().map(|(revision, _)| *revision).min();
+    let awaited = oldest.unwrap_or_else(|| handle.shared().store().compact_revision());
+    while tokio::time::timeout(LOOK, handle.compactions().wait(awaited)).await.is_err() {
         if handle.room().is_disk_full() || handle.progress().stopping() {
             break;
         }
     }
+    let compacted = awaited.max(handle.compactions().finished());
     keeper::count(handle, || false).await;
     let (allocated, in_use) = handle.progress().db_size();
     tracing::info!(

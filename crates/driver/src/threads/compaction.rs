@@ -22,6 +22,11 @@ impl CompactionProgress {
         });
     }
 
+    /// Returns the revision of the last finished compaction.
+    pub(crate) fn finished(&self) -> i64 {
+        *self.finished.borrow()
+    }
+
     /// Waits for the end of the compaction at `revision`.
     pub(crate) async fn wait(&self, revision: i64) {
         let mut finished = self.finished.subscribe();

@@ -47,7 +47,7 @@ pub(crate) enum StorageEvent {
 pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
     let mut batch = Vec::new();
     let mut flush_at: Option<Instant> = None;
-    let mut step_at = next_step(handle);
+    let mut step_at = first_step(handle);
     loop {
         let look_at = Some(Instant::now() + IDLE_LOOK);
         inbox.drain(earliest(look_at, earliest(flush_at, step_at)), &mut batch);
@@ -65,12 +65,13 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
                 StorageEvent::Compact => {
                     // The first step waits for the mark of the compaction to be in the store.
                     flush_now = true;
-                    step_at = next_step(handle);
+                    // A new compaction must not postpone the next step of a running one.
+                    step_at = step_at.or_else(|| first_step(handle));
                 }
                 StorageEvent::Restore { at, v2, done } => {
                     let _stopping = done.send(restore(handle, at, v2));
                     flush_at = None;
-                    step_at = next_step(handle);
+                    step_at = first_step(handle);
                 }
                 StorageEvent::Stop => stop = true,
             }
@@ -83,8 +84,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
             return;
         }
         if is_due(step_at) {
-            compaction_step(handle);
-            step_at = next_step(handle);
+            step_at = compaction_step(handle);
         }
     }
 }
@@ -100,35 +100,36 @@ fn earliest(a: Option<Instant>, b: Option<Instant>) -> Option<Instant> {
     }
 }
 
-/// When to take the next step of a compaction, if one is under way.
-fn next_step(handle: &Handle) -> Option<Instant> {
-    let compacting = handle.shared().store().compacting().is_some();
-    compacting.then(|| Instant::now() + handle.limits().compaction_pause)
+/// Returns when to take the first step of a compaction, if one is queued.
+fn first_step(handle: &Handle) -> Option<Instant> {
+    let pause = handle.limits().compaction_pause.unwrap_or_default();
+    handle.shared().store().compacting().map(|_| Instant::now() + pause)
 }
 
-/// Removes one batch of revisions. What it removes is committed with, or after, the entry that
-/// scheduled the compaction; the last step commits at once, for those who wait.
-fn compaction_step(handle: &Handle) {
+/// Takes one step of the oldest compaction and commits what it removes. Returns when to take the next
+/// step, if any compaction is left.
+fn compaction_step(handle: &Handle) -> Option<Instant> {
     let began = Instant::now();
     let step = parts(handle).compact(handle.limits().compaction_batch);
-    let step = step.unwrap_or_else(|error| fatal("failed to compact the store", &error));
-    let Some(step) = step else { return };
+    let step = step.unwrap_or_else(|error| fatal("failed to compact the store", &error))?;
     let first = *handle.observers().metrics().compaction_began.lock().get_or_insert(began);
     if step.must_flush {
         flush(handle);
     }
     count_step(&handle.observers().metrics().compactions, began, step.removed);
-    if step.is_last {
+    if let Some(revision) = step.finished {
         *handle.observers().metrics().compaction_began.lock() = None;
         let took = first.elapsed();
         handle.observers().metrics().compactions.total.observe(took.as_secs_f64() * 1000.0);
-        handle.compactions().finish(step.revision);
+        handle.compactions().finish(revision);
         tracing::info!(
-            "compact-revision" = step.revision,
+            "compact-revision" = revision,
             took = %config::GoDuration::from(took),
             "finished scheduled compaction"
         );
     }
+    let pause = step.pause(began.elapsed(), handle.limits().compaction_pause);
+    handle.shared().store().compacting().map(|_| Instant::now() + pause)
 }
 
 fn parts(handle: &StoreHandle) -> Parts<'_> {

@@ -15,7 +15,7 @@ use std::{collections::VecDeque, iter::Peekable, sync::atomic::Ordering};
 
 use api::ids::Revision;
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLockWriteGuard};
 use storage::{
     Error, Op,
     schema::{key, meta},
@@ -33,6 +33,9 @@ use crate::{
 
 /// Locks of the index taken in one step: about a million keys when nothing is to be removed.
 const LOCKS_MAX: usize = 128;
+/// Pieces of the index that one step walks to choose what is hashed. They take about as long as hashing
+/// a default batch.
+const KEEP_PIECES: usize = 8;
 /// Compactions that may wait; of more the oldest is left out, for the next removes what it would. Only
 /// the hashes of so many are kept.
 const WAITING_MAX: usize = REMEMBERED_MAX;
@@ -44,6 +47,18 @@ pub enum Compaction {
     More,
     /// Nothing is left to do; also said when there was nothing.
     Done,
+}
+
+/// What a step did for the oldest unfinished compaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CompactionStep {
+    /// Nothing: there is no compaction, or the backend does not have its `scheduledCompactRev` yet.
+    Idle,
+    /// The compaction needs more steps.
+    Advanced,
+    /// The compaction at this revision is finished once the step's operations are committed. Later
+    /// compactions may still be queued.
+    Finished(i64),
 }
 
 /// The compactions that wait, and the one that runs.
@@ -167,40 +182,49 @@ impl Store {
         Some(request.previous)
     }
 
-    /// Does a piece of the work: about `batch_limit` revisions hashed or removed, or all of it where
-    /// no part has more. Changes for the backend are added to `out`, in any order with those of entries, but in the order of steps.
-    /// Not for the apply thread: it may read from the disk. `More` may mean that the mark of the
-    /// compaction is not committed yet.
+    /// Runs [`Store::advance_compaction`], and returns whether any compaction is left.
     pub fn compaction_step(
         &self,
         batch_limit: usize,
         out: &mut Vec<Op>,
     ) -> Result<Compaction, Error> {
+        self.advance_compaction(batch_limit, out)?;
+        Ok(if self.compacting().is_some() { Compaction::More } else { Compaction::Done })
+    }
+
+    /// Hashes or removes about `batch_limit` revisions for the oldest unfinished compaction. The
+    /// operations that it adds to `out` must be committed in the order of the steps, but may be in any
+    /// order with those of entries. It may read from the disk, so the apply thread must not call it.
+    pub fn advance_compaction(
+        &self,
+        batch_limit: usize,
+        out: &mut Vec<Op>,
+    ) -> Result<CompactionStep, Error> {
         let batch_limit = batch_limit.max(1);
         let mut running = self.compaction.job.lock();
         if running.is_none() {
             *running = self.next_job()?;
         }
-        let Some(job) = &mut *running else { return Ok(self.more_or_done()) };
+        let Some(job) = &mut *running else { return Ok(CompactionStep::Idle) };
         loop {
             let turn = self.phase_step(job, batch_limit, out)?;
             job.pieces += 1;
             match turn {
-                Turn::Again => break,
+                Turn::Again => return Ok(CompactionStep::Advanced),
                 Turn::Next(phase) => job.phase = phase,
                 Turn::Over => {
+                    let revision = job.request.revision;
                     self.compaction.queue.lock().running = None;
                     *running = None;
-                    break;
+                    return Ok(CompactionStep::Finished(revision));
                 }
             }
-            // A phase that was done in one piece is followed by the next at once: the compaction of a
-            // small store is one step.
+            // The next phase starts at once if this one took a single piece, so a small store is
+            // compacted in one step.
             if std::mem::take(&mut job.pieces) > 1 {
-                break;
+                return Ok(CompactionStep::Advanced);
             }
         }
-        Ok(self.more_or_done())
     }
 
     /// Does a piece of the present phase.
@@ -212,7 +236,7 @@ impl Store {
     ) -> Result<Turn, Error> {
         let revision = job.request.revision;
         Ok(match &mut job.phase {
-            Phase::Keep(kept) => match kept.step(&self.index) {
+            Phase::Keep(kept) => match (0..KEEP_PIECES).any(|_| kept.step(&self.index)) {
                 true => Turn::Next(Phase::Hash(kept.hasher(), Revision::default())),
                 false => Turn::Again,
             },
@@ -299,13 +323,6 @@ impl Store {
         Ok(Some(Job { request, phase, pieces: 0 }))
     }
 
-    fn more_or_done(&self) -> Compaction {
-        match self.compacting() {
-            Some(_) => Compaction::More,
-            None => Compaction::Done,
-        }
-    }
-
     /// Compacts the index from a key on until about `limit` revisions are removed, or for a while.
     /// Returns where to go on.
     fn compact_index(
@@ -315,16 +332,19 @@ impl Store {
         limit: usize,
         removed: &mut Runs<Removed>,
     ) -> Option<Bytes> {
-        let enough = removed.len() + limit;
+        let enough = removed.len().saturating_add(limit);
         let mut next = Bytes::copy_from_slice(from);
         for _ in 0..LOCKS_MAX {
-            let after = self.index.write().compact(&next, main, |version| {
+            let mut index = self.index.write();
+            let after = index.compact(&next, main, |version| {
                 removed.push(Removed {
                     main: version.main,
                     sub: version.sub,
                     deleted: version.deleted,
                 });
             });
+            // A waiting put or range gets the lock before this loop takes it again.
+            RwLockWriteGuard::unlock_fair(index);
             next = after?;
             if removed.len() >= enough {
                 break;

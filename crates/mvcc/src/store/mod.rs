@@ -30,7 +30,7 @@ use crate::{
 };
 
 pub use checkpointer::{CheckpointStep, Checkpointer};
-pub use compact::Compaction;
+pub use compact::{Compaction, CompactionStep};
 pub use hash::HashKv;
 pub use newest::revision_of;
 pub use replace::Replaced;

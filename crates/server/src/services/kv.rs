@@ -230,7 +230,7 @@ impl Kv for KvService {
     ) -> Result<Response<CompactionResponse>, Status> {
         let (caller, request) = Caller::split(request);
         self.auth().require_admin(&caller).await?;
-        let physical = request.physical;
+        let (physical, revision) = (request.physical, request.revision);
         let span = telemetry::child("compact", || telemetry::compaction(&request));
         let compaction = Some(request);
         let request = InternalRaftRequest { compaction, ..Default::default() };
@@ -240,9 +240,10 @@ impl Kv for KvService {
         // A refused one waits too: for the compaction that made it superfluous.
         let compacted = |failure: &Failure| failure.is(Error::Compacted);
         if physical && outcome.as_ref().err().is_none_or(compacted) {
-            let compacted = self.shared().store().compact_revision();
+            let newest = self.shared().store().compact_revision();
+            let awaited = if outcome.is_ok() { revision } else { newest };
             tokio::select! {
-                () = self.store().wait_compacted(compacted) => {}
+                () = self.store().wait_compacted(awaited) => {}
                 () = self.progress().wait_stopping() => {
                     return Err(Failure::from(Error::Stopped).into());
                 }

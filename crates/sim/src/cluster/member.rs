@@ -279,7 +279,7 @@ impl Live {
             stepped.map_err(|error| Died(error.to_string()))?;
         }
         // Stores here are too small for the server's threshold: every compaction counts as enough.
-        self.defragments |= step.is_some_and(|step| step.is_last);
+        self.defragments |= step.is_some_and(|step| step.finished.is_some());
         if self.defragments {
             let step = self.hands.rest.backend.defragment(compaction_batch * COPIED_BYTES)?;
             self.defragments = step != Defragmented::Done;
