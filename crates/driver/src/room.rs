@@ -1,9 +1,10 @@
 //! Room in the store: whether a write fits, and how much of it a long view may keep. [`keeper`] does what
 //! follows from that, [`defrag`] gives free pages back, and [`stalls`] watches for disks that hang.
 //!
-//! Bounds: the pages in use stay below the quota, and a view that keeps more than the quota of freed
-//! pages from being used again is given up. So the file stays below twice the quota. A store that a
-//! leader sends needs as much: it is there beside the old one until it takes its place.
+//! The quota limits the logical size, and the pages in use take at most [`storage::Size::EXPANSION_MAX`]
+//! times as much. A read transaction that keeps more than the quota of freed pages from being reused is
+//! aborted. A snapshot from the leader is stored next to the old data until it replaces it. Free disk
+//! space is checked against the real pages, independently of the quota.
 
 pub mod defrag;
 pub mod keeper;

@@ -119,22 +119,32 @@ pub trait ReadTx {
     }
 }
 
-/// Sizes in bytes.
+/// The sizes of a backend, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
-    /// Of the file: its high-water mark.
+    /// The size of the file, including free pages.
     pub allocated: u64,
-    /// Of the pages in use.
+    /// The size of the pages in use.
     pub in_use: u64,
-    /// Of the further pages that would be in use without compression, about.
-    pub saved: u64,
-    /// By which the file can still grow: disk and address space allow no more.
+    /// The size of the keys, uncompressed values and element headers that bbolt would store.
+    pub logical: u64,
+    /// How much the file can still grow before it runs out of disk space or address space.
     pub room: u64,
 }
 
 impl Size {
-    /// The bytes that the quota counts: the pages that would be in use without compression.
+    /// The largest ratio of the pages in use to [`Size::counted`].
+    ///
+    /// A key is stored twice, and each row can leave half of its pages empty, so a freshly written backend
+    /// takes up to four times its logical size.
+    pub const EXPANSION_MAX: u64 = 4;
+    /// The two meta pages that every bbolt file has.
+    const META_BYTES: u64 = 2 * bbolt::PAGE_BYTES as u64;
+
+    /// Returns the size that the quota limits and that `dbSize` reports. This is a lower bound of the size
+    /// of etcd's file for the same rows. It is higher only if compactions have left the pages so empty that
+    /// the quota would no longer bound the file; a defragmentation then lowers it.
     pub fn counted(&self) -> u64 {
-        self.in_use + self.saved
+        self.logical.saturating_add(Size::META_BYTES).max(self.in_use.div_ceil(Size::EXPANSION_MAX))
     }
 }

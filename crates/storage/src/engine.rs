@@ -13,6 +13,7 @@
 //! - Keys that LMDB does not take, longer than 511 bytes, have a database beside the buckets (`long`),
 //!   and so have the pieces of large values (`pieces`).
 //! - Values of keys may be compressed (`compressed`); views answer them as they were written.
+//! - Every commit also updates the logical size, which the quota counts (`logical`).
 //! - Each bucket is there twice, as two generations. One is the store, which a record of its own
 //!   says; the other is empty, or being filled by [`Backend::replace`].
 //! - A defragmentation puts another file in the place of the store's (`defragment`). A view stays with

@@ -53,7 +53,8 @@ impl<S: Source + Send + Sync> Backend for FileStore<S> {
     }
 
     fn size(&self) -> Result<Size, Error> {
-        Ok(Size { allocated: self.db.size(), in_use: self.db.size(), saved: 0, room: 0 })
+        let size = self.db.size();
+        Ok(Size { allocated: size, in_use: size, logical: size, room: 0 })
     }
 }
 

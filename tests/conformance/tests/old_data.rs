@@ -115,7 +115,9 @@ async fn a_store_of_format_4_opens_whole() -> Result<()> {
     let Some(member) = start(&kept).await? else { return Ok(()) };
     let mut client = member.client().await;
     assert_eq!(revision_of(&mut client).await?, kept.number("revision")?);
-    assert!(client.status().await?.db_size >= kept.number("size")?);
+    // The release that wrote it counted whole pages. The logical size is a little lower.
+    let (size, pages) = (client.status().await?.db_size, kept.number("size")?);
+    assert!((pages * 3 / 4..pages).contains(&size), "{size}");
     compare(&kept, &member).await
 }
 

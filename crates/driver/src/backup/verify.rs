@@ -59,7 +59,7 @@ impl Verifier {
     pub(super) fn run(&self, handle: &Handle, objects: &Objects, plan: &Plan) -> Result<()> {
         let _turn = self.turn.lock();
         let size = handle.backend().size()?;
-        let room = size.counted() * STORES + ROOM_MIN_BYTES;
+        let room = size.counted().max(size.in_use) * STORES + ROOM_MIN_BYTES;
         let (how, proven) = if objects.keys.encrypt() && !objects.keys.decrypt() {
             ("checksums", check(objects, plan))
         } else if size.room < room {

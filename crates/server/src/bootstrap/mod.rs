@@ -109,7 +109,7 @@ fn open_store(snap_dir: &Path, settings: &Settings) -> Result<Arc<dyn Backend>> 
     let backend = LmdbBackend::open(&snap_dir.join(engine::STORE_NAME), options);
     let backend = backend.context("failed to open the store")?;
     if let Some(quota) = settings.limits.quota.bytes()
-        && backend.map_bytes() < quota
+        && !backend.can_map(quota)
     {
         tracing::warn!(
             "quota-bytes" = quota,

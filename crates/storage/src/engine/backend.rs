@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use super::{
     defragment::{Current, Defragmenter},
     error::io,
+    limits::MAP_BYTES,
     store::{DataFile, file::LmdbOptions},
 };
 use crate::{Backend, Damage, Defragmented, Error, Op, ReadTx, Size};
@@ -39,6 +40,13 @@ impl LmdbBackend {
     /// may not have so many addresses.
     pub fn map_bytes(&self) -> u64 {
         self.file().map_bytes()
+    }
+
+    /// Whether the process has enough address space for the largest file that a quota allows: the pages
+    /// in use, and as many again while a snapshot from the leader is installed. A map of the default size
+    /// means that address space is not limited.
+    pub fn can_map(&self, quota: u64) -> bool {
+        self.map_bytes() >= quota.saturating_mul(2 * Size::EXPANSION_MAX).min(MAP_BYTES as u64)
     }
 
     /// Keeps every page of the file in memory from now on, those to come included. Fails where the

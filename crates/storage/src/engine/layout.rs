@@ -12,6 +12,8 @@ pub(super) const VERSION: u32 = 1;
 
 /// Bytes of a page before the places of entries, the metadata or a long value.
 pub(super) const HEADER: usize = 16;
+/// The offset of the kind of a page in its header.
+pub(super) const KIND: usize = 10;
 /// Bytes of an entry before its key.
 pub(super) const ENTRY: usize = 8;
 /// Bytes of the record of a tree.

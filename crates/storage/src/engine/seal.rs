@@ -9,7 +9,7 @@ use heed::{Database, RoTxn, RwTxn, WithoutTls, types::Bytes};
 use crate::Bucket;
 
 /// Length of the checksum.
-const SEAL_BYTES: usize = 4;
+pub(super) const SEAL_BYTES: usize = 4;
 
 /// The form of a stored value. Its number is added to the checksum by exclusive or, so a row says its
 /// form without a further byte, and rows of format 2 are plain ones.

@@ -5,6 +5,7 @@ mod fetch;
 pub(super) mod file;
 pub(super) mod format;
 mod lock;
+mod logical;
 pub(super) mod long;
 mod map;
 pub(super) mod pieces;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::{corrupt, decode_u64, key::RevisionKey, put};
 use crate::{Bucket, Error, Op, ReadTx, to_bytes};
 
-const CONSISTENT_INDEX: &str = "consistent_index";
+pub(crate) const CONSISTENT_INDEX: &str = "consistent_index";
 const TERM: &str = "term";
 const CONF_STATE: &str = "confState";
 const SCHEDULED_COMPACT: &str = "scheduledCompactRev";

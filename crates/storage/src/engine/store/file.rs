@@ -61,7 +61,7 @@ impl DataFile {
         sync_directories(dir)?;
         file.clear_unfinished()?;
         format::upgrade(&file)?;
-        file.mend_saved()?;
+        file.recount_if_stale()?;
         Ok(file)
     }
 
@@ -184,19 +184,25 @@ impl Backend for DataFile {
         let main = self.env.stat();
         let page_bytes = u64::from(main.page_size);
         // Two meta pages and the tree of databases; then what the databases have.
-        let mut pages = 2 + main.branch_pages + main.leaf_pages + main.overflow_pages;
+        let of_main = [main.branch_pages, main.leaf_pages, main.overflow_pages];
+        let mut pages = of_main.into_iter().fold(2, usize::saturating_add);
         let active = self.active(&txn).map_err(engine)?;
         for bucket in self.databases(active) {
             let stat = bucket.stat(&txn).map_err(engine)?;
-            let all = stat.branch_pages + stat.leaf_pages + stat.overflow_pages;
-            // A bucket that fits into one page counts as nothing: in etcd's file it has none of its own.
-            pages += if all > 1 { all } else { 0 };
+            // These numbers have no checksum.
+            let all = stat
+                .branch_pages
+                .saturating_add(stat.leaf_pages)
+                .saturating_add(stat.overflow_pages);
+            // A bucket that fits into one page is not counted: in etcd's file it has no page of its own.
+            pages = pages.saturating_add(if all > 1 { all } else { 0 });
         }
         let file = self.data.metadata().map_err(io("stat", &self.data_file))?;
-        let in_use = pages as u64 * page_bytes;
-        let allocated = file.len().max(in_use);
-        let saved = self.saved(&txn, active).map_err(engine)?.unwrap_or(0);
-        Ok(Size { allocated, in_use, saved, room: self.room(allocated) })
+        let allocated = file.len();
+        let in_use = allocated.min((pages as u64).saturating_mul(page_bytes));
+        // Without a valid logical size, the quota goes by the pages in use.
+        let logical = self.logical_size(&txn, active).ok().flatten().unwrap_or(0);
+        Ok(Size { allocated, in_use, logical, room: self.room(allocated) })
     }
 }
 

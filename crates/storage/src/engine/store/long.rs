@@ -7,8 +7,8 @@
 use heed::{RoTxn, RwTxn, WithoutTls};
 use sha2::{Digest, Sha256};
 
-use super::{DataFile, LmdbRead};
-use crate::{Bucket, Error, Op};
+use super::{DataFile, LmdbRead, logical};
+use crate::{Bucket, Error, Op, engine::seal::SEAL_BYTES};
 
 /// The longest key that the engine itself takes.
 pub(super) const SHORT_BYTES_MAX: usize = 511;
@@ -38,24 +38,31 @@ fn split(row: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(u32::from_be_bytes(*length) as usize)
 }
 
+/// Returns the logical size of a stored row, which contains both the key and the value.
+pub(super) fn logical_size_of(bucket: Bucket, row: &[u8]) -> u64 {
+    logical::of_row(bucket, 0, row.len().saturating_sub(LENGTH_BYTES + SEAL_BYTES))
+}
+
 impl DataFile {
-    /// Applies a change of a row with a long key.
+    /// Applies a change to a row with a long key. Returns the logical size of the previous row.
     pub(super) fn apply_long(
         &self,
         txn: &mut RwTxn<'_>,
         to: usize,
         op: &Op,
-    ) -> Result<(), heed::Error> {
+    ) -> Result<u64, heed::Error> {
         let (bucket, key) = (op.bucket(), op.key());
         let place = place(bucket, key);
+        let previous =
+            self.long[to].get(txn, &place)?.map_or(0, |row| logical_size_of(bucket, row));
         let Op::Put { value, .. } = op else {
-            return self.long[to].delete(txn, &place).map(drop);
+            return self.long[to].delete(txn, &place).map(|_| previous);
         };
         let mut sealed = Vec::new();
         self.seals.seal(bucket, key, value, &mut sealed);
         let length = u32::try_from(key.len()).expect("the length of a key was checked");
         let row = [&length.to_be_bytes()[..], key, &sealed].concat();
-        self.long[to].put(txn, &place, &row)
+        self.long[to].put(txn, &place, &row).map(|()| previous)
     }
 }
 

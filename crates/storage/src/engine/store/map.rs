@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, ops::Range};
 use heed::{Database, types::Bytes};
 
 use super::{DataFile, LmdbRead};
+use crate::engine::layout::{ENTRY, HEADER, KIND, LEAF, u16_at, u64_at};
 
 /// The addresses of one page table. A fault maps pages around the one that is read, but none beyond.
 const REGION_BYTES: usize = 2 << 20;
@@ -60,26 +61,35 @@ impl DataFile {
         }
     }
 
-    /// Where the file is mapped. The engine does not tell, and the kernel's list of mappings names other
-    /// devices and files than `stat` on btrfs and overlayfs. But what is read lies in the map: here the
-    /// first record of the list of databases, on a page that begins with its own number. The caller
-    /// holds the gate or `writer`, so the map stays where it is.
-    ///
-    /// `None` for a file whose pages are larger than those of this system.
+    /// Returns the address at which the file is mapped. LMDB does not expose it, and on btrfs and overlayfs
+    /// the kernel's list of mappings names other devices and inodes than `stat` does. But every key that is
+    /// read lies in the map, on a page that begins with its own number. The caller holds the gate or
+    /// `writer`, so the map does not move.
     pub(in crate::engine) fn map_start(&self) -> Option<usize> {
         let page_bytes = self.env.stat().page_size as usize;
-        // SAFETY: it asks for a number.
-        let own = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
-        if !page_bytes.is_power_of_two() || usize::try_from(own).ok()? < page_bytes {
+        // SAFETY: the call only returns a number.
+        let system = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?;
+        // The file may have been created on a system with larger pages. The map is aligned only to ours.
+        let alignment = page_bytes.min(system);
+        if !page_bytes.is_power_of_two() {
             return None;
         }
         let txn = self.env.read_txn().ok()?;
         let databases: Database<Bytes, Bytes> = self.env.open_database(&txn, None).ok()??;
-        let (name, _) = databases.first(&txn).ok()??;
-        let page = name.as_ptr() as usize & !(page_bytes - 1);
-        // SAFETY: the page is part of the map, as the name on it is, and readable while `txn` lives.
-        let number = unsafe { (page as *const u64).read() };
-        page.checked_sub(usize::try_from(number).ok()?.checked_mul(page_bytes)?)
+        let name = databases.first(&txn).ok()??.0.as_ptr() as usize;
+        let nearest = name & !(alignment - 1);
+        (0..page_bytes).step_by(alignment).find_map(|back| {
+            let page = nearest.checked_sub(back)?;
+            // SAFETY: the address is less than a page before the name, and at least two meta pages come
+            // before the name's page. So it is in the map, which is readable while `txn` lives.
+            let header = unsafe { (page as *const [u8; HEADER + 2]).read() };
+            // The page is a leaf whose first entry is the name.
+            let first = page + usize::from(u16_at(&header, HEADER)) + ENTRY;
+            if u16_at(&header, KIND) != LEAF || first != name {
+                return None;
+            }
+            page.checked_sub(usize::try_from(u64_at(&header, 0)).ok()?.checked_mul(page_bytes)?)
+        })
     }
 }
 
@@ -88,7 +98,10 @@ mod tests {
     use std::{ops::ControlFlow, os::unix::fs::MetadataExt};
 
     use super::{super::file::LmdbOptions, *};
-    use crate::{Backend, Bucket, Op};
+    use crate::{
+        Backend, Bucket, Defragmented, Op,
+        engine::{DATA_NAME, LmdbBackend, layout},
+    };
 
     /// Where the kernel says that the file is mapped.
     fn listed(backend: &DataFile) -> usize {
@@ -129,6 +142,48 @@ mod tests {
             view.scan(bucket, b"", &mut |_, _| ControlFlow::Continue(())).unwrap();
             view.forget();
             assert!(mapped_mib(&backend) < 4, "{bytes}");
+        }
+    }
+
+    /// Creates the empty file that LMDB would create on a system with pages of this size.
+    fn create_with_pages_of(dir: &std::path::Path, page_bytes: usize) {
+        let mut file = vec![0; 2 * page_bytes];
+        for (number, page) in (0_u64..).zip(file.chunks_mut(page_bytes)) {
+            let mut set =
+                |at: usize, bytes: &[u8]| page[at..][..bytes.len()].copy_from_slice(bytes);
+            set(0, &number.to_le_bytes());
+            set(KIND, &layout::META.to_le_bytes());
+            set(HEADER, &layout::MAGIC.to_le_bytes());
+            set(HEADER + 4, &layout::VERSION.to_le_bytes());
+            set(HEADER + layout::PAGE_BYTES, &(page_bytes as u32).to_le_bytes());
+            // The free list has integer keys.
+            set(HEADER + layout::FREE_LIST + 4, &[8]);
+            for tree in [layout::FREE_LIST, layout::DATABASES] {
+                set(HEADER + tree + layout::ROOT, &layout::NOWHERE.to_le_bytes());
+            }
+            set(HEADER + layout::LAST_PAGE, &[1]);
+        }
+        std::fs::write(dir.join(DATA_NAME), file).unwrap();
+    }
+
+    #[test]
+    fn a_file_from_a_system_with_another_page_size_is_found_in_memory_and_keeps_its_size() {
+        for page_bytes in [4 << 10, 16 << 10, 32 << 10] {
+            let dir = tempfile::tempdir().unwrap();
+            create_with_pages_of(dir.path(), page_bytes);
+            let options = LmdbOptions { map_size: 16 << 20, ..LmdbOptions::default() };
+            let backend = LmdbBackend::open(dir.path(), options).unwrap();
+            assert_eq!(backend.file().env.stat().page_size as usize, page_bytes);
+            let (bucket, key) = (Bucket::Key, |bytes: usize| bytes.to_be_bytes().to_vec().into());
+            let lengths = [500, 3000, 9000, 100_000];
+            let put = |bytes| Op::Put { bucket, key: key(bytes), value: vec![9; bytes].into() };
+            backend.commit(&lengths.map(put)).unwrap();
+            assert_eq!(backend.file().map_start(), Some(listed(&backend.file())));
+            let logical = backend.size().unwrap().logical;
+            while backend.defragment(1 << 20).unwrap() != Defragmented::Done {}
+            assert_eq!(backend.size().unwrap().logical, logical);
+            backend.commit(&lengths.map(|bytes| Op::Delete { bucket, key: key(bytes) })).unwrap();
+            assert_eq!(backend.size().unwrap().logical, 0);
         }
     }
 

@@ -72,9 +72,9 @@ impl Head {
         }
     }
 
-    /// The lengths of a compressed value: its own, and that of its pieces.
-    pub(super) fn compression(self) -> Option<(usize, usize)> {
-        (self.uncompressed > 0).then_some((self.uncompressed as usize, self.bytes as usize))
+    /// Returns the length of the uncompressed value.
+    pub(super) fn value_bytes(self) -> usize {
+        (if self.uncompressed > 0 { self.uncompressed } else { self.bytes }) as usize
     }
 
     /// The row.
@@ -221,7 +221,7 @@ impl LmdbRead<'_> {
         if value.len() != bytes || !is_right {
             return Ok(None);
         }
-        Ok(if head.compression().is_some() { lz4::decompress(&value) } else { Some(value) })
+        Ok(if head.uncompressed > 0 { lz4::decompress(&value) } else { Some(value) })
     }
 }
 

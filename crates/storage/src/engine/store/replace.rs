@@ -71,8 +71,8 @@ impl DataFile {
 
     fn empty(&self, txn: &mut RwTxn<'_>, generation: usize) -> Result<(), heed::Error> {
         UnsealedUpTo::forget(self.state, txn, generation)?;
-        self.set_saved(txn, generation, 0)?;
-        self.databases(generation).try_for_each(|bucket| bucket.clear(txn))
+        self.databases(generation).try_for_each(|bucket| bucket.clear(txn))?;
+        self.set_logical_size(txn, generation, 0)
     }
 
     fn fill(

@@ -3,7 +3,7 @@
 use heed::{MdbError, RwTxn};
 
 use super::{
-    DataFile, format, long,
+    DataFile, format, logical, long,
     pieces::{self, Head, append},
 };
 use crate::{
@@ -63,31 +63,32 @@ impl DataFile {
     ) -> Result<usize, heed::Error> {
         let plain = UnsealedUpTo::read(self.state, txn, to)?;
         let (mut row, mut compressed) = (Vec::new(), Vec::new());
-        let intact = self.saved(txn, to)?;
-        let (mut saved, mut shortened) = (intact.unwrap_or(0), 0);
+        let before = self.logical_size(txn, to)?;
+        let (mut added, mut removed, mut shortened) = (0, 0, 0);
         for op in ops {
             let (bucket, key) = (op.bucket(), &op.key()[..]);
+            if let Op::Put { value, .. } = op {
+                added += logical::of_row(bucket, key.len(), value.len());
+            }
             if long::is_long(key) {
-                self.apply_long(txn, to, op)?;
+                removed += self.apply_long(txn, to, op)?;
                 continue;
             }
             let database = self.generations[to][bucket as usize];
-            let is_plain = plain.has(bucket, key);
+            let sealed = !plain.has(bucket, key);
             let Op::Put { value, .. } = op else {
-                if !is_plain {
-                    self.retire(txn, to, (bucket, key), &mut saved)?;
-                }
+                removed += self.retire(txn, to, (bucket, key), sealed)?;
                 database.delete(txn, key)?;
                 continue;
             };
-            if is_plain {
+            if !sealed {
+                removed += self.retire(txn, to, (bucket, key), sealed)?;
                 database.put(txn, key, value)?;
                 continue;
             }
             let mut stored = (&value[..], Encoding::Plain);
             if self.compress(bucket, value, &mut compressed) {
                 stored = (&compressed, Encoding::Compressed);
-                saved += self.saving(value.len(), compressed.len());
                 shortened += value.len() - compressed.len();
             }
             let in_pieces = pieces::is_large(key, stored.0);
@@ -102,7 +103,7 @@ impl DataFile {
                 self.seals.seal_encoded(bucket, key, stored, &mut row);
             }
             if !bucket.is_append_only() || !append(database, txn, key, &row)? {
-                self.retire(txn, to, (bucket, key), &mut saved)?;
+                removed += self.retire(txn, to, (bucket, key), sealed)?;
                 database.put(txn, key, &row)?;
             }
             if in_pieces {
@@ -112,31 +113,30 @@ impl DataFile {
         if shortened > 0 {
             format::raise(self.state, txn, format::FORMAT_COMPRESSED)?;
         }
-        if intact.is_some() {
-            self.set_saved(txn, to, saved)?;
+        // An invalid size stays invalid until the next start: a commit must not wait for a recount.
+        if let Some(before) = before {
+            self.set_logical_size(txn, to, before.saturating_add(added).saturating_sub(removed))?;
         }
         Ok(shortened)
     }
 
-    /// Removes the pieces of a sealed row that is about to go, and its share of `saved`.
+    /// Deletes the pieces of a row that is about to be overwritten or deleted. Returns the row's logical
+    /// size, which is 0 if there is no such row.
     fn retire(
         &self,
         txn: &mut RwTxn<'_>,
         to: usize,
         (bucket, key): (Bucket, &[u8]),
-        saved: &mut u64,
-    ) -> Result<(), heed::Error> {
-        let may_count = bucket == Bucket::Key && *saved > 0;
-        if !may_count && self.pieces[to].is_empty(txn)? {
-            return Ok(());
+        sealed: bool,
+    ) -> Result<u64, heed::Error> {
+        if !logical::is_counted(bucket) && self.pieces[to].is_empty(txn)? {
+            return Ok(0);
         }
-        let Some(row) = self.generations[to][bucket as usize].get(txn, key)? else { return Ok(()) };
-        if may_count {
-            *saved = saved.saturating_sub(self.saving_of_row(bucket, key, row).unwrap_or(0));
-        }
-        if Head::open(&self.seals, bucket, key, row).is_some() {
+        let Some(row) = self.generations[to][bucket as usize].get(txn, key)? else { return Ok(0) };
+        let size = self.logical_size_of(bucket, key, row, sealed);
+        if sealed && Head::open(&self.seals, bucket, key, row).is_some() {
             self.delete_pieces(txn, to, (bucket, key))?;
         }
-        Ok(())
+        Ok(size)
     }
 }

@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     Backend, Bucket, Defragmented, Op,
-    engine::{LmdbBackend, LmdbOptions, store::format::FORMAT_KEY},
+    engine::{LmdbBackend, LmdbOptions, limits::WHOLE_BYTES_MAX, store::format::FORMAT_KEY},
     hash_all,
     image::Image,
     mem::MemBackend,
@@ -58,20 +58,20 @@ fn hashes_images_and_the_count_hold_through_every_kind_of_change() {
         kinds.rotate_left(4);
         let ops: Vec<_> = (1..).zip(&kinds).map(|(main, kind)| put(main, kind.0, kind.1)).collect();
         store.commit(&ops).and_then(|()| twin.commit(&ops)).unwrap();
-        counts.push(store.size().unwrap().saved);
+        counts.push(store.size().unwrap().logical);
         while store.defragment(50_000).unwrap() != Defragmented::Done {}
-        counts.push(store.size().unwrap().saved);
+        counts.push(store.size().unwrap().logical);
         assert!(hash_and_image(&store) == hash_and_image(&twin));
         store.replace(&mut ops.into_iter().map(Ok)).unwrap();
-        counts.push(store.size().unwrap().saved);
+        counts.push(store.size().unwrap().logical);
     }
     assert!(counts[0] > 150_000, "{counts:?}");
-    assert_eq!(counts, [1, 1, 0, 1].map(|on| [on * counts[0]; 3]).concat());
+    assert_eq!(counts, [counts[0]; 12]);
     let store = open(dir.path(), false);
     let delete = |main| Op::Delete { bucket: Bucket::Key, key: key(main) };
     store.commit(&(1..30).map(delete).collect::<Vec<_>>()).unwrap();
     let size = store.size().unwrap();
-    assert!(size.saved == 0 && size.in_use < 20_000, "{size:?}");
+    assert!(size.logical == 0 && size.in_use < 20_000, "{size:?}");
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn the_file_shrinks_and_the_quota_counts_as_before() {
             store.commit(&ops).and_then(|()| store.size()).unwrap()
         });
         assert!(small.in_use < plain.in_use * 55 / 100, "{bytes}: {small:?} {plain:?}");
-        assert!(small.counted().abs_diff(plain.in_use) < plain.in_use / 25, "{bytes}: {small:?}");
+        assert_eq!(small.counted(), plain.counted(), "{bytes}");
     }
 }
 
@@ -120,20 +120,6 @@ fn a_changed_byte_of_a_compressed_row_is_damage() {
 }
 
 #[test]
-fn a_damaged_count_is_made_anew_by_the_next_start() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = open(dir.path(), true);
-    store.commit(&[put(1, 3000, 10), put(2, 100_000, 30), put(3, 3000, 100)]).unwrap();
-    let (file, saved) = (store.file(), store.size().unwrap().saved);
-    assert!(saved > 50_000);
-    file.write(|txn| file.state.put(txn, super::SAVED_KEYS[0], b"twelve bytes")).unwrap();
-    assert_eq!(store.size().unwrap().saved, 0);
-    store.commit(&[put(4, 100_000, 30), Op::Delete { bucket: Bucket::Key, key: key(2) }]).unwrap();
-    drop((file, store));
-    assert_eq!(open(dir.path(), true).size().unwrap().saved, saved);
-}
-
-#[test]
 fn the_longest_whole_row_leaves_the_count_when_it_goes() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path(), true);
@@ -142,16 +128,16 @@ fn the_longest_whole_row_leaves_the_count_when_it_goes() {
         Op::Delete { .. } => unreachable!(),
     };
     // Compressed, these have every length around that of the longest whole value.
-    for (main, bytes) in (1..).zip(super::WHOLE_BYTES_MAX - 250..super::WHOLE_BYTES_MAX - 100) {
+    for (main, bytes) in (1..).zip(WHOLE_BYTES_MAX - 250..WHOLE_BYTES_MAX - 100) {
         let value = noise(bytes).into();
         store.commit(&[Op::Put { bucket: Bucket::Key, key: key(main), value }]).unwrap();
     }
     let file = store.file();
     let (txn, rows) = (file.env.read_txn().unwrap(), file.buckets(0)[Bucket::Key as usize]);
     let longest = rows.iter(&txn).unwrap().map(|row| row.unwrap().1.len()).max();
-    assert_eq!(longest, Some(super::WHOLE_BYTES_MAX + 4));
+    assert_eq!(longest, Some(WHOLE_BYTES_MAX + 4));
     drop(txn);
     let delete = |main| Op::Delete { bucket: Bucket::Key, key: key(main) };
     store.commit(&(1..=150).map(delete).collect::<Vec<_>>()).unwrap();
-    assert_eq!(store.size().unwrap().saved, 0);
+    assert_eq!(store.size().unwrap().logical, 0);
 }

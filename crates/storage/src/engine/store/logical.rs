@@ -1,0 +1,154 @@
+//! Tracks the logical size of the backend, which is what the quota counts.
+//!
+//! The logical size is the sum, over all rows, of the key, the uncompressed value and bbolt's header for
+//! an element. etcd cannot store the same rows in less. It does not depend on the page size, on
+//! compression or on the order of writes, so all members at one index have the same size.
+//!
+//! Each commit updates the size in the same transaction as the rows. Earlier releases do not, and the
+//! next start of this release notices that and recounts:
+//! - A release that knows format 4 keeps a count of its own, of another length, under the same key. It
+//!   finds ours invalid and overwrites it.
+//! - An older release leaves the record alone, but changes the consistent index or the number of
+//!   revisions, which the record's stamp covers.
+//!
+//! A row that is corrupt when it is deleted is subtracted with its stored length.
+
+use heed::{RoTxn, RwTxn, WithoutTls};
+
+use super::{DataFile, LmdbRead, long, pieces::Head};
+use crate::{
+    Bucket, Error,
+    engine::{
+        error::engine,
+        limits::WHOLE_BYTES_MAX,
+        lz4,
+        seal::{Encoding, SEAL_BYTES},
+    },
+    schema::meta::CONSISTENT_INDEX,
+};
+
+/// The key of each generation's record in the engine's own database.
+const KEYS: [&[u8]; 2] = [b"saved", b"saved'"];
+/// The size of bbolt's header for each key-value pair in a leaf page.
+const ELEMENT_BYTES: u64 = 16;
+/// A recount unmaps the pages that it has read after this many bytes.
+const FORGET_BYTES: u64 = 64 << 20;
+
+/// Whether a bucket counts. The others are indexes that are derived from [`Bucket::Key`].
+pub(super) fn is_counted(bucket: Bucket) -> bool {
+    !matches!(bucket, Bucket::Revision | Bucket::Checkpoint)
+}
+
+/// Returns the logical size of a row from the lengths of its key and its uncompressed value.
+pub(super) fn of_row(bucket: Bucket, key_bytes: usize, value_bytes: usize) -> u64 {
+    if is_counted(bucket) { ELEMENT_BYTES + key_bytes as u64 + value_bytes as u64 } else { 0 }
+}
+
+impl DataFile {
+    /// Returns the logical size of a stored row. A row of format 1 is not `sealed` with a checksum.
+    pub(super) fn logical_size_of(
+        &self,
+        bucket: Bucket,
+        key: &[u8],
+        row: &[u8],
+        sealed: bool,
+    ) -> u64 {
+        if !sealed {
+            return of_row(bucket, key.len(), row.len());
+        }
+        let stored = row.len().saturating_sub(SEAL_BYTES);
+        // A longer row is a plain value of format 2, or has a corrupt length. Neither needs to be read.
+        if stored > WHOLE_BYTES_MAX {
+            return of_row(bucket, key.len(), stored);
+        }
+        let length = match self.seals.open_encoded(bucket, key, row) {
+            Some((_, Encoding::Plain)) => None,
+            Some((value, Encoding::Compressed)) => lz4::length(value),
+            None => Head::open(&self.seals, bucket, key, row).map(Head::value_bytes),
+        };
+        of_row(bucket, key.len(), length.unwrap_or(stored))
+    }
+
+    /// Reads the logical size of a generation. Returns `None` if the record is missing, corrupt or stale.
+    pub(super) fn logical_size(
+        &self,
+        txn: &RoTxn<'_, WithoutTls>,
+        generation: usize,
+    ) -> Result<Option<u64>, heed::Error> {
+        let key = KEYS[generation];
+        let record =
+            self.state.get(txn, key)?.and_then(|row| self.seals.open(Bucket::Key, key, row));
+        let Some((size, stamp)) = record.and_then(<[u8]>::split_first_chunk) else {
+            return Ok(None);
+        };
+        Ok((stamp == self.stamp(txn, generation)?).then_some(u64::from_le_bytes(*size)))
+    }
+
+    /// Records the logical size of a generation. Call it after the transaction's last change to a row.
+    pub(super) fn set_logical_size(
+        &self,
+        txn: &mut RwTxn<'_>,
+        generation: usize,
+        size: u64,
+    ) -> Result<(), heed::Error> {
+        let record = [&size.to_le_bytes()[..], &self.stamp(txn, generation)?].concat();
+        let (key, mut row) = (KEYS[generation], Vec::new());
+        self.seals.seal(Bucket::Key, key, &record, &mut row);
+        self.state.put(txn, key, &row)
+    }
+
+    /// Returns the number of revisions and the consistent index. Every write changes at least one of them.
+    fn stamp(
+        &self,
+        txn: &RoTxn<'_, WithoutTls>,
+        generation: usize,
+    ) -> Result<Vec<u8>, heed::Error> {
+        let buckets = &self.generations[generation];
+        let mut stamp = buckets[Bucket::Key as usize].len(txn)?.to_le_bytes().to_vec();
+        let index = buckets[Bucket::Meta as usize].get(txn, CONSISTENT_INDEX.as_bytes())?;
+        stamp.extend(index.unwrap_or_default().iter().take(size_of::<u64>()));
+        Ok(stamp)
+    }
+
+    /// Computes the logical size from the rows unless the record is valid. The file is not shared yet.
+    pub(super) fn recount_if_stale(&self) -> Result<(), Error> {
+        let view = self.view()?;
+        let active = self.active(&view.txn).map_err(engine)?;
+        // The backend must open even if it has a corrupt page or the disk is full. Reads and commits
+        // report those, and the next start tries again.
+        if let Ok(None) = self.logical_size(&view.txn, active)
+            && let Ok(size) = view.add_up_rows()
+        {
+            drop(view);
+            let _or_at_the_next_start = self.write(|txn| self.set_logical_size(txn, active, size));
+        }
+        Ok(())
+    }
+}
+
+impl LmdbRead<'_> {
+    fn add_up_rows(&self) -> Result<u64, heed::Error> {
+        let (mut size, mut forgotten) = (0, 0);
+        for bucket in Bucket::ALL.into_iter().filter(|bucket| is_counted(*bucket)) {
+            for entry in self.buckets[bucket as usize].iter(&self.txn)? {
+                let (key, row) = entry?;
+                self.note_scanned(key);
+                self.note_scanned(row);
+                size +=
+                    self.backend.logical_size_of(bucket, key, row, !self.plain.has(bucket, key));
+                if size - forgotten >= FORGET_BYTES {
+                    forgotten = size;
+                    self.forget_pages();
+                }
+            }
+            for entry in self.long.prefix_iter(&self.txn, &[bucket as u8])? {
+                size += long::logical_size_of(bucket, entry?.1);
+            }
+        }
+        self.forget_pages();
+        Ok(size)
+    }
+}
+
+#[cfg(test)]
+mod tests;

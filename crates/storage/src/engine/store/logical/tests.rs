@@ -1,0 +1,227 @@
+//! The logical size compared with a plain map, with a bbolt file, and after an earlier release.
+
+use std::{collections::BTreeMap, ops::ControlFlow, path::Path};
+
+use api::{
+    ids::{RaftIndex, Revision, Term},
+    kv::KeyValue,
+};
+use bytes::Bytes;
+use prost::Message;
+
+use super::KEYS;
+use crate::{
+    Backend, Bucket, Defragmented, Op, Size,
+    engine::{LmdbBackend, LmdbOptions},
+    image::Image,
+    schema::{
+        key::{self, RevisionKey},
+        meta,
+        revision::{self, Record},
+    },
+};
+
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, bound: usize) -> usize {
+        self.0 ^= self.0 << 13;
+        self.0 ^= self.0 >> 7;
+        self.0 ^= self.0 << 17;
+        (self.0 % bound as u64) as usize
+    }
+
+    fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len())].clone()
+    }
+
+    /// Returns `length` bytes, of which the first `percent` cannot be compressed.
+    fn bytes(&mut self, length: usize, percent: usize) -> Bytes {
+        let mut bytes: Vec<u8> =
+            (0..length * percent / 100).map(|_| self.below(256) as u8).collect();
+        bytes.resize(length, 7);
+        bytes.into()
+    }
+}
+
+fn open(dir: &Path, compress: bool) -> LmdbBackend {
+    LmdbBackend::open(dir, LmdbOptions { map_size: 64 << 20, max_readers: 16, compress }).unwrap()
+}
+
+fn revision_key(main: i64, tombstone: bool) -> Bytes {
+    RevisionKey::new(Revision { main, sub: 0 }, tombstone).to_bytes()
+}
+
+type Model = BTreeMap<(Bucket, Bytes), Bytes>;
+
+fn compare(backend: &LmdbBackend, model: &Model, seed: u64) {
+    let (view, mut found) = (backend.read().unwrap(), Model::new());
+    for bucket in Bucket::ALL {
+        view.scan(bucket, b"", &mut |key, value| {
+            found.insert((bucket, key.to_vec().into()), value.to_vec().into());
+            ControlFlow::Continue(())
+        })
+        .unwrap();
+    }
+    assert!(found == *model, "seed {seed}");
+    let mut size = 0;
+    for ((bucket, key), value) in model {
+        assert!(view.get(*bucket, key).unwrap().as_deref() == Some(&value[..]), "seed {seed}");
+        if ![Bucket::Revision, Bucket::Checkpoint].contains(bucket) {
+            size += (16 + key.len() + value.len()) as u64;
+        }
+    }
+    assert_eq!(backend.size().unwrap().logical, size, "seed {seed}");
+}
+
+/// Covers every composite key of the engine: pieces, long keys, and revisions with their tombstones.
+#[test]
+fn rows_whose_names_are_prefixes_of_each_other_match_a_plain_map() {
+    // Some names look like another name followed by the number of a piece.
+    let suffixes: [&[u8]; 7] =
+        [b"", b"1", b"10", b"\0", b"\0\0\0\0", b"\0\0\0\x01", b"\xff\xff\xff\xff"];
+    // Around the longest key that has pieces, and the longest key that LMDB accepts.
+    let stems = [1, 502, 506, 510, 2000].map(|length| vec![b'n'; length]);
+    let lengths = [0, 12, 400, 2100, 9000, 16_384, 16_385, 20_400, 70_000];
+    let buckets = [Bucket::AuthRoles, Bucket::AuthUsers, Bucket::V2, Bucket::Checkpoint];
+    for seed in 1..=4 {
+        let mut random = Random(0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(seed));
+        let dir = tempfile::tempdir().unwrap();
+        let (mut backend, mut model) = (open(dir.path(), true), Model::new());
+        for _ in 0..40 {
+            let mut ops = Vec::new();
+            for _ in 0..12 {
+                let (bucket, key) = if random.below(3) == 0 {
+                    let key = revision_key(1 + random.below(6) as i64, random.below(2) == 0);
+                    (random.pick(&[Bucket::Key, Bucket::Key, Bucket::Revision]), key)
+                } else {
+                    let name = [&random.pick(&stems)[..], random.pick(&suffixes)].concat();
+                    (random.pick(&buckets), name.into())
+                };
+                if random.below(4) == 0 {
+                    model.remove(&(bucket, key.clone()));
+                    ops.push(Op::Delete { bucket, key });
+                } else {
+                    let (length, percent) = (random.pick(&lengths), random.pick(&[0, 40, 100]));
+                    let value = random.bytes(length, percent);
+                    model.insert((bucket, key.clone()), value.clone());
+                    ops.push(Op::Put { bucket, key, value });
+                }
+            }
+            backend.commit(&ops).unwrap();
+            match random.below(20) {
+                0 => {
+                    let rows = model.clone().into_iter();
+                    let put = |((bucket, key), value)| Ok(Op::Put { bucket, key, value });
+                    backend.replace(&mut rows.map(put)).unwrap();
+                }
+                1 | 2 => {
+                    let file = backend.file();
+                    file.write(|txn| {
+                        KEYS.iter().try_for_each(|key| file.state.delete(txn, key).map(drop))
+                    })
+                    .unwrap();
+                    drop((file, backend));
+                    backend = open(dir.path(), random.below(2) == 0);
+                }
+                // A defragmentation runs between the commits.
+                _ => drop(backend.defragment(600_000).unwrap()),
+            }
+            compare(&backend, &model, seed);
+        }
+        while backend.defragment(1 << 20).unwrap() != Defragmented::Done {}
+        compare(&backend, &model, seed);
+    }
+}
+
+/// Returns the operations of a put, as `mvcc` writes them.
+fn put(main: i64, key: Bytes, value: Bytes) -> [Op; 2] {
+    let stored = revision_key(main, false);
+    let record =
+        revision::put(&stored, &Record { key: &key, create_revision: main, version: 1, lease: 0 });
+    let kv =
+        KeyValue { key, create_revision: main, mod_revision: main, version: 1, value, lease: 0 };
+    [key::put(&stored, kv.encode_to_vec().into()), record]
+}
+
+/// Fills a backend with about 1 MB of keys and values of one shape.
+fn filled(dir: &Path, (key, value): (usize, usize), percent: usize) -> (LmdbBackend, i64) {
+    let (backend, mut random) = (open(dir, true), Random(1));
+    let count = (1_000_000 / (key + value + 50)) as i64;
+    let ops = (1..=count)
+        .flat_map(|main| put(main, random.bytes(key, 100), random.bytes(value, percent)));
+    backend.commit(&ops.collect::<Vec<_>>()).unwrap();
+    (backend, count)
+}
+
+#[test]
+fn the_quota_counts_no_more_than_a_packed_bbolt_file() {
+    let values =
+        [0, 20, 1000, 1950, 2100, 4000, 4200, 8300, 16_400, 100_000].map(|value| (60, value));
+    // Long keys are stored twice, and these lengths waste most of a page both times.
+    let keys = [1, 100, 1340, 2000, 2012, 2040, 4080, 8170, 16_400].map(|key| (key, 20));
+    for shape in values.into_iter().chain(keys) {
+        let counts = [100, 30].map(|percent| {
+            let dir = tempfile::tempdir().unwrap();
+            let (backend, _) = filled(dir.path(), shape, percent);
+            let size = backend.size().unwrap();
+            let image = Image::plan(&*backend.read().unwrap()).unwrap().bytes();
+            assert!(size.counted() <= image, "{shape:?}: {size:?}, {image}");
+            assert!(size.counted() * 100 <= size.logical * 105, "{shape:?}: {size:?}");
+            size.logical
+        });
+        assert_eq!(counts[0], counts[1], "compression changes the size of {shape:?}");
+    }
+}
+
+#[test]
+fn the_quota_bounds_the_pages_that_a_compaction_leaves_partly_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let (backend, count) = filled(dir.path(), (1100, 0), 100);
+    let gone = (1..=count).filter(|main| main % 3 != 0);
+    let ops = gone.flat_map(|main| key::delete(Revision { main, sub: 0 }, false));
+    backend.commit(&ops.collect::<Vec<_>>()).unwrap();
+    let size = backend.size().unwrap();
+    assert!(size.in_use <= Size::EXPANSION_MAX * size.counted(), "{size:?}");
+    while backend.defragment(1 << 20).unwrap() != Defragmented::Done {}
+    let packed = backend.size().unwrap();
+    assert!(packed.counted() * 100 <= size.logical * 105, "{packed:?}");
+}
+
+#[test]
+fn a_start_recounts_only_after_another_release_or_corruption() {
+    let dir = tempfile::tempdir().unwrap();
+    let logical = || open(dir.path(), true).size().unwrap().logical;
+    let (backend, _) = filled(dir.path(), (60, 3000), 30);
+    backend.commit(&meta::put_consistent(RaftIndex(5), Term(1))).unwrap();
+    let right = backend.size().unwrap().logical;
+    drop(backend);
+    // Plants a wrong but valid record, makes a change that bypasses it, and opens the backend again.
+    let after = |change: &dyn Fn(&super::DataFile, &mut heed::RwTxn<'_>) -> heed::Result<()>| {
+        let backend = open(dir.path(), true);
+        let file = backend.file();
+        file.write(|txn| file.set_logical_size(txn, 0, 77).and_then(|()| change(&file, txn)))
+            .unwrap();
+        drop((file, backend));
+        logical()
+    };
+    let sealed = |file: &super::DataFile, bucket, key: &[u8], number: u64| {
+        let mut row = Vec::new();
+        file.seals.seal(bucket, key, &number.to_be_bytes(), &mut row);
+        row
+    };
+    assert_eq!(after(&|_, _| Ok(())), 77);
+    assert_eq!(after(&|file, txn| file.state.put(txn, KEYS[0], b"corrupt")), right);
+    let of_format_4 =
+        after(&|file, txn| file.state.put(txn, KEYS[0], &sealed(file, Bucket::Key, KEYS[0], 9)));
+    assert_eq!(of_format_4, right);
+    let applied = after(&|file, txn| {
+        let key = meta::CONSISTENT_INDEX.as_bytes();
+        file.buckets(0)[Bucket::Meta as usize].put(txn, key, &sealed(file, Bucket::Meta, key, 6))
+    });
+    assert_eq!(applied, right);
+    let compacted = after(&|file, txn| {
+        file.buckets(0)[Bucket::Key as usize].delete(txn, &revision_key(1, false)).map(drop)
+    });
+    assert!((3060..3200).contains(&(right - compacted)), "{right}, {compacted}");
+}
