@@ -73,7 +73,7 @@ fn memory_that_may_not_be_locked_stops_the_start() {
     assert_eq!(output.status.code(), Some(1));
     let stderr = text(&output.stderr);
     assert!(stderr.contains("failed to open database"), "{stderr}");
-    assert!(stderr.contains("mlock error: cannot allocate memory: the store has"), "{stderr}");
+    assert!(stderr.contains("mlock error: cannot allocate memory: the backend needs"), "{stderr}");
     assert!(stderr.contains("RLIMIT_MEMLOCK"), "{stderr}");
 }
 

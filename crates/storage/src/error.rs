@@ -9,7 +9,7 @@ pub enum Error {
     #[error("storage directory {} is in use by another process", .0.display())]
     Locked(PathBuf),
     /// A key longer than [`crate::KEY_BYTES_MAX`], or an empty one.
-    #[error("storage key of {bytes} bytes in bucket {bucket}: allowed are 1 to 32768 bytes")]
+    #[error("invalid key of {bytes} bytes in bucket {bucket}: expected 1 to 32768 bytes")]
     KeySize {
         /// The bucket that was written.
         bucket: &'static str,
@@ -25,7 +25,7 @@ pub enum Error {
         what: &'static str,
     },
     /// A row that is not what was written: the disk, or the memory it went through, is at fault.
-    #[error("the store is damaged: {0}; `etcdutl rebuild` makes it anew from a peer")]
+    #[error("the backend is corrupt: {0}; run `etcdutl rebuild` to rebuild it from a healthy peer")]
     Damaged(crate::Damage),
     /// The file system refused.
     #[error("storage {action} {}: {source}", .path.display())]
@@ -42,8 +42,8 @@ pub enum Error {
     Full(PathBuf),
     /// The file is as large as this process can map it.
     #[error(
-        "the store cannot grow beyond {bytes} bytes: the process has no more address space; raise the \
-         limit (`ulimit -v`, LimitAS=)"
+        "the backend cannot grow beyond {bytes} bytes: the process is out of address space; \
+         raise the limit (`ulimit -v`, LimitAS=)"
     )]
     AddressSpace {
         /// The size of the map.
@@ -51,8 +51,8 @@ pub enum Error {
     },
     /// The store cannot be kept in memory as it was asked to be.
     #[error(
-        "mlock error: {}: the store has {bytes} bytes to lock; raise the limit of locked memory \
-         (RLIMIT_MEMLOCK), or leave out --memory-mlock", lock_error(.source)
+        "mlock error: {}: the backend needs {bytes} bytes of locked memory; raise RLIMIT_MEMLOCK or remove \
+         --memory-mlock", lock_error(.source)
     )]
     MemoryLock {
         /// The bytes of the file.

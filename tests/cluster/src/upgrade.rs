@@ -278,7 +278,7 @@ async fn no_way_back(cluster: &mut Cluster, plan: &Plan) -> Result<()> {
         Err(_) => println!("  {slot}: the older release reads what the newer one wrote"),
         Ok(code) => {
             let told = cluster.member(slot).log().split_off(log);
-            let reason = told.lines().find(|line| line.contains("the store has format"));
+            let reason = told.lines().find(|line| line.contains(" has format "));
             let reason = reason.with_context(|| format!("no reason was told:\n{told}"))?;
             ensure!(code.is_some_and(|code| code != 0), "ended with {code:?}");
             println!("  {slot}: the older release refuses the store: {reason}");

@@ -75,17 +75,17 @@ fn a_member_says_that_its_disk_hangs_and_recovers_or_ends_at_its_limit() -> Resu
         return Ok(());
     }
     Cluster::with(Options::of(Binary::under_test()?, 1).disks(), async |cluster| {
-        hang_until(cluster, "the disk hangs").await?;
+        hang_until(cluster, "disk write is stalled").await?;
         let errors = cluster.connection(0).status().await?.errors;
         ensure!(errors.concat().contains("has not answered for"), "{errors:?}");
         cluster.member(0).thaw_disk()?;
-        logged(cluster, "the disk answers again").await?;
+        logged(cluster, "disk recovered from a stall").await?;
         cluster.connection(0).put("after", "3").await?;
 
         cluster.member(0).kill();
         cluster.member(0).once = vec!["--disk-stall-timeout=3s".to_owned()];
         cluster.restart(0).await?;
-        hang_until(cluster, "gave up waiting for the disk").await?;
+        hang_until(cluster, "disk stall exceeded its timeout").await?;
         cluster.member(0).thaw_disk()?;
         ensure!(cluster.member(0).wait_end(READY_LIMIT).await? == Some(1));
         cluster.restart(0).await?;

@@ -58,7 +58,8 @@ pub async fn request(handle: &StoreHandle, patience: Duration) -> Result<(), Fai
         answer = answer => answer.unwrap_or_else(|_| Err(Error::Stopped.into())),
         () = handle.progress().wait_stopping() => Err(Error::Stopped.into()),
         () = tokio::time::sleep(patience) => {
-            tracing::info!("answered before the client's deadline; defragmenting goes on");
+            tracing::info!("responded before the client's deadline; defragmentation continues in the \
+                 background");
             Ok(())
         }
     }
@@ -185,8 +186,8 @@ fn check_room(handle: &Handle, needed: u64) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!(
-        "no space left on device to defragment: {} are needed and {} free; delete keys and compact, or \
-         make room on the disk",
+        "no space left on device to defragment: {} required, {} available; free up disk space, \
+         or delete keys and compact",
         size::bytes(needed),
         size::bytes(free)
     );

@@ -22,9 +22,9 @@ const FULL_PAUSE: Duration = Duration::from_millis(100);
 /// Between two warnings of one.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 /// The message about a full disk, in the log and in `Status`.
-const FULL: &str = "no space left on device, or no address space: writes are refused until there is some; \
-                    reads and deletes go on; make room on the disk, or delete keys, then run `etcdctl \
-                    compact` and `etcdctl defrag`";
+const FULL: &str = "no space left on device, or address space exhausted: writes are rejected, but reads and \
+     deletes still work; free up disk space, or delete keys and run `etcdctl compact` and \
+     `etcdctl defrag`";
 
 fn space(handle: &StoreHandle) -> Space {
     let (allocated, in_use) = handle.progress().db_size();

@@ -44,11 +44,11 @@ fn act(handle: &Handle, of: &str, seconds: u64, finding: Finding) {
             seconds,
             "unsynced-bytes" = handle.progress().unsynced(),
             "uncommitted-bytes" = handle.window().pending_bytes(),
-            "the disk hangs; the member goes on when it answers: look at the device (`dmesg`, \
-             `iostat -x`), or replace the member"
+            "disk write is stalled; the member resumes when it completes; check the device \
+             (`dmesg`, `iostat -x`) or replace the member"
         ),
-        Finding::Recovered(seconds) => tracing::warn!(of, seconds, "the disk answers again"),
-        Finding::End => fatal("gave up waiting for the disk", &text(of, seconds)),
+        Finding::Recovered(seconds) => tracing::warn!(of, seconds, "disk recovered from a stall"),
+        Finding::End => fatal("disk stall exceeded its timeout", &text(of, seconds)),
     }
 }
 

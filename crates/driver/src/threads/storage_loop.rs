@@ -111,7 +111,7 @@ fn first_step(handle: &Handle) -> Option<Instant> {
 fn compaction_step(handle: &Handle) -> Option<Instant> {
     let began = Instant::now();
     let step = parts(handle).compact(handle.limits().compaction_batch);
-    let step = step.unwrap_or_else(|error| fatal("failed to compact the store", &error))?;
+    let step = step.unwrap_or_else(|error| fatal("failed to compact the backend", &error))?;
     let first = *handle.observers().metrics().compaction_began.lock().get_or_insert(began);
     if step.must_flush {
         flush(handle);
@@ -156,7 +156,7 @@ pub fn flush(handle: &StoreHandle) {
                     took = %config::GoDuration::from(began.elapsed()),
                     "expected-duration" = %config::GoDuration::from(COMMIT_SLOW),
                     bytes,
-                    "slow commit of the store"
+                    "slow backend commit"
                 );
             }
             let took = began.elapsed().as_secs_f64();
@@ -165,7 +165,7 @@ pub fn flush(handle: &StoreHandle) {
             let event = NodeEvent::Flushed { index: flushed.index, term: flushed.term };
             handle.proposer().node().push_quietly(event);
         }
-        Err(error) => fatal("failed to commit to the store", &error),
+        Err(error) => fatal("failed to commit to the backend", &error),
     }
     // A compaction's removals are committed without an index of their own.
     refresh_size(handle);
@@ -176,7 +176,7 @@ pub fn flush(handle: &StoreHandle) {
 fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId, Bytes)> {
     let (index, term) = at;
     let path = received_path(handle.snap_dir(), index);
-    tracing::info!(path = %path.display(), "snapshot-index" = index.0, "restoring the store");
+    tracing::info!(path = %path.display(), "snapshot-index" = index.0, "restoring the backend from a snapshot");
     let broken = |error: &dyn std::fmt::Display| -> ! {
         fatal(&format!("failed to read the snapshot {}", path.display()), error)
     };
@@ -201,13 +201,17 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     refresh_size(handle);
     let event = NodeEvent::Flushed { index, term };
     handle.proposer().node().push_quietly(event);
-    tracing::info!("snapshot-index" = index.0, revision = store.revision(), "restored the store");
+    tracing::info!(
+        "snapshot-index" = index.0,
+        revision = store.revision(),
+        "restored the backend from a snapshot"
+    );
     replaced.attachments
 }
 
 /// Reads the size of the store, for quota, status and metrics.
 pub(crate) fn refresh_size(handle: &StoreHandle) {
     if let Err(error) = room::keeper::measure(handle) {
-        fatal("failed to read the size of the store", &error);
+        fatal("failed to read the backend size", &error);
     }
 }

@@ -72,12 +72,15 @@ pub enum CheckpointError {
     #[error(transparent)]
     Storage(#[from] storage::Error),
     /// The file is not the one that the store has sealed.
-    #[error("the checkpoint is damaged, or belongs to another store or release")]
+    #[error(
+        "the index checkpoint is corrupt, or was written for another backend or by another \
+         release"
+    )]
     Mismatch,
     /// Rows were deleted without a note.
     #[error(
-        "the checkpoint leads to {versions} revisions and the store has {rows}, as after a \
-         compaction by an earlier release"
+        "the index checkpoint is out of date: it has {versions} revisions, but the backend has \
+         {rows}; this is expected after an earlier release has compacted the backend"
     )]
     Outdated {
         /// Versions in the index.
@@ -86,6 +89,6 @@ pub enum CheckpointError {
         rows: u64,
     },
     /// The disk is needed for the store.
-    #[error("too little space left on device")]
+    #[error("not enough free disk space for an index checkpoint")]
     NoRoom,
 }

@@ -154,7 +154,7 @@ impl Store {
             }
         })?;
         if !intact {
-            let what = "a key is no revision";
+            let what = "a key is not a valid revision";
             return Err(Error::Corrupt { bucket: Bucket::Key.name(), what });
         }
         Ok(newest)

@@ -109,7 +109,7 @@ impl Store {
         let mut failure = None;
         tx.scan(Bucket::Key, &start, &mut |stored, value| {
             let Some((revision, event)) = event(stored, value) else {
-                failure = Some("neither a revision nor a key-value");
+                failure = Some("invalid revision or key-value pair");
                 return ControlFlow::Break(());
             };
             if group.last().is_some_and(|last| last.revision.main != revision.main) {

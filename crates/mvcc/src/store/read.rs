@@ -276,7 +276,7 @@ fn clear_values(chosen: &mut [Chosen]) -> Result<(), ReadError> {
 
 fn decode(raw: &RawKeyValue) -> Result<api::kv::KeyValue, ReadError> {
     raw.decode().map_err(|_| {
-        let what = "a value is no key-value message";
+        let what = "a value is not a valid KeyValue message";
         storage::Error::Corrupt { bucket: Bucket::Key.name(), what }.into()
     })
 }

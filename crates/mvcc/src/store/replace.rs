@@ -79,10 +79,10 @@ impl<I> Tap<'_, I> {
         let corrupt = |what| Error::Corrupt { bucket: Bucket::Revision.name(), what };
         let read = key::decode(stored).zip(revision::decode(value));
         let Some(((revision, deleted), record)) = read else {
-            return Err(corrupt("neither a revision nor a record of one"));
+            return Err(corrupt("invalid revision or revision record"));
         };
         if self.last.is_some_and(|last| revision <= last) {
-            return Err(corrupt("revisions do not ascend"));
+            return Err(corrupt("revisions are not in ascending order"));
         }
         self.last = Some(revision);
         let loader = self.loader.as_mut().expect("operations end once");

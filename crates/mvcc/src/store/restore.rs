@@ -130,7 +130,7 @@ fn load_rows(tx: &dyn ReadTx, from: i64, loader: &mut Loader) -> Result<u64, Err
         ControlFlow::Continue(())
     })?;
     if !intact {
-        let what = "neither a revision nor a record of one";
+        let what = "invalid revision or revision record";
         return Err(Error::Corrupt { bucket: Bucket::Revision.name(), what });
     }
     loader.merge();

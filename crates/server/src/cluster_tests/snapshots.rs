@@ -145,7 +145,7 @@ async fn a_start_finishes_what_a_crash_cut_off() {
     damaged[value] ^= 1;
     std::fs::write(&path, damaged).unwrap();
     let error = rig.try_start(follower, rig.settings(follower)).await.unwrap_err();
-    assert!(format!("{error:#}").contains("the file is damaged: it arrived with"), "{error:#}");
+    assert!(format!("{error:#}").contains("the snapshot file is corrupt"), "{error:#}");
     std::fs::write(&path, whole).unwrap();
     rig.start(follower).await;
     let left = std::fs::read_dir(path.parent().unwrap()).unwrap();

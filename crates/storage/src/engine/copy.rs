@@ -108,8 +108,8 @@ impl Copy {
             let found = to.len(&copy.txn).map_err(engine)?;
             if found != expected {
                 return Err(Error::Engine(format!(
-                    "{found} of {expected} rows were copied; `etcdutl check` tells whether the store \
-                     is damaged"
+                    "defragmentation copied {found} of {expected} rows; stop the member and run \
+                     `etcdutl check` to find out whether the backend is corrupt"
                 )));
             }
         }

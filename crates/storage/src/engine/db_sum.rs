@@ -71,7 +71,8 @@ impl DbSum {
             return Ok(());
         }
         let text = format!(
-            "the file is damaged: it arrived with checksum {}, and has {:08x} now",
+            "the snapshot file is corrupt: its checksum was {} when it was received and is now \
+             {:08x}",
             wanted.trim_end(),
             sum.0
         );

@@ -112,9 +112,11 @@ impl Current {
                 Ok(Some((mem::take(rows), owed)))
             }
             Changes::Ignored | Changes::Replaced => Ok(None),
-            Changes::TooMany => {
-                Err(Error::Engine("the store changes faster than it can be copied".to_owned()))
-            }
+            Changes::TooMany => Err(Error::Engine(
+                "the backend is changing faster than defragmentation can copy it; retry \
+                     under a lower write load"
+                    .to_owned(),
+            )),
         }
     }
 }

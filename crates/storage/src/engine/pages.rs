@@ -144,11 +144,11 @@ impl Pages {
             file.read_exact_at(&mut first, at)?;
             let meta = &first[HEADER..];
             if u16_at(&first, 10) != META || u32_at(meta, 0) != MAGIC {
-                return fault(format!("page {number} is no page of metadata"));
+                return fault(format!("page {number} is not a valid meta page"));
             }
             let size = u32_at(meta, PAGE_BYTES) as usize;
             if !(512..=1 << 15).contains(&size) || !size.is_power_of_two() {
-                return fault(format!("page {number}: {size} bytes a page"));
+                return fault(format!("page {number}: invalid page size {size}"));
             }
             page_bytes = size;
             let transaction = u64_at(meta, TRANSACTION);
@@ -159,7 +159,7 @@ impl Pages {
         let (_, meta) = newest.expect("there are two");
         let known = u64_at(&meta, LAST_PAGE).saturating_add(1);
         if !(2..1 << 48).contains(&known) {
-            return fault(format!("the metadata counts {known} pages"));
+            return fault(format!("invalid page count {known} in the meta page"));
         }
         let free_list = Tree::read("the list of free pages", &meta[FREE_LIST..]);
         let databases = Tree::read("the list of buckets", &meta[DATABASES..]);
@@ -174,10 +174,10 @@ impl Pages {
     /// Takes a page that nothing else may name.
     fn take(&mut self, page: u64) -> Result<(), Fault> {
         if page >= self.count {
-            return fault(format!("it names page {page}, and the file has {}", self.count));
+            return fault(format!("references page {page}, but the file has {} pages", self.count));
         }
         if page < 2 || !self.used.add(page) {
-            return fault(format!("it names page {page}, which is in use elsewhere"));
+            return fault(format!("references page {page}, which is already in use"));
         }
         Ok(())
     }
@@ -194,11 +194,11 @@ impl Pages {
                 && pages.iter().all(|page| (2..self.known).contains(page))
         };
         let Some(pages) = held.filter(is_sound) else {
-            return fault("it holds no list of pages");
+            return fault("invalid free list record");
         };
         for page in pages.iter().filter(|page| **page < self.count) {
             if !self.unused.add(*page) {
-                return fault(format!("page {page} is free twice"));
+                return fault(format!("page {page} is in the free list twice"));
             }
         }
         Ok(())
@@ -210,7 +210,7 @@ impl Pages {
         self.file.read_exact_at(&mut bytes, page * self.page_bytes as u64)?;
         let number = u64_at(&bytes, 0);
         if number != page {
-            return fault(format!("it says that it is page {number}"));
+            return fault(format!("the header has the wrong page number {number}"));
         }
         Ok((u16_at(&bytes, 10), bytes))
     }
@@ -240,7 +240,7 @@ impl Walk<'_> {
             return fault(format!("flags {:#x}", self.tree.flags));
         }
         if (root == NOWHERE) != (depth == 0) || depth > DEPTH_MAX {
-            return fault(format!("a tree of depth {depth}"));
+            return fault(format!("invalid tree depth {depth}"));
         }
         if root != NOWHERE {
             pages.take(root)?;
@@ -249,7 +249,7 @@ impl Walk<'_> {
         self.at = root;
         if (self.pages, self.entries) != (self.tree.pages, self.tree.entries) {
             return fault(format!(
-                "{} entries on {:?} pages, and {} on {:?} are recorded",
+                "found {} entries on {:?} pages, expected {} on {:?}",
                 self.entries, self.pages, self.tree.entries, self.tree.pages
             ));
         }
@@ -273,23 +273,23 @@ impl Walk<'_> {
         let (kind, bytes) = pages.read(page)?;
         let expected = if depth == self.tree.depth { LEAF } else { BRANCH };
         if kind != expected {
-            return fault(format!("it is of kind {kind:#x} and not {expected:#x}"));
+            return fault(format!("page type is {kind:#x}, expected {expected:#x}"));
         }
         self.pages[usize::from(kind == LEAF)] += 1;
         let (lower, upper) = (usize::from(u16_at(&bytes, 12)), usize::from(u16_at(&bytes, 14)));
         if lower < HEADER || lower % 2 != 0 || lower > upper || upper > bytes.len() {
-            return fault(format!("free from {lower} to {upper}"));
+            return fault(format!("invalid free space range {lower}..{upper}"));
         }
         for (number, place) in (HEADER..lower).step_by(2).enumerate() {
             self.at = page;
             let at = usize::from(u16_at(&bytes, place));
             if at < upper || at % 2 != 0 || at + ENTRY > bytes.len() {
-                return fault(format!("entry {number} is at {at}"));
+                return fault(format!("entry {number} has invalid offset {at}"));
             }
             let entry = &bytes[at..];
             let key_bytes = usize::from(u16_at(entry, 6));
             let Some(key) = entry.get(ENTRY..ENTRY + key_bytes) else {
-                return fault(format!("entry {number} has a key of {key_bytes} bytes"));
+                return fault(format!("entry {number} has invalid key length {key_bytes}"));
             };
             if kind == LEAF {
                 self.follows(pages, number, from, key)?;
@@ -350,11 +350,11 @@ impl Walk<'_> {
         let held = if flags == IS_LONG { 8 } else { bytes };
         let value = entry.get(ENTRY + key.len()..).and_then(|rest| rest.get(..held));
         let Some(value) = value.filter(|_| flags == allowed) else {
-            return fault(format!("entry {number} has flags {flags:#x} and {bytes} bytes"));
+            return fault(format!("entry {number} has invalid flags {flags:#x} or length {bytes}"));
         };
         if lists_databases {
             if bytes != TREE {
-                return fault(format!("entry {number} has {bytes} bytes"));
+                return fault(format!("entry {number} has invalid value length {bytes}"));
             }
             let name = format!("bucket {}", key.escape_ascii());
             found.push(Tree::read(&name, value));
@@ -385,7 +385,9 @@ impl Walk<'_> {
     ) -> Result<(), Fault> {
         let needed = (HEADER + bytes).div_ceil(pages.page_bytes) as u64;
         if first.saturating_add(needed) > pages.count {
-            return fault(format!("entry {number} has {bytes} bytes from page {first} on"));
+            return fault(format!(
+                "entry {number} ({bytes} bytes from page {first}) exceeds the file"
+            ));
         }
         for page in first..first + needed {
             pages.take(page)?;
@@ -394,7 +396,9 @@ impl Walk<'_> {
         let (kind, header) = pages.read(first)?;
         let held = u64::from(u32_at(&header, 12));
         if kind != LONG_VALUE || held != needed {
-            return fault(format!("it is of kind {kind:#x} with {held} pages, not {needed}"));
+            return fault(format!(
+                "expected {needed} overflow pages, found {held} of type {kind:#x}"
+            ));
         }
         self.pages[2] += needed;
         Ok(())

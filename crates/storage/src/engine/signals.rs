@@ -37,9 +37,9 @@ impl Drop for Explained {
 pub fn explain_signals(data_dir: &Path) -> Explained {
     let dir = data_dir.display();
     let text = format!(
-        "oxetcd: a place in memory cannot be read; most likely the store in {dir} is damaged, or the disk \
-         below it: `etcdutl check --data-dir {dir}` tells, and `etcdutl rebuild` makes the store anew \
-         from a peer\n"
+        "oxetcd: invalid memory access; most likely the backend in {dir} is corrupt or its disk is \
+         failing; run `etcdutl check --data-dir {dir}` to confirm, and `etcdutl rebuild` to \
+         rebuild the backend from a healthy peer\n"
     );
     READS_ALONE.store(true, Ordering::Relaxed);
     if TEXT.set(text).is_ok() {
@@ -120,7 +120,7 @@ mod tests {
             let ended = child.args(["--exact", name, "--nocapture"]).env(CHILD, how).output();
             let ended = ended.unwrap();
             let said = String::from_utf8_lossy(&ended.stderr);
-            assert!(said.contains("the store in /data is damaged"), "{how}: {said}");
+            assert!(said.contains("the backend in /data is corrupt"), "{how}: {said}");
             assert_eq!(ended.status.code(), code, "{how}: {said}");
         }
     }

@@ -69,7 +69,7 @@ impl<S: Source> Import<'_, S> {
                 continue;
             };
             if entry.is_bucket {
-                let what = "there is a bucket within it";
+                let what = "unexpected nested bucket";
                 return Err(Error::Corrupt { bucket: bucket.name(), what });
             }
             let (key, value) =
@@ -86,7 +86,7 @@ impl<S: Source> Import<'_, S> {
         let (revision, deleted, kv) = key_value(stored, value)?;
         // Of one revision there is a put or a delete, not both.
         if self.newest.is_some_and(|newest| newest >= revision) {
-            return Err(corrupt("a revision is there twice"));
+            return Err(corrupt("duplicate revision"));
         }
         self.newest = Some(revision);
         let record = if deleted {

@@ -72,7 +72,7 @@ fn mark(main: i64) -> Bytes {
 fn read_mark(tx: &dyn ReadTx, name: &str) -> Result<Option<i64>, Error> {
     let Some(value) = tx.get(Bucket::Meta, name.as_bytes())? else { return Ok(None) };
     let (revision, _) = super::key::decode(&value)
-        .ok_or_else(|| corrupt(Bucket::Meta, "compaction mark is no revision"))?;
+        .ok_or_else(|| corrupt(Bucket::Meta, "the compaction revision is invalid"))?;
     Ok(Some(revision.main))
 }
 
@@ -98,7 +98,7 @@ pub fn check_storage_version(tx: &dyn ReadTx) -> Result<(), Error> {
     match minor(&recorded) {
         Some(version) if version <= own => Ok(()),
         Some(_) => Err(Error::Newer(recorded)),
-        None => Err(corrupt(Bucket::Meta, "storage version is no version")),
+        None => Err(corrupt(Bucket::Meta, "storage version is not a valid version")),
     }
 }
 

@@ -64,7 +64,7 @@ fn all_messages<M: Message + Default>(tx: &dyn ReadTx, bucket: Bucket) -> Result
 
 /// Eight bytes, big-endian.
 fn decode_u64(bucket: Bucket, value: &[u8]) -> Result<u64, Error> {
-    let bytes = value.try_into().map_err(|_| corrupt(bucket, "number is not of 8 bytes"))?;
+    let bytes = value.try_into().map_err(|_| corrupt(bucket, "expected an 8-byte integer"))?;
     Ok(u64::from_be_bytes(bytes))
 }
 

@@ -95,7 +95,7 @@ fn a_file_that_was_cut_off_or_is_none_is_told() {
         assert!(!faults(dir.path()).is_empty(), "{length}");
     }
     std::fs::write(&path, vec![0x55; 100_000]).unwrap();
-    assert_eq!(faults(dir.path()), ["page 0 is no page of metadata"]);
+    assert_eq!(faults(dir.path()), ["page 0 is not a valid meta page"]);
     std::fs::remove_file(&path).unwrap();
     assert!(matches!(check_pages(dir.path(), &mut |_| {}), Err(Error::Io { .. })));
 }

@@ -49,8 +49,9 @@ pub(super) fn upgrade(backend: &DataFile) -> Result<(), Error> {
         None => {}
         Some(other) => {
             let text = format!(
-                "the store has format {other:?}; this release knows format {FORMAT_COMPRESSED} and \
-                 older ones: start the one that wrote it again, or replace the member by an empty one"
+                "the backend has format {other:?}, but this release supports only formats up to \
+                 {FORMAT_COMPRESSED}; run the release that wrote it, or remove the member and \
+                 add it again with an empty data directory"
             );
             return Err(Error::Engine(text));
         }

@@ -65,7 +65,7 @@ impl DataFile {
         // SAFETY: no transaction is open: each holds the gate shared while it lives.
         if let Err(error) = unsafe { self.env.resize(size + step) } {
             // The engine has let go of the old map before: whoever reads now reads what is not there.
-            eprintln!("oxetcd: failed to map the store again: {error}");
+            eprintln!("oxetcd: failed to remap the backend file: {error}");
             std::process::exit(1);
         }
         self.forget_lock();
