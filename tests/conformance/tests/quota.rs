@@ -237,3 +237,35 @@ async fn a_start_defragments_above_its_threshold() -> Result<()> {
     assert!(file_bytes(&member) < 2_000_000, "{}", file_bytes(&member));
     Ok(())
 }
+
+/// Compactions arrive faster than the member takes steps, so its queue is never empty.
+#[tokio::test(flavor = "multi_thread")]
+async fn later_compactions_do_not_starve_a_physical_compaction_or_a_defragmentation() -> Result<()>
+{
+    let slowly = ["--compaction-batch-limit=1", "--compaction-sleep-interval=100ms"];
+    let member = Member::under_test(&slowly).await;
+    let (mut client, mut other) = (member.client().await, member.client().await);
+    client.put("k", "old").await?;
+    let revision = client.put("k", "new").await?;
+    let waiting = async {
+        // A later compaction may overtake this one. It is then rejected, but still waits for its turn.
+        let compacted = client.kv.compact(pb::CompactionRequest { revision, physical: true }).await;
+        anyhow::ensure!(
+            compacted.is_ok() || compacted.is_err_and(|e| e.code() == Code::OutOfRange)
+        );
+        client.maintenance.defragment(pb::DefragmentRequest {}).await?;
+        Ok(())
+    };
+    let later = async {
+        for _ in 0..2000 {
+            let revision = other.put("k", "later").await?;
+            other.kv.compact(pb::CompactionRequest { revision, physical: false }).await?;
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+        anyhow::bail!("no response after 2,000 later compactions")
+    };
+    tokio::select! {
+        result = waiting => result,
+        result = later => result,
+    }
+}
