@@ -4,7 +4,10 @@ use std::pin::{Pin, pin};
 
 use bytes::Bytes;
 use http::{Request, Response};
-use hyper::{body::Incoming, client::conn::http1};
+use hyper::{
+    body::Incoming,
+    client::conn::{TrySendError, http1},
+};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -41,6 +44,15 @@ impl Connection {
     /// Sends `request` and waits for the head of the answer.
     pub async fn send(&mut self, request: Request<Body>) -> hyper::Result<Response<Incoming>> {
         drive(&mut self.driver, self.sender.send_request(request)).await
+    }
+
+    /// Like [`Connection::send`], but the error holds the request if none of it was written. Only such
+    /// a request is safe to send again.
+    pub async fn try_send(
+        &mut self,
+        request: Request<Body>,
+    ) -> Result<Response<Incoming>, TrySendError<Request<Body>>> {
+        drive(&mut self.driver, self.sender.try_send_request(request)).await
     }
 
     /// Returns the next bytes of an answer, or `None` at its end.

@@ -70,6 +70,21 @@ impl Exchange {
         Ok(self.0.send(request).await?)
     }
 
+    /// Like [`Exchange::send`], but returns `None` if the connection was already closed, so that none
+    /// of the request was written. After an error the peer may have received the request.
+    pub(crate) async fn try_send(
+        &mut self,
+        request: Request<Body>,
+    ) -> Result<Option<Response<Incoming>>, ExchangeError> {
+        match self.0.try_send(request).await {
+            Ok(response) => Ok(Some(response)),
+            Err(mut error) => match error.take_message() {
+                Some(_unsent) => Ok(None),
+                None => Err(error.into_error().into()),
+            },
+        }
+    }
+
     /// The next bytes of a body; `None` at its end.
     pub(crate) async fn chunk(
         &mut self,
@@ -82,10 +97,11 @@ impl Exchange {
     pub(crate) async fn collect(&mut self, body: Incoming) -> Result<Bytes, ExchangeError> {
         self.0.collect(body, ANSWER_BYTES_MAX).await.map_err(|error| match error {
             BodyError::Http(error) => error.into(),
-            BodyError::TooLong(_) => {
-                io::Error::new(io::ErrorKind::InvalidData, "the answer of a peer is too long")
-                    .into()
-            }
+            BodyError::TooLong(_) => io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the peer's response exceeds the size limit",
+            )
+            .into(),
         })
     }
 

@@ -1,4 +1,7 @@
-//! Messages posted one by one: the way while no stream is up, and the only way to a remote.
+//! Posts messages one by one. This is used while no stream is up, and always for a remote.
+//!
+//! **Invariant:** a message that may have reached the peer is never posted again. Raft tolerates the
+//! loss of any message, but it would append a duplicated proposal twice.
 
 use std::sync::Arc;
 
@@ -7,6 +10,8 @@ use api::{
     raftpb::{Message, MessageType},
 };
 use bytes::Bytes;
+use http::Response;
+use hyper::body::Incoming;
 use prost::Message as _;
 use tokio::{
     sync::{Mutex, mpsc},
@@ -16,7 +21,7 @@ use tokio::{
 
 use crate::{
     config::{Config, PIPELINE_CONNECTIONS, PIPELINE_MESSAGES_MAX},
-    exchange::{Exchange, ExchangeError, within},
+    exchange::{Exchange, within},
     post::{PostError, check_answer, post_request},
     quiet::Quiet,
     sink::Sink,
@@ -107,17 +112,23 @@ impl Worker {
         posted
     }
 
-    /// Posts on the kept connection, or on a new one when there is none or it turns out closed.
+    /// Posts on the kept connection. Opens a new one if there is none, or if it was closed before any
+    /// of the request was written.
     async fn post_to(&mut self, url: &Arc<PeerUrl>, message: Bytes) -> Result<(), PostError> {
-        if let Some(exchange) = self.take_kept(url) {
-            match self.post_on(exchange, url, message.clone()).await {
-                Err(PostError::Exchange(ExchangeError::Http(_))) => {}
-                posted => return posted,
-            }
+        let config = self.pipe.config.clone();
+        let limit = config.timing.post;
+        let request = || {
+            let body = http1::full(message.clone());
+            post_request(&config, url, PATH, "application/protobuf", body)
+        };
+        if let Some(mut exchange) = self.take_kept(url)
+            && let Some(response) = within(limit, "read", exchange.try_send(request()?)).await?
+        {
+            return self.finish(exchange, url, response).await;
         }
-        let config = &self.pipe.config;
-        let exchange = Exchange::open(config, url).await?;
-        self.post_on(exchange, url, message).await
+        let mut exchange = Exchange::open(&config, url).await?;
+        let response = within(limit, "read", exchange.send(request()?)).await?;
+        self.finish(exchange, url, response).await
     }
 
     /// The kept connection, unless it leads elsewhere or the peer has closed it for being idle.
@@ -127,18 +138,15 @@ impl Worker {
         (fresh && *kept_url == *url && exchange.is_reusable()).then_some(exchange)
     }
 
-    async fn post_on(
+    /// Reads and checks the response, and keeps the connection for the next post.
+    async fn finish(
         &mut self,
         mut exchange: Exchange,
         url: &Arc<PeerUrl>,
-        message: Bytes,
+        response: Response<Incoming>,
     ) -> Result<(), PostError> {
-        let config = self.pipe.config.clone();
-        let body = http1::full(message);
-        let request = post_request(&config, url, PATH, "application/protobuf", body)?;
-        let limit = config.timing.post;
-        let (answer, body) = within(limit, "read", exchange.send(request)).await?.into_parts();
-        let body = within(limit, "read", exchange.collect(body)).await?;
+        let (answer, body) = response.into_parts();
+        let body = within(self.pipe.config.timing.post, "read", exchange.collect(body)).await?;
         let checked = check_answer(&self.pipe, (url, PATH), &answer, &body);
         if exchange.is_reusable() {
             self.kept = Some((exchange, url.clone(), Instant::now()));

@@ -1,5 +1,5 @@
 //! Connections that break off anywhere and hand over bytes in pieces of any size: what arrives is
-//! always a whole message that was sent.
+//! always a whole message that was sent, and it arrives at most once.
 
 mod harness;
 
@@ -21,6 +21,7 @@ use api::{
 };
 use bytes::Bytes;
 use harness::{CLUSTER, Member, append, body_of, message, plain, timing, until};
+use prost::Message as _;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use transport::{
     Dial, Timing,
@@ -130,6 +131,33 @@ async fn flaky(id: u64, bytes_max: u64) -> (Member, Arc<AtomicBool>) {
     (member, calm)
 }
 
+#[track_caller]
+fn assert_no_duplicates<'a>(received: impl IntoIterator<Item = &'a Message>) {
+    let mut seen = std::collections::BTreeSet::new();
+    for message in received {
+        let name = (message.r#type(), message.index);
+        assert!(seen.insert(name), "{name:?} arrived twice");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_posted_proposal_whose_response_is_lost_is_not_posted_again() {
+    const BATCH: u64 = 20;
+    // `b` does not know `a`, so it opens no stream and every message is posted.
+    let ((a, _), b) = (flaky(1, 3000).await, Member::start(2).await);
+    a.knows(&b);
+    let proposal = |number| message(MessageType::MsgProp, &a, &b, 1000 + number);
+    let stats = a.transport.stats().peer(b.id);
+    let acknowledged = || stats.sent_bytes.get() / proposal(0).encoded_len() as u64;
+    for sent in (1..=40).map(|round| round * BATCH) {
+        a.transport.send((sent - BATCH..sent).map(proposal).collect());
+        until("the posts", || acknowledged() + stats.sent_failures.get() == sent).await;
+    }
+    let received = b.received();
+    assert_no_duplicates(&received);
+    assert!(received.len() as u64 > acknowledged(), "no response was lost");
+}
+
 /// A payload that tells its index at every place.
 fn payload(index: u64) -> Bytes {
     let size = (index * 7919 % 40_000) as usize;
@@ -157,6 +185,7 @@ async fn what_arrives_over_broken_streams_was_sent() {
     .await;
     let received = b.received();
     let arrived = received.len();
+    assert_no_duplicates(received.iter().filter(|message| message.index < 2000));
     for message in received {
         match message.r#type() {
             MessageType::MsgApp => {
