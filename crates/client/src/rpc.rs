@@ -1,5 +1,8 @@
-//! The unary calls of the API, one row a call: method, request, answer, path, and whether it may
-//! be applied twice (etcd's rules: reads, and changes that are the same twice).
+//! The unary calls of the API, one per row: method, request, response, retry policy and path.
+//!
+//! A call that changes stored state is sent at most once. This is stricter than etcd's Go client, which
+//! also repeats lease grants, revocations and alarm changes: a repeated grant creates a second lease, and
+//! a repeated revocation can delete a newer lease with the same ID, together with its keys.
 
 use api::{
     etcdserverpb::*,
@@ -36,9 +39,9 @@ calls! {
     /// Forgets the history before a revision.
     compact(CompactionRequest) -> CompactionResponse, Once "KV/Compact";
     /// Makes a lease.
-    lease_grant(LeaseGrantRequest) -> LeaseGrantResponse, Repeatable "Lease/LeaseGrant";
+    lease_grant(LeaseGrantRequest) -> LeaseGrantResponse, Once "Lease/LeaseGrant";
     /// Ends a lease and deletes its keys.
-    lease_revoke(LeaseRevokeRequest) -> LeaseRevokeResponse, Repeatable "Lease/LeaseRevoke";
+    lease_revoke(LeaseRevokeRequest) -> LeaseRevokeResponse, Once "Lease/LeaseRevoke";
     /// What is left of a lease.
     lease_time_to_live(LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse,
         Repeatable "Lease/LeaseTimeToLive";
@@ -54,8 +57,6 @@ calls! {
     member_list(MemberListRequest) -> MemberListResponse, Repeatable "Cluster/MemberList";
     /// Makes a learner a voter.
     member_promote(MemberPromoteRequest) -> MemberPromoteResponse, Once "Cluster/MemberPromote";
-    /// Raises, clears or lists alarms.
-    alarm(AlarmRequest) -> AlarmResponse, Repeatable "Maintenance/Alarm";
     /// The state of the member that answers.
     status(StatusRequest) -> StatusResponse, Repeatable "Maintenance/Status";
     /// Defragments the member that answers.
@@ -109,6 +110,15 @@ calls! {
         Once "Auth/RoleRevokePermission";
 }
 
+impl Client {
+    /// Raises, clears or lists alarms.
+    pub async fn alarm(&self, request: AlarmRequest) -> Result<AlarmResponse, Error> {
+        let lists = request.action == alarm_request::AlarmAction::Get as i32;
+        let policy = if lists { Policy::Repeatable } else { Policy::Once };
+        self.unary("/etcdserverpb.Maintenance/Alarm", policy, request).await
+    }
+}
+
 /// Calls that members of oxetcd have and those of etcd have not.
 impl Client {
     /// The state of the member that answers, and its view of the others.
@@ -121,7 +131,7 @@ impl Client {
         &self,
         request: SetAutopilotRequest,
     ) -> Result<SetAutopilotResponse, Error> {
-        self.unary("/oxetcdpb.Operations/SetAutopilot", Policy::Repeatable, request).await
+        self.unary("/oxetcdpb.Operations/SetAutopilot", Policy::Once, request).await
     }
 
     /// How the continuous backup of the member that answers is.
@@ -137,6 +147,6 @@ impl Client {
         &self,
         request: MakeBaseRequest,
     ) -> Result<MakeBaseResponse, Error> {
-        self.unary("/oxetcdpb.Backup/MakeBase", Policy::Repeatable, request).await
+        self.unary("/oxetcdpb.Backup/MakeBase", Policy::Once, request).await
     }
 }

@@ -53,6 +53,30 @@ async fn a_write_whose_connection_breaks_is_not_sent_again() {
 }
 
 #[tokio::test]
+async fn changes_of_leases_alarms_and_settings_are_not_sent_again_after_a_timeout() {
+    use api::etcdserverpb::{AlarmRequest, AlarmResponse, alarm_request::AlarmAction};
+
+    // A repeated call would succeed.
+    let server = Fake::start(|received| match received.before {
+        0 | 1 => fail(Etcd::Timeout),
+        _ => answer(&AlarmResponse::default()),
+    })
+    .await;
+    let client = client(&[&server]).await;
+    let disarm = AlarmRequest { action: AlarmAction::Deactivate.into(), ..Default::default() };
+    let errors = [
+        client.lease_grant(Default::default()).await.unwrap_err(),
+        client.lease_revoke(Default::default()).await.unwrap_err(),
+        client.alarm(disarm).await.unwrap_err(),
+        client.set_autopilot(Default::default()).await.unwrap_err(),
+        client.backup_make_base(Default::default()).await.unwrap_err(),
+    ];
+    assert!(errors.iter().all(|error| error.is(Etcd::Timeout)), "{errors:?}");
+    client.alarm(AlarmRequest::default()).await.expect("listing alarms is repeated");
+    assert_eq!(server.received("Maintenance/Alarm").len(), 3);
+}
+
+#[tokio::test]
 async fn a_read_whose_connection_breaks_is_sent_again() {
     let server = Fake::start(|received| match received.before {
         0 | 1 => vec![Step::Break],
