@@ -60,6 +60,8 @@ fn generate(protos: &Path, out: &Path) {
         .out_dir(out)
         .bytes(["."])
         .extern_path(".mvccpb.KeyValue", "crate::kv::RawKeyValue")
+        // etcd writes this field even when it is 0, and `etcd-dump-logs` crashes without it.
+        .field_attribute(".raftpb.ConfChange.type", "#[prost(required)]")
         .service_generator(Box::new(services::Stubs))
         .compile_fds(descriptors)
         .expect("generate Rust");

@@ -82,6 +82,7 @@ pub struct ConfState {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfChange {
     #[prost(enumeration = "ConfChangeType", tag = "2")]
+    #[prost(required)]
     pub r#type: i32,
     #[prost(uint64, tag = "3")]
     pub node_id: u64,

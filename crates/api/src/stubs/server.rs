@@ -7,15 +7,19 @@ use std::{
     task::{Context, Poll},
 };
 
-use prost::Message;
+use prost::{DecodeError, Message};
 use tonic::{
     body::Body,
-    codec::{Codec, CompressionEncoding, EnabledCompressionEncodings, EncodeBuf, Encoder},
+    codec::{
+        Codec, CompressionEncoding, DecodeBuf, Decoder, EnabledCompressionEncodings, EncodeBuf,
+        Encoder,
+    },
     codegen::{Body as HttpBody, BoxFuture, Service, StdError, http, tokio_stream::Stream},
     metadata::GRPC_CONTENT_TYPE,
     server::{Grpc, NamedService, ServerStreamingService, StreamingService, UnaryService},
 };
-use tonic_prost::ProstDecoder;
+
+use crate::error::Error;
 
 pub use std::sync::Arc;
 pub use tonic::{Request, Response, Status, Streaming, codegen::async_trait};
@@ -201,22 +205,42 @@ impl<B: Incoming> Call<B> {
     }
 }
 
-/// Decodes requests as tonic does, and encodes answers by [`crate::encode`].
+/// Decodes requests with prost, and encodes responses with [`crate::encode`].
 struct Protobuf<Q, A>(PhantomData<(Q, A)>);
 
 impl<Q: Message + Default + 'static, A: Message + 'static> Codec for Protobuf<Q, A> {
     type Encode = A;
     type Decode = Q;
     type Encoder = Self;
-    type Decoder = ProstDecoder<Q>;
+    type Decoder = Self;
 
     fn encoder(&mut self) -> Self {
         Protobuf(PhantomData)
     }
 
-    fn decoder(&mut self) -> ProstDecoder<Q> {
-        ProstDecoder::default()
+    fn decoder(&mut self) -> Self {
+        Protobuf(PhantomData)
     }
+}
+
+impl<Q: Message + Default, A> Decoder for Protobuf<Q, A> {
+    type Item = Q;
+    type Error = Status;
+
+    fn decode(&mut self, request: &mut DecodeBuf<'_>) -> Result<Option<Q>, Status> {
+        Q::decode(request).map(Some).map_err(|error| undecodable(&error))
+    }
+}
+
+/// Returns the status for a request that cannot be decoded. A transaction that is nested too deeply for
+/// the decoder gets the same error as one that is nested too deeply for validation.
+fn undecodable(error: &DecodeError) -> Status {
+    // prost exposes the cause and the path of the field only as text.
+    let text = error.to_string();
+    if text.ends_with("recursion limit reached") && text.contains("RequestOp.request") {
+        return Status::invalid_argument(Error::TooManyOps.message());
+    }
+    Status::internal(text)
 }
 
 impl<Q, A: Message> Encoder for Protobuf<Q, A> {
@@ -277,5 +301,29 @@ where
 
     fn call(&mut self, request: Request<Streaming<Q>>) -> R {
         (self.run)(self.service.clone(), request)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::etcdserverpb::{RequestOp, TxnRequest, request_op};
+
+    fn status(request: &[u8]) -> Status {
+        undecodable(&TxnRequest::decode(request).unwrap_err())
+    }
+
+    #[test]
+    fn a_transaction_too_deep_to_decode_has_too_many_operations() {
+        for levels in [51, 52, 200] {
+            let txn = (0..levels).fold(TxnRequest::default(), |inner, _| {
+                let request = Some(request_op::Request::RequestTxn(inner));
+                TxnRequest { success: vec![RequestOp { request }], ..TxnRequest::default() }
+            });
+            let status = status(&txn.encode_to_vec());
+            assert_eq!(status.code() as i32, Error::TooManyOps.code() as i32);
+            assert_eq!(status.message(), Error::TooManyOps.message());
+        }
+        assert_eq!(status(&[0x12, 0x05]).code(), tonic::Code::Internal, "a truncated request");
     }
 }
