@@ -54,6 +54,9 @@ pub struct Node {
     conf_changes: VecDeque<u64>,
     /// The members already stand for every conf change up to here.
     conf_index: u64,
+    /// The commit index when the membership last changed while there were other members. A removed
+    /// member may have applied and acknowledged entries up to here.
+    shared_commit: u64,
     /// The snapshot being installed.
     restoring: Option<u64>,
     /// Whether this leader has removed itself and is handing over.
@@ -105,6 +108,7 @@ impl Node {
             applied,
             conf_changes: VecDeque::new(),
             conf_index: applied,
+            shared_commit: 0,
             restoring: None,
             leaving: false,
             waiting: 0,
@@ -345,6 +349,9 @@ impl Node {
         // One that was handed out before a snapshot replaced the members is history.
         if self.conf_index < index {
             self.conf_index = index;
+            if self.has_other_members() {
+                self.shared_commit = self.raw.raft.raft_log.committed;
+            }
             let mut change = convert::conf_change_in(change);
             if self.removes_itself(&change) {
                 change.change_type = ConfChangeType::AddLearnerNode;

@@ -29,17 +29,29 @@ impl Node {
         raft.promotable() && raft.prs().is_singleton()
     }
 
-    /// Whether a read of what this member has applied is linearizable, without any word from raft. So
-    /// it is for a leader without other members, once it has applied an entry of its own term: all
-    /// that was ever acknowledged comes before that entry or is acknowledged here, after it was
-    /// applied. Anybody who joins has to be sent something first.
+    /// Whether the cluster has any other member, voter or learner.
+    pub(super) fn has_other_members(&self) -> bool {
+        !self.is_alone() || self.raw.raft.prs().iter().len() > 1
+    }
+
+    /// Whether a read of the applied state is linearizable without a ReadIndex round. This holds for a
+    /// leader without other members once it has applied every entry that any member may have
+    /// acknowledged to a client:
+    ///
+    /// - Entries acknowledged under earlier leaders precede the first entry of its own term.
+    /// - Entries acknowledged by a member that was since removed were committed before this leader
+    ///   applied the removal. They may follow the removal in the log.
+    /// - It acknowledges later entries itself, after applying them.
+    ///
+    /// A member that joins receives nothing until this has become false. Every shortcut for a cluster of
+    /// one member must rest on this function; the membership alone is not enough.
     pub fn serves_reads_alone(&self) -> bool {
         let raft = &self.raw.raft;
-        let no_others = || self.is_alone() && raft.prs().iter().len() == 1;
         let is_term_of = |index| raft.raft_log.term(index).is_ok_and(|term| term == raft.term);
         self.leads()
             && !self.leaving
-            && no_others()
+            && !self.has_other_members()
+            && self.shared_commit <= self.applied
             && (is_term_of(self.applied) || is_on(Mutant::ReadBeforeApplied))
     }
 

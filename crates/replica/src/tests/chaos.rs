@@ -160,7 +160,12 @@ impl Chaos {
     }
 
     fn check(&mut self) {
+        let furthest = self.network.members.values().map(|member| member.machine.applied).max();
         for (id, member) in &self.network.members {
+            if member.node.serves_reads_alone() {
+                let applied = Some(member.machine.applied);
+                assert_eq!(applied, furthest, "seed {}: {id} serves stale reads", self.seed);
+            }
             let (from, mut term) = self.checked.get(id).copied().unwrap_or_default();
             for output in &member.trace[from..] {
                 match output {

@@ -279,6 +279,13 @@ impl Member {
         self.disk.start = (RaftIndex(metadata.index), Term(metadata.term));
     }
 
+    /// Applies the oldest batch of committed entries that a stalled state machine has left.
+    pub(crate) fn apply_one_batch(&mut self) {
+        let entries = self.commits.pop_front().expect("a batch is waiting");
+        self.apply(entries);
+        self.run();
+    }
+
     fn apply_waiting(&mut self) {
         let stalls = std::mem::replace(&mut self.machine_stalls, true);
         while let Some(entries) = self.commits.pop_front() {

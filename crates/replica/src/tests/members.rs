@@ -46,6 +46,36 @@ fn a_learner_is_added_promoted_and_removed() {
 }
 
 #[test]
+fn the_last_member_serves_reads_only_after_applying_what_a_removed_member_applied() {
+    use ConfChangeType::{ConfChangeAddLearnerNode, ConfChangeAddNode, ConfChangeRemoveNode};
+
+    // The cluster grows to two members and shrinks to one, with a voter and then with a learner.
+    let mut network = Network::led(&[1], 1);
+    for (other, kind) in [(2, ConfChangeAddNode), (3, ConfChangeAddLearnerNode)] {
+        assert!(network.members[&1].node.serves_reads_alone());
+        network.join(other);
+        network.act(1, change(kind, other));
+        network.ticks(3);
+        assert!(!network.members[&1].node.serves_reads_alone());
+
+        network.member(1).machine_stalls = true;
+        network.act(1, change(ConfChangeRemoveNode, other));
+        network.propose(1, "after the removal");
+        let acknowledged = network.members[&other].machine.applied;
+        assert_eq!(acknowledged, network.members[&1].machine.applied + 2);
+
+        let leader = network.member(1);
+        leader.apply_one_batch();
+        assert_eq!(leader.machine.conf_state.voters, [1]);
+        assert!(leader.machine.conf_state.learners.is_empty());
+        assert!(!leader.node.serves_reads_alone(), "a read would miss entry {acknowledged}");
+        leader.unstall();
+        assert!(leader.node.serves_reads_alone());
+        network.members.remove(&other);
+    }
+}
+
+#[test]
 fn a_leaders_own_change_is_dropped_once_its_grounds_have_changed() {
     let removal = |node_id, seen: crate::Status| {
         let r#type = ConfChangeType::ConfChangeRemoveNode as i32;
@@ -67,6 +97,13 @@ fn a_leaders_own_change_is_dropped_once_its_grounds_have_changed() {
     }
     let left: Vec<u64> = (1..=5).filter(|id| *id != others[0]).collect();
     assert_eq!(conf_state(&network, leader).0, left);
+}
+
+#[test]
+fn the_type_of_a_conf_change_is_written_even_when_it_is_zero() {
+    let (_, entries) = crate::bootstrap_entries(&[(api::ids::MemberId(7), bytes::Bytes::new())]);
+    // Field 2 (type) is 0, and field 3 (node_id) is 7.
+    assert_eq!(entries[0].data[..], [0x10, 0, 0x18, 7]);
 }
 
 #[test]
