@@ -90,7 +90,7 @@ fn leases_port() -> (Leases, Arc<Proposer>, Arc<Reader>) {
         peers(),
         proposer.clone(),
         reader.clone(),
-        Arc::new(Renewals::new(3_600_000)),
+        Arc::new(Renewals::trusting(3_600_000)),
         runtime::Handle::current(),
     );
     (port, proposer, reader)
@@ -220,6 +220,27 @@ async fn a_lease_is_reported_unknown_only_if_the_term_outlasts_the_quorum() {
         port.progress().set_applied(RaftIndex(5));
         assert_eq!(answer.await.unwrap_err(), expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_member_reports_a_lease_unknown_only_after_applying_what_is_committed() {
+    let (port, proposer, reader) = leases_port();
+    let only = membership::Member { id: port.member(), ..Default::default() };
+    port.shared().membership_mut().apply(&membership::Change::Add(only), &mut Vec::new());
+    assert!(port.shared().membership().is_only(port.member()));
+    let request = LeaseTimeToLiveRequest { id: 2, keys: false };
+    let mut ttl = pin!(leases::time_to_live_here(&port, request));
+    let mut renewal = pin!(leases::renew_one_here(&port, LeaseId(2)));
+    assert!(ttl.as_mut().now_or_never().is_none());
+    assert!(renewal.as_mut().now_or_never().is_none());
+    // Entry 5 is the grant, which a removed member has already acknowledged.
+    reader.answer(asked(&proposer).await, RaftIndex(5));
+    let now_ms = port.clock().now_ms();
+    port.shared().lessor().lock().grant(LeaseId(2), 3600, now_ms, &mut Vec::new()).unwrap();
+    port.progress().set_applied(RaftIndex(5));
+    assert_eq!(ttl.await.unwrap().granted_ttl, 3600);
+    port.progress().set_serves_reads(true);
+    assert_eq!(renewal.await, Ok(3600));
 }
 
 #[tokio::test]

@@ -1,9 +1,18 @@
-//! Renewals of leases, by the leader and in its memory.
+//! Lease renewals, which the leader handles in memory.
 //!
-//! How long a lease has left stands in no log: the next leader gives every lease its whole time again, and
-//! an election timeout more. So a leader need not ask for each renewal whether it still leads. A round of
-//! reads that began at `s` and confirmed it proves that any other leader was elected after `s`. For half an
-//! election timeout from then on, whatever it renews ends no earlier elsewhere than it says:
+//! The remaining time of a lease is not in the Raft log: a new leader gives every lease its full TTL
+//! again, plus an extension ([`extension_ms`]). A leader therefore does not have to confirm its leadership
+//! for each renewal. A ReadIndex round that began at time `s` and succeeded shows that any other leader
+//! was elected after `s`. Until `s` plus that leader's extension, a lease renewed here expires no earlier
+//! there than the client was told.
+//!
+//! Members may have different election timeouts and do not know each other's. So a leader trusts a round
+//! for at most [`TRUST_MAX_MS`], and every oxetcd leader extends leases by more than that. An etcd leader
+//! extends them by its election timeout. If that is shorter than the time for which its predecessor
+//! trusts a round, a lease can expire early by the difference, which is less than [`TRUST_MAX_MS`].
+//!
+//! A cluster of one member follows the same steps. Its rounds complete at once when that is safe
+//! (`replica::Node::serves_reads_alone`).
 //!
 //! ```text
 //! everything committed is applied -> renew -> Proof::Given  -> answer
@@ -12,7 +21,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use api::ids::{LeaseId, MemberId};
+use api::ids::LeaseId;
 use apply::Shared;
 use lease::{Lessor, RenewError};
 use mutants::{Mutant, is_on};
@@ -20,6 +29,15 @@ use parking_lot::MutexGuard;
 
 /// Leases that are looked at before others have their turn at the lock: every write needs it.
 const TURN: usize = 256;
+
+/// The longest time for which a leader renews leases without confirming its leadership again.
+pub const TRUST_MAX_MS: u64 = 500;
+
+/// Returns the time that a new leader adds to every lease. This is its election timeout, as in etcd, but
+/// at least [`TRUST_MAX_MS`] plus a tenth for clocks that run at different rates.
+pub fn extension_ms(election_timeout_ms: u64) -> u64 {
+    election_timeout_ms.max(TRUST_MAX_MS + TRUST_MAX_MS / 10)
+}
 
 /// The outcome of renewing one lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,16 +66,21 @@ pub enum Proof {
 /// The renewals of one member. Any thread may renew.
 #[derive(Debug)]
 pub struct Renewals {
-    /// Half an election timeout: clocks of members may differ in pace.
+    /// The time for which a successful round is trusted.
     trust_ms: u64,
     /// Until then no other leader gives leases less time than this one says.
     trusted_until_ms: AtomicU64,
 }
 
 impl Renewals {
-    /// Renewals by a member that nobody has confirmed yet.
+    /// Creates the state of a member whose leadership has not been confirmed yet.
     pub fn new(election_timeout_ms: u64) -> Renewals {
-        Renewals { trust_ms: election_timeout_ms / 2, trusted_until_ms: AtomicU64::new(0) }
+        Renewals::trusting((election_timeout_ms / 2).min(TRUST_MAX_MS))
+    }
+
+    /// Like [`Renewals::new`], but trusts each round for exactly `trust_ms`. For tests on a real clock.
+    pub fn trusting(trust_ms: u64) -> Renewals {
+        Renewals { trust_ms, trusted_until_ms: AtomicU64::new(0) }
     }
 
     /// Renews leases and adds what became of each to `all`. Returns those that have a remaining time on
@@ -88,15 +111,15 @@ impl Renewals {
         Ok(checkpointed)
     }
 
-    /// Decides whether the member `own` may answer at once what became of these leases. They were renewed at
-    /// `now_ms`, or before.
-    pub fn proof(&self, own: MemberId, shared: &Shared, renewed: &[Renewed], now_ms: u64) -> Proof {
+    /// Decides whether these results may be returned without a ReadIndex round. The leases were renewed
+    /// at `now_ms` or earlier.
+    pub fn proof(&self, renewed: &[Renewed], now_ms: u64) -> Proof {
         // A leader that was replaced without knowing it has not heard of newer leases: a quorum has to say
         // that one is gone.
         let gone = renewed.contains(&Renewed::Gone);
         let trusted = !gone && now_ms < self.trusted_until_ms.load(Ordering::Acquire);
         let unconfirmed = if gone { Mutant::GoneUnconfirmed } else { Mutant::RenewalUnconfirmed };
-        match trusted || is_on(unconfirmed) || shared.membership().is_only(own) {
+        match trusted || is_on(unconfirmed) {
             true => Proof::Given,
             false => Proof::Quorum,
         }
@@ -129,5 +152,20 @@ impl Renewals {
 fn yield_lock(lessor: &mut MutexGuard<'_, Lessor>, at: usize) {
     if at % TURN == TURN - 1 {
         MutexGuard::bump(lessor);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_leader_extends_leases_by_more_than_any_predecessor_trusts_a_round() {
+        // From the shortest to the longest election timeout that the flags allow.
+        let timeouts = [5, 100, 1000, 5000, 50_000];
+        for (old, new) in timeouts.into_iter().flat_map(|old| timeouts.map(|new| (old, new))) {
+            assert!(Renewals::new(old).trust_ms < extension_ms(new), "{old} ms, then {new} ms");
+        }
+        assert_eq!(extension_ms(1000), 1000, "the default is etcd's");
     }
 }

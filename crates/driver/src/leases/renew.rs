@@ -71,7 +71,7 @@ pub fn renew_at_once(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     }
     let mut all = Vec::with_capacity(ids.len());
     let checkpointed = ports.renewals().renew(ports.shared(), ids, now_ms, &mut all).ok()?;
-    let proof = ports.renewals().proof(ports.member(), ports.shared(), &all, now_ms);
+    let proof = ports.renewals().proof(&all, now_ms);
     (checkpointed.is_empty() && proof == Proof::Given).then(|| {
         count(ports, &all);
         all
@@ -132,7 +132,7 @@ pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>,
         }
     }
     let asked_ms = clock.now_ms();
-    if renewals.proof(ports.member(), shared, &all, asked_ms) == Proof::Quorum {
+    if renewals.proof(&all, asked_ms) == Proof::Quorum {
         if !ports.reader().is_confirmed_leader().await {
             return Err(Unanswered::NotPrimary);
         }

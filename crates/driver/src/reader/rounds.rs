@@ -43,22 +43,20 @@ impl Reader {
             return true;
         }
         if let Err(failure) = self.linearizable().await {
-            tracing::warn!(error = %failure.message(), "failed to check the own leadership");
+            tracing::warn!(error = %failure.message(), "failed to confirm that this member is still the leader");
             return false;
         }
         self.status.leads()
     }
 
-    /// Whether a quorum says, after this call, that this member leads. One that stood still may have
-    /// been replaced without knowing; its clock does not tell. Also, what had been answered before
-    /// this call is applied here after it: a learner can have applied more than its leader.
+    /// Whether a quorum confirms, after this call began, that this member is the leader. A leader that
+    /// was paused may have been replaced without noticing. On success, everything that any member had
+    /// acknowledged before this call has been applied here.
     pub(crate) async fn is_confirmed_leader(self: &Arc<Self>) -> bool {
-        let alone = self.status.shared().membership().is_only(self.status.member());
         let term = self.status.progress().term();
-        alone
-            || (self.linearizable().await.is_ok()
-                && self.status.leads()
-                && self.status.progress().term() == term)
+        self.linearizable().await.is_ok()
+            && self.status.leads()
+            && self.status.progress().term() == term
     }
 }
 

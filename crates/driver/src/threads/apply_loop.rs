@@ -348,7 +348,8 @@ fn size_text(result: &Result<Response, ApplyError>) -> String {
 /// If this member leads in `term`, it has committed in it: it is the one to expire leases. An older
 /// leader's entry says nothing of what this one has still to apply.
 fn promote(handle: &Handle, term: Term) {
-    let extend = handle.limits().election_timeout.as_millis() as u64;
+    let extend =
+        member::renewals::extension_ms(handle.limits().election_timeout.as_millis() as u64);
     let now = handle.clock().now_ms();
     // Looked at under the lock: who loses leadership says so first and takes the lock then. The term
     // last: it is told before the leader.

@@ -3,7 +3,7 @@
 //! A member without others serves its readers at once, any other one by rounds (`member::reads`). A
 //! leader renews a lease by `member::renewals`.
 
-use api::ids::{LeaseId, MemberId};
+use api::ids::LeaseId;
 use member::{
     reads::{Reads, Step},
     renewals::{Proof, Renewed},
@@ -22,8 +22,8 @@ impl World {
     pub(super) fn pass(&mut self, member: u64, waits: Waits) -> Result<(), String> {
         let live = self.slot(member).live.as_ref();
         let alone = live.is_some_and(|live| live.hands.rest.serves_reads);
-        if let (Waits::Read(operation), true) = (&waits, alone) {
-            return self.answer_read(member, *operation);
+        if alone {
+            return self.answer_reader(member, waits, true);
         }
         if self.slot(member).readers.reads.join(waits) { self.run_rounds(member) } else { Ok(()) }
     }
@@ -111,7 +111,7 @@ impl World {
             return Ok(());
         };
         let renewed = all[0];
-        match slot.readers.renewals.proof(MemberId(member), &shared, &all, now_ms) {
+        match slot.readers.renewals.proof(&all, now_ms) {
             Proof::Given => self.renewed(operation, renewal, renewed),
             Proof::Quorum => {
                 let asked_ms = now_ms;
