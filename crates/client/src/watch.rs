@@ -42,6 +42,8 @@ pub struct WatchResponse {
     pub canceled: bool,
     /// Why the watch ended, when it did not by compaction.
     pub failure: Option<Error>,
+    /// Whether this is the response to a progress request, as opposed to a periodic notification.
+    pub requested: bool,
 }
 
 impl WatchResponse {
@@ -103,6 +105,15 @@ impl ProgressHandle {
             let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
             // A closed stream is being made again: its events tell the progress.
             drop(sender.send(WatchRequest { request_union: Some(request) }).await);
+        }
+    }
+
+    /// Like [`ProgressHandle::request`], but drops the request instead of waiting if the stream's queue
+    /// is full.
+    pub fn try_request(&self) {
+        if let Some(sender) = &*self.0.lock() {
+            let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
+            drop(sender.try_send(WatchRequest { request_union: Some(request) }));
         }
     }
 }
@@ -262,6 +273,7 @@ impl Watcher {
             compact_revision: message.compact_revision,
             canceled: message.canceled,
             failure: None,
+            requested: message.watch_id == NO_WATCH,
         }
     }
 }

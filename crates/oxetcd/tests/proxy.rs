@@ -7,8 +7,8 @@ use std::{
 
 use api::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
-    LeaseGrantRequest, LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseTimeToLiveRequest,
-    MemberListRequest, PutRequest, RangeRequest, WatchCreateRequest,
+    DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveResponse, LeaseRevokeRequest,
+    LeaseTimeToLiveRequest, MemberListRequest, PutRequest, RangeRequest, WatchCreateRequest,
 };
 use client::{
     client::Client,
@@ -174,6 +174,64 @@ async fn watchers_of_one_range_share_one_watch_of_the_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn requested_progress_is_current_and_follows_all_events() {
+    let member = Process::member(&[]);
+    let proxy = proxy_of(&member.address(), &[]);
+    let (direct, client) = (client_of(&member).await, client_of(&proxy).await);
+    let request = WatchCreateRequest { key: "p".into(), ..WatchCreateRequest::default() };
+    let mut watcher = client.watch(request.clone()).await;
+    let from_now = watcher.header().revision + 1;
+    let request = WatchCreateRequest { start_revision: from_now, progress_notify: true, ..request };
+    let mut bystander = client.watch(request).await;
+    for _ in 0..20 {
+        // The last revision is of another key, so only the member can tell the proxy about it.
+        let mut revision = 0;
+        for key in ["p", "p", "other"] {
+            revision = direct.put(put(key, "v")).await.unwrap().header.unwrap().revision;
+        }
+        watcher.progress_handle().request().await;
+        let mut events = 0;
+        let progress = loop {
+            let response = tokio::time::timeout(PATIENCE, watcher.next()).await.unwrap().unwrap();
+            if response.is_progress() {
+                break response;
+            }
+            events += response.events.len();
+        };
+        assert_eq!((events, progress.header.revision, progress.requested), (2, revision, true));
+    }
+    let mut events = 0;
+    while events < 40 {
+        let response = tokio::time::timeout(PATIENCE, bystander.next()).await.unwrap().unwrap();
+        assert!(!response.is_progress(), "another client's request was answered here");
+        events += response.events.len();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_revision_is_fragmented_for_watchers_that_ask() {
+    let member = Process::member(&[]);
+    let proxy = proxy_of(&member.address(), &[]);
+    let endpoints = vec![Endpoint::parse(&proxy.address())];
+    let config = Config { max_recv_bytes: 4 << 20, ..Config::new(endpoints) };
+    let client = Client::new(config).await.unwrap();
+    for key in 0..5 {
+        client.put(put(&format!("f/{key}"), &"v".repeat(1 << 20))).await.unwrap();
+    }
+    let (key, range_end) = ("f/".into(), "f0".into());
+    let request = WatchCreateRequest { key, range_end, prev_kv: true, ..Default::default() };
+    let mut whole = client.watch(request.clone()).await;
+    let mut split = client.watch(WatchCreateRequest { fragment: true, ..request.clone() }).await;
+    let (key, range_end) = (request.key, request.range_end);
+    client.delete_range(DeleteRangeRequest { key, range_end, prev_kv: false }).await.unwrap();
+    // The client joins the fragments.
+    let response = tokio::time::timeout(PATIENCE, split.next()).await.unwrap().unwrap();
+    assert_eq!((response.error(), response.events.len()), (None, 5));
+    let response = tokio::time::timeout(PATIENCE, whole.next()).await.unwrap().unwrap();
+    assert!(response.error().is_some(), "5 MiB in one message exceed the client's limit");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_does_not_read_delays_nobody_and_loses_nothing() {
     const PUTS: i64 = 1500;
     let member = Process::member(&[]);
@@ -205,9 +263,9 @@ async fn a_client_that_does_not_read_delays_nobody_and_loses_nothing() {
         follow(watcher, first, first + PUTS - 1).await;
     }
     drop(writing.await.unwrap());
-    proxy.wait_for("a slow watcher leaves for its own watch");
+    proxy.wait_for("moved a slow watcher to its own upstream watch");
     let log = proxy.log();
-    assert!(!log.contains("does not read"), "{log}");
+    assert!(!log.contains("is not reading"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,6 +18,7 @@ mod listener;
 mod metrics;
 mod namespace;
 mod options;
+mod progress;
 mod proxy;
 mod receiver;
 mod register;

@@ -7,18 +7,22 @@
 //! Invariants: what a watcher is sent is decided under one lock, in the order of revisions; after it
 //! left, it is sent nothing.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use api::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchResponse};
 use bytes::Bytes;
-use client::watch::Watcher;
+use client::watch::{ProgressHandle, Watcher};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use super::{
     caller::Caller,
     metrics::Metrics,
-    receiver::{Receiver, Shared},
+    progress::{Position, common_revision},
+    receiver::{NO_WATCH, Outlet, Receiver, Shared},
     upstream::Upstream,
 };
 
@@ -58,6 +62,8 @@ struct Broadcast {
     waiting: bool,
     header: ResponseHeader,
     receivers: Vec<Receiver>,
+    /// Requests progress from the member; `None` until the watch is established.
+    progress: Option<ProgressHandle>,
     task: JoinHandle<()>,
 }
 
@@ -65,7 +71,7 @@ struct Broadcast {
 enum Step {
     Go,
     /// Its only watcher must take this first.
-    Wait(Arc<super::receiver::Outlet>, Box<WatchResponse>),
+    Wait(Arc<Outlet>, Box<WatchResponse>),
     /// It is not needed any more.
     End,
 }
@@ -124,6 +130,7 @@ impl Broadcasts {
             start_revision: receiver.next_revision,
             progress_notify: true,
             prev_kv: true,
+            fragment: true,
             ..WatchCreateRequest::default()
         };
         let next_revision = receiver.next_revision;
@@ -139,6 +146,7 @@ impl Broadcasts {
             waiting: false,
             header: ResponseHeader::default(),
             receivers: vec![receiver],
+            progress: None,
             task,
         });
     }
@@ -159,6 +167,59 @@ impl Broadcasts {
         header
     }
 
+    /// Requests progress on every upstream watch that feeds one of these watchers.
+    pub(crate) fn request_progress(&self, stream: u64, watchers: &HashMap<i64, Place>) {
+        let mut inner = self.inner.lock();
+        let mut asked = HashSet::new();
+        for (id, place) in watchers {
+            if let Some((one, _)) = inner.locate(place, stream, *id)
+                && let Some(progress) = &one.progress
+                && asked.insert(one.number)
+            {
+                progress.try_request();
+            }
+        }
+    }
+
+    /// Sends one progress notification for all watchers of a stream, if there is a revision of at least
+    /// `wanted` that is true for all of them. Returns whether it was sent. The notification is queued
+    /// under the same lock as events, so it cannot overtake any.
+    pub(crate) fn report_progress(
+        &self,
+        outlet: &Outlet,
+        watchers: &HashMap<i64, Place>,
+        wanted: i64,
+    ) -> bool {
+        let mut inner = self.inner.lock();
+        let mut positions = Vec::with_capacity(watchers.len());
+        let mut header = ResponseHeader::default();
+        for (id, place) in watchers {
+            // As in etcd, a compacted watcher blocks notifications until its client cancels it.
+            let Some((one, at)) = inner.locate(place, outlet.stream, *id) else { return false };
+            let receiver = &one.receivers[at];
+            // The watcher is not created yet, or a response for it is not in the queue yet.
+            let Some(last) = receiver.header.filter(|_| !one.waiting) else { return false };
+            header = last;
+            positions.push(Position {
+                passed: receiver.next_revision - 1,
+                complete: receiver.next_revision.max(one.next_revision) - 1,
+                store: one.header.revision,
+            });
+        }
+        let Some(revision) = common_revision(&positions, wanted) else { return false };
+        let header = Some(ResponseHeader { revision, ..header });
+        let response = WatchResponse { header, watch_id: NO_WATCH, ..WatchResponse::default() };
+        if outlet.try_send(response).is_err() {
+            return false;
+        }
+        for (id, place) in watchers {
+            if let Some((one, at)) = inner.locate(place, outlet.stream, *id) {
+                one.receivers[at].next_revision = revision + 1;
+            }
+        }
+        true
+    }
+
     /// Counts the watchers that share the watch of another, for the metrics.
     pub(crate) fn count(&self) {
         let inner = self.inner.lock();
@@ -177,6 +238,9 @@ impl Broadcasts {
     ) {
         // A client's own wish for a leader is seen to at its stream.
         let mut watcher = self.upstream.watch(&caller.without_leader(), request).await;
+        if let Some(one) = self.inner.lock().find(place, number) {
+            one.progress = Some(watcher.progress_handle());
+        }
         let header = watcher.header();
         let mut created = header.revision != 0;
         if created {
@@ -218,6 +282,7 @@ impl Broadcasts {
             canceled: response.canceled,
             compact_revision: response.compact_revision,
             reason,
+            requested: response.requested,
         })
     }
 
@@ -265,13 +330,16 @@ impl Broadcasts {
         if !shared.canceled {
             one.header = shared.header;
         }
-        self.metrics.events_coalescing.inc_by(one.receivers.len().saturating_sub(1) as u64);
+        if !shared.requested {
+            self.metrics.events_coalescing.inc_by(one.receivers.len().saturating_sub(1) as u64);
+        }
         if shared.created && !shared.canceled && !one.announce {
             return Step::Go;
         }
         let alone = one.receivers.len() == 1;
         let mut slow = Vec::new();
         for (at, receiver) in one.receivers.iter_mut().enumerate() {
+            receiver.outlet.advanced.notify_one();
             let (response, next) = receiver.cut(shared);
             if let Some(response) = response {
                 let header = response.header;
@@ -306,7 +374,7 @@ impl Broadcasts {
         for receiver in slow {
             tracing::debug!(
                 watch_id = receiver.watch_id,
-                "a slow watcher leaves for its own watch"
+                "moved a slow watcher to its own upstream watch"
             );
             self.begin(inner, place, caller, receiver, false);
         }
@@ -339,15 +407,20 @@ impl Inner {
         stream: u64,
         id: i64,
     ) -> Option<(Option<ResponseHeader>, Option<JoinHandle<()>>)> {
-        for one in self.places.get_mut(place)? {
-            let is_it = |r: &Receiver| r.outlet.stream == stream && r.watch_id == id;
-            let Some(at) = one.receivers.iter().position(is_it) else { continue };
-            let receiver = one.receivers.swap_remove(at);
-            let (empty, number) = (one.receivers.is_empty(), one.number);
-            let ended = if empty { self.drop_broadcast(place, number) } else { None };
-            return Some((receiver.header, ended.map(|one| one.task)));
-        }
-        None
+        let (one, at) = self.locate(place, stream, id)?;
+        let receiver = one.receivers.swap_remove(at);
+        let (empty, number) = (one.receivers.is_empty(), one.number);
+        let ended = if empty { self.drop_broadcast(place, number) } else { None };
+        Some((receiver.header, ended.map(|one| one.task)))
+    }
+
+    /// Finds the upstream watch of a watcher, and the watcher's index among its receivers.
+    fn locate(&mut self, place: &Place, stream: u64, id: i64) -> Option<(&mut Broadcast, usize)> {
+        let is_it = |r: &Receiver| r.outlet.stream == stream && r.watch_id == id;
+        self.places.get_mut(place)?.iter_mut().find_map(|one| {
+            let at = one.receivers.iter().position(is_it)?;
+            Some((one, at))
+        })
     }
 
     /// Gives the watchers of a watch to another that is behind it; whether it did.

@@ -82,6 +82,8 @@ impl Proxy {
             upstream: upstream.clone(),
             broadcasts: broadcasts.clone(),
             leader: leader.clone(),
+            // A member splits responses at `--max-request-bytes` plus the same overhead.
+            fragment_bytes: options.max_send_bytes.saturating_add(512 << 10),
         };
         let keepers = Arc::new(Keepers::default());
         let lease = LeaseProxy { upstream: upstream.clone(), keepers, leader };

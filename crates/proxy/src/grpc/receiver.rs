@@ -19,7 +19,8 @@ const QUEUE: usize = 1024;
 /// Bytes of responses that wait for one client; a larger one waits alone.
 const QUEUE_BYTES: usize = 16 << 20;
 
-/// A response that waits, and its share of the bytes that may.
+/// A queued response and its share of the queue's byte limit. The response is always whole; its
+/// `fragment` field says that the watcher allows it to be split when it is sent.
 pub(crate) type Waiting = (WatchResponse, OwnedSemaphorePermit);
 
 /// Where the responses of a client's stream go.
@@ -30,6 +31,8 @@ pub(crate) struct Outlet {
     room: Arc<Semaphore>,
     /// The stream has to end: its client does not read.
     pub(crate) overrun: Notify,
+    /// Notified when an upstream watch that feeds this stream has advanced.
+    pub(crate) advanced: Notify,
 }
 
 impl Outlet {
@@ -37,7 +40,8 @@ impl Outlet {
     pub(crate) fn new(stream: u64) -> (Arc<Outlet>, mpsc::Receiver<Waiting>) {
         let (queue, responses) = mpsc::channel(QUEUE);
         let room = Arc::new(Semaphore::new(QUEUE_BYTES));
-        (Arc::new(Outlet { stream, queue, room, overrun: Notify::new() }), responses)
+        let (overrun, advanced) = (Notify::new(), Notify::new());
+        (Arc::new(Outlet { stream, queue, room, overrun, advanced }), responses)
     }
 
     /// Adds a response; gives it back if it does not fit. To a client that is gone it is sent too.
@@ -76,6 +80,8 @@ pub(crate) struct Shared {
     pub(crate) canceled: bool,
     pub(crate) compact_revision: i64,
     pub(crate) reason: String,
+    /// Whether this is the response to a progress request of the proxy.
+    pub(crate) requested: bool,
 }
 
 impl Shared {
@@ -98,6 +104,7 @@ pub(crate) struct Receiver {
     pub(crate) header: Option<ResponseHeader>,
     progress: bool,
     prev_kv: bool,
+    fragment: bool,
     without: Vec<EventType>,
 }
 
@@ -119,6 +126,7 @@ impl Receiver {
             header: None,
             progress: request.progress_notify,
             prev_kv: request.prev_kv,
+            fragment: request.fragment,
             without: without.collect(),
         }
     }
@@ -132,8 +140,13 @@ impl Receiver {
         if next == 0 {
             next = shared.header.revision + 1;
         }
-        if shared.is_progress() && !self.progress {
-            return (None, next);
+        if shared.is_progress() {
+            // The shared watch may be behind this watcher. A client resumes from the revision of the
+            // last notification, so that revision must not go back.
+            if !self.progress || shared.requested || shared.header.revision + 1 < next {
+                return (None, next);
+            }
+            next = shared.header.revision + 1;
         }
         let new: Vec<&(i64, Event)> =
             shared.events.iter().filter(|(revision, _)| *revision >= next).collect();
@@ -159,7 +172,7 @@ impl Receiver {
             canceled: shared.canceled,
             compact_revision: shared.compact_revision,
             cancel_reason: shared.reason.clone(),
-            fragment: false,
+            fragment: self.fragment,
             events,
         };
         (Some(response), next)
@@ -215,6 +228,17 @@ mod tests {
         assert!(picky.cut(&shared(9, Vec::new())).0.is_some());
         let plain = receiver(&WatchCreateRequest::default());
         assert_eq!(plain.cut(&shared(9, Vec::new())), (None, 10));
+    }
+
+    #[test]
+    fn periodic_progress_never_goes_back_and_excludes_requested_progress() {
+        let request =
+            WatchCreateRequest { start_revision: 8, progress_notify: true, ..Default::default() };
+        let watcher = receiver(&request);
+        assert_eq!(watcher.cut(&shared(6, Vec::new())), (None, 8));
+        assert_eq!(watcher.cut(&Shared { requested: true, ..shared(9, Vec::new()) }), (None, 8));
+        let (sent, next) = watcher.cut(&shared(9, Vec::new()));
+        assert_eq!((sent.unwrap().header.unwrap().revision, next), (9, 10));
     }
 
     #[test]

@@ -1,13 +1,13 @@
 //! Watch: the streams of clients, whose watchers share those of the proxy.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use api::{
@@ -26,6 +26,7 @@ use super::{
     broadcast::{Broadcasts, Place},
     caller::Caller,
     leader::Leader,
+    progress::{Attempt, Progress},
     receiver::{NO_WATCH, Outlet, Receiver, Waiting},
     upstream::{Upstream, known, status},
 };
@@ -39,6 +40,8 @@ pub(crate) struct WatchProxy {
     pub(crate) upstream: Arc<Upstream>,
     pub(crate) broadcasts: Arc<Broadcasts>,
     pub(crate) leader: Leader,
+    /// The size from which a response is split, for watchers that accept fragments.
+    pub(crate) fragment_bytes: usize,
 }
 
 #[tonic::async_trait]
@@ -59,7 +62,12 @@ impl Watch for WatchProxy {
         let served =
             Served { proxy: self.clone(), caller, outlet, watchers: HashMap::new(), next_id: 0 };
         tokio::spawn(served.run(request.into_inner(), end));
-        Ok(Response::new(Responses { responses, ended: Some(ended) }))
+        Ok(Response::new(Responses {
+            responses,
+            fragment_bytes: self.fragment_bytes,
+            fragments: VecDeque::new(),
+            ended: Some(ended),
+        }))
     }
 }
 
@@ -81,8 +89,8 @@ impl Served {
             status = self.requests(requests) => Some(status),
             () = leader.lost(), if requires_leader => Some(status(known(Etcd::NoLeader))),
             () = outlet.overrun.notified() => {
-                tracing::error!("a client does not read its watch responses; its stream ends");
-                Some(Status::unavailable("watch responses were not read"))
+                tracing::error!("closing a watch stream because the client is not reading its responses");
+                Some(Status::unavailable("the proxy closed the watch stream because the client did not read its responses in time"))
             }
             () = end.closed() => None,
         };
@@ -94,21 +102,48 @@ impl Served {
         }
     }
 
+    /// Handles requests one at a time, so that progress is never reported while a watcher is being
+    /// created or canceled.
     async fn requests(&mut self, mut requests: Streaming<WatchRequest>) -> Status {
+        let upstream = self.proxy.upstream.clone();
+        let mut progress = Progress::new(upstream, self.caller.clone(), self.outlet.clone());
+        let mut open = true;
         loop {
-            match requests.message().await {
+            let request = tokio::select! {
+                request = requests.message(), if open => request,
+                attempt = progress.next_attempt() => {
+                    if self.answer_progress(&attempt) {
+                        progress.answered();
+                    }
+                    continue;
+                }
+            };
+            match request {
                 Ok(Some(request)) => match request.request_union {
                     Some(RequestUnion::CreateRequest(create)) => self.create(create).await,
                     Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel.watch_id).await,
-                    Some(RequestUnion::ProgressRequest(_)) | None => {
-                        tracing::error!("not supported request type by gRPC proxy");
+                    Some(RequestUnion::ProgressRequest(_)) => {
+                        // As in etcd, a stream without watchers gets no response.
+                        if let Some(place) = self.watchers.values().next() {
+                            progress.request(&place.key);
+                        }
                     }
+                    None => tracing::error!("not supported request type by gRPC proxy"),
                 },
-                // A client may end its side and go on reading.
-                Ok(None) => std::future::pending().await,
+                // A client may close its side of the stream and continue to read.
+                Ok(None) => open = false,
                 Err(status) => return status,
             }
         }
+    }
+
+    /// Tries to answer a progress request, and returns whether it did.
+    fn answer_progress(&self, attempt: &Attempt) -> bool {
+        let broadcasts = &self.proxy.broadcasts;
+        if attempt.ask_members {
+            broadcasts.request_progress(self.outlet.stream, &self.watchers);
+        }
+        broadcasts.report_progress(&self.outlet, &self.watchers, attempt.wanted)
     }
 
     async fn create(&mut self, request: WatchCreateRequest) {
@@ -171,6 +206,9 @@ impl Served {
 /// What a client reads.
 pub(crate) struct Responses {
     responses: mpsc::Receiver<Waiting>,
+    fragment_bytes: usize,
+    /// The remaining fragments of a response. No other response is sent between them.
+    fragments: VecDeque<WatchResponse>,
     /// `None` once the end was told.
     ended: Option<oneshot::Receiver<Status>>,
 }
@@ -184,6 +222,15 @@ impl Stream for Responses {
             self.ended = None;
             return Poll::Ready(status.ok().map(Err));
         }
-        self.responses.poll_recv(cx).map(|waiting| waiting.map(|(response, _)| Ok(response)))
+        if self.fragments.is_empty() {
+            let Some((mut response, _)) = ready!(self.responses.poll_recv(cx)) else {
+                return Poll::Ready(None);
+            };
+            if !std::mem::take(&mut response.fragment) {
+                return Poll::Ready(Some(Ok(response)));
+            }
+            self.fragments = ::watch::response::fragment(response, self.fragment_bytes).into();
+        }
+        Poll::Ready(self.fragments.pop_front().map(Ok))
     }
 }
