@@ -22,7 +22,7 @@ pub(crate) fn set_version(
     traces: &mut Effects,
 ) -> Response {
     let version = Version::parse(&request.ver)
-        .unwrap_or_else(|| panic!("apply: cluster version {:?} is not a version", request.ver));
+        .unwrap_or_else(|| panic!("apply: it sets an invalid cluster version {:?}", request.ver));
     assert_not_older_than(version);
     let mut membership = shared.membership_mut();
     let last = membership.cluster_version();
@@ -36,9 +36,9 @@ pub(crate) fn set_version(
 pub(crate) fn check_version(request: &InternalRaftRequest) -> Result<(), String> {
     let Some(set) = &request.cluster_version_set else { return Ok(()) };
     match Version::parse(&set.ver) {
-        None => Err(format!("cluster version {:?} is not a version", set.ver)),
+        None => Err(format!("it sets an invalid cluster version {:?}", set.ver)),
         Some(version) if is_older_than(version) => {
-            Err(format!("it is of cluster version {version}, which needs a newer release"))
+            Err(format!("it sets cluster version {version}, which needs a newer release of oxetcd"))
         }
         Some(_) => Ok(()),
     }

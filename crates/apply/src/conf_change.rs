@@ -47,7 +47,8 @@ pub(crate) fn conf_change(
 
 /// Says what is wrong with a conf change that no member proposes.
 pub(crate) fn check(shared: &Shared, data: &[u8]) -> Result<(), String> {
-    let change = ConfChange::decode(data).map_err(|error| format!("no conf change: {error}"))?;
+    let change = ConfChange::decode(data)
+        .map_err(|error| format!("no conf change can be decoded from it: {error}"))?;
     match shared.membership().validate(&change) {
         Err(Invalid::Malformed(reason)) => Err(format!("a malformed conf change: {reason}")),
         Ok(_) | Err(Invalid::Refused(_)) => Ok(()),

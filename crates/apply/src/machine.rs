@@ -175,7 +175,7 @@ impl StateMachine {
             Ok(EntryType::EntryNormal) if entry.data.is_empty() => Ok(()),
             Ok(EntryType::EntryNormal) => {
                 let read = v2::read(&entry.data);
-                match read.map_err(|error| format!("no request: {error}"))? {
+                match read.map_err(|error| format!("no request can be decoded from it: {error}"))? {
                     v2::Data::Request(request) => cluster::check_version(&request),
                     v2::Data::V2(_) => Ok(()),
                 }

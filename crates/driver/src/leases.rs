@@ -108,7 +108,7 @@ pub async fn time_to_live(
                     Ok(found) => return Ok(found),
                     Err(LeaseError::NotFound) => return Ok(unknown),
                     Err(LeaseError::Retry(error)) => {
-                        tracing::debug!(%url, %error, "failed to ask the leader for a lease");
+                        tracing::debug!(%url, %error, "failed to get a lease's TTL from the leader");
                     }
                 }
             }

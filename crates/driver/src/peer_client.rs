@@ -87,7 +87,7 @@ pub enum PeerError {
     #[error("context deadline exceeded")]
     Deadline,
     /// The answer is longer than any member's.
-    #[error("answer of more than {0} bytes")]
+    #[error("the response exceeds the limit of {0} bytes")]
     TooLong(usize),
 }
 

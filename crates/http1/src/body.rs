@@ -26,7 +26,7 @@ pub enum BodyError {
     #[error("{0}")]
     Http(#[from] hyper::Error),
     /// The answer has more bytes than this limit.
-    #[error("answer of more than {0} bytes")]
+    #[error("the response exceeds the limit of {0} bytes")]
     TooLong(usize),
 }
 

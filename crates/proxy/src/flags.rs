@@ -11,7 +11,7 @@ use cli::{
 use config::{GoDuration, log::Notice, log::Severity, meant};
 
 /// What `--help` says of itself.
-const HELP: Flag = Flag::new("help", Kind::Bool, "this page").short('h');
+const HELP: Flag = Flag::new("help", Kind::Bool, "show this help").short('h');
 
 /// The value that a text stands for; what is wrong with it, in Go's words.
 fn read(flag: &Flag, written: &str) -> Result<String, String> {
@@ -89,7 +89,7 @@ pub(crate) fn parse(flags: &'static [Flag], args: &[String]) -> Result<Asked, St
             None if flag.kind() == Kind::Bool => {
                 // etcd takes the word for an argument, and the flag for on.
                 if args.clone().next().is_some_and(|word| word.eq_ignore_ascii_case("false")) {
-                    let text = "a word behind a switch is ignored: write =false, without a blank";
+                    let text = "the value after a boolean flag is ignored; use --flag=false to disable the flag";
                     values.notices.push(Notice::new(Severity::Warn, text).text("flag", name));
                 }
                 "true".to_owned()

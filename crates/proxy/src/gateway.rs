@@ -29,15 +29,28 @@ const MIN_RETRY: Duration = Duration::from_millis(10);
 
 /// The flags of `etcd gateway start`.
 pub(crate) const FLAGS: &[Flag] = &[
-    Flag::new("discovery-srv", Kind::Text, "domain whose SRV records name the members"),
-    Flag::new("discovery-srv-name", Kind::Text, "suffix of the SRV service to look up"),
-    Flag::new("endpoints", Kind::List, "the members, separated by commas")
+    Flag::new(
+        "discovery-srv",
+        Kind::Text,
+        "domain whose DNS SRV records list the cluster's endpoints",
+    ),
+    Flag::new("discovery-srv-name", Kind::Text, "suffix of the SRV service name to look up"),
+    Flag::new("endpoints", Kind::List, "comma-separated client endpoints of the cluster")
         .default("127.0.0.1:2379"),
-    Flag::new("insecure-discovery", Kind::Bool, "accept SRV records of members without TLS"),
-    Flag::new("listen-addr", Kind::Text, "where to listen").default("127.0.0.1:23790"),
-    Flag::new("retry-delay", Kind::Duration, "time between tries to reach a member that failed")
-        .default("1m0s"),
-    Flag::new("trusted-ca-file", Kind::Text, "authorities of the members that discovery-srv finds"),
+    Flag::new("insecure-discovery", Kind::Bool, "accept endpoints without TLS from SRV records"),
+    Flag::new("listen-addr", Kind::Text, "address to listen on for client connections")
+        .default("127.0.0.1:23790"),
+    Flag::new(
+        "retry-delay",
+        Kind::Duration,
+        "interval between attempts to reconnect to a failed endpoint",
+    )
+    .default("1m0s"),
+    Flag::new(
+        "trusted-ca-file",
+        Kind::Text,
+        "CA file used to verify the endpoints found by --discovery-srv",
+    ),
 ];
 
 /// Runs the gateway; returns why it cannot.

@@ -22,13 +22,13 @@ pub(crate) struct Program {
 pub(crate) const PROGRAMS: &[Program] = &[
     Program {
         name: "gateway",
-        about: "pass TCP connections on to the members of a cluster",
+        about: "forward TCP connections to the members of a cluster",
         flags: gateway::FLAGS,
         start: gateway::start,
     },
     Program {
         name: "grpc-proxy",
-        about: "answer clients in the place of a cluster",
+        about: "run a gRPC proxy that caches reads and shares watches",
         flags: grpc::FLAGS,
         start: grpc::start,
     },

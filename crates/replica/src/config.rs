@@ -103,7 +103,9 @@ pub enum Error {
         last: RaftIndex,
     },
     /// The store holds changes that the log does not.
-    #[error("applied index {applied} of the store is beyond the last entry {last} of the raft log")]
+    #[error(
+        "applied index {applied} of the backend is beyond the last entry {last} of the raft log"
+    )]
     AppliedBeyondLog {
         /// The index of the store.
         applied: RaftIndex,
@@ -111,7 +113,7 @@ pub enum Error {
         last: RaftIndex,
     },
     /// The store is older than the start of the log.
-    #[error("applied index {applied} of the store is before the start {start} of the raft log")]
+    #[error("applied index {applied} of the backend is before the start {start} of the raft log")]
     AppliedBeforeLog {
         /// The index of the store.
         applied: RaftIndex,

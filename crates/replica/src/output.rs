@@ -103,7 +103,7 @@ pub enum Refusal {
     #[error("message is for another member")]
     WrongMember,
     /// It says that it is from nobody, or from this member.
-    #[error("message has an impossible sender")]
+    #[error("message has an invalid sender ID")]
     WrongSender,
     /// Its type is unknown or never leaves a member.
     #[error("message type is unknown or local")]
@@ -120,7 +120,7 @@ pub enum Refusal {
     /// Its sender knows of entries that this member has acknowledged, and its log has not got: it was
     /// lost. The member must end, for it may have voted too: without its log it could undo what it helped
     /// to decide.
-    #[error("this member has acknowledged entries that its log does not have")]
+    #[error("entries that this member acknowledged are missing from its WAL")]
     LogLost,
     /// A snapshot without index, term or members.
     #[error("message has an incomplete snapshot")]

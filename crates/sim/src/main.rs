@@ -32,8 +32,8 @@ fn options() -> Result<Options, String> {
     let mut options = Options { seeds: 100, every: 1, threads: 2, ..Options::default() };
     let mut args = std::env::args().skip(1);
     while let Some(name) = args.next() {
-        let value = args.next().ok_or_else(|| format!("{name} wants a value"))?;
-        let number = || value.parse::<u64>().map_err(|_| format!("{name} wants a number"));
+        let value = args.next().ok_or_else(|| format!("{name} requires a value"))?;
+        let number = || value.parse::<u64>().map_err(|_| format!("{name} requires a number"));
         match name.as_str() {
             "--seeds" => options.seeds = number()?,
             "--from" => options.from = number()?,

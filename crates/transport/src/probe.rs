@@ -125,7 +125,7 @@ impl Prober {
         let asked = self.ask().await;
         match asked {
             Ok(Some(there)) => self.found.success(started.elapsed(), there),
-            Ok(None) => self.failure("the answer is not one of a healthy member".to_owned()),
+            Ok(None) => self.failure("the peer did not report itself as healthy".to_owned()),
             Err(error) => self.failure(error.to_string()),
         }
     }

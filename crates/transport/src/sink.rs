@@ -46,10 +46,11 @@ pub trait Sink: Send + Sync + 'static {
     ) -> io::Result<Box<dyn SnapshotReceiver>>;
 }
 
-/// The way out for a member that was started to found a cluster with members that run as one.
-pub const JOIN_ADVICE: &str = "to join a running cluster, add this member there with `etcdctl \
-    member add`, remove its data dir, and start it with --initial-cluster-state=existing; to found \
-    one, start all members with the same --initial-cluster and --initial-cluster-token";
+/// Advice for a member that was started as part of a new cluster while its peers already form one.
+pub const JOIN_ADVICE: &str = "to join a running cluster, add this member to it with `etcdctl \
+    member add`, remove its data directory, and start it with --initial-cluster-state=existing; \
+    to create a new cluster, start all members with the same --initial-cluster and \
+    --initial-cluster-token";
 
 /// The advice for a member that belongs to another cluster than its peer.
 pub(crate) fn advice_on_mismatch(sink: &dyn Sink) -> Option<&'static str> {

@@ -231,7 +231,7 @@ async fn answers_to_members_that_are_known() {
     };
     let (failed, reason) = ("error processing raft message\n", "from removed member");
     let saved = format!("failed to process raft message (cannot process message {reason})\n");
-    let empty = "failed to process raft message (no snapshot in it)\n";
+    let empty = "failed to process raft message (the message contains no snapshot)\n";
     for case in [
         known.with("X-Raft-To", "2"),
         case("no to", "GET /raft/stream/msgapp/51", 412, "to field mismatch\n"),

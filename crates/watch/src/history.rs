@@ -36,6 +36,6 @@ pub enum HistoryError {
         compact_revision: i64,
     },
     /// The store could not be read; watchers stay where they are.
-    #[error("read history")]
+    #[error("failed to read the event history")]
     Failed(#[source] Box<dyn std::error::Error + Send + Sync>),
 }

@@ -44,7 +44,9 @@ impl PeerClient {
             match self.get(url, "/members", limit).await {
                 Ok(answer) => match read_members(&answer) {
                     Some(cluster) => return Some(cluster),
-                    None => tracing::debug!(%url, "the answer of /members is none of a member"),
+                    None => {
+                        tracing::debug!(%url, "invalid response from /members; check that the URL is the peer URL of a member")
+                    }
                 },
                 Err(error) => tracing::debug!(%url, %error, "failed to get cluster response"),
             }

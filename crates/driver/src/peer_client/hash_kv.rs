@@ -137,7 +137,7 @@ impl PeerClient {
 fn read(status: StatusCode, body: &str) -> Result<HashAnswer, HashError> {
     match status {
         StatusCode::OK => serde_json::from_str(body)
-            .map_err(|error| HashError::Unknown(format!("unreadable answer: {error}"))),
+            .map_err(|error| HashError::Unknown(format!("failed to decode the response: {error}"))),
         StatusCode::BAD_REQUEST if body.contains("mvcc: required revision has been compacted") => {
             Err(HashError::Compacted)
         }

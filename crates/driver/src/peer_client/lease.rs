@@ -107,7 +107,9 @@ impl PeerClient {
         let renewed = decode::<ManyRenewed>(&answer)?.read();
         match renewed.len() == ids.len() {
             true => Ok(Some(renewed)),
-            false => Err(LeaseError::Retry("lease: renewals do not match".into())),
+            false => Err(LeaseError::Retry(
+                "lease: the response has the wrong number of renewals".into(),
+            )),
         }
     }
 
@@ -149,6 +151,7 @@ impl PeerClient {
 }
 
 fn decode<M: Message + Default>(answer: &Answer) -> Result<M, LeaseError> {
-    M::decode(answer.body.clone())
-        .map_err(|error| LeaseError::Retry(format!("lease: unreadable answer: {error}")))
+    M::decode(answer.body.clone()).map_err(|error| {
+        LeaseError::Retry(format!("lease: failed to decode the response: {error}"))
+    })
 }

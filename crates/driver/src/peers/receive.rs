@@ -101,9 +101,13 @@ fn check(path: &Path, index: RaftIndex) -> io::Result<()> {
     let stored = stored.map_err(|error| invalid(error.to_string()))?.flatten();
     let bytes = stored.and_then(|value| <[u8; 8]>::try_from(value).ok());
     let stored = bytes.map(u64::from_be_bytes);
-    let Some(stored) = stored else { return Err(invalid("database without an index".into())) };
+    let Some(stored) = stored else {
+        return Err(invalid("the received snapshot has no consistent index".into()));
+    };
     if stored > index.0 {
-        return Err(invalid(format!("database of index {stored} was announced as {index}")));
+        return Err(invalid(format!(
+            "the received snapshot is at index {stored}, but was announced as index {index}"
+        )));
     }
     Ok(())
 }

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Why a transfer is broken off; the member asks for the store of that time.
-const TOO_SLOW: &str = "it kept too much freed space of the store from being used again";
+const TOO_SLOW: &str = "the transfer was so slow that it prevented too much free space in the backend from being reused";
 
 /// Bytes a second at which the view is measured: a processor would be busy with nothing else.
 const PLAN_RATE: f64 = (256 << 20) as f64;
@@ -70,7 +70,7 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     match image.write(&mut send) {
         Ok(()) => Ok(()),
         Err(error) => {
-            tracing::warn!(%error, "a database snapshot was not sent to its end");
+            tracing::warn!(%error, "aborted sending a database snapshot");
             feed.fail(&error);
             Ok(())
         }

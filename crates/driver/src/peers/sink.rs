@@ -34,7 +34,7 @@ impl MemberSink {
             tracing::warn!(
                 "snapshot-index" = index,
                 "remote-peer-id" = %MemberId(message.from),
-                "ignored a snapshot message without its database"
+                "ignored a snapshot message that arrived without a database file"
             );
         }
         there

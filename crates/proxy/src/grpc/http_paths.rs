@@ -115,7 +115,7 @@ pub(crate) fn profile<B>(request: &Request<B>) -> Option<Response<Body>> {
     Some(match name.is_empty() || PROFILES.contains(&name) {
         true => go_error(
             StatusCode::NOT_IMPLEMENTED,
-            "profiles of the Go runtime do not exist here; use perf(1) on this process",
+            "the oxetcd proxy does not provide Go runtime profiles; profile the process with perf(1) instead",
         ),
         false => go_error(StatusCode::NOT_FOUND, "Unknown profile"),
     })

@@ -45,21 +45,34 @@ impl Metrics {
         let labels = ["grpc_type", "grpc_service", "grpc_method"];
         let with_code = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
         let events = "etcd_grpc_proxy_events_coalescing_total";
-        let events = IntCounter::new(events, "Watch responses shared among watchers.")
-            .expect("a valid metric");
+        let events = IntCounter::new(
+            events,
+            "Total number of watch responses saved by sharing upstream watches.",
+        )
+        .expect("a valid metric");
         Metrics {
-            cache_hits: gauge("cache_hits_total", "Reads served from the cache."),
-            cache_misses: gauge("cache_misses_total", "Reads not found in the cache."),
-            cache_keys: gauge("cache_keys_total", "Responses in the cache."),
+            cache_hits: gauge(
+                "cache_hits_total",
+                "Total number of range requests served from the cache.",
+            ),
+            cache_misses: gauge(
+                "cache_misses_total",
+                "Total number of range requests not found in the cache.",
+            ),
+            cache_keys: gauge("cache_keys_total", "Number of range responses in the cache."),
             events_coalescing: add(&registry, events),
             watchers_coalescing: gauge(
                 "watchers_coalescing_total",
-                "Watchers that share an upstream watch.",
+                "Number of watchers that share another watcher's upstream watch.",
             ),
-            started: calls("grpc_server_started_total", "RPCs started.", &labels),
+            started: calls(
+                "grpc_server_started_total",
+                "Total number of RPCs started on the proxy.",
+                &labels,
+            ),
             handled: calls(
                 "grpc_server_handled_total",
-                "RPCs completed, by status code.",
+                "Total number of RPCs completed on the proxy, by status code.",
                 &with_code,
             ),
             registry,

@@ -31,7 +31,9 @@ pub(super) fn recover(recovered: Recovered, pace: Pace) -> Result<(Log, u64), Er
         return Err(Error::CommitBeyondLog { commit: RaftIndex(hard_state.commit), last });
     }
     if !convert::conf_state_is_sound(&conf_state) {
-        return Err(Error::ConfState("a member stands twice, is 0, or the set is joint"));
+        return Err(Error::ConfState(
+            "a member ID is duplicated or 0, or the configuration uses joint consensus",
+        ));
     }
     let last_term = entries.last().map_or(start_term.0, |e| e.term);
     let mut hard_state = hard_state;

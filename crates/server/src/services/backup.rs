@@ -27,7 +27,8 @@ driver::ports! {
 }
 
 /// The answer of a member without a backup.
-const NO_BACKUP: &str = "oxetcd: this member has no backup; start it with --backup-url";
+const NO_BACKUP: &str =
+    "oxetcd: continuous backup is not enabled on this member; start it with --backup-url";
 
 #[tonic::async_trait]
 impl Backup for BackupService {

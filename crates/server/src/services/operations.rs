@@ -90,7 +90,7 @@ impl Operations for OperationsService {
             "dead-after-ms" = policy.dead_after_ms,
             "start-within-ms" = policy.start_within_ms,
             "permanent-learners" = policy.permanent_learners,
-            "changed the settings of the autopilot"
+            "changed autopilot settings"
         );
         let (header, settings) = (Some(self.header(0)), Some(policy.to_proto()));
         Ok(Response::new(SetAutopilotResponse { header, settings }))

@@ -39,9 +39,9 @@ const LOOK: Duration = Duration::from_millis(100);
 /// The last word to a client that was given up. It does not wait behind pieces that nobody takes.
 type LastWord = Arc<OnceLock<&'static str>>;
 
-const STALLED: &str = "the snapshot was given up: its client took nothing of it for two minutes";
-const TOO_SLOW: &str = "the snapshot was given up: it was taken so slowly that it kept too much freed \
-                        space of the store from being used again; ask for a new one";
+const STALLED: &str = "snapshot aborted: the client read no data for two minutes";
+const TOO_SLOW: &str = "snapshot aborted: the download was so slow that it prevented too much free \
+                        space in the backend from being reused; request a new snapshot";
 
 type Message = Result<SnapshotResponse, Status>;
 
@@ -112,11 +112,11 @@ fn send(handle: &StoreHandle, sender: &mpsc::Sender<Message>, last_word: &LastWo
             );
         }
         Err(storage::Error::Image(bbolt::Error::Io(_))) => {
-            let why = last_word.get().unwrap_or(&"the client went away");
-            tracing::warn!(why, "a database snapshot was not sent to its end");
+            let why = last_word.get().unwrap_or(&"the client disconnected");
+            tracing::warn!(why, "aborted sending a database snapshot");
         }
         Err(error) => {
-            tracing::error!(%error, "failed to make a database snapshot");
+            tracing::error!(%error, "failed to create a database snapshot");
             // If the client has gone too, there is nobody to tell.
             let _ = sender.blocking_send(Err(Status::unknown(error.to_string())));
         }

@@ -106,7 +106,7 @@ fn check_compatible(shared: &Shared, headers: &HeaderMap) -> Result<(), Refused>
     let remote = remote.map(|(server, min_cluster)| Versions { server, min_cluster });
     let checked = match &remote {
         Some(remote) => config.versions.check(remote).map_err(|error| error.to_string()),
-        None => Err("the versions in the headers are none".to_owned()),
+        None => Err("the request has an invalid version header".to_owned()),
     };
     let names_cluster = headers::names_cluster(headers, config.cluster);
     if checked.is_ok() && names_cluster {

@@ -110,7 +110,9 @@ impl Transport {
             let reason = format!("failed to process raft message ({reason})");
             text(StatusCode::INTERNAL_SERVER_ERROR, &reason)
         };
-        let Some(index) = index_of(&message) else { return Err(refused("no snapshot in it")) };
+        let Some(index) = index_of(&message) else {
+            return Err(refused("the message contains no snapshot"));
+        };
         // Not only behind the database, as in etcd: a stranger's would be saved before.
         inbound.check(&message).map_err(|error| refused(&error.to_string()))?;
         let _inflight = Inflight::begin(&stats);
