@@ -4,10 +4,7 @@ use std::pin::{Pin, pin};
 
 use bytes::Bytes;
 use http::{Request, Response};
-use hyper::{
-    body::Incoming,
-    client::conn::{TrySendError, http1},
-};
+use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -46,13 +43,16 @@ impl Connection {
         drive(&mut self.driver, self.sender.send_request(request)).await
     }
 
-    /// Like [`Connection::send`], but the error holds the request if none of it was written. Only such
-    /// a request is safe to send again.
+    /// Like [`Connection::send`], but returns `None` if the connection was already closed, so that none of
+    /// the request was written. Only such a request is safe to send again.
     pub async fn try_send(
         &mut self,
         request: Request<Body>,
-    ) -> Result<Response<Incoming>, TrySendError<Request<Body>>> {
-        drive(&mut self.driver, self.sender.try_send_request(request)).await
+    ) -> hyper::Result<Option<Response<Incoming>>> {
+        match drive(&mut self.driver, self.sender.try_send_request(request)).await {
+            Ok(response) => Ok(Some(response)),
+            Err(mut error) => error.take_message().map(|_unsent| None).ok_or(error.into_error()),
+        }
     }
 
     /// Returns the next bytes of an answer, or `None` at its end.

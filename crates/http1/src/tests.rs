@@ -48,14 +48,12 @@ async fn a_pool_reuses_a_connection_to_the_same_server_until_it_closes() {
 }
 
 #[tokio::test]
-async fn a_request_is_handed_back_only_if_it_was_not_written() {
+async fn a_request_is_reported_unsent_only_if_it_was_not_written() {
     let (near, far) = tokio::io::duplex(1024);
     let mut closed = Connection::over(Box::new(near)).await.unwrap();
     drop(far);
-    let mut error = closed.try_send(Request::new(empty())).await.unwrap_err();
-    assert!(error.take_message().is_some());
+    assert!(closed.try_send(Request::new(empty())).await.unwrap().is_none());
 
     // This server reads the request and closes the connection without a response.
-    let mut error = server(&[""]).await.try_send(Request::new(empty())).await.unwrap_err();
-    assert!(error.take_message().is_none());
+    assert!(server(&[""]).await.try_send(Request::new(empty())).await.is_err());
 }

@@ -76,13 +76,7 @@ impl Exchange {
         &mut self,
         request: Request<Body>,
     ) -> Result<Option<Response<Incoming>>, ExchangeError> {
-        match self.0.try_send(request).await {
-            Ok(response) => Ok(Some(response)),
-            Err(mut error) => match error.take_message() {
-                Some(_unsent) => Ok(None),
-                None => Err(error.into_error().into()),
-            },
-        }
+        Ok(self.0.try_send(request).await?)
     }
 
     /// The next bytes of a body; `None` at its end.
