@@ -172,7 +172,11 @@ impl Client {
         let value = match token.as_str() {
             "" => None,
             text => Some(text.parse().map_err(|_| {
-                Error::Config("the authentication token contains characters that are not allowed in gRPC metadata".to_owned())
+                Error::Config(
+                    "the authentication token contains characters that are \
+                    not allowed in gRPC metadata"
+                        .to_owned(),
+                )
             })?),
         };
         *self.shared.token.write() = value;

@@ -89,7 +89,8 @@ pub(crate) fn parse(flags: &'static [Flag], args: &[String]) -> Result<Asked, St
             None if flag.kind() == Kind::Bool => {
                 // etcd takes the word for an argument, and the flag for on.
                 if args.clone().next().is_some_and(|word| word.eq_ignore_ascii_case("false")) {
-                    let text = "the value after a boolean flag is ignored; use --flag=false to disable the flag";
+                    let text = "the value after a boolean flag is ignored; use \
+                                --flag=false to disable the flag";
                     values.notices.push(Notice::new(Severity::Warn, text).text("flag", name));
                 }
                 "true".to_owned()

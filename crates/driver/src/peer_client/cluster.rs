@@ -45,7 +45,8 @@ impl PeerClient {
                 Ok(answer) => match read_members(&answer) {
                     Some(cluster) => return Some(cluster),
                     None => {
-                        tracing::debug!(%url, "invalid response from /members; check that the URL is the peer URL of a member")
+                        tracing::debug!(%url, "invalid response from /members; check that \
+                            the URL is the peer URL of a member")
                     }
                 },
                 Err(error) => tracing::debug!(%url, %error, "failed to get cluster response"),

@@ -23,7 +23,8 @@ use crate::{
 };
 
 /// Why a transfer is broken off; the member asks for the store of that time.
-const TOO_SLOW: &str = "the transfer was so slow that it prevented too much free space in the backend from being reused";
+const TOO_SLOW: &str = "the transfer was so slow that it prevented too much free space \
+                        in the backend from being reused";
 
 /// Bytes a second at which the view is measured: a processor would be busy with nothing else.
 const PLAN_RATE: f64 = (256 << 20) as f64;

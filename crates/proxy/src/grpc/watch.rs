@@ -90,7 +90,8 @@ impl Served {
             () = leader.lost(), if requires_leader => Some(status(known(Etcd::NoLeader))),
             () = outlet.overrun.notified() => {
                 tracing::error!("closing a watch stream because the client is not reading its responses");
-                Some(Status::unavailable("the proxy closed the watch stream because the client did not read its responses in time"))
+                Some(Status::unavailable("the proxy closed the watch stream because the client did \
+                    not read its responses in time"))
             }
             () = end.closed() => None,
         };

@@ -235,7 +235,11 @@ impl Drop for Contender {
         let release = release(&self.key, self.created);
         runtime.spawn(async move {
             if let Err(status) = session.txn(release).await {
-                tracing::debug!(error = status.message(), "failed to delete the key of an abandoned lock or campaign; it will expire with its lease");
+                tracing::debug!(
+                    error = status.message(),
+                    "failed to delete the key of an abandoned lock or campaign; \
+                    it will expire with its lease"
+                );
             }
         });
     }
