@@ -5,7 +5,7 @@ use std::{fs::File, path::Path, sync::Arc};
 use anyhow::{Context, Result};
 use recovery::standing::{Fault, Standing};
 use storage::{
-    engine::{self, DATA_NAME, DB_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
+    engine::{self, Adoption, DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
     mem::MemBackend,
 };
 use vfs::os::OsFs;
@@ -36,7 +36,7 @@ pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<Standing> {
     let is_log_sound = standing.fault.is_none();
     if store.join(DATA_NAME).exists() {
         read_store(&mut standing, &store, first)?;
-    } else if snap.join(DB_NAME).exists() {
+    } else if Adoption::is_due(snap) || snap.join(engine::DB_NAME).exists() {
         standing.note(Fault::Unopened);
     } else {
         // A log that still has its first entry makes the store anew.

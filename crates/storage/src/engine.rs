@@ -36,10 +36,10 @@ mod seal;
 mod signals;
 mod store;
 
-pub use adopt::{ADOPTED_NAME, Adopted, DB_NAME, STORE_NAME, adopt};
+pub use adopt::{ADOPTED_NAME, Adopted, Adoption, DB_NAME, STORE_NAME, adopt};
 pub use backend::{LmdbBackend, hold};
 pub use compact::compact;
-pub use db_file::{DbFile, Share, open_db};
+pub use db_file::{DbFile, Share, open_db, read_cluster_buckets};
 pub use db_sum::{DbSum, SUM_SUFFIX};
 pub use pages::check_pages;
 pub use signals::explain_signals;

@@ -1,80 +1,183 @@
-//! A data dir that etcd, or `etcdutl snapshot restore`, wrote: its `db` becomes a store of ours.
+//! Converts the `db` that etcd or `etcdutl snapshot restore` wrote into an LMDB backend.
 //!
-//! The store is made beside its final name and renamed when it is complete, so a start that is
-//! interrupted begins again. The bbolt file stays, under another name: it is the way back.
+//! ```text
+//! 1  lock `db`, and remove any `oxetcd.adopting` that an earlier attempt left
+//! 2  import `db` into `oxetcd.adopting`; the caller checks and corrects the result
+//! 3  rename `db` to `db.adopted`          the commit point: until here etcd starts from the data dir
+//! 4  rename `oxetcd.adopting` to `oxetcd`
+//! ```
+//!
+//! **Invariant:** `oxetcd.adopting` is never reused, and `oxetcd` never appears while `db` exists. So a
+//! backend cannot go stale because etcd ran after an interrupted attempt. After a crash between steps
+//! 3 and 4, the next attempt renames `db.adopted` back and starts over.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use api::ids::{RaftIndex, Term};
 use bbolt::{Db, Source};
 
 use crate::{Backend, Error, Op, image, schema};
 
-use super::{DbFile, LmdbBackend, LmdbOptions, Share, error::io};
+use super::{DbFile, LmdbBackend, LmdbOptions, Share, error::io, open_db};
 
-/// The name of etcd's store in `member/snap`.
+/// The name of etcd's backend in `member/snap`.
 pub const DB_NAME: &str = "db";
-/// The name of etcd's file once its content has been taken over.
+/// The name of etcd's backend after a takeover.
 pub const ADOPTED_NAME: &str = "db.adopted";
-/// The name of our store in `member/snap`, a directory.
+/// The name of our backend in `member/snap`, a directory.
 pub const STORE_NAME: &str = "oxetcd";
-/// The name of the store's folder while it is being made.
+/// The name of that directory until the takeover is committed.
 const UNFINISHED_NAME: &str = "oxetcd.adopting";
 
-/// Progress is told each time that so many bytes are done.
+/// Progress is reported after every so many bytes.
 const PROGRESS_BYTES: u64 = 64 << 20;
 
 /// The summary of a database that was taken over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Adopted {
-    /// The last entry that the store has applied; `None` when it does not say.
+    /// The last entry that the database had applied, if it records one.
     pub consistent: Option<(RaftIndex, Term)>,
     /// The size of the bbolt file.
     pub bytes: u64,
 }
 
-/// Makes `oxetcd` from `db` in `snap_dir`, unless there is no `db`, or `oxetcd` is there: then the
-/// answer is `None`. A `db` of a later release stays as it is. `progress` is told the bytes that are done and those of the file.
+/// A takeover in progress. Dropping it before [`Adoption::commit`] removes what it has written.
+pub struct Adoption {
+    snap_dir: PathBuf,
+    /// The file to import: `db`, or a snapshot from the leader that was about to replace it.
+    source: PathBuf,
+    /// bbolt's lock on `db`, which a running etcd holds.
+    _lock: DbFile,
+}
+
+impl Adoption {
+    /// Whether the next start will take over a database in `snap_dir`.
+    pub fn is_due(snap_dir: &Path) -> bool {
+        let has = |name| snap_dir.join(name).exists();
+        !has(STORE_NAME) && (has(DB_NAME) || has(UNFINISHED_NAME) && has(ADOPTED_NAME))
+    }
+
+    /// Locks `db`. Returns `None` if there is nothing to take over.
+    pub fn begin(snap_dir: &Path) -> Result<Option<Adoption>, Error> {
+        if !Adoption::is_due(snap_dir) {
+            return Ok(None);
+        }
+        let db = snap_dir.join(DB_NAME);
+        let path = if db.exists() { db.clone() } else { snap_dir.join(ADOPTED_NAME) };
+        let lock = DbFile::open(&path)?;
+        if !lock.try_lock(Share::Nobody).map_err(io("lock", &path))? {
+            return Err(Error::Locked(path));
+        }
+        // Another process may have finished the takeover before the lock was granted.
+        if !Adoption::is_due(snap_dir) {
+            return Ok(None);
+        }
+        if path != db {
+            rename(snap_dir, ADOPTED_NAME, DB_NAME)?;
+        }
+        Ok(Some(Adoption { snap_dir: snap_dir.to_owned(), source: db, _lock: lock }))
+    }
+
+    /// The file that will be imported.
+    pub fn source(&self) -> &Path {
+        &self.source
+    }
+
+    /// Imports `received` instead of `db`. The commit renames it over `db`, as etcd's start would.
+    pub fn replace_source(&mut self, received: PathBuf) {
+        self.source = received;
+    }
+
+    /// Imports the database and returns the new backend, which must be dropped before the commit.
+    /// `progress` receives the bytes imported so far and the size of the file.
+    pub fn import(
+        &self,
+        options: LmdbOptions,
+        progress: &mut dyn FnMut(u64, u64),
+    ) -> Result<(LmdbBackend, Adopted), Error> {
+        remove_unfinished(&self.snap_dir)?;
+        let bytes = DbFile::open(&self.source)?.len();
+        let db = open_db(&self.source)?;
+        let backend = LmdbBackend::open(&self.snap_dir.join(UNFINISHED_NAME), options)?;
+        let mut ops = Watched { ops: image::import(&db), done: 0, total: bytes, progress };
+        backend.replace(&mut ops)?;
+        let view = backend.read()?;
+        schema::meta::check_storage_version(&*view)?;
+        let consistent = schema::read_consistent(&*view)?;
+        drop(view);
+        Ok((backend, Adopted { consistent, bytes }))
+    }
+
+    /// Makes the imported backend the member's own. After an error `db` is back in place.
+    pub fn commit(self) -> Result<(), Error> {
+        let dir = &self.snap_dir;
+        fs::rename(&self.source, dir.join(DB_NAME)).map_err(io("rename", &self.source))?;
+        sync(dir)?;
+        rename(dir, DB_NAME, ADOPTED_NAME)
+            .and_then(|()| rename(dir, UNFINISHED_NAME, STORE_NAME))
+            // If this fails too, the next attempt does it. The first error is the one to report.
+            .inspect_err(|_| drop(Adoption::revert(dir)))
+    }
+
+    /// Undoes a commit. Valid only as long as the member has not run on the new backend.
+    pub fn revert(snap_dir: &Path) -> Result<(), Error> {
+        if snap_dir.join(STORE_NAME).exists() {
+            rename(snap_dir, STORE_NAME, UNFINISHED_NAME)?;
+        }
+        if !snap_dir.join(DB_NAME).exists() {
+            rename(snap_dir, ADOPTED_NAME, DB_NAME)?;
+        }
+        remove_unfinished(snap_dir)
+    }
+}
+
+impl Drop for Adoption {
+    fn drop(&mut self) {
+        // Without `db`, the directory is what tells the next attempt to rename `db.adopted` back.
+        if self.snap_dir.join(DB_NAME).exists() {
+            // etcd gets its disk space back. The next attempt removes whatever remains.
+            let _ = remove_unfinished(&self.snap_dir);
+        }
+    }
+}
+
+/// Runs an [`Adoption`] that takes the rows of `db` as they are. A member must also correct its
+/// membership from the WAL, so the server runs the steps itself.
 pub fn adopt(
     snap_dir: &Path,
     options: LmdbOptions,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Option<Adopted>, Error> {
-    let (db_path, store_path) = (snap_dir.join(DB_NAME), snap_dir.join(STORE_NAME));
-    if store_path.exists() || !db_path.exists() {
-        return Ok(None);
-    }
+    let Some(adoption) = Adoption::begin(snap_dir)? else { return Ok(None) };
+    let (backend, adopted) = adoption.import(options, progress)?;
+    drop(backend);
+    adoption.commit()?;
+    Ok(Some(adopted))
+}
+
+fn remove_unfinished(snap_dir: &Path) -> Result<(), Error> {
     let unfinished = snap_dir.join(UNFINISHED_NAME);
     if unfinished.exists() {
         fs::remove_dir_all(&unfinished).map_err(io("remove", &unfinished))?;
     }
-    let file = DbFile::open(&db_path)?;
-    // An etcd that runs on the file holds this.
-    if !file.try_lock(Share::Nobody).map_err(io("lock", &db_path))? {
-        return Err(Error::Locked(db_path));
-    }
-    let bytes = file.len();
-    let db = Db::open(file)?;
-    let backend = LmdbBackend::open(&unfinished, options)?;
-    backend.replace(&mut Watched { ops: image::import(&db), done: 0, total: bytes, progress })?;
-    let view = backend.read()?;
-    schema::meta::check_storage_version(&*view)?;
-    let consistent = schema::read_consistent(&*view)?;
-    drop(view);
-    drop(backend);
+    Ok(())
+}
 
-    fs::rename(&unfinished, &store_path).map_err(io("rename", &unfinished))?;
-    sync(snap_dir)?;
-    fs::rename(&db_path, snap_dir.join(ADOPTED_NAME)).map_err(io("rename", &db_path))?;
-    sync(snap_dir)?;
-    Ok(Some(Adopted { consistent, bytes }))
+/// Renames durably.
+fn rename(dir: &Path, from: &str, to: &str) -> Result<(), Error> {
+    let from = dir.join(from);
+    fs::rename(&from, dir.join(to)).map_err(io("rename", &from))?;
+    sync(dir)
 }
 
 fn sync(dir: &Path) -> Result<(), Error> {
     fs::File::open(dir).and_then(|opened| opened.sync_all()).map_err(io("sync", dir))
 }
 
-/// Tells how far it is.
+/// An import that reports its progress.
 struct Watched<'d, 'p> {
     ops: image::Import<'d, DbFile>,
     done: u64,

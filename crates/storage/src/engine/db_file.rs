@@ -1,10 +1,17 @@
 //! A bbolt file on the disk, read page by page, and the lock by which bbolt keeps others away.
 
-use std::{fs::File, io, os::fd::AsRawFd, os::unix::fs::FileExt, path::Path};
+use std::{
+    fs::File,
+    io,
+    os::fd::AsRawFd,
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+    sync::OnceLock,
+};
 
 use bbolt::{Db, Source};
 
-use crate::Error;
+use crate::{Backend, Bucket, Error, Op, mem::MemBackend};
 
 use super::error::io as io_error;
 
@@ -13,6 +20,9 @@ use super::error::io as io_error;
 pub struct DbFile {
     file: File,
     len: u64,
+    path: PathBuf,
+    /// The file opened for writing, which an exclusive lock needs on NFS. Nothing is written.
+    writable: OnceLock<Option<File>>,
 }
 
 /// The lock of a file: which other processes may have it open.
@@ -29,7 +39,7 @@ impl DbFile {
     pub fn open(path: &Path) -> Result<DbFile, Error> {
         let file = File::open(path).map_err(io_error("open", path))?;
         let len = file.metadata().map_err(io_error("stat", path))?.len();
-        Ok(DbFile { file, len })
+        Ok(DbFile { file, len, path: path.to_owned(), writable: OnceLock::new() })
     }
 
     /// The file without its last `bytes`: what is appended to a snapshot is not part of the database.
@@ -39,18 +49,23 @@ impl DbFile {
 
     /// Takes bbolt's lock, held until the file is dropped; `false` when another process has it.
     pub fn try_lock(&self, share: Share) -> io::Result<bool> {
-        let kind = match share {
-            Share::Readers => libc::LOCK_SH,
-            Share::Nobody => libc::LOCK_EX,
+        let (file, kind) = match share {
+            Share::Readers => (&self.file, libc::LOCK_SH),
+            Share::Nobody => (self.writable().unwrap_or(&self.file), libc::LOCK_EX),
         };
         // SAFETY: the descriptor is open for the whole call.
-        if unsafe { libc::flock(self.file.as_raw_fd(), kind | libc::LOCK_NB) } == 0 {
+        if unsafe { libc::flock(file.as_raw_fd(), kind | libc::LOCK_NB) } == 0 {
             return Ok(true);
         }
         match io::Error::last_os_error() {
             error if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
             error => Err(error),
         }
+    }
+
+    /// Returns `None` for a read-only file, which can still be locked on a local file system.
+    fn writable(&self) -> Option<&File> {
+        self.writable.get_or_init(|| File::options().write(true).open(&self.path).ok()).as_ref()
     }
 }
 
@@ -71,4 +86,39 @@ impl Source for DbFile {
 /// Opens a bbolt file, without its lock: for files that nobody writes.
 pub fn open_db(path: &Path) -> Result<Db<DbFile>, Error> {
     Ok(Db::open(DbFile::open(path)?)?)
+}
+
+/// Reads the small buckets that describe the cluster from a bbolt file: `meta`, `cluster`, `members`
+/// and `members_removed`.
+pub fn read_cluster_buckets(path: &Path) -> Result<MemBackend, Error> {
+    let (db, mut ops) = (open_db(path)?, Vec::new());
+    for bucket in [Bucket::Meta, Bucket::Cluster, Bucket::Members, Bucket::MembersRemoved] {
+        let Some(found) = db.bucket(bucket.name().as_bytes())? else { continue };
+        let mut cursor = found.cursor();
+        while let Some(entry) = cursor.next()? {
+            let (key, value) = (entry.key.to_vec().into(), entry.value.to_vec().into());
+            ops.push(Op::Put { bucket, key, value });
+        }
+    }
+    let backend = MemBackend::new();
+    backend.commit(&ops)?;
+    Ok(backend)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// NFS fails an exclusive `flock` with EBADF unless the descriptor is open for writing.
+    #[test]
+    fn an_exclusive_lock_is_held_through_a_writable_descriptor() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let [first, second] = [(); 2].map(|()| DbFile::open(file.path()).unwrap());
+        assert!(first.try_lock(Share::Nobody).unwrap());
+        assert!(!second.try_lock(Share::Readers).unwrap());
+        let writable = first.writable().unwrap();
+        writable.write_all_at(b"x", 0).unwrap();
+        writable.unlock().unwrap();
+        assert!(second.try_lock(Share::Readers).unwrap());
+    }
 }
