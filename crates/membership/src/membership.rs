@@ -2,6 +2,7 @@
 
 mod autopilot;
 pub(super) mod change;
+mod history;
 pub(super) mod initial;
 pub(super) mod load;
 pub(super) mod v2store;
@@ -205,10 +206,16 @@ impl Membership {
         AttributesOutcome::Updated
     }
 
-    /// Sets the cluster version.
+    /// Sets the cluster version, and in the same transaction the storage version that goes with it.
     pub fn set_version(&mut self, version: Version, ops: &mut Vec<Op>) {
         self.version = Some(version);
         ops.push(schema::cluster::put_version(&version.to_string()));
+        match (version.major, version.minor) {
+            (3, 5) => ops.push(schema::meta::delete_storage_version()),
+            // A cluster is at the minimum version until all of its members have responded.
+            older if older < (3, 5) => {}
+            _ => ops.push(schema::meta::put_storage_version(&version.minor_only().to_string())),
+        }
     }
 
     /// Sets the state of a downgrade.

@@ -4,12 +4,14 @@
 //! [`connections::Connections::stop`] ends both the connections and the circle.
 
 pub mod connections;
+mod members;
 pub mod receive;
 mod send;
 mod sink;
 
 use api::raftpb::{Message, MessageType};
 
+pub use members::member_corrections;
 pub use receive::{received_path, remove_temporary};
 pub(crate) use sink::MemberSink;
 

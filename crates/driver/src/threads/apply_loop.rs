@@ -108,7 +108,9 @@ impl ApplyLoop {
         handle.observers().metrics().snapshots_applying.inc();
         let install = || {
             let (done, replaced) = mpsc::channel();
-            let v2 = crate::v2::rows_of(&snapshot.data);
+            let mut v2 = crate::v2::rows_of(&snapshot.data);
+            let db = crate::peers::received_path(handle.snap_dir(), at.0);
+            v2.extend(crate::peers::member_corrections(&db, snapshot));
             self.outlets.storage.push_always(StorageEvent::Restore { at, v2, done });
             replaced.recv().expect("the storage thread outlives this one")
         };

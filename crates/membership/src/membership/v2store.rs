@@ -11,10 +11,11 @@
 //! What a member of etcd keeps beside the tree (the history of events for v2 watchers, counters) is
 //! left out: a reader keeps what it has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::ids::MemberId;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::{Member, Membership};
 
@@ -153,6 +154,44 @@ impl Membership {
         let store = StoreJson { root, current_index: index.0, current_version: 2 };
         serde_json::to_vec(&store).expect("a store has string keys")
     }
+}
+
+/// A v2 store, of which only `/0` is parsed: the keys of clients can be many, and deeply nested.
+#[derive(Deserialize)]
+struct Saved {
+    #[serde(rename = "Root")]
+    root: SavedRoot,
+}
+
+#[derive(Deserialize)]
+struct SavedRoot {
+    #[serde(rename = "Children")]
+    children: SavedTop,
+}
+
+#[derive(Deserialize)]
+struct SavedTop {
+    #[serde(rename = "0")]
+    cluster: Value,
+}
+
+/// Reads the members and the removed IDs of a v2 store. Returns `None` if it has no members.
+pub(super) fn read(data: &[u8]) -> Option<(BTreeMap<MemberId, Member>, BTreeSet<MemberId>)> {
+    let cluster = serde_json::from_slice::<Saved>(data).ok()?.root.children.cluster;
+    let list = |directory: &str| {
+        let nodes = cluster["Children"][directory]["Children"].as_object().into_iter().flatten();
+        nodes.filter_map(|(id, node)| Some((MemberId(u64::from_str_radix(id, 16).ok()?), node)))
+    };
+    let mut members = BTreeMap::new();
+    for (id, node) in list("members") {
+        let part = |name: &str| {
+            crate::member_from_json(node["Children"][name]["Value"].as_str()?.as_bytes()).ok()
+        };
+        let Some(raft) = part("raftAttributes") else { continue };
+        let Member { name, client_urls, .. } = part("attributes").unwrap_or_default();
+        members.insert(id, Member { id, name, client_urls, ..raft });
+    }
+    (!members.is_empty()).then(|| (members, list("removed_members").map(|(id, _)| id).collect()))
 }
 
 /// What a change of the v2 store means for the membership. Members of etcd 3.5 publish themselves
