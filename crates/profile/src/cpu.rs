@@ -106,6 +106,14 @@ pub(crate) async fn sample(length: Duration) -> Result<Vec<u8>, Busy> {
     encoded.map_err(|error| Busy::Refused(io::Error::other(error)))
 }
 
+/// Stops a CPU profile before the process executes another program. The timer would survive `exec` but
+/// the handler would not, so the next `SIGPROF` would kill the new program.
+pub fn stop_before_exec() {
+    // SAFETY: the call takes plain numbers. Ignoring the signal also discards a pending one.
+    unsafe { libc::signal(libc::SIGPROF, libc::SIG_IGN) };
+    let _stopped = set_timer(0);
+}
+
 /// A stack: where the thread was interrupted, then its callers.
 type Stacks = HashMap<Vec<usize>, i64>;
 
@@ -274,6 +282,27 @@ mod tests {
             }
         }
         sum
+    }
+
+    #[test]
+    fn a_program_executed_during_a_profile_gets_no_signal() {
+        use std::os::unix::process::CommandExt;
+        let profiled = || {
+            set_timer(500_000)?;
+            stop_before_exec();
+            // SAFETY: zeros are a valid timer, and the pointer is to it.
+            let left = unsafe {
+                libc::raise(libc::SIGPROF);
+                let mut timer: libc::itimerval = std::mem::zeroed();
+                libc::getitimer(libc::ITIMER_PROF, &raw mut timer);
+                timer.it_value.tv_usec
+            };
+            if left == 0 { Ok(()) } else { Err(io::ErrorKind::TimedOut.into()) }
+        };
+        let mut command = std::process::Command::new(std::env::current_exe().unwrap());
+        // SAFETY: the closure only makes system calls.
+        unsafe { command.arg("--list").pre_exec(profiled) };
+        assert!(command.output().unwrap().status.success());
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -9,6 +9,7 @@ mod page;
 mod symbol;
 mod threads;
 
+pub use cpu::stop_before_exec;
 pub use heap::HeapPart;
 pub use memory::Memory;
 pub use page::{Page, page};
