@@ -36,9 +36,22 @@ impl Member {
         let initialized = wal::Wal::exists(&*settings.fs, &settings.wal_dir);
         startup_log::announce(&settings.config, initialized.unwrap_or(false));
         let is_damaged = mending::prepare(settings, &client).await?;
-        let mut parts = bootstrap::open(settings, &client).await.inspect_err(|error| {
-            tracing::error!(error = %format!("{error:#}"), "bootstrap failed");
-        })?;
+        let takeover = bootstrap::prepare(settings).inspect_err(log_bootstrap_failure)?;
+        let started = Member::open(settings, dial, client, is_damaged).await;
+        if let (Err(error), Some(takeover)) = (&started, takeover) {
+            takeover.revert(error);
+        }
+        started
+    }
+
+    async fn open(
+        settings: &Settings,
+        dial: Arc<tls::Connector>,
+        client: PeerClient,
+        is_damaged: bool,
+    ) -> Result<Member> {
+        let mut parts =
+            bootstrap::open(settings, &client).await.inspect_err(log_bootstrap_failure)?;
         tracing::info!(
             "local-member-id" = %parts.member,
             "local-server-version" = api::version::SERVER,
@@ -139,6 +152,10 @@ pub(crate) struct Listeners {
     pub(crate) cores: Arc<Cores>,
     /// The other members.
     pub(crate) peer: Vec<(Listener, tls::Acceptor)>,
+}
+
+fn log_bootstrap_failure(error: &anyhow::Error) {
+    tracing::error!(error = %format!("{error:#}"), "bootstrap failed");
 }
 
 /// Opens connections to other members.

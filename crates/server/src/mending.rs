@@ -10,4 +10,4 @@ mod watch;
 
 pub(crate) use routes::{Routes, route};
 pub(crate) use start::{introduce, prepare};
-pub(crate) use watch::Warden;
+pub(crate) use watch::{Warden, has_restarted};

@@ -3,12 +3,17 @@
 use std::{sync::Arc, time::Duration};
 
 use api::{etcdserverpb::InternalRaftRequest, membershippb};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use driver::{proposal::Outcome, proposal::Proposer};
 
 /// Between two attempts.
 const RETRY: Duration = Duration::from_millis(500);
+
+/// How long a member of a new cluster delays its clients until the cluster version is decided.
+const VERSION_WAIT: Duration = Duration::from_secs(1);
+/// The pause between two checks for that.
+const VERSION_POLL: Duration = Duration::from_millis(2);
 
 /// Publishes the member's name and client URLs through raft, again and again until it is accepted;
 /// then clients are served.
@@ -43,6 +48,14 @@ pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<
         "publish-timeout" = %config::GoDuration::from(proposer.status().limits().request_timeout),
         "published local member to cluster through raft"
     );
+    // The storage version is written with the cluster version. A snapshot taken after the first
+    // writes would otherwise have neither.
+    let decided = async {
+        while proposer.status().shared().membership().cluster_version().is_none() {
+            sleep(VERSION_POLL).await;
+        }
+    };
+    let _undecided = timeout(VERSION_WAIT, decided).await;
     proposer.status().progress().set_ready();
 }
 

@@ -1,9 +1,7 @@
-//! `--force-new-cluster`: a member goes on alone with what it has. What was not committed is dropped,
-//! all other members are removed, by entries that are committed at once.
+//! `--force-new-cluster`: the member continues alone with the data it has. Uncommitted entries are
+//! discarded, and all other members are removed by entries that are committed immediately.
 
-use std::collections::BTreeMap;
-
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use api::{
     ids::{MemberId, RaftIndex},
     raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState},
@@ -12,10 +10,25 @@ use membership::{Member, Membership};
 use prost::Message;
 use wal::Wal;
 
-/// Where etcd says that such a member is, if nobody knows.
+use crate::{mending, settings::Settings};
+
+/// The peer URL that etcd gives a member that is not in its own member list.
 const PEER_URL: &str = "http://localhost:2380";
 
-/// Adds what makes `own` the only member. `members` are those of the store, as of `applied`.
+/// Whether the flag applies to a member whose WAL ends at `last`. It is meant for the data that the
+/// operator started the process on, so it does not apply to an empty WAL or after a restart in place:
+/// a member that self-healing has just replaced would split off as an empty cluster.
+pub(super) fn is_due(settings: &Settings, last: u64) -> bool {
+    let is_due = last > 0 && !mending::has_restarted();
+    if settings.config.force_new_cluster() && !is_due {
+        tracing::warn!(
+            "ignoring --force-new-cluster because the member has no data or has restarted itself"
+        );
+    }
+    settings.config.force_new_cluster() && is_due
+}
+
+/// Appends the entries that make `own` the only member. `members` are as of `applied`.
 pub(super) fn make_alone(
     own: MemberId,
     members: &Membership,
@@ -34,9 +47,11 @@ pub(super) fn make_alone(
         );
     }
     entries.retain(|entry| entry.index <= commit);
-    let later = entries.iter().filter(|entry| entry.index > applied.0);
-    let learners = effective_members(members, later);
-    let changes = changes(own, &learners);
+    let mut members = members.clone();
+    for entry in entries.iter().filter(|entry| entry.index > applied.0) {
+        members.replay(entry, |_| false);
+    }
+    let changes = changes(own, &members)?;
     let added: Vec<Entry> = (commit + 1..)
         .zip(changes)
         .map(|(index, change)| Entry {
@@ -59,91 +74,81 @@ pub(super) fn make_alone(
     Ok(())
 }
 
-/// Returns the members after the entries are applied, each with whether it is a learner.
-fn effective_members<'a>(
-    members: &Membership,
-    entries: impl Iterator<Item = &'a Entry>,
-) -> BTreeMap<MemberId, bool> {
-    let mut known: BTreeMap<_, _> =
-        members.members().map(|member| (member.id, member.is_learner)).collect();
-    for entry in entries.filter(|entry| entry.r#type == EntryType::EntryConfChange as i32) {
-        let Ok(change) = ConfChange::decode(&entry.data[..]) else { continue };
-        let id = MemberId(change.node_id);
-        match change.r#type() {
-            ConfChangeType::ConfChangeAddNode => drop(known.insert(id, false)),
-            ConfChangeType::ConfChangeAddLearnerNode => drop(known.insert(id, true)),
-            ConfChangeType::ConfChangeRemoveNode => drop(known.remove(&id)),
-            ConfChangeType::ConfChangeUpdateNode => {}
-        }
-    }
-    known
-}
-
-/// First this member becomes a voter, if it is none; then the others go, in ascending order.
-fn changes(own: MemberId, members: &BTreeMap<MemberId, bool>) -> Vec<ConfChange> {
-    let mut changes = Vec::new();
-    let own_member = Member { id: own, ..Member::default() };
-    let context = match members.get(&own) {
-        Some(false) => None,
-        Some(true) => Some(membership::change_context(&own_member, true)),
-        None => {
-            let peer_urls = vec![PEER_URL.to_owned()];
-            Some(membership::member_to_json(&Member { peer_urls, ..own_member }))
-        }
-    };
-    changes.extend(context.map(|context| ConfChange {
-        r#type: ConfChangeType::ConfChangeAddNode as i32,
-        node_id: own.0,
+/// Returns the changes that first make `own` a voter, then remove the others in ascending order.
+fn changes(own: MemberId, members: &Membership) -> Result<Vec<ConfChange>> {
+    ensure!(
+        !members.is_removed(own),
+        "cannot force a new cluster: member {own} was removed, and its ID cannot be used again. Use the \
+         data dir of a remaining member, or restore a snapshot"
+    );
+    let change = |kind: ConfChangeType, id: MemberId, context: Vec<u8>| ConfChange {
+        r#type: kind as i32,
+        node_id: id.0,
         context: context.into(),
         id: 0,
-    }));
-    changes.extend(members.keys().filter(|id| **id != own).map(|id| ConfChange {
-        r#type: ConfChangeType::ConfChangeRemoveNode as i32,
-        node_id: id.0,
-        ..ConfChange::default()
-    }));
-    changes
+    };
+    let add = |context| Some(change(ConfChangeType::ConfChangeAddNode, own, context));
+    let bare = Member { id: own, ..Member::default() };
+    let placed = Member { peer_urls: vec![PEER_URL.to_owned()], ..bare.clone() };
+    let placed = membership::member_to_json(&placed);
+    let is_url_taken =
+        members.members().flat_map(|other| &other.peer_urls).any(|url| url == PEER_URL);
+    let (first, last) = match members.member(own) {
+        Some(Member { is_learner: false, .. }) => (None, None),
+        Some(_) => (add(membership::change_context(&bare, true)), None),
+        // Adding it with that URL would be rejected, and the removals would leave no voter.
+        None if is_url_taken => {
+            let update = change(ConfChangeType::ConfChangeUpdateNode, own, placed);
+            (add(membership::member_to_json(&bare)), Some(update))
+        }
+        None => (add(placed), None),
+    };
+    let others = members.members().filter(|other| other.id != own);
+    let removals =
+        others.map(|other| change(ConfChangeType::ConfChangeRemoveNode, other.id, vec![]));
+    Ok(first.into_iter().chain(removals).chain(last).collect())
 }
 
 #[cfg(test)]
 mod tests {
+    use membership::Change;
+
     use super::*;
 
-    #[test]
-    fn others_are_removed_after_the_own_vote_is_sure() {
-        let (own, other, third) = (MemberId(5), MemberId(9), MemberId(2));
-        let kinds = |members: &[(MemberId, bool)]| -> Vec<(i32, u64)> {
-            let members = members.iter().copied().collect();
-            changes(own, &members).into_iter().map(|c| (c.r#type, c.node_id)).collect()
-        };
-        let (add, remove) = (0, 1);
-        assert_eq!(
-            kinds(&[(own, false), (other, false), (third, true)]),
-            [(remove, 2), (remove, 9)]
-        );
-        assert_eq!(kinds(&[(other, false)]), [(add, 5), (remove, 9)]);
-        assert_eq!(kinds(&[(own, true), (other, false)]), [(add, 5), (remove, 9)]);
-        assert_eq!(kinds(&[(own, false)]), []);
+    const OWN: MemberId = MemberId(5);
+
+    fn cluster(members: &[(u64, bool, &str)]) -> Membership {
+        let members = members.iter().map(|&(id, is_learner, url)| Member {
+            id: MemberId(id),
+            is_learner,
+            peer_urls: vec![url.to_owned()],
+            ..Member::default()
+        });
+        Membership::from_members(api::ids::ClusterId(1), 1, members)
     }
 
     #[test]
-    fn entries_that_are_not_applied_yet_count() {
-        let mut members = Membership::new(api::ids::ClusterId(1), 1);
-        let entry = |kind: ConfChangeType, id: u64| Entry {
-            r#type: EntryType::EntryConfChange as i32,
-            data: ConfChange { r#type: kind as i32, node_id: id, ..ConfChange::default() }
-                .encode_to_vec()
-                .into(),
-            ..Entry::default()
-        };
-        let first = Member { id: MemberId(1), ..Member::default() };
-        members.apply(&membership::Change::Add(first), &mut Vec::new());
-        let entries = [
-            entry(ConfChangeType::ConfChangeAddNode, 2),
-            entry(ConfChangeType::ConfChangeAddLearnerNode, 3),
-            entry(ConfChangeType::ConfChangeRemoveNode, 1),
-        ];
-        let known = effective_members(&members, entries.iter());
-        assert_eq!(known, BTreeMap::from([(MemberId(2), false), (MemberId(3), true)]));
+    fn every_change_is_valid_and_leaves_a_voter() {
+        for (mut members, url) in [
+            (cluster(&[(5, false, "a"), (9, false, "b"), (2, true, "c")]), "a"),
+            (cluster(&[(5, true, "a"), (9, false, "b")]), "a"),
+            (cluster(&[(5, false, "a")]), "a"),
+            (cluster(&[(9, false, "b")]), PEER_URL),
+            (cluster(&[(9, false, PEER_URL)]), PEER_URL),
+        ] {
+            for change in changes(OWN, &members).unwrap() {
+                members.apply(&members.validate(&change).unwrap(), &mut Vec::new());
+                assert!(members.voters().any(|voter| voter.id == OWN));
+            }
+            assert!(members.is_only(OWN));
+            assert_eq!(members.member(OWN).unwrap().peer_urls, [url]);
+        }
+    }
+
+    #[test]
+    fn a_removed_member_is_refused() {
+        let mut members = cluster(&[(5, false, "a"), (9, false, "b")]);
+        members.apply(&Change::Remove(OWN), &mut Vec::new());
+        assert!(changes(OWN, &members).unwrap_err().to_string().contains("was removed"));
     }
 }

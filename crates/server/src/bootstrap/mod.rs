@@ -10,6 +10,7 @@ mod force;
 mod initial;
 mod join;
 mod recover;
+mod takeover;
 
 use std::{fs, path::Path, sync::Arc};
 
@@ -24,12 +25,16 @@ use storage::{
 use wal::Wal;
 
 pub(crate) use discover::discover;
+pub(crate) use takeover::Takeover;
 
 use driver::{peer_client::PeerClient, running::Parts};
 
 use driver::peers;
 
 use crate::settings::Settings;
+
+const NO_WAL: &str = "the backend has data, but the WAL is missing: check --wal-dir, or restore \
+                      the member from a snapshot";
 
 /// The identity of this member in a cluster that it has no log of.
 struct Identity {
@@ -39,8 +44,8 @@ struct Identity {
     founders: Vec<Member>,
 }
 
-/// Opens or makes everything in the data dir. `client` asks other members.
-pub(crate) async fn open(settings: &Settings, client: &PeerClient) -> Result<Parts> {
+/// Creates the directories of the data dir, and takes over the database of etcd if there is one.
+pub(crate) fn prepare(settings: &Settings) -> Result<Option<Takeover>> {
     let snap_dir = settings.data_dir.join("member/snap");
     ensure!(!settings.data_dir.join("proxy").exists(), "the data dir belongs to an etcd v2 proxy");
     for dir in [&settings.data_dir, &settings.data_dir.join("member"), &snap_dir] {
@@ -48,7 +53,15 @@ pub(crate) async fn open(settings: &Settings, client: &PeerClient) -> Result<Par
     }
     peers::remove_temporary(&*settings.fs, &snap_dir)
         .context("failed to remove temporary files")?;
-    let backend = open_store(&snap_dir, settings)?;
+    takeover::run(settings, &snap_dir, store_options(settings)).with_context(|| {
+        let db = snap_dir.join(engine::DB_NAME);
+        format!("failed to take over the etcd database {}, which is unchanged", db.display())
+    })
+}
+
+/// Opens or creates the backend and the WAL of a prepared data dir. `client` queries other members.
+pub(crate) async fn open(settings: &Settings, client: &PeerClient) -> Result<Parts> {
+    let backend = open_store(&settings.data_dir.join("member/snap"), settings)?;
     let fs = settings.fs.clone();
     if Wal::exists(&*fs, &settings.wal_dir).context("failed to look for the WAL")? {
         if !settings.config.discovery().endpoints.is_empty() {
@@ -62,7 +75,7 @@ pub(crate) async fn open(settings: &Settings, client: &PeerClient) -> Result<Par
     // `--force-new-cluster` is about what is there: without anything, it means nothing, as in etcd.
     let view = backend.read().context("failed to read the store")?;
     let applied = storage::schema::meta::read_consistent(&*view).context("read the store")?;
-    ensure!(applied.is_none(), "the store has data, but the write-ahead log is missing");
+    ensure!(applied.is_none(), NO_WAL);
     drop(view);
     let identity = if settings.config.is_new_cluster() {
         initial::identify(settings, client).await?
@@ -73,40 +86,12 @@ pub(crate) async fn open(settings: &Settings, client: &PeerClient) -> Result<Par
     recover::recover(settings, &fs, backend, Some(identity))
 }
 
-/// Opens the store. The first time that a data dir of etcd is found, or one that a snapshot was
-/// restored to, its database becomes the store.
+fn store_options(settings: &Settings) -> LmdbOptions {
+    LmdbOptions { compress: settings.config.store_compression(), ..LmdbOptions::default() }
+}
+
 fn open_store(snap_dir: &Path, settings: &Settings) -> Result<Arc<dyn Backend>> {
-    let db = snap_dir.join(engine::DB_NAME);
-    let mut progress = |done: u64, total: u64| {
-        tracing::info!(path = %db.display(), done, total, "reading the database of etcd");
-    };
-    let options =
-        LmdbOptions { compress: settings.config.store_compression(), ..LmdbOptions::default() };
-    let mut adopt = || engine::adopt(snap_dir, options, &mut progress);
-    let adopted = match adopt() {
-        // Each restart during a downgrade exports and adopts, and `db` is newer than both copies.
-        Err(storage::Error::Full(_)) if snap_dir.join(export::EXPORTED_NAME).exists() => {
-            tracing::warn!(
-                "no room to read the database; removing the stores from before its export"
-            );
-            let _none = std::fs::remove_file(snap_dir.join(engine::ADOPTED_NAME));
-            std::fs::remove_dir_all(snap_dir.join(export::EXPORTED_NAME))?;
-            adopt()
-        }
-        done => done,
-    };
-    let adopted =
-        adopted.with_context(|| format!("failed to read the database {}", db.display()))?;
-    if let Some(adopted) = adopted {
-        tracing::info!(
-            path = %db.display(),
-            "renamed-to" = engine::ADOPTED_NAME,
-            bytes = adopted.bytes,
-            "consistent-index" = adopted.consistent.map(|(index, _)| index.0),
-            "the database of etcd is now the store; the file is kept and may be removed"
-        );
-    }
-    let backend = LmdbBackend::open(&snap_dir.join(engine::STORE_NAME), options);
+    let backend = LmdbBackend::open(&snap_dir.join(engine::STORE_NAME), store_options(settings));
     let backend = backend.context("failed to open the store")?;
     if let Some(quota) = settings.limits.quota.bytes()
         && !backend.can_map(quota)

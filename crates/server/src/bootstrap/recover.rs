@@ -13,7 +13,7 @@ use replica::Recovered;
 use storage::{Backend, engine::DbSum, schema::meta};
 use wal::Wal;
 
-use super::{Identity, Parts, check_learners, force, initial, wal_options};
+use super::{Identity, Parts, check_learners, force, initial, takeover, wal_options};
 use driver::{threads::snapshots, v2};
 
 use driver::peers;
@@ -54,12 +54,14 @@ pub(super) fn recover(
         wal.save(Some(&hard_state), &entries).context("failed to write the WAL")?;
     }
     let (member, cluster) = (MemberId(log.metadata.node_id), ClusterId(log.metadata.cluster_id));
+    takeover::repair_members(settings, &snap_dir, &*backend, &at, &entries)
+        .context("failed to check the members in the backend")?;
     let config = apply_config(settings, member, cluster);
     let dir = driver::threads::checkpoint_loop::dir(fs, &snap_dir);
     let (mut machine, (applied, applied_term)) =
         StateMachine::open_from(backend.clone(), config, Some(&dir))
             .context("failed to recover the store")?;
-    seed_v2(&**fs, &*backend, &snap_dir, &at, &mut machine, &entries)?;
+    seed_v2(&*backend, snapshot_at(&**fs, &snap_dir, &at).as_ref(), &mut machine, &entries)?;
     let last = entries.last().map_or(at.index, |entry| entry.index);
     ensure!(
         applied.0 <= last,
@@ -69,13 +71,12 @@ pub(super) fn recover(
     // Entries that the store has applied were committed, even if the log lost the record of that.
     hard_state.commit = hard_state.commit.max(applied.0);
     hard_state.term = hard_state.term.max(applied_term.0);
-    if settings.config.force_new_cluster() {
-        let members = machine.shared().membership().clone();
-        force::make_alone(member, &members, applied, &mut hard_state, &mut entries, &mut wal)?;
-    }
     let shared = machine.shared();
     let membership = shared.membership();
     check_learners(settings, membership.members())?;
+    if identity.is_none() && force::is_due(settings, last) {
+        force::make_alone(member, &membership, applied, &mut hard_state, &mut entries, &mut wal)?;
+    }
     let known = membership.members().count();
     let conf_state = match known {
         0 => at.conf_state.clone().unwrap_or_default(),
@@ -119,7 +120,11 @@ fn added(entries: &[Entry]) -> usize {
     entries.iter().filter(|entry| entry.r#type == EntryType::EntryConfChange as i32).count()
 }
 
-fn apply_config(settings: &Settings, member: MemberId, cluster: ClusterId) -> apply::Config {
+pub(super) fn apply_config(
+    settings: &Settings,
+    member: MemberId,
+    cluster: ClusterId,
+) -> apply::Config {
     apply::Config {
         member_id: member,
         cluster_id: cluster,
@@ -172,22 +177,21 @@ fn catch_up(
     let db = storage::engine::open_db(&path)
         .with_context(|| format!("failed to open {}", path.display()))?;
     let at = meta::put_consistent(RaftIndex(newest.index), Term(newest.term));
-    let v2 = snapshot_at(fs, snap_dir, newest).map_or_else(Vec::new, |s| v2::rows_of(&s.data));
+    let snapshot = snapshot_at(fs, snap_dir, newest).unwrap_or_default();
+    let rows = v2::rows_of(&snapshot.data).into_iter();
+    let rows = rows.chain(peers::member_corrections(&path, &snapshot));
     backend
-        .replace(&mut storage::image::import(&db).chain(at.into_iter().chain(v2).map(Ok)))
+        .replace(&mut storage::image::import(&db).chain(at.into_iter().chain(rows).map(Ok)))
         .with_context(|| format!("failed to recover v3 backend from snapshot {}", path.display()))
 }
 
 /// Gives the store the v2 keys that a data directory of etcd has in its `.snap` file and its log.
-fn seed_v2(
-    fs: &dyn vfs::Fs,
+pub(super) fn seed_v2(
     backend: &dyn Backend,
-    snap_dir: &Path,
-    at: &walpb::Snapshot,
+    snapshot: Option<&raftpb::Snapshot>,
     machine: &mut StateMachine,
     entries: &[Entry],
 ) -> Result<()> {
-    let snapshot = snapshot_at(fs, snap_dir, at);
     let saved = snapshot.and_then(|snapshot| v2store::Store::recover(&snapshot.data).ok());
     let ops = machine.seed_v2(saved, entries);
     if !ops.is_empty() {
@@ -197,7 +201,7 @@ fn seed_v2(
 }
 
 /// The `.snap` file of a snapshot record.
-fn snapshot_at(
+pub(super) fn snapshot_at(
     fs: &dyn vfs::Fs,
     snap_dir: &Path,
     record: &walpb::Snapshot,

@@ -11,6 +11,7 @@ mod membership;
 mod renewals;
 mod snapshots;
 mod start;
+mod takeover;
 mod traced;
 
 use std::{future::Future, time::Duration};

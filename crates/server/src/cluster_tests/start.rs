@@ -159,3 +159,35 @@ async fn a_cluster_goes_on_alone_by_force() {
     rig.put(2, "c", "3").await;
     rig.end().await;
 }
+
+/// Self-healing leaves such a WAL, in a process that may once have been started with the flag.
+#[tokio::test(flavor = "multi_thread")]
+async fn force_does_not_split_off_a_member_with_an_empty_wal() {
+    let mut rig = Rig::new(2);
+    rig.try_start(1, rig.settings_of(1, [1], "new")).await.unwrap();
+    rig.wait_ready().await;
+    rig.put(1, "a", "1").await;
+    let learner = driver::members::new_member(&[rig.peer_url(2)], true).unwrap();
+    driver::members::add(&rig.handle(1).into(), &learner).await.unwrap();
+    leave_empty_log(&rig, 2, learner.id, rig.handle(1).cluster());
+    rig.config.set("force-new-cluster", true).unwrap();
+    rig.try_start(2, rig.settings_of(2, [1, 2], "existing")).await.unwrap();
+    eventually("the learner has the key", || rig.value(2, "a").is_some()).await;
+    rig.assert_equal().await;
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_write_is_never_stored_without_the_storage_version() {
+    let mut rig = Rig::new(1);
+    rig.config.set("backend-batch-interval", "1h").unwrap();
+    let mut settings = rig.settings(1);
+    settings.monitors.version_check = Duration::from_secs(3600);
+    rig.try_start(1, settings).await.unwrap();
+    rig.wait_ready().await;
+    rig.put(1, "a", "1").await;
+    driver::threads::storage_loop::flush(rig.handle(1));
+    let version = crate::cluster_version::storage::version(rig.handle(1)).unwrap();
+    assert_eq!(version, Some(driver::versions::server().minor_only()));
+    rig.end().await;
+}

@@ -15,6 +15,10 @@ use driver::versions as decide;
 /// member stops.
 pub(crate) async fn watch_cluster(handle: Handle, interval: Duration) {
     let mut first_commit = handle.events().watch_first_commit();
+    // Raft starts before this task, so the first commit may have happened already.
+    if *first_commit.borrow() > 0 {
+        first_commit.mark_changed();
+    }
     loop {
         tokio::select! {
             changed = first_commit.changed() => changed.expect("the sender is in the handle"),
@@ -119,9 +123,12 @@ pub(crate) async fn watch_downgrade(handle: Handle, interval: Duration) {
     }
 }
 
-/// Takes the store to the version of the cluster, when that changes and each `interval`.
+/// Brings the storage version in line with the cluster version: at the start, on every change, and
+/// every `interval`.
 pub(crate) async fn watch_storage(handle: Handle, interval: Duration) {
     let mut cluster_version = handle.events().watch_cluster_version();
+    cluster_version.mark_changed();
+    let mut reported = storage::version(&handle).ok().flatten();
     loop {
         tokio::select! {
             changed = cluster_version.changed() => changed.expect("the sender is in the handle"),
@@ -129,9 +136,12 @@ pub(crate) async fn watch_storage(handle: Handle, interval: Duration) {
             () = handle.progress().wait_stopping() => return,
         }
         let handle = handle.clone();
-        let done = cores::blocking(move || storage::follow_cluster(&handle)).await;
-        if let Err(failure) = done.expect("it does not panic") {
-            tracing::warn!(error = %failure.message(), "failed to update storage version");
+        let done = cores::blocking(move || storage::follow_cluster(&handle, reported)).await;
+        match done.expect("it does not panic") {
+            Ok(version) => reported = version,
+            Err(failure) => {
+                tracing::warn!(error = %failure.message(), "failed to update storage version");
+            }
         }
     }
 }

@@ -25,29 +25,41 @@ pub(crate) fn version(handle: &StoreHandle) -> Result<Option<Version>, Failure> 
     Ok(consistent.filter(|(_, term)| term.0 != 0).map(|_| UNRECORDED))
 }
 
-/// Takes the store to the version of the cluster. May block for a commit.
-pub(crate) fn follow_cluster(handle: &StoreHandle) -> Result<(), Failure> {
+/// Brings the storage version in line with the cluster version, logs a change from `reported`, and
+/// returns the version to compare with next time. May block for a commit.
+///
+/// The entry that sets the cluster version writes the storage version too. This covers a backend that
+/// came from etcd or from a restore without one.
+pub(crate) fn follow_cluster(
+    handle: &StoreHandle,
+    reported: Option<Version>,
+) -> Result<Option<Version>, Failure> {
     let cluster = handle.shared().membership().cluster_version();
     let Some(cluster) = cluster.filter(|cluster| *cluster != decide::minimum()) else {
-        return Ok(());
+        return Ok(reported);
     };
     let target = cluster.minor_only();
-    let current = version(handle)?;
-    if current.is_some_and(|current| current.minor_only() == target) {
-        return Ok(());
+    let is_target = |version: Option<Version>| version.map(Version::minor_only) == Some(target);
+    if !is_target(version(handle)?) {
+        storage_loop::flush(handle);
     }
-    if let Some(current) = current {
+    let current = version(handle)?;
+    if is_target(current) && is_target(reported) {
+        return Ok(current);
+    }
+    if let Some(before) = reported.filter(|_| !is_target(reported)) {
         tracing::info!(
             "cluster-version" = %cluster,
-            "storage-version" = %current,
+            "storage-version" = %before,
             "cluster version differs from storage version."
         );
     }
-    if let Some(op) = step(current, target) {
+    if !is_target(current) {
+        let Some(op) = step(current, target) else { return Ok(current) };
         handle.window().append_background(vec![op]);
         storage_loop::flush(handle);
-        tracing::info!("new-storage-version" = %target, "updated storage version");
     }
+    tracing::info!("new-storage-version" = %target, "updated storage version");
     let downgrade = handle.shared().membership().downgrade().clone();
     if downgrade.enabled && version(handle)? == Some(target) {
         tracing::info!(
@@ -59,7 +71,7 @@ pub(crate) fn follow_cluster(handle: &StoreHandle) -> Result<(), Failure> {
             tracing::warn!(%error, "the data dir cannot be exported for that release as it is");
         }
     }
-    Ok(())
+    Ok(Some(target))
 }
 
 /// Returns the write that moves a store towards `target`; `None` when none is due now.

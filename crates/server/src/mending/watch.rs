@@ -170,11 +170,20 @@ impl Warden {
     }
 }
 
-/// Starts the program anew in this process. For the data that is a crash, which loses nothing; a stop in
-/// order would tell systemd that the service ends.
+/// The environment variable by which [`restart`] tells the new program that no operator started it.
+const RESTARTED: &str = "OXETCD_RESTARTED";
+
+/// Whether this program was started by [`restart`].
+pub(crate) fn has_restarted() -> bool {
+    std::env::var_os(RESTARTED).is_some()
+}
+
+/// Executes the program again in this process. For the data that is a crash, which loses nothing; a
+/// graceful stop would tell systemd that the service is exiting.
 fn restart(why: &str) -> ! {
     tracing::warn!("restarting {why}");
     config::log::written();
+    profile::stop_before_exec();
     // LMDB leaves its file open across `exec`, which would keep its space after it is deleted. Kernels
     // before 5.11 refuse the call, and do keep it.
     // SAFETY: the call takes plain numbers, and closes nothing before the program is replaced.
@@ -183,6 +192,6 @@ fn restart(why: &str) -> ! {
     let program = std::env::current_exe().ok().filter(|program| program.exists());
     let mut command = Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
     let mut args = std::env::args_os();
-    let error = command.arg0(args.next().unwrap_or_default()).args(args).exec();
+    let error = command.arg0(args.next().unwrap_or_default()).args(args).env(RESTARTED, "1").exec();
     fatal("failed to restart; the next start goes on from here", &error)
 }

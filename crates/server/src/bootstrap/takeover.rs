@@ -1,0 +1,325 @@
+//! Takes over a data dir that etcd, a restore or an export wrote.
+//!
+//! Everything up to [`Adoption::commit`] only reads etcd's files, so etcd still starts from the data dir
+//! after a failed check or a crash. If the rest of the start fails, [`Takeover::revert`] undoes the commit.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use api::{
+    ids::{ClusterId, MemberId, RaftIndex, Term},
+    raftpb::{Entry, Snapshot, SnapshotMetadata},
+    walpb,
+};
+use apply::StateMachine;
+use driver::peers;
+use membership::{Membership, Version};
+use storage::{
+    Backend, Op,
+    engine::{self, ADOPTED_NAME, Adopted, Adoption, DbSum, LmdbBackend, LmdbOptions},
+    schema::meta,
+};
+use wal::Wal;
+
+use super::{NO_WAL, check_learners, recover};
+use crate::settings::Settings;
+
+/// The free disk space that the import must leave, so that the member can commit its first writes.
+const FREE_BYTES_MIN: u64 = 32 << 20;
+/// From this cluster version on, etcd reads its members from the backend.
+const MEMBERS_IN_BACKEND: Version = Version { major: 3, minor: 6, patch: 0 };
+
+/// A committed takeover of a member that has not run yet.
+pub(crate) struct Takeover {
+    snap_dir: PathBuf,
+}
+
+impl Takeover {
+    /// Gives the data dir back to etcd after the start has failed with `cause`.
+    pub(crate) fn revert(self, cause: &anyhow::Error) {
+        // Another process has opened the new backend, and may be serving from it.
+        if matches!(cause.downcast_ref(), Some(storage::Error::Locked(_))) {
+            return;
+        }
+        match Adoption::revert(&self.snap_dir) {
+            Ok(()) => tracing::warn!("reverted the takeover; etcd can start from the data dir"),
+            Err(error) => tracing::error!(
+                %error,
+                path = %self.snap_dir.display(),
+                "failed to revert the takeover; before starting etcd, rename db.adopted to db and \
+                 remove the directory oxetcd"
+            ),
+        }
+    }
+}
+
+/// Converts etcd's `db` into the member's backend. Returns `None` if there is nothing to take over.
+pub(super) fn run(
+    settings: &Settings,
+    snap_dir: &Path,
+    options: LmdbOptions,
+) -> Result<Option<Takeover>> {
+    let Some(mut adoption) = Adoption::begin(snap_dir)? else { return Ok(None) };
+    let plan = Plan::make(settings, snap_dir, &mut adoption)?;
+    let (backend, adopted) = match import(&adoption, snap_dir, options) {
+        // Every restart during a downgrade exports and takes over, and `db` is newer than both copies.
+        Err(storage::Error::Full(_)) if snap_dir.join(export::EXPORTED_NAME).exists() => {
+            tracing::warn!(
+                "not enough disk space to import the database; removing the backends from before \
+                 the last export"
+            );
+            let _none = fs::remove_file(snap_dir.join(ADOPTED_NAME));
+            fs::remove_dir_all(snap_dir.join(export::EXPORTED_NAME))?;
+            import(&adoption, snap_dir, options)
+        }
+        imported => imported,
+    }?;
+    backend.commit(&plan.corrections)?;
+    if settings.config.memory_mlock() {
+        backend.lock_memory()?;
+    }
+    // Loading the state once proves that the member can start from it.
+    let backend: Arc<dyn Backend> = Arc::new(backend);
+    let config = recover::apply_config(settings, plan.member, plan.cluster);
+    let (mut machine, _) = StateMachine::open(backend.clone(), config)?;
+    recover::seed_v2(&*backend, Some(&plan.history.snapshot), &mut machine, &plan.history.entries)?;
+    drop((machine, backend));
+    adoption.commit()?;
+    tracing::info!(
+        path = %snap_dir.join(engine::DB_NAME).display(),
+        "renamed-to" = ADOPTED_NAME,
+        bytes = adopted.bytes,
+        "consistent-index" = adopted.consistent.map(|(index, _)| index.0),
+        "took over the etcd database; the original file is kept and can be removed"
+    );
+    Ok(Some(Takeover { snap_dir: snap_dir.to_owned() }))
+}
+
+fn import(
+    adoption: &Adoption,
+    snap_dir: &Path,
+    options: LmdbOptions,
+) -> Result<(LmdbBackend, Adopted), storage::Error> {
+    let imported = adoption.import(options, &mut |done, total| {
+        let path = adoption.source().display();
+        tracing::info!(%path, done, total, "importing the etcd database");
+    })?;
+    if engine::disk_room(snap_dir).is_some_and(|free| free < FREE_BYTES_MIN) {
+        return Err(storage::Error::Full(snap_dir.to_owned()));
+    }
+    Ok(imported)
+}
+
+/// The rows of a bbolt file that describe the cluster.
+struct Stored {
+    /// The consistent index and its term, which 3.4 does not record.
+    applied: Option<(RaftIndex, Term)>,
+    members: Membership,
+    /// Whether etcd 3.6 or later, or an export, wrote the file.
+    is_recent: bool,
+}
+
+impl Stored {
+    fn read(db: &Path) -> Result<Stored> {
+        let buckets = engine::read_cluster_buckets(db)?;
+        let view = buckets.read()?;
+        meta::check_storage_version(&*view)?;
+        let members = Membership::load(&*view, ClusterId::default(), 1)?;
+        let is_recent = members.cluster_version() >= Some(MEMBERS_IN_BACKEND);
+        Ok(Stored { applied: meta::read_consistent(&*view)?, members, is_recent })
+    }
+}
+
+/// A Raft snapshot and the WAL entries after it.
+#[derive(Default)]
+struct History {
+    snapshot: Snapshot,
+    entries: Vec<Entry>,
+}
+
+impl History {
+    /// Starts at the newest snapshot that has a readable `.snap` file, as etcd does, or else at the
+    /// beginning of the WAL. `entries` follow the last of `records`.
+    fn find(
+        settings: &Settings,
+        snap_dir: &Path,
+        records: &[walpb::Snapshot],
+        entries: Vec<Entry>,
+    ) -> History {
+        let Some((newest, older)) = records.split_last() else { return History::default() };
+        if let Some(snapshot) = snapshot_of(settings, snap_dir, newest) {
+            return History { snapshot, entries };
+        }
+        let earlier = older.iter().rev().find_map(|record| {
+            let snapshot = snapshot_of(settings, snap_dir, record)?;
+            let entries = Wal::read_only(&*settings.fs, &settings.wal_dir, record).ok()?.entries;
+            (entries.last()?.index >= newest.index).then_some(History { snapshot, entries })
+        });
+        earlier.unwrap_or_else(|| {
+            // From 3.5 on, the WAL record has the conf state too.
+            let walpb::Snapshot { index, term, conf_state } = newest.clone();
+            let metadata = Some(SnapshotMetadata { conf_state, index, term });
+            History { snapshot: Snapshot { metadata, ..Snapshot::default() }, entries }
+        })
+    }
+}
+
+/// Returns the snapshot of a WAL record. The record at index 0 stands for the empty one.
+fn snapshot_of(settings: &Settings, snap_dir: &Path, record: &walpb::Snapshot) -> Option<Snapshot> {
+    match record.index {
+        0 => Some(Snapshot::default()),
+        _ => recover::snapshot_at(&*settings.fs, snap_dir, record),
+    }
+}
+
+/// Returns the membership after entry `applied`. `stored` is the one in the buckets.
+fn members_at(
+    stored: &Membership,
+    snapshot: &Snapshot,
+    entries: &[Entry],
+    applied: u64,
+) -> Membership {
+    let mut members = match snapshot.metadata {
+        Some(_) => stored.at_snapshot(snapshot),
+        None => Membership::new(stored.cluster_id(), stored.max_learners()),
+    };
+    for entry in entries.iter().take_while(|entry| entry.index <= applied) {
+        // Stale buckets have too many members, not too few, so they tell which learners were admitted.
+        members.replay(entry, |id| stored.member(id).is_some() || stored.is_removed(id));
+    }
+    members
+}
+
+/// The result of the checks that need no import.
+#[derive(Default)]
+struct Plan {
+    member: MemberId,
+    cluster: ClusterId,
+    history: History,
+    /// The rows in which the backend must differ from etcd's file.
+    corrections: Vec<Op>,
+}
+
+impl Plan {
+    fn make(settings: &Settings, snap_dir: &Path, adoption: &mut Adoption) -> Result<Plan> {
+        let (fs, wal_dir) = (&*settings.fs, &settings.wal_dir);
+        let mut stored = Stored::read(adoption.source())?;
+        if !Wal::exists(fs, wal_dir).context("failed to look for the WAL")? {
+            ensure!(stored.applied.is_none(), NO_WAL);
+            let corrections = Membership::default().corrections(&stored.members);
+            return Ok(Plan { corrections, ..Plan::default() });
+        }
+        let mut records = Wal::valid_snapshots(fs, wal_dir).context("failed to read the WAL")?;
+        records.sort_by_key(|record| record.index);
+        let newest = records.last().context("the WAL has no snapshot record")?;
+        let log = Wal::read_only(fs, wal_dir, newest).context("failed to read the WAL")?;
+
+        let (RaftIndex(mut applied), Term(mut term)) = stored.applied.unwrap_or_default();
+        if applied < newest.index {
+            // etcd was stopped while it installed a snapshot from the leader.
+            let received = peers::received_path(snap_dir, RaftIndex(newest.index));
+            ensure!(
+                received.exists(),
+                "database file ({} index {applied}) does not match with snapshot (index {}): the \
+                 entries in between are not in the WAL. If a previous takeover left db.adopted, rename \
+                 it to db; otherwise restore a snapshot, or remove the member and add it again",
+                adoption.source().display(),
+                newest.index
+            );
+            DbSum::verify(&received)?;
+            stored = Stored::read(&received)?;
+            adoption.replace_source(received);
+            (applied, term) = (newest.index, newest.term);
+        }
+        let before = log.entries.iter().take_while(|entry| entry.index <= applied).last();
+        let reached = before.map_or((newest.index, newest.term), |entry| (entry.index, entry.term));
+        let history = History::find(settings, snap_dir, &records, log.entries);
+        // 3.6 can write a snapshot whose members are ahead of its index, so its buckets are preferred.
+        // Not at the snapshot itself, though: an older etcdctl may have restored the file.
+        let members = match stored.is_recent && reached.0 > newest.index {
+            true => stored.members.clone(),
+            false => members_at(&stored.members, &history.snapshot, &history.entries, applied),
+        };
+        let member = MemberId(log.metadata.node_id);
+        // A follower applies committed entries while it writes them, possibly over older ones.
+        if reached.0 < applied || log.hard_state.commit < applied && reached.1 < term {
+            if !members.is_only(member) {
+                bail!(
+                    "the database has applied entry {applied}, which is not in the WAL. If etcd was \
+                     killed, start it, let it catch up and stop it; otherwise check --wal-dir, or \
+                     remove the member and add it again"
+                );
+            }
+            // etcd would silently skip the next writes. No other member depends on these indexes.
+            tracing::warn!(
+                "consistent-index" = applied,
+                "wal-last-index" = reached.0,
+                "the consistent index is ahead of the WAL; lowering it, since this is the only member"
+            );
+        }
+        ensure!(
+            !members.is_removed(member),
+            "the member has been permanently removed from the cluster"
+        );
+        check_learners(settings, members.members())?;
+
+        let mut corrections = members.corrections(&stored.members);
+        log_correction(&stored.members, &members);
+        if stored.applied.is_some() {
+            corrections.extend(meta::put_consistent(RaftIndex(reached.0), Term(reached.1)));
+        }
+        Ok(Plan { member, cluster: ClusterId(log.metadata.cluster_id), history, corrections })
+    }
+}
+
+/// Corrects a backend into which an earlier release copied stale buckets. That is possible while
+/// `db.adopted` exists, and until the member records a Raft snapshot with the wrong members.
+pub(super) fn repair_members(
+    settings: &Settings,
+    snap_dir: &Path,
+    backend: &dyn Backend,
+    at: &walpb::Snapshot,
+    entries: &[Entry],
+) -> Result<()> {
+    let Ok(original) = Stored::read(&snap_dir.join(ADOPTED_NAME)) else { return Ok(()) };
+    // A copy made by `etcdctl backup` has empty buckets on purpose.
+    if original.is_recent || original.members.members().next().is_none() {
+        return Ok(());
+    }
+    let Some(snapshot) = snapshot_of(settings, snap_dir, at) else { return Ok(()) };
+    let view = backend.read()?;
+    let (applied, _) = meta::read_consistent(&*view)?.unwrap_or_default();
+    let stored = Membership::load(&*view, ClusterId::default(), settings.learners_max.min(1))?;
+    drop(view);
+    let members = members_at(&stored, &snapshot, entries, applied.0);
+    // The stale members may have caused an addition to be rejected that the replay would accept.
+    let first = members_at(&stored, &snapshot, &[], 0);
+    let is_known = |id| stored.member(id).or(first.member(id)).is_some();
+    if members.members().all(|member| is_known(member.id)) && log_correction(&stored, &members) {
+        backend.commit(&members.corrections(&stored))?;
+    }
+    Ok(())
+}
+
+/// Returns whether the voters, learners or peer URLs differ, and logs the difference.
+fn log_correction(stored: &Membership, actual: &Membership) -> bool {
+    let [stale, corrected] = [stored, actual].map(|members| {
+        let members = members.members().map(|member| {
+            let role = if member.is_learner { " (learner)" } else { "" };
+            format!("{}={}{role}", member.id, member.peer_urls.join(","))
+        });
+        members.collect::<Vec<_>>().join(" ")
+    });
+    if stale != corrected {
+        tracing::warn!(
+            stale,
+            corrected,
+            "the members in the backend differ from the Raft snapshot and the WAL; correcting them"
+        );
+    }
+    stale != corrected
+}
