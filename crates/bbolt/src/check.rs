@@ -147,7 +147,7 @@ impl<S: Source> Walk<'_, S> {
         }
         self.keys(&node, min, max);
         if node.count == 0 && (depth > 0 || !node.is_leaf) {
-            (self.report)(corrupt(id, "only the only page of a tree may be empty").to_string());
+            (self.report)(corrupt(id, "an empty page is not the root of its tree").to_string());
         }
         if node.is_leaf {
             self.buckets(&node, bucket_depth)?;

@@ -40,7 +40,7 @@ pub enum Error {
     #[error("keys are not written in ascending order")]
     Order,
     /// A key that the format does not take: empty, or longer than 32768 bytes.
-    #[error("key of {0} bytes: allowed are 1 to 32768")]
+    #[error("invalid key size of {0} bytes: expected 1 to 32768")]
     KeySize(usize),
     /// A value that the format does not take: 2^31 - 2 bytes are the most.
     #[error("value of {0} bytes is too large")]

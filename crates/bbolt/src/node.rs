@@ -37,7 +37,7 @@ impl Node {
         db.source().read_at(id * page_size, &mut bytes)?;
         let header = Header::decode(&bytes);
         if header.id != id {
-            return Err(corrupt(id, "the page has the id of another"));
+            return Err(corrupt(id, "the page header has the wrong page ID"));
         }
         if u64::from(header.overflow) >= meta.high_water - id {
             return Err(corrupt(id, "overflow pages are out of bounds"));

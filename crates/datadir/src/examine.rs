@@ -31,7 +31,7 @@ impl Held {
 
 pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<Standing> {
     let (mut standing, first) = Standing::of_log(&OsFs, wal)
-        .with_context(|| format!("{} is no log of a member", wal.display()))?;
+        .with_context(|| format!("{} does not contain a valid WAL", wal.display()))?;
     let store = snap.join(STORE_NAME);
     let is_log_sound = standing.fault.is_none();
     if store.join(DATA_NAME).exists() {
@@ -55,7 +55,7 @@ fn read_store(standing: &mut Standing, store: &Path, first: u64) -> Result<()> {
     engine::check_pages(store, &mut |what| page = Some(what))?;
     drop(lock);
     if let Some(what) = page {
-        standing.note(Fault::Files(format!("its store is damaged: {what}")));
+        standing.note(Fault::Files(format!("its backend is corrupt: {what}")));
         return Ok(());
     }
     match LmdbBackend::open(store, LmdbOptions::default()) {

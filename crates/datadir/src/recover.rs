@@ -25,7 +25,7 @@ fn log_options() -> wal::Options {
 
 fn sound(standing: Standing) -> Result<Standing> {
     match &standing.fault {
-        Some(fault) => bail!("the survivor cannot go on: {fault}"),
+        Some(fault) => bail!("cannot recover from the surviving member: {fault}"),
         None => Ok(standing),
     }
 }
@@ -40,11 +40,11 @@ impl Held {
         let store = snap.join(STORE_NAME);
         fs::create_dir(&store).at("mkdir", &store)?;
         let copy = store.join(DATA_NAME);
-        fs::copy(self.dir.store().join(DATA_NAME), &copy).at("copy the store to", &copy)?;
+        fs::copy(self.dir.store().join(DATA_NAME), &copy).at("copy the backend to", &copy)?;
         sync(&copy)?;
         let old = sound(examine(&self.dir.wal, &snap)?)?;
         let is_meant = (old.cluster, old.member) == (order.cluster, order.survivor.id);
-        ensure!(is_meant, "the plan was made for another member");
+        ensure!(is_meant, "the recovery plan is for another member; run `etcdutl recover` again");
 
         let log = Log::read(&OsFs, &self.dir.wal)?;
         let backend = Arc::new(LmdbBackend::open(&store, LmdbOptions::default())?);

@@ -59,7 +59,7 @@ impl DataDir {
         let Some(journal) = self.read::<Journal>()? else { return Ok(()) };
         ensure!(
             journal.folders == self.folders().len(),
-            "a repair of {} was interrupted: give --wal-dir as it was given then",
+            "a repair of {} was interrupted: to finish it, pass the same --wal-dir as before",
             self.root.display()
         );
         for folder in self.folders() {
@@ -90,7 +90,7 @@ impl Held {
             ensure!(
                 !own.is_symlink()
                     && own.dev() == folder.join("..").metadata().at("stat", &folder)?.dev(),
-                "{} is a link or a mount point, and cannot be exchanged: move its files to a plain folder",
+                "cannot replace {} because it is a link or a mount point: move its files to a regular directory",
                 folder.display()
             );
         }

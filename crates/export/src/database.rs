@@ -34,7 +34,7 @@ pub(crate) fn write(
 
     let image = Image::plan(&changed)?;
     let file = fs.open(path, OpenMode::Truncate).map_err(failed("open", path))?;
-    file.preallocate(image.bytes()).map_err(failed("make room for", path))?;
+    file.preallocate(image.bytes()).map_err(failed("allocate disk space for", path))?;
     let (mut written, mut begun) = (0, 0);
     image.write(&mut |chunk| {
         file.write_at(&chunk, written)?;

@@ -8,17 +8,17 @@ use std::{
 use membership::Version;
 
 const SETTLE: &str =
-    "start the member with oxetcd, stop it in order once it serves, and export again";
+    "start the member with oxetcd, stop it gracefully once it is healthy, and export again";
 
 /// A refused or failed export. oxetcd still starts from the data dir.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The target, or the cluster version, is none of the known releases.
-    #[error("version {}.{} cannot be exported: 3.5, 3.6 and 3.7 can", .0.major, .0.minor)]
+    #[error("cannot export for etcd {}.{}: the supported versions are 3.5, 3.6 and 3.7", .0.major, .0.minor)]
     UnknownRelease(Version),
     /// Other members go by this cluster version, which is above the target.
     #[error(
-        "the cluster is at version {}.{}, which an older etcd refuses: lower it first (etcdctl downgrade \
+        "the cluster is at version {}.{}, which an older etcd rejects: downgrade it first (etcdctl downgrade \
          enable), or stop all members and export each with --all-stopped",
         .0.major,
         .0.minor
@@ -26,21 +26,21 @@ pub enum Error {
     ClusterIsNewer(Version),
     /// The v2 store has this key, and the target has no v2 store.
     #[error(
-        "the v2 store has data (such as {0:?}), which etcd 3.6 and later do not keep: delete it, or go \
-         back to 3.5"
+        "the v2 store has data (such as {0:?}), which etcd 3.6 and later do not support: delete it, or \
+         export for 3.5"
     )]
     V2Keys(String),
     /// The entry of this index is not applied yet, and is of a kind that the target must not get.
-    #[error("entry {0} of the log is {1}, which that release of etcd cannot apply here: {SETTLE}")]
+    #[error("unapplied WAL entry {0} is {1}, which the target etcd version cannot apply: {SETTLE}")]
     Entry(u64, &'static str),
     /// The store has applied nothing, or a snapshot of the leader is not in it yet.
-    #[error("the store, at entry {0}, lacks what the log begins with: {SETTLE}")]
+    #[error("the backend has only applied entry {0} and is behind the start of the WAL: {SETTLE}")]
     StoreBehind(u64),
     /// The log ends before the last entry of the store.
-    #[error("the store is at entry {0}, which the log lacks: see etcdutl check")]
+    #[error("the backend has applied entry {0}, which is not in the WAL: run `etcdutl check`")]
     LogBehind(u64),
     /// The log cannot be read or written.
-    #[error("write-ahead log: {0}")]
+    #[error("failed to access the WAL: {0}")]
     Log(#[from] wal::Error),
     /// The store cannot be read, or the database not written.
     #[error(transparent)]

@@ -166,10 +166,12 @@ fn kind(entry: &Entry) -> Kind {
 /// version, and has judged the cluster by the store for that.
 fn check_waiting(entry: &Entry, release: Version, lowers: bool) -> Result<(), Error> {
     let what = match kind(entry) {
-        Kind::V2 if release > OLDEST => "a request of the v2 API",
-        Kind::ClusterVersion(version) if version > Some(release) => "a higher cluster version",
-        Kind::Test(version) if version > Some(release) || release == OLDEST => "of a newer release",
-        Kind::Members | Kind::Downgrade if lowers => "a change of the cluster",
+        Kind::V2 if release > OLDEST => "a v2 API request",
+        Kind::ClusterVersion(version) if version > Some(release) => "a cluster version upgrade",
+        Kind::Test(version) if version > Some(release) || release == OLDEST => {
+            "from a newer etcd version"
+        }
+        Kind::Members | Kind::Downgrade if lowers => "a membership or downgrade change",
         _ => return Ok(()),
     };
     Err(Error::Entry(entry.index, what))

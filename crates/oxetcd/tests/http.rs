@@ -144,7 +144,7 @@ fn a_second_process_on_a_data_dir_is_refused() {
     let mut second = run(&lone_member(&NO_CLIENTS), member.dir.path(), "second");
     assert_eq!(second.wait().unwrap().code(), Some(1));
     let text = fs::read_to_string(member.path("second")).unwrap();
-    assert!(text.contains("failed to open the store"), "{text}");
+    assert!(text.contains("failed to open the backend"), "{text}");
     assert_eq!(member.get("/health").0, 200, "the first one goes on");
 }
 
@@ -157,6 +157,6 @@ fn a_file_that_is_no_database_is_not_taken_over() {
     let mut child = run(&lone_member(&NO_CLIENTS), dir.path(), "log");
     assert_eq!(child.wait().unwrap().code(), Some(1));
     let text = fs::read_to_string(dir.path().join("log")).unwrap();
-    assert!(text.contains("failed to read the database"), "{text}");
+    assert!(text.contains("failed to take over the etcd database"), "{text}");
     assert_eq!(fs::read(snap.join("db")).unwrap(), b"bbolt");
 }

@@ -32,7 +32,7 @@ fn an_export_can_be_repeated_lowered_and_taken_back() {
     let export = "utl export --data-dir data";
     check(&member, export, 1, "stop the member first");
     member.terminate();
-    check(&member, &format!("{export} --target-version 3.8"), 1, "3.8 cannot be exported");
+    check(&member, &format!("{export} --target-version 3.8"), 1, "cannot export for etcd 3.8");
     check(&member, &format!("{export} --wal-dir none"), 1, "no WAL found in none");
     assert!(!is_of_etcd(&member));
     check(&member, export, 0, "Exported for etcd 3.7");

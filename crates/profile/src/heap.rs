@@ -43,7 +43,9 @@ pub(crate) fn heap(known: HeapPart) -> Vec<u8> {
         ("inuse_objects", "count"),
         ("inuse_space", "bytes"),
     ]);
-    profile.comment("allocations are not sampled: these are parts of the process, not call stacks");
+    profile.comment(
+        "allocations are not sampled: the frames are components of the process, not call stacks",
+    );
     for (name, objects, bytes) in parts(known) {
         profile.add_named(name, vec![objects, bytes, objects, bytes]);
     }

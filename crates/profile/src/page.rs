@@ -17,16 +17,16 @@ use crate::{
 
 /// The profiles, with what they show here.
 const PROFILES: &[(&str, &str)] = &[
-    ("allocs", "the same as heap"),
-    ("block", "empty: waiting for locks is not recorded"),
+    ("allocs", "alias of heap"),
+    ("block", "always empty: lock waits are not recorded"),
     ("cmdline", "the command line of this process"),
     ("goroutine", "the threads of this process"),
-    ("heap", "memory by the parts of this process"),
-    ("mutex", "empty: holders of locks are not recorded"),
-    ("profile", "processor time, for ?seconds=N"),
-    ("symbol", "the names of addresses"),
-    ("threadcreate", "the same as goroutine"),
-    ("trace", "not there: an execution trace of Go's runtime"),
+    ("heap", "memory use by component"),
+    ("mutex", "always empty: lock contention is not recorded"),
+    ("profile", "CPU profile; set its duration with ?seconds=N"),
+    ("symbol", "maps addresses to function names"),
+    ("threadcreate", "alias of goroutine"),
+    ("trace", "not supported: Go execution trace"),
 ];
 /// The length of a profile of processor time when none is asked for, and at most.
 const PROFILE_SECONDS: u64 = 30;
@@ -76,7 +76,7 @@ pub async fn page(name: &str, query: &str, symbols: String, known: HeapPart) -> 
             Page::Text(names.unwrap_or_default().into())
         }
         "trace" => {
-            let text = "an execution trace of the Go runtime does not exist here";
+            let text = "Go execution traces are not supported by oxetcd";
             Page::Refused(StatusCode::NOT_IMPLEMENTED, text.to_owned())
         }
         _ => Page::Refused(StatusCode::NOT_FOUND, "Unknown profile".to_owned()),

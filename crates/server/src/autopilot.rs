@@ -58,7 +58,9 @@ pub(crate) async fn run(handle: Handle) {
 async fn take(handle: Handle, step: Step, standing: Standing, seen: replica::Status) {
     let (action, done) = match step {
         Step::Promote(_) => ("promote", "promoted a learner"),
-        Step::RemoveDead(_) => ("remove_dead", "removed a dead member: a learner takes its place"),
+        Step::RemoveDead(_) => {
+            ("remove_dead", "removed a dead member so that a learner can replace it")
+        }
         Step::RemoveUnstarted(_) => ("remove_unstarted", "removed a member that never started"),
     };
     match handle.proposer().change_as_leader(step.change(), &seen).await {
@@ -79,7 +81,7 @@ async fn take(handle: Handle, step: Step, standing: Standing, seen: replica::Sta
         Err(failure) if failure == Error::TooManyRequests.into() => {}
         Err(failure) => {
             let error = failure.message();
-            tracing::warn!("member-id" = %step.member(), action, %error, "autopilot failed to change members");
+            tracing::warn!("member-id" = %step.member(), action, %error, "autopilot failed to change the membership");
         }
     }
 }

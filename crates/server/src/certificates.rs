@@ -76,8 +76,8 @@ fn warn(certificate: &Certificate) {
         _ => "expires within 30 days",
     };
     let remedy = match certificate.kind() {
-        certificate::Kind::Client => "give the client a new one",
-        _ => "replace the file, which is read again without a restart",
+        certificate::Kind::Client => "issue a new certificate to the client",
+        _ => "replace the file; it is reloaded without a restart",
     };
     tracing::warn!(
         kind = certificate.kind().as_str_name().to_lowercase(),

@@ -48,7 +48,7 @@ pub(crate) async fn watch(handle: Handle) {
             tell(&handle, damage);
         }
         if first && handle.leads() {
-            tracing::warn!("gives the leadership away: its store is damaged");
+            tracing::warn!("transferring leadership because the backend is corrupt");
             handle.proposer().hand_over_leadership().await;
         }
     }
@@ -60,7 +60,7 @@ fn tell(handle: &Handle, damage: &Damage) {
         "local-member-id" = %handle.member(),
         row = %damage,
         key = key.as_deref().unwrap_or("unknown"),
-        "a stored row is damaged and not served; rebuild the member from its peers with \
+        "a row in the backend is corrupt and will not be served; rebuild the member from its peers with \
          `etcdutl rebuild`"
     );
 }
@@ -107,10 +107,10 @@ async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
         let step = match step.await.expect("a step does not panic") {
             Ok(step) => step,
             Err(error) if error.is_damage() => {
-                tracing::error!(%error, "the store cannot be walked over");
+                tracing::error!(%error, "aborted the scrub because the backend is corrupt");
                 return true;
             }
-            Err(error) => fatal("failed to read the store", &error),
+            Err(error) => fatal("failed to read the backend", &error),
         };
         (rows, bytes, damaged) = (rows + step.rows, bytes + step.bytes, damaged + step.damaged);
         steps += 1;
@@ -128,7 +128,7 @@ async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
         }
     }
     keep(path, None);
-    tracing::info!(rows, bytes, damaged, "checked every row of the store");
+    tracing::info!(rows, bytes, damaged, "finished the scrub of the backend");
     true
 }
 
@@ -148,7 +148,7 @@ fn keep(path: &Path, at: Option<&Position>) {
     let kept: io::Result<()> =
         fs::write(&temporary, bytes).and_then(|()| fs::rename(&temporary, path));
     if let Err(error) = kept {
-        tracing::warn!(path = %path.display(), %error, "failed to keep how far the check has come");
+        tracing::warn!(path = %path.display(), %error, "failed to save the progress of the scrub");
     }
 }
 

@@ -1,7 +1,6 @@
-//! The server: threads, services, HTTP, start and stop of one member.
+//! The server: gRPC services, HTTP handlers, periodic checks, and the start and stop of one member.
 //!
-//! **Architecture invariant:** layers below know no clock, thread, socket or metric; they are driven
-//! from here. Only [`main`] and what it takes is public.
+//! The member's threads are in `driver`. Only [`main`] and its arguments are public.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
@@ -80,8 +79,10 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
 async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     check_data_dir(config);
     let mut settings = Settings::new(config)?;
-    let mut terminate = signal(SignalKind::terminate()).context("watch for SIGTERM")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("watch for SIGINT")?;
+    let mut terminate =
+        signal(SignalKind::terminate()).context("failed to install the SIGTERM handler")?;
+    let mut interrupt =
+        signal(SignalKind::interrupt()).context("failed to install the SIGINT handler")?;
     ignore_other_signals()?;
     let peer = listen::bind_peers(config, &settings.security).await.inspect_err(|error| {
         tracing::error!(error = %format!("{error:#}"), "creating peer listener failed");
@@ -134,7 +135,7 @@ fn ignore_other_signals() -> Result<()> {
     let [one, two] = [SignalKind::user_defined1(), SignalKind::user_defined2()];
     for kind in [one, two, SignalKind::alarm(), SignalKind::io()] {
         // The handler stays installed after the drop, so the signal no longer ends the process.
-        drop(signal(kind).context("watch for other signals")?);
+        drop(signal(kind).context("failed to install a signal handler")?);
     }
     Ok(())
 }

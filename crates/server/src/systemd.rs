@@ -34,7 +34,9 @@ async fn watchdog(proposer: &Proposer) {
         if timeout(limit / 2, proposer.inspect()).await.is_ok() {
             tell("WATCHDOG=1");
         } else {
-            tracing::warn!("the node thread does not answer; systemd's watchdog is not fed");
+            tracing::warn!(
+                "the Raft thread is not responding; skipping the systemd watchdog notification"
+            );
         }
     }
 }

@@ -81,7 +81,7 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
         cluster.wait_ready(READY_LIMIT).await?;
         let began = Instant::now();
         let says = |log: &str| {
-            let told = log.matches("a stored row is damaged").count();
+            let told = log.matches("a row in the backend is corrupt").count();
             told >= 2 && log.contains("\"key\":\"key007\"") && log.contains("\"key\":\"key030\"")
         };
         while !says(&cluster.member(victim).log()) {

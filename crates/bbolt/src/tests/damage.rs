@@ -194,7 +194,7 @@ fn an_empty_page_below_a_branch_is_a_fault() {
     let file = branches(&[&[(b"a", 3)], &[]]);
     let db = Db::open(&file).unwrap();
     assert!(read(&db).is_err());
-    assert_eq!(faults(&db), ["page 3: only the only page of a tree may be empty"]);
+    assert_eq!(faults(&db), ["page 3: an empty page is not the root of its tree"]);
     // As the root of a tree it is a bucket without entries.
     let db = Db::open(branches(&[&[]])).unwrap();
     assert!(read(&db).unwrap().is_empty() && faults(&db).is_empty());

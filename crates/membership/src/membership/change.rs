@@ -109,11 +109,14 @@ fn same_id(id: MemberId, member: &Member) -> Result<(), Invalid> {
     if member.id == id {
         return Ok(());
     }
-    Err(Invalid::Malformed(format!("entry is for member {id}, its context for {}", member.id)))
+    Err(Invalid::Malformed(format!(
+        "the entry is for member {id}, but its context is for member {}",
+        member.id
+    )))
 }
 
 fn malformed(error: &serde_json::Error) -> Invalid {
-    Invalid::Malformed(format!("context: {error}"))
+    Invalid::Malformed(format!("invalid context: {error}"))
 }
 
 #[cfg(test)]

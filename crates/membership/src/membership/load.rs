@@ -9,7 +9,7 @@ use crate::{Membership, Version, json};
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// The backend failed, or a key is no member id.
-    #[error("read membership: {0}")]
+    #[error("failed to read the membership: {0}")]
     Storage(#[from] storage::Error),
     /// A record is not what it should be.
     #[error("{record} is corrupt: {reason}")]

@@ -35,11 +35,11 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
     );
     let config = settings.config.clone();
     let checked = cores::blocking(move || config.verify_bootstrap()).await;
-    checked.context("the check of the flags ended")?.map_err(|error| anyhow!(error))?;
+    checked.context("failed to validate the cluster flags")?.map_err(|error| anyhow!(error))?;
     let members = members(settings)?;
     check_learners(settings, members.iter())?;
     let own = members.iter().find(|member| member.name == settings.name);
-    let id = own.context("the initial cluster has this member")?.id;
+    let id = own.context("--initial-cluster does not list this member")?.id;
     let others = urls_of_others(members.iter(), &settings.name);
     let cluster = membership::cluster_id(members.iter().map(|member| member.id));
     if let Some((running, known)) = client.cluster_of(&others, PROBE).await {

@@ -27,7 +27,9 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
     )?;
     let (matched, remotes) = find_self(settings, client, local).await?;
     let cluster = matched.cluster_id();
-    let own = matched.member_by_name(&settings.name).context("the list has this member")?;
+    let own = matched
+        .member_by_name(&settings.name)
+        .context("--initial-cluster does not list this member")?;
     let members: Vec<_> = matched.members().cloned().collect();
     // The cluster may be without a quorum until this member runs: its answers are not waited for as
     // long as etcd does.
@@ -56,11 +58,11 @@ async fn find_self(
         let shown = describe(&existing);
         let local = local.clone();
         let matched = cores::blocking(move || local.with_ids_of(&existing, config::same_addresses));
-        match matched.await.context("the comparison of URLs ended")? {
+        match matched.await.context("failed to compare the peer URLs")? {
             Ok(matched) => return Ok((matched, remotes)),
             Err(error) => {
                 let error = anyhow!("error validating peerURLs {shown}: {error}");
-                tracing::warn!(%error, "a member does not know this one");
+                tracing::warn!(%error, "a peer's member list does not match --initial-cluster");
                 failure.get_or_insert(error);
             }
         }

@@ -47,7 +47,10 @@ struct Identity {
 /// Creates the directories of the data dir, and takes over the database of etcd if there is one.
 pub(crate) fn prepare(settings: &Settings) -> Result<Option<Takeover>> {
     let snap_dir = settings.data_dir.join("member/snap");
-    ensure!(!settings.data_dir.join("proxy").exists(), "the data dir belongs to an etcd v2 proxy");
+    ensure!(
+        !settings.data_dir.join("proxy").exists(),
+        "the data dir belongs to an etcd v2 proxy, which is not supported; use another --data-dir"
+    );
     for dir in [&settings.data_dir, &settings.data_dir.join("member"), &snap_dir] {
         private_dir(dir)?;
     }
@@ -73,8 +76,9 @@ pub(crate) async fn open(settings: &Settings, client: &PeerClient) -> Result<Par
         return recover::recover(settings, &fs, backend, None);
     }
     // `--force-new-cluster` is about what is there: without anything, it means nothing, as in etcd.
-    let view = backend.read().context("failed to read the store")?;
-    let applied = storage::schema::meta::read_consistent(&*view).context("read the store")?;
+    let view = backend.read().context("failed to read the backend")?;
+    let applied = storage::schema::meta::read_consistent(&*view)
+        .context("failed to read the consistent index")?;
     ensure!(applied.is_none(), NO_WAL);
     drop(view);
     let identity = if settings.config.is_new_cluster() {
@@ -92,22 +96,22 @@ fn store_options(settings: &Settings) -> LmdbOptions {
 
 fn open_store(snap_dir: &Path, settings: &Settings) -> Result<Arc<dyn Backend>> {
     let backend = LmdbBackend::open(&snap_dir.join(engine::STORE_NAME), store_options(settings));
-    let backend = backend.context("failed to open the store")?;
+    let backend = backend.context("failed to open the backend")?;
     if let Some(quota) = settings.limits.quota.bytes()
         && !backend.can_map(quota)
     {
         tracing::warn!(
             "quota-bytes" = quota,
             "store-bytes-max" = backend.map_bytes(),
-            "the process has too little address space for a store as large as the quota; raise the \
+            "the address space limit is too low for a backend as large as the quota; raise the \
              limit (`ulimit -v`, LimitAS=)"
         );
     }
     if settings.config.memory_mlock() {
         backend.lock_memory().context("failed to open database")?;
     }
-    let view = backend.read().context("failed to read the store")?;
-    meta::check_storage_version(&*view).context("failed to validate the store")?;
+    let view = backend.read().context("failed to read the backend")?;
+    meta::check_storage_version(&*view).context("failed to validate the backend")?;
     drop(view);
     Ok(Arc::new(backend))
 }
@@ -117,7 +121,8 @@ fn open_store(snap_dir: &Path, settings: &Settings) -> Result<Arc<dyn Backend>> 
 fn private_dir(dir: &Path) -> Result<()> {
     use std::os::unix::fs::PermissionsExt;
     make_dir(dir)?;
-    let mode = fs::metadata(dir).context("read a directory's mode")?.permissions().mode();
+    let mode =
+        fs::metadata(dir).context("failed to read directory permissions")?.permissions().mode();
     if mode & 0o777 != 0o700 {
         let error = format!(
             "directory {:?} exist, but the permission is \"{}\". The recommended permission is \
@@ -141,7 +146,7 @@ fn make_dir(dir: &Path) -> Result<()> {
     let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
     fs::File::open(parent.unwrap_or(Path::new(".")))
         .and_then(|parent| parent.sync_all())
-        .with_context(|| format!("cannot sync the directory above {}", dir.display()))
+        .with_context(|| format!("failed to sync the parent directory of {}", dir.display()))
 }
 
 /// A directory's mode in the letters of Go.

@@ -42,7 +42,7 @@ pub(super) fn recover(
         tracing::warn!(
             ?segment,
             position,
-            "a bit of the length of a WAL record had turned over; the disk may be failing"
+            "repaired a flipped bit in the length of a WAL record; the disk may be failing"
         );
     }
     let (mut hard_state, mut entries) = (log.hard_state, log.entries);
@@ -60,12 +60,13 @@ pub(super) fn recover(
     let dir = driver::threads::checkpoint_loop::dir(fs, &snap_dir);
     let (mut machine, (applied, applied_term)) =
         StateMachine::open_from(backend.clone(), config, Some(&dir))
-            .context("failed to recover the store")?;
+            .context("failed to load the backend")?;
     seed_v2(&*backend, snapshot_at(&**fs, &snap_dir, &at).as_ref(), &mut machine, &entries)?;
     let last = entries.last().map_or(at.index, |entry| entry.index);
     ensure!(
         applied.0 <= last,
-        "the store is at index {}, but the write-ahead log ends at {last}",
+        "the backend has applied entry {}, but the WAL ends at entry {last}: check --wal-dir, or run \
+         `etcdutl check`",
         applied.0
     );
     // Entries that the store has applied were committed, even if the log lost the record of that.
@@ -148,8 +149,8 @@ fn lease_options(settings: &Settings) -> lease::Options {
 }
 
 fn applied(backend: &dyn Backend) -> Result<u64> {
-    let view = backend.read().context("failed to read the store")?;
-    let applied = meta::read_consistent(&*view).context("read the store")?;
+    let view = backend.read().context("failed to read the backend")?;
+    let applied = meta::read_consistent(&*view).context("failed to read the consistent index")?;
     Ok(applied.map_or(0, |(index, _)| index.0))
 }
 
@@ -171,7 +172,7 @@ fn catch_up(
         path = %path.display(),
         "snapshot-index" = newest.index,
         "applied-index" = applied,
-        "replacing the store by a snapshot of the leader"
+        "replacing the backend with a snapshot from the leader"
     );
     DbSum::verify(&path).with_context(|| format!("failed to read {}", path.display()))?;
     let db = storage::engine::open_db(&path)
@@ -225,14 +226,13 @@ fn newest_covered(
         }
         bail!(
             "database file ({} index {applied}) does not match with snapshot (index {newest}): the \
-             write-ahead log has gone on without it, as when another etcd has run on this data dir. To \
-             keep what was written since, save a snapshot with that etcd (etcdctl snapshot save) and \
-             restore it into a new data dir; a member of a cluster can also be removed and added anew. \
-             If etcd has run after an export that was interrupted, rename that store to {} and start again",
+             WAL is ahead of the backend, which happens when etcd has run on this data dir. If etcd's \
+             file `db` is next to the backend, rename the backend to {} and start again to take over \
+             `db`. Otherwise restore a snapshot into a new data dir, or remove the member and add it again",
             path.display(),
             export::EXPORTED_NAME
         );
     }
     let newest = records.into_iter().max_by_key(|snapshot| snapshot.index);
-    newest.context("the write-ahead log has a snapshot record")
+    newest.context("the WAL has no snapshot record")
 }

@@ -38,7 +38,7 @@ pub(crate) fn export_if_due(handle: &Handle, settings: &Settings, seen: Option<V
     let Some(release) = destination(handle, seen) else { return };
     tracing::info!(
         "target-version" = %release,
-        "exporting the data dir for etcd; if this is cut short, run etcdutl export"
+        "exporting the data dir for etcd; if this is interrupted, run etcdutl export"
     );
     let snap_dir = settings.data_dir.join("member/snap");
     let files = Files::new(settings.fs.clone(), snap_dir, settings.wal_dir.clone());
@@ -54,7 +54,7 @@ pub(crate) fn export_if_due(handle: &Handle, settings: &Settings, seen: Option<V
         ),
         Err(error) => tracing::error!(
             %error,
-            "failed to export the data dir; etcd does not start from it before etcdutl export has run"
+            "failed to export the data dir; run etcdutl export before starting etcd on it"
         ),
     }
 }

@@ -68,7 +68,7 @@ pub(crate) fn follow_cluster(
             "The server is ready to downgrade"
         );
         if let Err(error) = export::check_v2_keys(&handle.shared().v2(), target) {
-            tracing::warn!(%error, "the data dir cannot be exported for that release as it is");
+            tracing::warn!(%error, "the data dir cannot be exported for the target version yet");
         }
     }
     Ok(Some(target))

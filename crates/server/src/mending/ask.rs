@@ -53,7 +53,7 @@ pub(super) async fn heal(client: &PeerClient, urls: &[String], request: &Request
     for url in urls {
         asked.push(send(client, (Method::POST, url, HEAL_PATH), body.clone(), STEP_LIMIT));
     }
-    let mut best = Answer::Wait("no leader with --self-heal answers".to_owned());
+    let mut best = Answer::Wait("no leader that runs with --self-heal has responded".to_owned());
     while let Some(answer) = asked.next().await {
         let Some(answer) = answer else { continue };
         let Ok(told) = serde_json::from_slice(&answer.body) else { continue };

@@ -126,7 +126,7 @@ async fn lead(ports: &Routes, request: &Request) -> Result<Answer, Failure> {
                 "damaged-member-id" = %MemberId(request.member),
                 "changed-member-id" = %MemberId(change.node_id),
                 change = change.r#type().as_str_name(),
-                "healing a damaged member"
+                "replacing a corrupt member"
             );
             ports.proposer().change_as_leader(change, &seen.status).await?;
         }

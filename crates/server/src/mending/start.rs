@@ -33,8 +33,8 @@ pub(super) fn data_dir(settings: &Settings) -> DataDir {
 /// Says why a member of a recovered cluster does not run, and what to do.
 pub(super) fn refusal(dir: &DataDir, mark: &Superseded) -> String {
     format!(
-        "the cluster of this member was recovered without it, and is cluster {} now; to join that, run \
-         `etcdutl rebuild --replace --data-dir {} --endpoints URL`, which keeps the old data aside",
+        "this member's cluster was recovered without it and now has the ID {}; to rejoin, run \
+         `etcdutl rebuild --replace --data-dir {} --endpoints URL`, which keeps a copy of the old data",
         ClusterId(mark.by),
         dir.root().display()
     )
@@ -87,7 +87,7 @@ fn obey(dir: &DataDir) -> Result<()> {
         Err(error) if dir.is_in_repair() => return Err(error),
         Err(error) => {
             let error = format!("{error:#}");
-            tracing::error!(error, "failed to recover; the member stays as it was");
+            tracing::error!(error, "failed to recover the cluster; the member is unchanged");
             // On a full disk the log line has to do.
             let _ = dir.write(&Failure(error));
         }
@@ -98,7 +98,7 @@ fn obey(dir: &DataDir) -> Result<()> {
 /// Refuses an order that `etcdutl` no longer waits for: the old cluster may have gone on since.
 fn check_age(order: &Path) -> Result<()> {
     let age = order.metadata()?.modified()?.elapsed().unwrap_or_else(|ahead| ahead.duration());
-    ensure!(age < ORDER_VALID, "the order is out of date: run `etcdutl recover` again");
+    ensure!(age < ORDER_VALID, "the recovery request has expired: run `etcdutl recover` again");
     Ok(())
 }
 
@@ -109,7 +109,7 @@ async fn heal(
     own: &Standing,
 ) -> Result<bool> {
     let Some(fault @ (Fault::Rows(_) | Fault::Files(_))) = &own.fault else { return Ok(false) };
-    tracing::warn!(damage = %fault, "the member is damaged, and asks its peers to heal it");
+    tracing::warn!(damage = %fault, "the member's data is corrupt; asking the leader to replace the member");
     // Before the member is removed: afterwards it could neither heal nor go on.
     held.check_exchangeable()?;
     let (urls, others) = addresses(settings, own);
@@ -125,7 +125,7 @@ async fn heal(
                     "damaged-member-id" = %MemberId(own.member),
                     "local-member-id" = %MemberId(heir),
                     "old-data" = aside,
-                    "the damaged files are set aside; joining as a new member"
+                    "moved the corrupt files aside; joining as a new member"
                 );
                 return Ok(false);
             }
@@ -135,7 +135,7 @@ async fn heal(
             Answer::GoOn => {}
         }
         if others.is_empty() || Instant::now() > deadline {
-            bail!("the member cannot start, and its peers have not healed it: {fault}");
+            bail!("the member cannot start, and self-healing has not replaced it: {fault}");
         }
         sleep(PAUSE).await;
     }
@@ -144,7 +144,7 @@ async fn heal(
 /// Logs why a healing waits, unless that was the reason the last time too.
 pub(super) fn tell_once(told: &mut String, reason: String) {
     if *told != reason {
-        tracing::warn!(reason, "the damaged member cannot heal yet");
+        tracing::warn!(reason, "self-healing cannot replace the corrupt member yet");
         *told = reason;
     }
 }
@@ -182,6 +182,6 @@ mod tests {
         let order = tempfile::NamedTempFile::new().unwrap();
         check_age(order.path()).unwrap();
         order.as_file().set_modified(std::time::SystemTime::now() - 2 * ORDER_VALID).unwrap();
-        assert!(check_age(order.path()).unwrap_err().to_string().contains("out of date"));
+        assert!(check_age(order.path()).unwrap_err().to_string().contains("has expired"));
     }
 }

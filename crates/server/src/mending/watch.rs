@@ -69,12 +69,12 @@ impl Warden {
         if self.heals && handle.damaged().reason().is_some() {
             let has_heir = healing::heir(&handle.shared().membership(), handle.member()).is_some();
             if has_heir {
-                restart("to heal");
+                restart("to replace the corrupt member");
             }
             // Its heir may have been added while it was down. Supervisors restart only what has failed.
             fatal(
-                "the damaged member was removed",
-                &"start it again: a healing goes on from there",
+                "the corrupt member was removed from the cluster",
+                &"start it again to continue self-healing",
             );
         }
     }
@@ -88,7 +88,10 @@ impl Warden {
         let (handle, dir) = (&self.handle, self.dir.clone());
         // `etcdutl recover` also marks members that run.
         if let Ok(Ok(Some(mark))) = cores::blocking(move || dir.read::<Superseded>()).await {
-            fatal("the member is refused", &refusal(&self.dir, &mark));
+            fatal(
+                "the member belongs to a cluster that has been replaced",
+                &refusal(&self.dir, &mark),
+            );
         }
         let mut away = self.members();
         if away.is_empty() {
@@ -106,9 +109,12 @@ impl Warden {
             {
                 let mark = Superseded { by: other.cluster };
                 if let Err(error) = self.dir.write(&mark) {
-                    tracing::warn!(error = %format!("{error:#}"), "failed to mark the data dir");
+                    tracing::warn!(error = %format!("{error:#}"), "failed to mark the data dir as superseded");
                 }
-                fatal("the member is refused", &refusal(&self.dir, &mark));
+                fatal(
+                    "the member belongs to a cluster that has been replaced",
+                    &refusal(&self.dir, &mark),
+                );
             }
         }
     }
@@ -124,7 +130,7 @@ impl Warden {
             sleep(LOOK).await;
             let dir = self.dir.clone();
             if cores::blocking(move || dir.is_in_repair()).await.unwrap_or(false) {
-                restart("to recover, as `etcdutl recover` has ordered");
+                restart("to recover the cluster, as requested by `etcdutl recover`");
             }
         }
     }
@@ -163,7 +169,9 @@ impl Warden {
                 Request { cluster: handle.cluster().0, member: old.0, urls, dry_run: is_damaged };
             match ask::heal(handle.peers(), &others, &request).await {
                 Answer::Wait(why) => tell_once(&mut told, why),
-                Answer::GoOn | Answer::Join { .. } if is_damaged => restart("to heal"),
+                Answer::GoOn | Answer::Join { .. } if is_damaged => {
+                    restart("to replace the corrupt member")
+                }
                 _ => {}
             }
         }
@@ -193,5 +201,5 @@ fn restart(why: &str) -> ! {
     let mut command = Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
     let mut args = std::env::args_os();
     let error = command.arg0(args.next().unwrap_or_default()).args(args).env(RESTARTED, "1").exec();
-    fatal("failed to restart; the next start goes on from here", &error)
+    fatal("failed to restart; start the member again to continue", &error)
 }

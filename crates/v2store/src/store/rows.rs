@@ -143,13 +143,15 @@ impl Store {
         let (kind, number) = key.split_first().ok_or("a key is empty")?;
         if *kind == STATE {
             let state = StateRow::decode(value).map_err(|_| "the counters cannot be decoded")?;
-            self.stats = serde_json::from_str(&state.stats).map_err(|_| "counters are no JSON")?;
+            self.stats = serde_json::from_str(&state.stats)
+                .map_err(|_| "the counters are not valid JSON")?;
             self.index = state.index;
             self.tree.next = self.tree.next.max(state.next);
             self.stored.index = Some(state.index);
             return Ok(());
         }
-        let number = number.try_into().map(u64::from_be_bytes).map_err(|_| "a key is no number")?;
+        let number =
+            number.try_into().map(u64::from_be_bytes).map_err(|_| "a key is not a number")?;
         match *kind {
             NODE => {
                 let row = NodeRow::decode(value).map_err(|_| "a node cannot be decoded")?;
@@ -157,21 +159,21 @@ impl Store {
             }
             EVENT => {
                 let event: EventJson =
-                    serde_json::from_slice(value).map_err(|_| "an event is no JSON")?;
+                    serde_json::from_slice(value).map_err(|_| "an event is not valid JSON")?;
                 let event = event.into_event().ok_or("an event has no node")?;
                 self.add_to_history(event)
             }
-            _ => Err("a key is of no kind"),
+            _ => Err("a key has an unknown prefix"),
         }
     }
 
     fn load_node(&mut self, id: NodeId, row: NodeRow) -> Result<(), &'static str> {
         if id == ROOT || id == KEYS || row.name.is_empty() || row.name.contains('/') {
-            return Err("a node is one that no store has");
+            return Err("a node is invalid");
         }
         let parent = self.tree.get(row.parent).ok_or("the directory of a node is missing")?;
         if !parent.is_dir() || self.tree.child(row.parent, &row.name).is_some() {
-            return Err("a node is where none may be");
+            return Err("a node has an invalid path");
         }
         let content = match row.value {
             Some(value) => Content::File(value),

@@ -220,7 +220,7 @@ impl Store {
             left.extend(children.into_iter().rev().map(|(name, raw)| (id, name, raw)));
         };
         let mut top =
-            read.root.children.ok_or(RecoverError::Corrupt("the root is no directory"))?;
+            read.root.children.ok_or(RecoverError::Corrupt("the root is not a directory"))?;
         top.remove("0");
         if let Some(keys) = top.remove("1") {
             let keys: NodeJson<'_> = serde_json::from_str(keys.get())?;
@@ -229,7 +229,7 @@ impl Store {
         push(&mut left, ROOT, top);
         while let Some((parent, name, raw)) = left.pop() {
             if name.is_empty() || name.contains('/') {
-                return Err(RecoverError::Corrupt("a name is none"));
+                return Err(RecoverError::Corrupt("a node has an invalid name"));
             }
             let node: NodeJson<'_> = serde_json::from_str(raw.get())?;
             let id = store.tree.next;
@@ -254,7 +254,7 @@ impl Store {
     fn recover_history(&mut self, queue: QueueJson) -> Result<(), RecoverError> {
         let mut events = queue.events.unwrap_or_default();
         if queue.size > events.len() || queue.size > HISTORY_MAX || queue.front > events.len() {
-            return Err(RecoverError::Corrupt("the history is larger than itself"));
+            return Err(RecoverError::Corrupt("the size of the history exceeds its capacity"));
         }
         events.rotate_left(queue.front);
         events.truncate(queue.size);
