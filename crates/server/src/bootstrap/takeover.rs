@@ -232,7 +232,7 @@ impl Plan {
             );
             DbSum::verify(&received)?;
             stored = Stored::read(&received)?;
-            adoption.replace_source(received);
+            adoption.replace_source(received)?;
             (applied, term) = (newest.index, newest.term);
         }
         let before = log.entries.iter().take_while(|entry| entry.index <= applied).last();
@@ -277,7 +277,7 @@ impl Plan {
 }
 
 /// Corrects a backend into which an earlier release copied stale buckets. That is possible while
-/// `db.adopted` exists, and until the member records a Raft snapshot with the wrong members.
+/// etcd's file exists, and until the member records a Raft snapshot with the wrong members.
 pub(super) fn repair_members(
     settings: &Settings,
     snap_dir: &Path,
@@ -285,7 +285,11 @@ pub(super) fn repair_members(
     at: &walpb::Snapshot,
     entries: &[Entry],
 ) -> Result<()> {
-    let Ok(original) = Stored::read(&snap_dir.join(ADOPTED_NAME)) else { return Ok(()) };
+    // The operator may have renamed the file back, to run etcd in the meantime.
+    let read = |name| Stored::read(&snap_dir.join(name)).ok();
+    let Some(original) = read(ADOPTED_NAME).or_else(|| read(engine::DB_NAME)) else {
+        return Ok(());
+    };
     // A copy made by `etcdctl backup` has empty buckets on purpose.
     if original.is_recent || original.members.members().next().is_none() {
         return Ok(());

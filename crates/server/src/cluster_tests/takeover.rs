@@ -285,6 +285,9 @@ async fn stale_members_from_an_earlier_takeover_are_corrected() {
     for case in ["restored-3.4", "restored-3.4-unstarted", "grown-3.5"].map(Case::unpack) {
         case.forget_promotions();
         engine::adopt(&case.snap(""), LmdbOptions::default(), &mut |_, _| {}).unwrap().unwrap();
+        if case.name == "grown-3.5" {
+            fs::rename(case.snap("db.adopted"), case.snap("db")).unwrap();
+        }
         case.assert_as_etcd().await;
     }
 }

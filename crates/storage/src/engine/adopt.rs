@@ -17,7 +17,7 @@ use std::{
 };
 
 use api::ids::{RaftIndex, Term};
-use bbolt::{Db, Source};
+use bbolt::Source;
 
 use crate::{Backend, Error, Op, image, schema};
 
@@ -49,8 +49,8 @@ pub struct Adoption {
     snap_dir: PathBuf,
     /// The file to import: `db`, or a snapshot from the leader that was about to replace it.
     source: PathBuf,
-    /// bbolt's lock on `db`, which a running etcd holds.
-    _lock: DbFile,
+    /// bbolt's locks on `db` and the source. A running etcd holds the one on `db`.
+    locks: Vec<DbFile>,
 }
 
 impl Adoption {
@@ -67,10 +67,7 @@ impl Adoption {
         }
         let db = snap_dir.join(DB_NAME);
         let path = if db.exists() { db.clone() } else { snap_dir.join(ADOPTED_NAME) };
-        let lock = DbFile::open(&path)?;
-        if !lock.try_lock(Share::Nobody).map_err(io("lock", &path))? {
-            return Err(Error::Locked(path));
-        }
+        let locks = vec![lock(&path)?];
         // Another process may have finished the takeover before the lock was granted.
         if !Adoption::is_due(snap_dir) {
             return Ok(None);
@@ -78,7 +75,7 @@ impl Adoption {
         if path != db {
             rename(snap_dir, ADOPTED_NAME, DB_NAME)?;
         }
-        Ok(Some(Adoption { snap_dir: snap_dir.to_owned(), source: db, _lock: lock }))
+        Ok(Some(Adoption { snap_dir: snap_dir.to_owned(), source: db, locks }))
     }
 
     /// The file that will be imported.
@@ -87,8 +84,10 @@ impl Adoption {
     }
 
     /// Imports `received` instead of `db`. The commit renames it over `db`, as etcd's start would.
-    pub fn replace_source(&mut self, received: PathBuf) {
+    pub fn replace_source(&mut self, received: PathBuf) -> Result<(), Error> {
+        self.locks.push(lock(&received)?);
         self.source = received;
+        Ok(())
     }
 
     /// Imports the database and returns the new backend, which must be dropped before the commit.
@@ -156,6 +155,14 @@ pub fn adopt(
     drop(backend);
     adoption.commit()?;
     Ok(Some(adopted))
+}
+
+fn lock(path: &Path) -> Result<DbFile, Error> {
+    let file = DbFile::open(path)?;
+    if !file.try_lock(Share::Nobody).map_err(io("lock", path))? {
+        return Err(Error::Locked(path.to_owned()));
+    }
+    Ok(file)
 }
 
 fn remove_unfinished(snap_dir: &Path) -> Result<(), Error> {
