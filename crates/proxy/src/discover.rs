@@ -77,7 +77,7 @@ async fn validate(endpoint: &str) -> Result<(), String> {
     let Some(address) = endpoint.strip_prefix("https://") else {
         return Err(format!("{endpoint:?} is insecure"));
     };
-    match tokio::time::timeout(DIAL, tokio::net::TcpStream::connect(address)).await {
+    match tokio::time::timeout(DIAL, tls::connect_tcp(address)).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("dial tcp {address}: i/o timeout")),

@@ -186,7 +186,7 @@ async fn pass_on(mut client: TcpStream, remotes: Arc<Remotes>, retry: Duration) 
 }
 
 async fn dial(address: &str) -> io::Result<TcpStream> {
-    let connecting = tokio::time::timeout(DIAL, TcpStream::connect(address));
+    let connecting = tokio::time::timeout(DIAL, tls::connect_tcp(address));
     let socket = connecting.await.map_err(|_| io::ErrorKind::TimedOut)??;
     tune(&socket);
     Ok(socket)

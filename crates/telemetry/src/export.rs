@@ -12,7 +12,6 @@ use http::{HeaderMap, Request, StatusCode, header::CONTENT_TYPE};
 use http_body_util::{BodyExt as _, Full};
 use prost::Message as _;
 use tokio::{
-    net::TcpStream,
     sync::{mpsc, watch},
     time::{Instant, sleep, sleep_until, timeout},
 };
@@ -150,7 +149,7 @@ impl Collector {
     /// The connection, a new one if the last has ended.
     async fn connection(&mut self) -> Result<&mut Sender> {
         if self.connection.as_ref().is_none_or(Sender::is_closed) {
-            let socket = TcpStream::connect(&self.to.address)
+            let socket = tls::connect_tcp(&self.to.address)
                 .await
                 .context("failed to connect to the trace collector")?;
             let (sender, connection) = handshake(socket, None).await?;

@@ -45,7 +45,7 @@ pub use error::{Error, Rejected};
 pub use identity::{PeerIdentity, VerifiedCertificate};
 pub use key_limits::unsupported_key;
 pub use listen::{ListenOptions, listen};
-pub use lookup::look_up;
+pub use lookup::{connect_tcp, look_up};
 pub use notes::CertificateNames;
 pub use parts::{check_key_pair, common_name};
 pub use policy::Policy;

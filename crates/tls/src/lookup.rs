@@ -5,6 +5,8 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _},
 };
 
+use tokio::net::TcpStream;
+
 use crate::{error::io_text, shared_lookup::SharedLookups};
 
 static LOOKUPS: SharedLookups<String, Vec<SocketAddr>> = SharedLookups::new();
@@ -22,6 +24,15 @@ pub async fn look_up(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
     let mut addresses = LOOKUPS.get(host.to_owned(), |host| resolve(host)).await?;
     addresses.iter_mut().for_each(|address| address.set_port(port));
     Ok(addresses)
+}
+
+/// Like `TcpStream::connect` for `host:port`, but resolves the host with [`look_up`].
+pub async fn connect_tcp(address: &str) -> io::Result<TcpStream> {
+    let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+    let invalid = || io::Error::other(format!("invalid address {address:?}: expected HOST:PORT"));
+    let (host, port) = parts.ok_or_else(invalid)?;
+    let addresses = look_up(host.trim_matches(['[', ']']), port).await.map_err(io::Error::other)?;
+    TcpStream::connect(addresses.as_slice()).await
 }
 
 fn resolve(host: &str) -> Result<Vec<SocketAddr>, String> {
