@@ -80,6 +80,18 @@ impl V2Keys {
     }
 }
 
+/// Proposes a put below `/0`, where etcd 3.4 keeps what it knows about the cluster.
+pub async fn put_cluster_key(
+    proposer: &Proposer,
+    path: String,
+    value: String,
+) -> Result<Response, Failure> {
+    let (id, method) = (proposer.next_id(), Bytes::from_static(b"PUT"));
+    let request =
+        V2Request { id, method, path: path.into(), val: value.into(), ..V2Request::default() };
+    proposer.outcome(proposer.send_entry(id, request.to_entry().into(), None)?).await
+}
+
 /// The rows of the v2 store that came with a snapshot. Data without one, as members of etcd from 3.6
 /// on may send, means an empty store; those of 3.8 send no data at all.
 pub fn rows_of(data: &[u8]) -> Vec<Op> {

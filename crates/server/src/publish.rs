@@ -3,31 +3,37 @@
 use std::{sync::Arc, time::Duration};
 
 use api::{etcdserverpb::InternalRaftRequest, membershippb};
+use membership::Version;
 use tokio::time::{sleep, timeout};
 
-use driver::{proposal::Outcome, proposal::Proposer};
+use driver::{proposal::Outcome, proposal::Proposer, v2, versions};
 
 /// Between two attempts.
 const RETRY: Duration = Duration::from_millis(500);
 
 /// How long a member of a new cluster delays its clients until the cluster version is decided.
 const VERSION_WAIT: Duration = Duration::from_secs(1);
-/// The pause between two checks for that.
-const VERSION_POLL: Duration = Duration::from_millis(2);
+/// The pause between two checks of the membership.
+const POLL: Duration = Duration::from_millis(5);
+/// The first version that knows `ClusterMemberAttrSetRequest`. Older members panic on it.
+const ATTRIBUTES_REQUEST: Version = Version { major: 3, minor: 5, patch: 0 };
 
 /// Publishes the member's name and client URLs through raft, again and again until it is accepted;
 /// then clients are served.
 pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<String>) {
-    let cluster_member_attr_set = Some(membershippb::ClusterMemberAttrSetRequest {
-        member_id: proposer.status().member().0,
-        member_attributes: Some(membershippb::Attributes {
-            name: name.clone(),
-            client_urls: client_urls.clone(),
-        }),
-    });
-    let request = InternalRaftRequest { cluster_member_attr_set, ..Default::default() };
+    // A joining member knows the cluster version once it has applied its own addition.
+    let is_known = || {
+        let (members, own) = (proposer.status().shared().membership(), proposer.status().member());
+        members.member(own).is_some() || members.is_removed(own)
+    };
+    while !is_known() {
+        if proposer.status().progress().stopping() {
+            return;
+        }
+        sleep(POLL).await;
+    }
     loop {
-        match attempt(&proposer, request.clone()).await {
+        match attempt(&proposer, send(&proposer, &name, &client_urls)).await {
             Some(Ok(_)) => break,
             Some(Err(failure)) => {
                 let error = failure.message();
@@ -52,16 +58,35 @@ pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<
     // writes would otherwise have neither.
     let decided = async {
         while proposer.status().shared().membership().cluster_version().is_none() {
-            sleep(VERSION_POLL).await;
+            sleep(POLL).await;
         }
     };
     let _undecided = timeout(VERSION_WAIT, decided).await;
     proposer.status().progress().set_ready();
 }
 
+/// Proposes the attributes in a form that every member can apply.
+async fn send(proposer: &Proposer, name: &str, client_urls: &[String]) -> Outcome {
+    let member = proposer.status().member();
+    let version = proposer.status().shared().membership().cluster_version();
+    if version.is_some_and(|version| versions::minimum() < version && version < ATTRIBUTES_REQUEST)
+    {
+        let value = serde_json::json!({ "name": name, "clientURLs": client_urls }).to_string();
+        return v2::put_cluster_key(proposer, format!("/0/members/{member}/attributes"), value)
+            .await;
+    }
+    let attributes =
+        membershippb::Attributes { name: name.to_owned(), client_urls: client_urls.to_vec() };
+    let cluster_member_attr_set = Some(membershippb::ClusterMemberAttrSetRequest {
+        member_id: member.0,
+        member_attributes: Some(attributes),
+    });
+    proposer.propose(InternalRaftRequest { cluster_member_attr_set, ..Default::default() }).await
+}
+
 /// One attempt; `None` when it was sent to a leader that has been replaced since, and which may have
 /// lost it. To be told twice does no harm.
-async fn attempt(proposer: &Proposer, request: InternalRaftRequest) -> Option<Outcome> {
+async fn attempt(proposer: &Proposer, proposal: impl Future<Output = Outcome>) -> Option<Outcome> {
     let mut leader = proposer.status().progress().watch_leader();
     let sent_to = *leader.borrow_and_update();
     let replaced = async {
@@ -74,7 +99,7 @@ async fn attempt(proposer: &Proposer, request: InternalRaftRequest) -> Option<Ou
         sleep(RETRY).await;
     };
     tokio::select! {
-        outcome = proposer.propose(request) => Some(outcome),
+        outcome = proposal => Some(outcome),
         () = replaced, if sent_to != 0 => None,
     }
 }

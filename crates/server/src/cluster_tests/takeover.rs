@@ -291,3 +291,22 @@ async fn stale_members_from_an_earlier_takeover_are_corrected() {
         case.assert_as_etcd().await;
     }
 }
+
+/// The other members of such a cluster may still run etcd 3.4, which panics on the v3 request.
+#[tokio::test(flavor = "multi_thread")]
+async fn in_a_cluster_of_version_3_4_a_member_publishes_itself_through_the_v2_store() {
+    let case = Case::unpack("restored-3.4-unstarted");
+    let settings = case.rig.settings(1);
+    let member = Member::start(&settings).await.unwrap();
+    let handle = member.handle();
+    // Without `serve`, nothing raises the cluster version.
+    crate::publish::run(handle.proposer().clone(), "renamed".into(), Vec::new()).await;
+    assert!(handle.shared().membership().member_by_name("renamed").is_some());
+    let log = wal::Wal::read_only(&*settings.fs, &settings.wal_dir, &Default::default()).unwrap();
+    let entry: apply::V2Request =
+        prost::Message::decode(&log.entries.last().unwrap().data[..]).unwrap();
+    assert_eq!(entry.path, format!("/0/members/{}/attributes", handle.member()));
+    let cores = Arc::new(cores::Cores::start().unwrap());
+    let listeners = Listeners { clients: Vec::new(), cores, peer: Vec::new() };
+    member.serve(&settings, listeners, async {}).await;
+}
