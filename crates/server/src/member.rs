@@ -139,7 +139,9 @@ impl Member {
         handle.progress().set_peers_stopping();
         while peer_tasks.join_next().await.is_some() {}
         expiring.abort();
-        departure::export_if_due(&handle, settings, lowered.await.ok().flatten());
+        let snap_dir = handle.snap_dir().to_owned();
+        let files = export::Files::new(settings.fs.clone(), snap_dir, settings.wal_dir.clone());
+        departure::export_if_due(&handle, &files, lowered.await.ok().flatten());
         handle.observers().tracer().close().await;
     }
 }

@@ -10,7 +10,7 @@ use membership::{Member, Membership};
 use prost::Message;
 use wal::Wal;
 
-use crate::{mending, settings::Settings};
+use crate::mending;
 
 /// The peer URL that etcd gives a member that is not in its own member list.
 const PEER_URL: &str = "http://localhost:2380";
@@ -18,14 +18,14 @@ const PEER_URL: &str = "http://localhost:2380";
 /// Whether the flag applies to a member whose WAL ends at `last`. It is meant for the data that the
 /// operator started the process on, so it does not apply to an empty WAL or after a restart in place:
 /// a member that self-healing has just replaced would split off as an empty cluster.
-pub(super) fn is_due(settings: &Settings, last: u64) -> bool {
-    let is_due = last > 0 && !mending::has_restarted();
-    if settings.config.force_new_cluster() && !is_due {
+pub(super) fn applies(last: u64) -> bool {
+    let applies = last > 0 && !mending::has_restarted();
+    if !applies {
         tracing::warn!(
             "ignoring --force-new-cluster because the member has no data or has restarted itself"
         );
     }
-    settings.config.force_new_cluster() && is_due
+    applies
 }
 
 /// Appends the entries that make `own` the only member. `members` are as of `applied`.

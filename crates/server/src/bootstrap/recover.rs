@@ -75,7 +75,7 @@ pub(super) fn recover(
     let shared = machine.shared();
     let membership = shared.membership();
     check_learners(settings, membership.members())?;
-    if identity.is_none() && force::is_due(settings, last) {
+    if settings.config.force_new_cluster() && identity.is_none() && force::applies(last) {
         force::make_alone(member, &membership, applied, &mut hard_state, &mut entries, &mut wal)?;
     }
     let known = membership.members().count();

@@ -4,7 +4,6 @@
 use export::{Files, Target};
 use membership::Version;
 
-use crate::settings::Settings;
 use driver::{handle::Handle, versions as decide};
 
 /// Follows the cluster version until the member stops; returns the last one that a downgrade led to.
@@ -34,17 +33,15 @@ fn destination(handle: &Handle, seen: Option<Version>) -> Option<Version> {
 }
 
 /// Exports the data dir of a member whose threads have ended, if a downgrade asks for that.
-pub(crate) fn export_if_due(handle: &Handle, settings: &Settings, seen: Option<Version>) {
+pub(crate) fn export_if_due(handle: &Handle, files: &Files, seen: Option<Version>) {
     let Some(release) = destination(handle, seen) else { return };
     tracing::info!(
         "target-version" = %release,
         "exporting the data dir for etcd; if this is interrupted, run etcdutl export"
     );
-    let snap_dir = settings.data_dir.join("member/snap");
-    let files = Files::new(settings.fs.clone(), snap_dir, settings.wal_dir.clone());
     let target = Target { release: Some(release), all_stopped: false };
     let view = handle.backend().read().map_err(export::Error::from);
-    match view.and_then(|view| export::export(&files, &*view, target, &mut |_, _| {})) {
+    match view.and_then(|view| export::export(files, &*view, target, &mut |_, _| {})) {
         Ok(done) => tracing::info!(
             "target-version" = %release,
             bytes = done.bytes,
