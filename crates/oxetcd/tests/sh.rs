@@ -196,7 +196,15 @@ fn failures_that_show_only_at_run_time_stop_the_script() {
     run(sh(folder.path()), "echo '#!/no/such/bash' >script");
     let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
     std::fs::set_permissions(folder.path().join("script"), executable).unwrap();
-    for (command, exit) in [("./script", 127), ("sh -c jq", 127), ("set -f", 2), ("echo >&3", 2)] {
+    run(sh(folder.path()), "echo 'echo a' >not-executable");
+    for (command, exit) in [
+        ("./script", 127),
+        ("sh -c jq", 127),
+        ("./not-executable", 126),
+        ("/bin/sh -c no-such-program", 127),
+        ("set -f", 2),
+        ("echo >&3", 2),
+    ] {
         let (output, errors, code) =
             run(sh(folder.path()), &format!("echo $({command}); echo last"));
         assert_eq!((output.as_str(), code), ("", exit), "{command}: {errors}");

@@ -473,8 +473,9 @@ fn start(name: &[u8], mut command: Command, streams: &Streams, replace: bool) ->
         Ok(status) => match (status.signal(), status.code().unwrap_or_default() as u8) {
             (Some(libc::SIGINT), _) => Err(Stop::Interrupted),
             (Some(signal), _) => Ok((SIGNALLED + signal) as u8),
-            (None, NOT_FOUND) if name == b"sh" || name.ends_with(b"/sh") => {
-                Err(abort(NOT_FOUND, "a nested sh exited with 127"))
+            // A nested shell, or a script that is run by its path, lacked a program.
+            (None, NOT_FOUND) if name == b"sh" || name.contains(&b'/') => {
+                Err(abort(NOT_FOUND, &format!("{} exited with 127", shown(name))))
             }
             (None, code) => Ok(code),
         },
@@ -484,8 +485,8 @@ fn start(name: &[u8], mut command: Command, streams: &Streams, replace: bool) ->
             Err(Stop::Aborted(NOT_FOUND))
         }
         Err(error) => {
-            streams.tell(&format!("sh: {}: {}", shown(name), system(&error)));
-            Ok(CANNOT_RUN)
+            own.tell(&format!("sh: {}: {}; the script was stopped", shown(name), system(&error)));
+            Err(Stop::Aborted(CANNOT_RUN))
         }
     }
 }
