@@ -15,7 +15,7 @@ const RESPONSE_MAX_BYTES: usize = 16 << 10;
 /// A proxy, and the hosts that are reached without it. Not `Debug`: it may hold a password.
 #[derive(Clone)]
 pub struct Proxy {
-    /// `None` if the variable is not a valid URL, which matters only once a host needs the proxy.
+    /// `None` if the variable is not a valid URL.
     server: Option<Server>,
     exceptions: String,
 }
@@ -53,9 +53,13 @@ impl Proxy {
     }
 
     /// The proxy of this process's environment. As in Go, it is never used for `localhost` and
-    /// loopback addresses.
+    /// loopback addresses. A proxy of another kind, such as SOCKS, is ignored with a warning.
     pub fn from_environment() -> Option<Proxy> {
         let mut proxy = Proxy::from_variables(|name| std::env::var(name).ok())?;
+        if let Err(error) = proxy.check() {
+            tracing::warn!(error, "ignoring HTTPS_PROXY and connecting directly");
+            return None;
+        }
         proxy.exceptions += ",localhost,127.0.0.0/8,::1/128";
         Some(proxy)
     }

@@ -4,9 +4,9 @@
 //! One with DNS names passes if the peer's address resolves to one of them (here a wildcard stands
 //! for any number of labels), or if one of them resolves to the peer's address.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::Arc};
 
-use tokio::task::JoinSet;
+use tokio::{sync::Semaphore, task::JoinSet};
 
 use crate::{
     error::Error,
@@ -14,6 +14,9 @@ use crate::{
     lookup::look_up,
     shared_lookup::SharedLookups,
 };
+
+/// The most names of one certificate that are looked up at once.
+const FORWARD_LOOKUPS_MAX: usize = 16;
 
 static REVERSE_LOOKUPS: SharedLookups<IpAddr, Vec<String>> = SharedLookups::new();
 
@@ -57,9 +60,13 @@ async fn has_name<F: Future<Output = Vec<IpAddr>> + Send + 'static>(
     forward: impl Fn(String) -> F,
 ) -> bool {
     let mut lookups = JoinSet::new();
+    let turns = Arc::new(Semaphore::new(FORWARD_LOOKUPS_MAX));
     for name in names.iter().filter(|name| !name.starts_with("*.")) {
-        let lookup = forward(name.clone());
-        lookups.spawn(async move { lookup.await.contains(&address) });
+        let (lookup, turns) = (forward(name.clone()), turns.clone());
+        lookups.spawn(async move {
+            let _turn = turns.acquire().await;
+            lookup.await.contains(&address)
+        });
     }
     let names = names.to_vec();
     lookups.spawn(async move {
