@@ -201,7 +201,7 @@ impl Backend for DataFile {
         let allocated = file.len();
         let in_use = allocated.min((pages as u64).saturating_mul(page_bytes));
         // Without a valid logical size, the quota goes by the pages in use.
-        let logical = self.logical_size(&txn, active).ok().flatten().unwrap_or(0);
+        let logical = self.logical_size(&txn, active).ok().flatten().unwrap_or(in_use);
         Ok(Size { allocated, in_use, logical, room: self.room(allocated) })
     }
 }

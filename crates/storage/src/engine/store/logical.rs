@@ -11,7 +11,8 @@
 //! - An older release leaves the record alone, but changes the consistent index or the number of
 //!   revisions, which the record's stamp covers.
 //!
-//! A row that is corrupt when it is deleted is subtracted with its stored length.
+//! A row that is corrupt when it is deleted is subtracted with its stored length, unless that is longer
+//! than the file. A size that would become negative is discarded.
 
 use heed::{RoTxn, RwTxn, WithoutTls};
 
@@ -59,7 +60,8 @@ impl DataFile {
         let stored = row.len().saturating_sub(SEAL_BYTES);
         // A longer row is a plain value of format 2, or has a corrupt length. Neither needs to be read.
         if stored > WHOLE_BYTES_MAX {
-            return of_row(bucket, key.len(), stored);
+            let fits = self.data.metadata().is_ok_and(|file| stored as u64 <= file.len());
+            return of_row(bucket, key.len(), if fits { stored } else { WHOLE_BYTES_MAX });
         }
         let length = match self.seals.open_encoded(bucket, key, row) {
             Some((_, Encoding::Plain)) => None,
@@ -95,6 +97,15 @@ impl DataFile {
         let (key, mut row) = (KEYS[generation], Vec::new());
         self.seals.seal(Bucket::Key, key, &record, &mut row);
         self.state.put(txn, key, &row)
+    }
+
+    /// Deletes the record of a generation, so that the next start recounts.
+    pub(super) fn forget_logical_size(
+        &self,
+        txn: &mut RwTxn<'_>,
+        generation: usize,
+    ) -> Result<(), heed::Error> {
+        self.state.delete(txn, KEYS[generation]).map(drop)
     }
 
     /// Returns the number of revisions and the consistent index. Every write changes at least one of them.

@@ -114,8 +114,9 @@ impl DataFile {
             format::raise(self.state, txn, format::FORMAT_COMPRESSED)?;
         }
         // An invalid size stays invalid until the next start: a commit must not wait for a recount.
-        if let Some(before) = before {
-            self.set_logical_size(txn, to, before.saturating_add(added).saturating_sub(removed))?;
+        match before.and_then(|before| before.saturating_add(added).checked_sub(removed)) {
+            Some(size) => self.set_logical_size(txn, to, size)?,
+            None => self.forget_logical_size(txn, to)?,
         }
         Ok(shortened)
     }
