@@ -118,7 +118,8 @@ impl Limits {
     pub fn new(config: &Config) -> Limits {
         let defaults = Config::default();
         let election_timeout = Duration::from_millis(config.election_timeout_ms());
-        let request_bytes_max = usize::try_from(config.max_request_bytes()).unwrap_or(usize::MAX);
+        // A gRPC message has a length of 32 bits. The bound also keeps sums of sizes from overflowing.
+        let request_bytes_max = config.max_request_bytes().min(u32::MAX.into()) as usize;
         Limits {
             quota: apply::Quota::new(config.quota_backend_bytes()),
             quota_bytes: match config.quota_backend_bytes() {

@@ -122,7 +122,7 @@ fn fraction_nanos(digits: &str, unit: u64) -> u64 {
     let mut value: u64 = 0;
     let mut scale: f64 = 1.0;
     for byte in digits.bytes() {
-        let next = value.checked_mul(10).map(|v| v + u64::from(byte - b'0'));
+        let next = value.checked_mul(10).and_then(|v| v.checked_add(u64::from(byte - b'0')));
         let Some(next) = next.filter(|v| *v <= MAGNITUDE_MAX) else {
             break;
         };
@@ -216,6 +216,7 @@ mod tests {
             ("9223372036854775807ns", i64::MAX),
             ("-9223372036854775808ns", i64::MIN),
             ("0.3333333333333333333h", 1_200_000_000_000),
+            ("0.18446744073709551619s", 184_467_440),
         ];
         for (text, nanos) in cases {
             assert_eq!(GoDuration::parse(text), Ok(GoDuration(*nanos)), "{text}");
