@@ -201,7 +201,7 @@ impl Broadcasts {
             let Some(last) = receiver.header.filter(|_| !one.waiting) else { return false };
             header = last;
             positions.push(Position {
-                passed: receiver.next_revision - 1,
+                passed: receiver.reported.max(receiver.next_revision - 1),
                 complete: receiver.next_revision.max(one.next_revision) - 1,
                 store: one.header.revision,
             });
@@ -214,7 +214,7 @@ impl Broadcasts {
         }
         for (id, place) in watchers {
             if let Some((one, at)) = inner.locate(place, outlet.stream, *id) {
-                one.receivers[at].next_revision = revision + 1;
+                one.receivers[at].reported = revision;
             }
         }
         true

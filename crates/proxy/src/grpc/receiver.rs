@@ -100,6 +100,9 @@ pub(crate) struct Receiver {
     pub(crate) watch_id: i64,
     /// The first revision that it has not been sent; 0 for the present.
     pub(crate) next_revision: i64,
+    /// The revision of the last requested progress notification. It filters no events, because etcd 3.4
+    /// reports progress before a watcher has caught up.
+    pub(crate) reported: i64,
     /// Of the last response that it was sent.
     pub(crate) header: Option<ResponseHeader>,
     progress: bool,
@@ -123,6 +126,7 @@ impl Receiver {
             outlet,
             watch_id,
             next_revision: request.start_revision,
+            reported: 0,
             header: None,
             progress: request.progress_notify,
             prev_kv: request.prev_kv,
@@ -143,7 +147,8 @@ impl Receiver {
         if shared.is_progress() {
             // The shared watch may be behind this watcher. A client resumes from the revision of the
             // last notification, so that revision must not go back.
-            if !self.progress || shared.requested || shared.header.revision + 1 < next {
+            let is_behind = shared.header.revision < self.reported.max(next - 1);
+            if !self.progress || shared.requested || is_behind {
                 return (None, next);
             }
             next = shared.header.revision + 1;
@@ -210,6 +215,16 @@ mod tests {
         assert_eq!((sent.events.len(), sent.watch_id, next), (2, 7, 6));
         assert!(sent.events.iter().all(|event| event.prev_kv.is_none()));
         assert_eq!(watcher.cut(&shared(4, vec![event(4, EventType::Put)])), (None, 5));
+    }
+
+    #[test]
+    fn events_that_follow_an_early_progress_notification_are_still_sent() {
+        let request =
+            WatchCreateRequest { start_revision: 2, progress_notify: true, ..Default::default() };
+        let watcher = Receiver { reported: 6, ..receiver(&request) };
+        assert_eq!(watcher.cut(&shared(5, Vec::new())), (None, 2));
+        let (sent, next) = watcher.cut(&shared(6, vec![event(3, EventType::Put)]));
+        assert_eq!((sent.unwrap().events.len(), next), (1, 4));
     }
 
     #[test]
