@@ -12,12 +12,13 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use api::{
     ids::{ClusterId, MemberId, RaftIndex, Term},
-    raftpb::{Entry, Snapshot, SnapshotMetadata},
+    raftpb::{ConfChange, ConfChangeType, Entry, EntryType, Snapshot, SnapshotMetadata},
     walpb,
 };
 use apply::StateMachine;
 use driver::peers;
 use membership::{Membership, Version};
+use prost::Message as _;
 use storage::{
     Backend, Op,
     engine::{self, ADOPTED_NAME, Adopted, Adoption, DbSum, LmdbBackend, LmdbOptions},
@@ -302,11 +303,30 @@ pub(super) fn repair_members(
     let members = members_at(&stored, &snapshot, entries, applied.0);
     // The stale members may have caused an addition to be rejected that the replay would accept.
     let first = members_at(&stored, &snapshot, &[], 0);
+    if entries
+        .iter()
+        .any(|entry| entry.index <= applied.0 && readds_a_voter(entry, &first, &stored))
+    {
+        return Ok(());
+    }
     let is_known = |id| stored.member(id).or(first.member(id)).is_some();
     if members.members().all(|member| is_known(member.id)) && log_correction(&stored, &members) {
         backend.commit(&members.corrections(&stored))?;
     }
     Ok(())
+}
+
+/// Whether an entry added a current member that was a voter of the snapshot already. Only stale members
+/// allow that: the operator has repaired them, as `--force-new-cluster` does, and that repair must stay.
+fn readds_a_voter(entry: &Entry, at_snapshot: &Membership, stored: &Membership) -> bool {
+    let is_change = entry.r#type == EntryType::EntryConfChange as i32;
+    let change = is_change.then(|| ConfChange::decode(&entry.data[..]).ok()).flatten();
+    change.is_some_and(|change| {
+        let id = MemberId(change.node_id);
+        change.r#type() == ConfChangeType::ConfChangeAddNode
+            && at_snapshot.member(id).is_some_and(|member| !member.is_learner)
+            && stored.member(id).is_some()
+    })
 }
 
 /// Returns whether the voters, learners or peer URLs differ, and logs the difference.
