@@ -347,3 +347,34 @@ fn log_correction(stored: &Membership, actual: &Membership) -> bool {
     }
     stale != corrected
 }
+
+#[cfg(test)]
+mod tests {
+    use membership::{Change, Member};
+
+    use super::*;
+
+    fn members(voters: &[u64], learners: &[u64]) -> Membership {
+        let mut members = Membership::new(ClusterId(1), 1);
+        for id in voters.iter().chain(learners) {
+            let member = Member {
+                id: MemberId(*id),
+                is_learner: learners.contains(id),
+                ..Member::default()
+            };
+            members.apply(&Change::Add(member), &mut Vec::new());
+        }
+        members
+    }
+
+    #[test]
+    fn a_forced_new_cluster_is_told_apart_from_an_addition_and_a_promotion() {
+        let readds = |node_id| {
+            let data = ConfChange { node_id, ..ConfChange::default() }.encode_to_vec().into();
+            let entry =
+                Entry { r#type: EntryType::EntryConfChange as i32, data, ..Entry::default() };
+            readds_a_voter(&entry, &members(&[1, 2], &[3]), &members(&[1, 3, 4], &[]))
+        };
+        assert_eq!([1, 2, 3, 4].map(readds), [true, false, false, false]);
+    }
+}
