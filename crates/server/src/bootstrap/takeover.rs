@@ -78,7 +78,14 @@ pub(super) fn run(
             import(&adoption, snap_dir, options)
         }
         imported => imported,
-    }?;
+    }
+    .map_err(|error| match error {
+        storage::Error::Full(_) => anyhow::Error::from(error).context(format!(
+            "importing the etcd database needs free space for a second copy of it, plus {} MiB",
+            FREE_BYTES_MIN >> 20
+        )),
+        error => error.into(),
+    })?;
     backend.commit(&plan.corrections)?;
     if settings.config.memory_mlock() {
         backend.lock_memory()?;

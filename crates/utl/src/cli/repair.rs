@@ -13,10 +13,13 @@ use super::{Command, Ended, Invocation, MEMBER_DIR, WAL_DIR, path_of, require, s
 use crate::{exit::chain, rebuild, recover};
 
 const CACERT: Flag =
-    Flag::new("cacert", Kind::Text, "verify certificates of the peers using this CA bundle");
-const CERT: Flag =
-    Flag::new("cert", Kind::Text, "authenticate to the peers using this TLS certificate file");
-const KEY: Flag = Flag::new("key", Kind::Text, "authenticate to the peers using this TLS key file");
+    Flag::new("cacert", Kind::Text, "verify the members' certificates using this CA bundle");
+const CERT: Flag = Flag::new(
+    "cert",
+    Kind::Text,
+    "authenticate using this TLS certificate file: a peer certificate for recover, a client certificate for rebuild",
+);
+const KEY: Flag = Flag::new("key", Kind::Text, "authenticate using this TLS key file");
 
 pub(super) static RECOVER: Command = Command::new(
     "recover --data-dir {data dir} [options]",
@@ -117,7 +120,7 @@ fn peer_urls(invocation: &Invocation) -> Result<Vec<String>, Failure> {
 }
 
 pub(super) static REBUILD: Command = Command::new(
-    "rebuild --data-dir {data dir} --endpoints {peers}",
+    "rebuild --data-dir {data dir} --endpoints {client URLs}",
     "Rebuilds a stopped member's corrupt backend from a healthy peer",
     rebuild,
 )
