@@ -144,6 +144,22 @@ groups:
         annotations:
           summary: "No member of {{ $labels.job }} is uploading the backup."
 
+      - alert: EtcdBackupMissing
+        expr: max by (job) (oxetcd_backup_base_time_seconds{job=~".*etcd.*"}) == 0
+        for: 30m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has no full backup, so nothing can be restored."
+
+      - alert: EtcdBackupRequestsFailing
+        expr: increase(oxetcd_backup_failures_total{job=~".*etcd.*"}[10m]) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Requests from {{ $labels.instance }} to the backup storage keep failing."
+
       - alert: EtcdBackupLagging
         expr: oxetcd_backup_lag_seconds{job=~".*etcd.*"} > 300 and on (job, instance) etcd_server_is_leader == 1
         for: 5m

@@ -116,6 +116,8 @@ tests:
       - {series: 'oxetcd_backup_lag_seconds{job="etcd", instance="b"}', values: 600+0x40}
       - {series: 'oxetcd_backup_is_shipping{job="etcd", instance="a"}', values: 0+0x40}
       - {series: 'oxetcd_backup_verify_failed{job="etcd", instance="a"}', values: 1+0x40}
+      - {series: 'oxetcd_backup_base_time_seconds{job="etcd", instance="a"}', values: 0+0x40}
+      - {series: 'oxetcd_backup_failures_total{job="etcd", instance="a"}', values: 0+1x40}
       - {series: 'oxetcd_backup_checked_age_seconds{job="etcd", instance="a"}', values: 200000+0x40}
       - {series: 'oxetcd_backup_lost_total{job="etcd", instance="a"}', values: 0+0x20 1+0x19}
     promql_expr_test:
@@ -124,6 +126,8 @@ tests:
         exp_samples:
           - {labels: '{alertname="EtcdBackupNotRunning"}', value: 1}
           - {labels: '{alertname="EtcdBackupLagging"}', value: 1}
+          - {labels: '{alertname="EtcdBackupMissing"}', value: 1}
+          - {labels: '{alertname="EtcdBackupRequestsFailing"}', value: 1}
           - {labels: '{alertname="EtcdBackupVerificationFailed"}', value: 1}
           - {labels: '{alertname="EtcdBackupVerificationOverdue"}', value: 1}
           - {labels: '{alertname="EtcdBackupObjectsLost"}', value: 1}
