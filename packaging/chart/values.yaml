@@ -4,14 +4,14 @@ image: localhost/oxetcd/etcd:3.7.1-0
 members: 3
 
 # Whether a pod with an empty volume joins the running cluster (after `etcdctl member add`).
-# Otherwise it takes part in founding one.
+# Otherwise it bootstraps a new cluster with the other pods.
 join: false
 
 # A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. With one, clients and peers
-# use TLS and must show a certificate of that authority. Choose before the first installation.
+# use TLS and must present a certificate signed by that CA. Choose before the first installation.
 tlsSecret: ""
 
-# The volume of each member: twice the quota (2 GiB by default), and room for the log.
+# The volume of each member. See docs/reference/limits.md for the size that a quota needs.
 storage:
   size: 10Gi
   className: ""
@@ -22,7 +22,7 @@ backup:
   url: ""
   # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   credentialsSecret: ""
-  # A Secret whose key "key" is a key of age; the public one is enough.
+  # A Secret whose key "key" is an age key. The public key is enough.
   encryptionSecret: ""
 
 resources:
