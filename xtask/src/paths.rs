@@ -111,12 +111,7 @@ mod tests {
 
     #[track_caller]
     fn check(name: &str, text: &str, expected: &[&str]) {
-        let files = [
-            "README.md",
-            "crates/server/src/lib.rs",
-            "docs/internals/spec/http.md",
-            "tests/a/b.rs",
-        ];
+        let files = ["README.md", "crates/server/src/lib.rs", "docs/spec/http.md", "tests/a/b.rs"];
         let files = Files(files.map(str::to_owned).into());
         let mut findings = Vec::new();
         files.check(name, text, &mut findings);
@@ -128,7 +123,7 @@ mod tests {
         let missing = "x.md: names `server/src/main.rs`, which is not there";
         check("x.md", "`server/src/lib.rs` and `server/src/main.rs`", &[missing]);
         check("x.md", "`tests/a` and\n`tests/c/`", &["x.md: names `tests/c`, which is not there"]);
-        let source = "//! See `docs/internals/spec/http.md`,\n//! not `docs/http.md`.\nlet a = \"`docs/a`\";";
+        let source = "//! See `docs/spec/http.md`,\n//! not `docs/http.md`.\nlet a = \"`docs/a`\";";
         check("x.rs", source, &["x.rs: names `docs/http.md`, which is not there"]);
     }
 
@@ -141,7 +136,7 @@ mod tests {
     #[test]
     fn a_link_leads_on_from_its_document() {
         check(
-            "docs/internals/spec/a.md",
+            "docs/spec/a.md",
             "[1](../../README.md) [2](http.md#1) [3](https://a.b/c) [4](#x)",
             &[],
         );

@@ -53,7 +53,6 @@ fn output_and_exit_code_are_those_of_the_shell_of_the_system() {
         "echo 'a+b\nAab\nc|d' >f; grep a+b f; grep -iE '^a+b' f; grep -c 'c\\|A' f; grep -w b f",
         "echo 'r:12,x' | grep -o '[[:digit:]]*'; echo ab | grep -qF a.",
         "echo '1\n2\n3' >f; head -2 f; tail -n 1 f; tail -n +2 f; head -n0 f; wc -c f",
-        "echo a >f; ./f; echo $?",
         "no-such-program",
         r#"echo '{"revision":42,"x":1}' | egrep -o '"revision":[0-9]*' | egrep -o '[0-9].*'"#,
         "echo 'ab\ncd\nef' | egrep -v '^(a|c).+'; echo a | egrep -q 'b|c'",

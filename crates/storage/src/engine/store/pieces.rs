@@ -124,12 +124,15 @@ pub(in crate::engine) fn between<'k>(
     (Bound::Included(first), Bound::Included(last))
 }
 
-/// Iterates over the keys and contents of the pieces of one row, in order.
+/// The key and the contents of a piece.
+type Piece<'t> = (&'t [u8], &'t [u8]);
+
+/// Iterates over the pieces of one row, in order.
 fn pieces_of<'t>(
     pieces: Database<Bytes, Bytes>,
     txn: &'t RoTxn<'_, WithoutTls>,
     (bucket, key): (Bucket, &[u8]),
-) -> Result<impl Iterator<Item = heed::Result<(&'t [u8], &'t [u8])>> + use<'t>, heed::Error> {
+) -> Result<impl Iterator<Item = heed::Result<Piece<'t>>> + use<'t>, heed::Error> {
     let (first, last) = (place(bucket, key, 0), place(bucket, key, u32::MAX));
     let range = pieces.range(txn, &between(&first, &last))?;
     let length = first.len();

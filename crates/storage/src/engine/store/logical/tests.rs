@@ -232,12 +232,11 @@ fn a_size_that_would_become_negative_is_replaced_by_the_pages_in_use_until_the_n
     let (backend, _) = filled(dir.path(), (60, 3000), 30);
     let file = backend.file();
     file.write(|txn| file.set_logical_size(txn, 0, 77)).unwrap();
-    backend
-        .commit(&[Op::Delete { bucket: Bucket::Key, key: revision_key(1, false).to_vec().into() }])
-        .unwrap();
+    backend.commit(&[Op::Delete { bucket: Bucket::Key, key: revision_key(1, false) }]).unwrap();
     let size = backend.size().unwrap();
-    assert_eq!(size.counted(), size.in_use);
+    assert_eq!(size.logical, size.in_use);
     drop((file, backend));
     let recounted = open(dir.path(), true).size().unwrap();
-    assert!((29 * 3000..size.in_use).contains(&recounted.logical), "{recounted:?}");
+    // About a megabyte was written, and it compresses to half of that.
+    assert!((900_000..1_100_000).contains(&recounted.logical), "{recounted:?}");
 }
