@@ -1,5 +1,8 @@
 //! Decides from the words of a command whether the shell runs it itself or starts a program.
 
+/// The exit code for a missing program or an unsupported option.
+pub(crate) const NOT_FOUND: u8 = 127;
+
 /// Commands that the shell runs itself. With a program as their argument, `command` and `exec` start it.
 const BUILT_IN: [&[u8]; 8] =
     [b":", b"cd", b"command", b"exec", b"exit", b"export", b"set", b"unset"];

@@ -16,7 +16,7 @@ use std::{
 use gotext::error::system;
 
 use crate::{
-    call::{Call, check_built_in},
+    call::{Call, NOT_FOUND, check_built_in},
     fields::Fields,
     precheck, programs,
     streams::Streams,
@@ -27,8 +27,6 @@ use crate::{
 /// The exit code for wrong syntax and misused built-in commands.
 pub(crate) const MISUSED: u8 = 2;
 const CANNOT_RUN: u8 = 126;
-/// The exit code for a missing program or an unsupported option.
-pub(crate) const NOT_FOUND: u8 = 127;
 /// Added to the number of the signal that ended a program.
 const SIGNALLED: i32 = 128;
 

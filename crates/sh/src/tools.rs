@@ -21,9 +21,9 @@ use cli::{
 };
 
 use crate::{
+    call::NOT_FOUND,
     condition, date, grep,
     input::{each_line, failed},
-    shell::NOT_FOUND,
     variables::{os, shown},
 };
 

@@ -274,7 +274,7 @@ impl Broadcasts {
             kv.map_or(response.header.revision, |kv| kv.mod_revision)
         };
         let revisions: Vec<i64> = events.iter().map(revision).collect();
-        self.upstream.namespace.leave_events(&mut events);
+        self.upstream.namespace().leave_events(&mut events);
         Some(Shared {
             header: response.header,
             events: revisions.into_iter().zip(events).collect(),

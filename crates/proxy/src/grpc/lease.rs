@@ -57,7 +57,7 @@ impl LeaseProxy {
         }
         let (sender, receiver) = broadcast::channel(QUEUE);
         keepers.insert(key.clone(), sender.downgrade());
-        let mut keep_alive = caller.client(&self.upstream.client).keep_alive(id);
+        let mut keep_alive = caller.client(self.upstream.client()).keep_alive(id);
         let keepers = self.keepers.clone();
         tokio::spawn(async move {
             loop {
@@ -218,7 +218,7 @@ impl Renewals {
     /// The lease is not kept alive any more: says what is left of it.
     async fn ended(&self, id: i64) -> Result<(), client::error::Error> {
         let request = LeaseTimeToLiveRequest { id, keys: false };
-        let client = self.caller.client(&self.proxy.upstream.client);
+        let client = self.caller.client(self.proxy.upstream.client());
         let left = client.lease_time_to_live(request).await?;
         let answer = LeaseKeepAliveResponse { header: left.header, id, ttl: left.ttl };
         loop {
@@ -241,7 +241,7 @@ impl Lease for LeaseProxy {
         &self,
         request: Request<LeaseGrantRequest>,
     ) -> Result<Response<LeaseGrantResponse>, Status> {
-        let client = Caller::of(request.metadata()).client(&self.upstream.client);
+        let client = Caller::of(request.metadata()).client(self.upstream.client());
         client.lease_grant(request.into_inner()).await.map(Response::new).map_err(status)
     }
 
@@ -249,7 +249,7 @@ impl Lease for LeaseProxy {
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        let client = Caller::of(request.metadata()).client(&self.upstream.client);
+        let client = Caller::of(request.metadata()).client(self.upstream.client());
         client.lease_revoke(request.into_inner()).await.map(Response::new).map_err(status)
     }
 
@@ -277,9 +277,10 @@ impl Lease for LeaseProxy {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let client = Caller::of(request.metadata()).client(&self.upstream.client);
+        let client = Caller::of(request.metadata()).client(self.upstream.client());
         let mut left = client.lease_time_to_live(request.into_inner()).await.map_err(status)?;
-        left.keys = left.keys.iter().filter_map(|key| self.upstream.namespace.leave(key)).collect();
+        left.keys =
+            left.keys.iter().filter_map(|key| self.upstream.namespace().leave(key)).collect();
         Ok(Response::new(left))
     }
 
@@ -287,7 +288,7 @@ impl Lease for LeaseProxy {
         &self,
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
-        let client = Caller::of(request.metadata()).client(&self.upstream.client);
+        let client = Caller::of(request.metadata()).client(self.upstream.client());
         client.lease_leases(request.into_inner()).await.map(Response::new).map_err(status)
     }
 }

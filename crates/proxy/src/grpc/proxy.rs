@@ -149,7 +149,7 @@ impl Proxy {
         let parts = &self.0;
         match request.uri().path() {
             "/metrics" => {
-                let endpoints = parts.upstream.client.endpoints();
+                let endpoints = parts.upstream.client().endpoints();
                 paths::member_metrics(&parts.to_metrics, &endpoints, encrypted).await
             }
             "/health" => {
@@ -250,7 +250,7 @@ impl Proxy {
             | "etcdserverpb.Auth"
             | "v3electionpb.Election"
             | "v3lockpb.Lock" => {
-                let client = &parts.upstream.client;
+                let client = parts.upstream.client();
                 let forwarded = forward::forward(client, parts.limits, stream, request).await;
                 Ok(forwarded.unwrap_or_else(Status::into_http))
             }

@@ -56,7 +56,7 @@ async fn session(
     address: &str,
     ttl: i64,
 ) -> Result<Session, client::error::Error> {
-    let session = Session::new(&upstream.client, ttl).await?;
+    let session = Session::new(upstream.client(), ttl).await?;
     let metadata = json!({ "name": hostname() }).to_string();
     // In the order of etcd's own.
     let value = format!(
@@ -126,7 +126,7 @@ async fn follow_once(
         if let Some(error) = response.error() {
             return Err(error);
         }
-        upstream.namespace.leave_events(&mut response.events);
+        upstream.namespace().leave_events(&mut response.events);
         let mut proxies = proxies.write();
         for event in &response.events {
             let Some(kv) = event.kv.as_ref().and_then(|kv| kv.decode().ok()) else { continue };

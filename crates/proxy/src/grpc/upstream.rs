@@ -21,8 +21,8 @@ const ROUNDS: usize = 5;
 
 /// The cluster.
 pub(crate) struct Upstream {
-    pub(crate) client: Client,
-    pub(crate) namespace: Namespace,
+    client: Client,
+    namespace: Namespace,
     /// The newest revision that was seen; `None` if the order of answers does not matter.
     newest: Option<AtomicI64>,
 }
@@ -32,6 +32,14 @@ impl Upstream {
     pub(crate) fn new(client: Client, namespace: &str, ordering: bool) -> Upstream {
         let newest = ordering.then(AtomicI64::default);
         Upstream { client, namespace: Namespace::new(namespace), newest }
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    pub(crate) fn namespace(&self) -> &Namespace {
+        &self.namespace
     }
 
     /// Whether no answer seen before was newer; if so, this is the newest.
