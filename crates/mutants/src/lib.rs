@@ -1,12 +1,12 @@
-//! Known bugs, each as a defect of our own code that can be switched on: bugs of etcd's record, of
-//! Jepsen's reports, and of our own past. The simulator must catch every one of them; what it
-//! cannot see it does not test.
+//! Known bugs that can be switched on in oxetcd's code. They come from etcd's track record, from
+//! Jepsen reports, and from oxetcd itself. The simulator must catch all of them: a mutant that it
+//! misses shows a gap in its coverage.
 //!
-//! A place with a defect asks [`is_on`]. Without the cargo feature `switch` that is the constant
-//! `false`: there is no cost, and no way to turn a mutant on in what is shipped. Only the simulator
-//! has the feature (`cargo xtask tidy` looks after that), and a mutant is on for one thread.
+//! Each defect is guarded by [`is_on`]. Without the Cargo feature `switch`, that function is the
+//! constant `false`, so mutants cost nothing and cannot be enabled in a release. Only the simulator
+//! enables the feature, which `cargo xtask tidy` enforces. A mutant is enabled per thread.
 
-/// Declares the mutants with what `docs/internals/mutants.md` says of them.
+/// Declares the mutants and their descriptions for `docs/internals/mutants.md`.
 macro_rules! mutants {
     ($($name:ident = $text:literal, $origin:literal, $place:literal, $what:literal;)*) => {
         /// One defect.
@@ -19,20 +19,20 @@ macro_rules! mutants {
         }
 
         impl Mutant {
-            /// All of them.
+            /// All mutants.
             pub const ALL: &[Mutant] = &[$(Mutant::$name),*];
 
-            /// Its name on command lines.
+            /// The name used on the command line.
             pub fn name(self) -> &'static str {
                 match self { $(Mutant::$name => $text,)* }
             }
 
-            /// Where it comes from.
+            /// Where the bug was first found.
             pub fn origin(self) -> &'static str {
                 match self { $(Mutant::$name => $origin,)* }
             }
 
-            /// The code that has it.
+            /// The code that contains the defect.
             pub fn place(self) -> &'static str {
                 match self { $(Mutant::$name => $place,)* }
             }
@@ -47,111 +47,111 @@ macro_rules! mutants {
 
 mutants! {
     IndexAhead = "index-ahead", "etcd 13766", "storage::Window",
-        "the consistent index is committed without the last changes";
+        "the consistent index is committed without the latest writes";
     AckBeforeSync = "ack-before-sync", "etcd 14370", "wal::Wal::save",
-        "entries count as durable before they are synced";
+        "entries are treated as durable before they are synced";
     AuthNotReloaded = "auth-not-reloaded", "etcd 14571", "apply::StateMachine::restore",
-        "after a snapshot of the leader a member judges by its old users and roles";
+        "a member keeps its old users and roles after installing the leader's snapshot";
     DefragIndex = "defrag-index", "etcd 14685", "storage::Window",
-        "a defragmentation commits the consistent index alone";
+        "defragmentation commits the consistent index without the pending writes";
     ProgressUnsynced = "progress-unsynced", "etcd 15220", "watch::WatchHub::progress",
-        "progress is reported while events before it wait";
+        "a progress notification is sent while earlier events are still pending";
     WatchBack = "watch-back-in-time", "etcd 15271", "watch::WatchHub::lagged",
-        "after a snapshot of the leader watchers begin again in the past";
+        "watchers restart at an earlier revision after the leader's snapshot is installed";
     EventTwice = "event-twice", "etcd 17247", "mvcc::Store::events",
-        "a transaction at the border of two buffers is replayed from both";
+        "a transaction at the boundary between two buffers is replayed from both";
     EventsLostWhenFull = "events-lost-when-full", "etcd 17529", "watch::WatchHub::notify",
-        "what a full queue refuses is not sent later";
+        "events that do not fit in a full queue are never sent";
     RevisionFalls = "revision-falls", "etcd 17780", "mvcc::Store::open",
-        "the last revision is taken from the keys that a compaction has left";
+        "the current revision is derived from the keys that remain after a compaction";
     DeleteLost = "delete-lost", "etcd 18089", "mvcc index",
-        "a compaction at the revision of a delete removes it when the key was put again";
+        "compacting at a delete's revision drops the delete if the key was later recreated";
     SecondSnapshotLost = "second-snapshot-lost", "etcd 18055", "driver (as the simulator has it)",
-        "installing a snapshot removes the database of the next one that has arrived";
+        "installing a snapshot deletes the file of a newer snapshot that has already arrived";
     TxnCheckedWhereAwaited = "txn-checked-where-awaited", "etcd 18667", "apply::txn",
-        "only the member that answers looks whether a transaction reads compacted revisions";
+        "only the responding member checks whether a transaction reads compacted revisions";
     LastDeleteLost = "last-delete-lost", "etcd 19179", "mvcc index",
-        "a compaction at the revision of a delete removes it when it is the key's last change";
+        "compacting at a delete's revision drops the delete if it is the key's last change";
     FutureProgress = "future-progress", "etcd 20221", "watch::WatchHub",
-        "progress is reported to a watcher that begins later";
+        "a progress notification is sent to a watcher that starts at a future revision";
     FutureEvents = "future-events", "etcd 20221", "watch::WatchHub",
-        "a watcher that begins later is sent events of before";
+        "a watcher that starts at a future revision receives earlier events";
     SnapshotOfTwoViews = "snapshot-of-two-views", "etcd 20271", "peers (as the simulator has it)",
-        "a database sent to a member is put together from two states";
+        "a snapshot sent to a member mixes data from two states of the backend";
     ReadIdReused = "read-id-reused", "etcd 20418", "member::reads",
-        "an answer to an older round of ReadIndex counts for a newer one";
-    LostLeadershipServes = "lost-leadership-serves", "ours", "member::reads",
-        "a round of reads that raft has not confirmed is served when another leader is elected";
+        "a response to an older ReadIndex request is accepted for a newer one";
+    LostLeadershipServes = "lost-leadership-serves", "oxetcd", "member::reads",
+        "reads that Raft has not confirmed are served when another leader is elected";
     LockNotChecked = "lock-not-checked", "Jepsen, etcd 3.4.3", "lock (as the simulator has it)",
-        "who waited for a lock does not look whether its own lease has ended meanwhile";
+        "a client that waited for a lock does not check whether its lease has expired";
     LockNotFenced = "lock-not-fenced", "Jepsen, etcd 3.4.3", "lock (as the simulator has it)",
-        "what is done under a lock is not guarded by its key";
+        "writes made under a lock are not conditional on the lock's key";
     TxnRetried = "txn-retried", "Jepsen, jetcd", "client retry (as the simulator has it)",
-        "a change whose outcome is unknown is sent again";
-    LogDirNotSynced = "log-dir-not-synced", "ours", "wal::Wal::create",
-        "the directory of a new log is not durable in its parent";
-    FoundNotDurable = "found-not-durable", "ours", "wal::Wal::open",
-        "what a killed process has written and not synced counts as durable at the next start";
-    ExpiryForwarded = "expiry-forwarded", "ours", "replica::Node",
-        "a replaced leader's decision that a lease has expired goes to the new leader";
-    RenewalUnconfirmed = "renewal-unconfirmed", "ours", "member::renewals",
-        "a leader that was replaced renews leases";
-    GoneUnconfirmed = "gone-unconfirmed", "ours", "member::renewals",
-        "a leader that was replaced says that a lease is gone which it has not heard of";
-    PromoteKeepsTime = "promote-keeps-time", "ours", "lease::Lessor::promote",
-        "a new leader does not give leases their whole time again";
-    PromotedAgain = "promoted-again", "ours", "lease::Lessor::promote",
-        "leases whose end is on its way come back with the next empty entry of the term";
-    ExpiryForgotten = "expiry-forgotten", "ours", "lease::Lessor",
-        "a lease whose end was proposed once is not asked for again";
-    AttachmentsLost = "attachments-lost", "ours", "lease::Lessor::restore",
-        "after a start leases do not know their keys";
-    StaleWindow = "stale-window", "ours", "storage::Window::replace",
-        "what waited for the old store is committed to the one that replaced it";
-    WatchersOfOldStore = "watchers-of-old-store", "ours", "mvcc::Store::replace",
-        "after a snapshot of the leader watchers are fed from what memory has of the old store";
-    VoteForgotten = "vote-forgotten", "ours", "wal::Wal::save",
-        "term and vote are not synced";
-    EarlyAcknowledgement = "early-acknowledgement", "ours", "replica::Node",
-        "a follower acknowledges entries before its disk has them";
-    UnsavedTerm = "unsaved-term", "ours", "replica::Node",
-        "a leader that needs no other vote sends entries before its term is saved";
-    ChecksumIgnored = "checksum-ignored", "ours", "wal reader",
-        "the log is read without a look at its checksums";
-    FailedSyncIgnored = "failed-sync-ignored", "ours", "wal::Wal",
-        "a sync that failed is taken for one that did not";
-    RecordBeforeStore = "record-before-store", "ours", "member::snapshots",
-        "a snapshot of the log is recorded before the store is as far";
-    AnsweredBeforeSaved = "answered-before-saved", "ours", "member::consensus",
-        "a member that is alone applies and answers before its log has the entry";
-    LogReleasedBeyondStore = "log-released-beyond-store", "ours", "member::log",
-        "with a snapshot of the log everything before its last segment goes, needed or not";
-    ReadWithoutQuorum = "read-without-quorum", "ours", "replica::Node",
-        "a leader serves reads without asking whether it still leads";
-    ReadBeforeApplied = "read-before-applied", "ours", "replica::Node",
-        "a member without others serves reads before it has applied what it once acknowledged";
-    AuthRevisionIgnored = "auth-revision-ignored", "ours", "auth::AuthStore",
-        "an identity that was found before a change of rights still counts";
-    CompactedReadable = "compacted-readable", "ours", "mvcc::Store",
-        "what was compacted is read as if it was whole";
+        "a write with an unknown outcome is retried";
+    LogDirNotSynced = "log-dir-not-synced", "oxetcd", "wal::Wal::create",
+        "the parent of a new WAL directory is not synced";
+    FoundNotDurable = "found-not-durable", "oxetcd", "wal::Wal::open",
+        "unsynced writes of a killed process are treated as durable after a restart";
+    ExpiryForwarded = "expiry-forwarded", "oxetcd", "replica::Node",
+        "a deposed leader forwards a lease expiry to the new leader";
+    RenewalUnconfirmed = "renewal-unconfirmed", "oxetcd", "member::renewals",
+        "a deposed leader renews leases";
+    GoneUnconfirmed = "gone-unconfirmed", "oxetcd", "member::renewals",
+        "a deposed leader reports a lease as missing because it has not seen the grant";
+    PromoteKeepsTime = "promote-keeps-time", "oxetcd", "lease::Lessor::promote",
+        "a new leader does not reset leases to their full TTL";
+    PromotedAgain = "promoted-again", "oxetcd", "lease::Lessor::promote",
+        "the next empty entry of the term revives leases whose revocation is pending";
+    ExpiryForgotten = "expiry-forgotten", "oxetcd", "lease::Lessor",
+        "the revocation of an expired lease is proposed once and never retried";
+    AttachmentsLost = "attachments-lost", "oxetcd", "lease::Lessor::restore",
+        "keys are not reattached to their leases after a restart";
+    StaleWindow = "stale-window", "oxetcd", "storage::Window::replace",
+        "writes buffered for the old backend are committed to its replacement";
+    WatchersOfOldStore = "watchers-of-old-store", "oxetcd", "mvcc::Store::replace",
+        "watchers get cached events of the old backend after a snapshot is installed";
+    VoteForgotten = "vote-forgotten", "oxetcd", "wal::Wal::save",
+        "the term and vote are not synced";
+    EarlyAcknowledgement = "early-acknowledgement", "oxetcd", "replica::Node",
+        "a follower acknowledges entries before persisting them";
+    UnsavedTerm = "unsaved-term", "oxetcd", "replica::Node",
+        "a leader that is the only voter sends entries before persisting its term";
+    ChecksumIgnored = "checksum-ignored", "oxetcd", "wal reader",
+        "the WAL is read without verifying its checksums";
+    FailedSyncIgnored = "failed-sync-ignored", "oxetcd", "wal::Wal",
+        "a failed sync is treated as successful";
+    RecordBeforeStore = "record-before-store", "oxetcd", "member::snapshots",
+        "a Raft snapshot is recorded before the backend has committed up to its index";
+    AnsweredBeforeSaved = "answered-before-saved", "oxetcd", "member::consensus",
+        "a single member applies an entry and responds before the entry is in its WAL";
+    LogReleasedBeyondStore = "log-released-beyond-store", "oxetcd", "member::log",
+        "a Raft snapshot releases all but the last WAL segment, even those still needed";
+    ReadWithoutQuorum = "read-without-quorum", "oxetcd", "replica::Node",
+        "a leader serves reads without confirming that it is still the leader";
+    ReadBeforeApplied = "read-before-applied", "oxetcd", "replica::Node",
+        "a single member serves reads before applying writes that it acknowledged earlier";
+    AuthRevisionIgnored = "auth-revision-ignored", "oxetcd", "auth::AuthStore",
+        "an identity resolved before a permission change is still accepted";
+    CompactedReadable = "compacted-readable", "oxetcd", "mvcc::Store",
+        "a read at a compacted revision succeeds instead of returning an error";
     RecoveryKeepsId = "recovery-keeps-id", "etcd, --force-new-cluster", "recovery::plan",
-        "a recovered cluster has the id of the one that lost its quorum";
+        "a recovered cluster keeps the ID of the cluster that lost quorum";
     RecoveryDropsTail = "recovery-drops-tail", "etcd, --force-new-cluster", "recovery::refound",
-        "a survivor drops the entries that it does not know to be committed";
-    HealingCostsQuorum = "healing-costs-quorum", "ours", "recovery::healing",
-        "a damaged member is removed while the others make no quorum";
-    PromotedUnready = "promoted-unready", "ours", "member::autopilot",
-        "a learner becomes a voter whether it has caught up or not";
-    ReplacedInRestart = "replaced-in-restart", "ours", "member::autopilot",
-        "a voter that is silent for a moment is replaced as a dead one";
-    LogReleasedUnseen = "log-released-unseen", "ours", "backup::shipper",
-        "the log is released once the bucket says that it has an object, not when it shows it";
-    HistoryJoinedUnproven = "history-joined-unproven", "ours", "backup::shipper",
-        "a backup goes on where it ends, whether the log joins there or not";
-    PartsDeletedUnverified = "parts-deleted-unverified", "ours", "backup::shipper",
-        "the parts of a merged segment are deleted before that was seen and read back";
-    IndexBehind = "index-behind", "ours", "storage::Window",
-        "changes are committed without their consistent index, and are applied again";
+        "a surviving member drops the entries that it does not know to be committed";
+    HealingCostsQuorum = "healing-costs-quorum", "oxetcd", "recovery::healing",
+        "a corrupt member is removed while the other members have no quorum";
+    PromotedUnready = "promoted-unready", "oxetcd", "member::autopilot",
+        "a learner is promoted even if it has not caught up";
+    ReplacedInRestart = "replaced-in-restart", "oxetcd", "member::autopilot",
+        "a voter that is briefly unresponsive is replaced as if it had failed";
+    LogReleasedUnseen = "log-released-unseen", "oxetcd", "backup::shipper",
+        "the WAL is released when an upload is acknowledged, before the object is listed";
+    HistoryJoinedUnproven = "history-joined-unproven", "oxetcd", "backup::shipper",
+        "a timeline is continued without checking that the Raft log matches its last entry";
+    PartsDeletedUnverified = "parts-deleted-unverified", "oxetcd", "backup::shipper",
+        "the parts of a merged segment are deleted before it is listed and read back";
+    IndexBehind = "index-behind", "oxetcd", "storage::Window",
+        "writes are committed without their consistent index, so they are applied again";
 }
 
 #[cfg(feature = "switch")]
@@ -159,20 +159,20 @@ std::thread_local! {
     static ON: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
 }
 
-/// Turns a mutant on for this thread, or all off.
+/// Enables a mutant for this thread. `None` disables it.
 #[cfg(feature = "switch")]
 pub fn switch(mutant: Option<Mutant>) {
     ON.set(mutant);
 }
 
-/// Whether this place shall be wrong.
+/// Whether the mutant is enabled on this thread.
 #[cfg(feature = "switch")]
 #[inline]
 pub fn is_on(mutant: Mutant) -> bool {
     ON.get() == Some(mutant)
 }
 
-/// Whether this place shall be wrong: never.
+/// Always `false`, because this build has no mutants.
 #[cfg(not(feature = "switch"))]
 #[inline(always)]
 pub const fn is_on(_: Mutant) -> bool {

@@ -1,4 +1,4 @@
-//! The table of all mutants, and how soon the simulator catches it.
+//! The table of all mutants, and how many seeds the simulator needs to catch each.
 
 use mutants::Mutant;
 
@@ -12,7 +12,7 @@ use crate::{
 pub struct Row {
     /// The mutant.
     pub mutant: Mutant,
-    /// The first seed that fails with it, the seeds run until then, and what it says.
+    /// The first seed that fails with it, the number of seeds run, and the failure message.
     pub caught: Option<(u64, u64, String)>,
 }
 
@@ -35,7 +35,7 @@ pub fn hunt(mutant: Mutant, seeds: Seeds) -> Row {
     Row { mutant, caught }
 }
 
-/// The document of all rows.
+/// Renders the rows as a Markdown page.
 pub fn table(rows: &[Row], seeds: u64) -> String {
     let caught = rows.iter().filter(|row| row.caught.is_some()).count();
     let mut text = format!(
@@ -44,11 +44,11 @@ pub fn table(rows: &[Row], seeds: u64) -> String {
          A mutant is a known bug that can be switched on in simulator builds (`crates/mutants`), to show that\n\
          [the simulator](simulator.md) detects it. The bugs come from etcd's robustness track record (numbers\n\
          are etcd's GitHub issues), from Jepsen reports, and from oxetcd itself.\n\n\
-         For each mutant, seeds run from 0 until one fails, up to a limit of {seeds}. The `seeds` column is the\n\
+         For each mutant, seeds run from 0 until one fails, up to a limit of {seeds}. The `Seeds` column is the\n\
          number of seeds that this took. A location marked \"as the simulator has it\" is server or client\n\
          logic that the simulator reimplements instead of running the production code.\n\n\
          The simulator catches {caught} of {} mutants.\n\n\
-         | mutant | from | where | what goes wrong | seeds | caught by |\n\
+         | Mutant | Origin | Location | Defect | Seeds | Caught by |\n\
          |---|---|---|---|---|---|\n",
         rows.len()
     );
