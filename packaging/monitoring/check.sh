@@ -27,7 +27,7 @@ promtool test rules rules_test.yml
 # promtool parses queries only in rule files, so wrap each one in a recording rule.
 {
   echo 'groups: [{name: dashboard, rules: ['
-  grep -o '"expr": ".*"' dashboard.json | sed 's/\$__rate_interval/5m/g' |
+  grep -o '"expr": ".*"' dashboard.json | sed "s/[$]__rate_interval/5m/g" |
     awk '{ print "  {record: query" NR ", " $0 "}," }'
   echo '  ]}]'
 } >"$work/dashboard.yml"
