@@ -97,11 +97,16 @@ fn judge(name: &str, circles: &[BTreeSet<String>], allowed: Option<usize>) -> Op
 
 /// The modules of the library and the program of every crate, by its name.
 fn crates() -> Result<Vec<(String, Vec<Modules>)>> {
-    let folder = root().join("crates");
+    let mut folders = vec![root().join("crates")];
     let mut found = Vec::new();
-    for entry in fs::read_dir(&folder).with_context(|| format!("list {folder:?}"))? {
-        let entry = entry?;
-        let sources = entry.path().join("src");
+    while let Some(folder) = folders.pop() {
+        if !folder.join("Cargo.toml").exists() {
+            for entry in fs::read_dir(&folder).with_context(|| format!("list {folder:?}"))? {
+                folders.extend(Some(entry?.path()).filter(|path| path.is_dir()));
+            }
+            continue;
+        }
+        let sources = folder.join("src");
         let mut roots = Vec::new();
         for start in ["lib.rs", "main.rs"] {
             if sources.join(start).exists() {
@@ -109,7 +114,7 @@ fn crates() -> Result<Vec<(String, Vec<Modules>)>> {
                 roots.push(Modules::read(start, &read)?);
             }
         }
-        found.push((entry.file_name().to_string_lossy().into_owned(), roots));
+        found.push((folder.file_name().unwrap_or_default().to_string_lossy().into_owned(), roots));
     }
     found.sort_by(|a, b| a.0.cmp(&b.0));
     Ok(found)

@@ -126,11 +126,11 @@ pub(crate) const RESERVED: &[(&str, &[&str])] = &[
 pub(crate) const CORE_BANS: &[(&str, &[&str])] = &[
     ("Instant::now", &[]),
     ("SystemTime::now", &[]),
-    ("thread::sleep", &["crates/storage/src/engine"]),
+    ("thread::sleep", &["crates/storage/storage/src/engine"]),
     ("thread::spawn", &[]),
     ("std::net", &[]),
     ("thread_rng", &[]),
-    ("std::fs", &["crates/vfs/src/os", "crates/storage/src/engine"]),
+    ("std::fs", &["crates/storage/vfs/src/os", "crates/storage/storage/src/engine"]),
 ];
 
 /// The layer of a crate of the workspace.

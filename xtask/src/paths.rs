@@ -111,7 +111,8 @@ mod tests {
 
     #[track_caller]
     fn check(name: &str, text: &str, expected: &[&str]) {
-        let files = ["README.md", "crates/server/src/lib.rs", "docs/spec/http.md", "tests/a/b.rs"];
+        let files =
+            ["README.md", "crates/server/server/src/lib.rs", "docs/spec/http.md", "tests/a/b.rs"];
         let files = Files(files.map(str::to_owned).into());
         let mut findings = Vec::new();
         files.check(name, text, &mut findings);

@@ -124,7 +124,8 @@ fn source(name: &str, text: &str, findings: &mut Vec<String>) {
             findings.push(format!("{name}: has a mark {mark}"));
         }
     }
-    let crate_name = name.split('/').nth(1).unwrap_or_default();
+    let crate_name = name.split("/src/").next().and_then(|path| path.rsplit('/').next());
+    let crate_name = crate_name.unwrap_or_default();
     let core = name.starts_with("crates/") && layers::layer(crate_name).is_some_and(|l| l <= 3);
     if !core || !name.contains("/src/") {
         return;

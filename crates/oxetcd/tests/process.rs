@@ -23,9 +23,9 @@ pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
     std::array::from_fn(|_| loopback::reserve().unwrap().port())
 }
 
-/// A file of `crates/tls/testdata`.
+/// A file of `crates/net/tls/testdata`.
 pub(crate) fn testdata(name: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tls/testdata").join(name);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../net/tls/testdata").join(name);
     path.display().to_string()
 }
 

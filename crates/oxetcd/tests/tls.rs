@@ -1,5 +1,5 @@
 //! A member with TLS as its operator and its clients meet it. Certificates are those of
-//! `crates/tls/testdata`.
+//! `crates/net/tls/testdata`.
 
 use std::{
     fs,

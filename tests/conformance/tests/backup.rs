@@ -279,8 +279,10 @@ async fn a_member_proves_its_backup_by_a_restore() -> Result<()> {
 
 #[tokio::test]
 async fn a_member_with_a_public_key_merges_and_checks() -> Result<()> {
-    let secret =
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/bucket/src/envelope/testdata/key.txt");
+    let secret = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../crates/recovery/bucket/src/envelope/testdata/key.txt"
+    );
     let (text, public) = (fs::read_to_string(secret)?, tempfile::NamedTempFile::new()?);
     fs::write(
         &public,

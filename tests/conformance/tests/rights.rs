@@ -1,7 +1,7 @@
 //! Roles and their users' rights, to the order of permissions, as in etcd 3.7.1.
 //!
 //! `OXETCD_BIN=/path/to/etcd-3.7 UPDATE=1 cargo test -p conformance --test rights` writes what
-//! `crates/auth/testdata/roles.txt` has.
+//! `crates/state/auth/testdata/roles.txt` has.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ use conformance::{member::Member, rights::roles};
 async fn permissions_with_one_start_are_those_of_etcd_3_7() -> Result<()> {
     let member = Member::under_test(&["--bcrypt-cost=4", "--unsafe-no-fsync"]).await;
     let found = roles::record(&member).await?;
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../crates/auth/testdata");
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../crates/state/auth/testdata");
     let file = path.join("roles.txt");
     if std::env::var_os("UPDATE").is_some() {
         std::fs::create_dir_all(path)?;

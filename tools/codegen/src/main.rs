@@ -1,5 +1,5 @@
 //! Writes `crates/api/src/generated` from `crates/api/proto`, in pure Rust (no protoc), and the
-//! tables of `crates/protojson/src/generated`.
+//! tables of `crates/compat/protojson/src/generated`.
 //!
 //! The result is committed; `--check` writes nothing and fails if it is stale.
 
@@ -31,8 +31,10 @@ fn main() -> ExitCode {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates");
     let check = std::env::args().any(|arg| arg == "--check");
     let mut stale = Vec::new();
-    for (name, generate) in [("api", generate as fn(&Path, &Path)), ("protojson", write_tables)] {
-        let fresh = std::env::temp_dir().join(format!("codegen-{name}-{}", std::process::id()));
+    for (name, generate) in
+        [("api", generate as fn(&Path, &Path)), ("compat/protojson", write_tables)]
+    {
+        let fresh = std::env::temp_dir().join(format!("codegen-{}", std::process::id()));
         fs::create_dir_all(&fresh).expect("create the output directory");
         generate(&crates.join("api/proto"), &fresh);
         stale.extend(install(&fresh, &crates.join(name).join("src/generated"), check));

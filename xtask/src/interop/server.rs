@@ -23,7 +23,7 @@ pub(crate) struct Server {
 
 /// A file of certificates as kubeadm makes them.
 fn testdata(name: &str) -> String {
-    root().join("crates/tls/testdata").join(name).display().to_string()
+    root().join("crates/net/tls/testdata").join(name).display().to_string()
 }
 
 /// What a member says when it serves.

@@ -31,7 +31,7 @@ mod tests {
     fn finds_crashes_and_nothing_else() {
         let calm = "{\"level\":\"warn\",\"msg\":\"apply request took too long\"}\n";
         assert_eq!(find(calm), None);
-        let rust = "thread 'apply' panicked at crates/apply/src/lib.rs:1:1:\n";
+        let rust = "thread 'apply' panicked at crates/state/apply/src/lib.rs:1:1:\n";
         assert!(find(&format!("{calm}{rust}")).is_some());
         assert!(find("{\"level\":\"fatal\",\"msg\":\"x\"}").is_some());
     }

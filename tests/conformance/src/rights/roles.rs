@@ -1,6 +1,6 @@
 //! Roles with many permissions of one start, and what a server makes of them.
 //!
-//! `crates/auth/testdata/roles.txt` has what etcd 3.7.1 made of them. Each case is four lines: the
+//! `crates/state/auth/testdata/roles.txt` has what etcd 3.7.1 made of them. Each case is four lines: the
 //! grants, one after the other (`a-c:2` is type 2 on the range from a to c); the role as it is then;
 //! and the ranges that its user may read, and may not.
 
