@@ -1,6 +1,6 @@
 //! Endpoints of a domain, from its SRV records: `_etcd-client-ssl._tcp` and `_etcd-client._tcp`.
 
-use gotext::quote::quote;
+use go_text::quote::quote;
 
 use crate::dns::{Resolver, SrvRecord};
 

@@ -38,11 +38,11 @@ fn main() -> ExitCode {
             let (give_back, in_use) = (allocator::give_back, allocator::in_use);
             server::main(named("etcd", args), server::Allocator { give_back, in_use })
         }
-        Role::Ctl => ctl::main(named("etcdctl", args)),
-        Role::Utl => utl::main(named("etcdutl", args)),
+        Role::Ctl => etcdctl::main(named("etcdctl", args)),
+        Role::Utl => etcdutl::main(named("etcdutl", args)),
         Role::Bench => bench::main(named("oxetcd bench", args)),
         Role::Proxy => proxy::main(args),
-        Role::Sh => sh::main(args, ctl::console),
+        Role::Sh => mini_sh::main(args, etcdctl::console),
     }
 }
 

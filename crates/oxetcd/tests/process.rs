@@ -20,7 +20,7 @@ const SERVES: &str = "ready to serve client requests";
 
 /// Reserves ports of loopback.
 pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
-    std::array::from_fn(|_| loopback::reserve().unwrap().port())
+    std::array::from_fn(|_| test_ports::reserve().unwrap().port())
 }
 
 /// A file of `crates/net/tls/testdata`.

@@ -131,7 +131,7 @@ pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
     }
     let began = Instant::now();
     let mut said = String::new();
-    let at = gotext::moment::format(i64::try_from(moment_ms)? * 1_000_000);
+    let at = go_text::moment::format(i64::try_from(moment_ms)? * 1_000_000);
     for &slot in &slots {
         said = restore(cluster, slot, &["--from", &plan.url, "--at", &at])?;
     }

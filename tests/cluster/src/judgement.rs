@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use checker::{History, Options, Report, lease::Deadline};
+use history_checker::{History, Options, Report, lease::Deadline};
 
 use crate::{
     cluster::{Cluster, READY_LIMIT},
@@ -72,7 +72,7 @@ impl Evidence {
     pub fn judge(self, directory: Option<&Path>) -> Result<Judgement> {
         let Evidence { requests, hash, mut history, options } = self;
         let began = Instant::now();
-        let report = checker::check(&mut history, options);
+        let report = history_checker::check(&mut history, options);
         let checked_in = began.elapsed();
         if let (false, Some(directory)) = (report.is_ok(), directory) {
             keep(&history, &report, directory)?;

@@ -15,7 +15,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use checker::history::{Consistency, History, Operation, Outcome, Request, Response, Step};
+use history_checker::history::{Consistency, History, Operation, Outcome, Request, Response, Step};
 use tokio::task::JoinSet;
 use tonic::Status;
 

@@ -49,7 +49,7 @@ enum Kind {
 impl Network {
     /// Free ports on 127.0.0.1 for so many members.
     pub fn loopback(slots: usize) -> Result<Network> {
-        let free = || anyhow::Ok(loopback::reserve().context("reserve a port")?.to_string());
+        let free = || anyhow::Ok(test_ports::reserve().context("reserve a port")?.to_string());
         let ports = (0..slots).map(|_| Ok((free()?, free()?))).collect::<Result<_>>()?;
         Ok(Network { kind: Kind::Loopback(ports) })
     }

@@ -67,7 +67,7 @@ impl Member {
         extra: &[&str],
         fill: impl Fn(&Path) -> Result<()>,
     ) -> Result<Member> {
-        let port = || anyhow::Ok(loopback::reserve().context("reserve a port")?.port());
+        let port = || anyhow::Ok(test_ports::reserve().context("reserve a port")?.port());
         let mut member = Member {
             binary: binary.clone(),
             extra: extra.iter().map(ToString::to_string).collect(),

@@ -114,7 +114,7 @@ impl Shipped {
             let status = client.backup_status(Default::default()).await?;
             if u128::from(status.time_ms) > now.as_millis() {
                 let now = now.as_millis() as i64;
-                return Ok(gotext::moment::format(now * 1_000_000));
+                return Ok(go_text::moment::format(now * 1_000_000));
             }
             ensure!(tokio::time::Instant::now() < deadline, "nothing is shipped: {status:?}");
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -281,7 +281,7 @@ async fn a_member_proves_its_backup_by_a_restore() -> Result<()> {
 async fn a_member_with_a_public_key_merges_and_checks() -> Result<()> {
     let secret = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../crates/recovery/bucket/src/envelope/testdata/key.txt"
+        "/../../crates/recovery/object-storage/src/envelope/testdata/key.txt"
     );
     let (text, public) = (fs::read_to_string(secret)?, tempfile::NamedTempFile::new()?);
     fs::write(

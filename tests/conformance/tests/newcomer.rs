@@ -28,7 +28,7 @@ async fn a_newcomer_that_would_found_the_cluster_is_told_how_to_join_it() -> Res
     let listed = call(&running, "/v3/cluster/member/list", "{}").await?.body;
     let listed: serde_json::Value = serde_json::from_str(&listed)?;
     let first = listed["members"][0]["peerURLs"][0].as_str().context("a peer URL")?;
-    let url = || -> Result<String> { Ok(format!("http://{}", loopback::reserve()?)) };
+    let url = || -> Result<String> { Ok(format!("http://{}", test_ports::reserve()?)) };
     let (client, peer) = (url()?, url()?);
     let folder = tempfile::tempdir()?;
     let log = folder.path().join("log");

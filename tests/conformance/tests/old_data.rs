@@ -8,15 +8,15 @@ use std::{
 
 use anyhow::{Context, Result};
 use api::etcdserverpb as pb;
+use backend::{
+    Backend,
+    engine::{LmdbBackend, LmdbOptions, STORE_NAME},
+};
 use cluster::kept;
 use conformance::{
     client::Client,
     member::{Binary, Kind, Member},
     plain::ask,
-};
-use storage::{
-    Backend,
-    engine::{LmdbBackend, LmdbOptions, STORE_NAME},
 };
 
 const LEASE: i64 = 0x1234;
@@ -130,7 +130,7 @@ fn every_bucket_of_a_store_of_format_2_is_as_it_was() -> Result<()> {
     let store = dir.path().join("member/snap").join(STORE_NAME);
     for _again in 0..2 {
         let backend = LmdbBackend::open(&store, LmdbOptions::default())?;
-        assert_eq!(i64::from(storage::hash_all(&*backend.read()?)?), kept.number("hash")?);
+        assert_eq!(i64::from(backend::hash_all(&*backend.read()?)?), kept.number("hash")?);
         assert!(backend.take_damage().is_empty());
     }
     Ok(())

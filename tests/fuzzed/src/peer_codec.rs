@@ -9,7 +9,7 @@ use api::{
 };
 use arbitrary::{Arbitrary, Unstructured};
 use bytes::Bytes;
-use transport::codec::{
+use rafthttp::codec::{
     Input, MessageDecoder, MsgAppV2Decoder, MsgAppV2Encoder, Output, encode_message,
     is_link_heartbeat,
 };
@@ -41,7 +41,7 @@ fn read(bytes: &[u8], cut: usize) -> [(Vec<Message>, bool); 2] {
 fn drain(
     bytes: &[u8],
     cut: usize,
-    mut decode: impl FnMut(&mut Input) -> Result<Option<Message>, transport::codec::Error>,
+    mut decode: impl FnMut(&mut Input) -> Result<Option<Message>, rafthttp::codec::Error>,
 ) -> (Vec<Message>, bool) {
     let mut input = Input::new();
     let mut messages = Vec::new();
@@ -73,7 +73,7 @@ struct Piece {
 impl Piece {
     fn message(&self, before: &mut Option<(u64, u64, u64)>) -> Message {
         if self.heartbeat {
-            return transport::codec::link_heartbeat();
+            return rafthttp::codec::link_heartbeat();
         }
         // The short form of the frame is for an append that follows the one before.
         let (term, index, log_term) = match *before {

@@ -24,8 +24,8 @@ pub(super) const VALUES: &[(&str, &str)] = &[
     ("membership::Version", "three numbers"),
     ("mvcc::HashKv", "a result of three numbers"),
     ("mvcc::RangeQuery", "named arguments of a read"),
-    ("recovery::Standing", "a message between members and tools"),
-    ("storage::LmdbOptions", "named arguments of opening a store"),
+    ("repair::Standing", "a message between members and tools"),
+    ("backend::LmdbOptions", "named arguments of opening a store"),
     ("tls::ClientOptions", "named arguments of a connector"),
     ("watch::StreamId", "an id"),
 ];

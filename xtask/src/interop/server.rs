@@ -180,5 +180,5 @@ impl Drop for Server {
 }
 
 fn free_port() -> Result<u16> {
-    Ok(loopback::reserve().context("reserve a port")?.port())
+    Ok(test_ports::reserve().context("reserve a port")?.port())
 }

@@ -90,7 +90,7 @@ async fn a_read_whose_connection_breaks_is_sent_again() {
 
 #[tokio::test]
 async fn a_write_goes_to_whoever_is_up() {
-    let dead = loopback::reserve().unwrap();
+    let dead = test_ports::reserve().unwrap();
     // Accepts connections and never says a word of HTTP/2.
     let mute = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let live = Fake::start(obliging).await;
@@ -105,7 +105,7 @@ async fn a_write_goes_to_whoever_is_up() {
 
 #[tokio::test]
 async fn calls_take_turns_and_wait_for_a_server_that_comes_late() {
-    let address = loopback::reserve().unwrap();
+    let address = test_ports::reserve().unwrap();
     let early = Client::new(config(&[address])).await.unwrap();
     let waiting = tokio::spawn(async move { early.put(put("a")).await });
     tokio::task::yield_now().await;
@@ -193,7 +193,7 @@ async fn a_deadline_ends_a_call_and_says_why_nothing_was_connected() {
     let timeout = Duration::from_millis(100);
     let error = client(&[&silent]).await.with_timeout(timeout).put(put("a")).await.unwrap_err();
     assert_eq!(error, Error::DeadlineExceeded { connecting: None });
-    let dead = loopback::reserve().unwrap();
+    let dead = test_ports::reserve().unwrap();
     let nobody = Client::new(config(&[dead])).await.unwrap();
     let error = nobody.with_timeout(timeout).range(kv::get("a")).await.unwrap_err();
     let why =

@@ -1,7 +1,7 @@
 //! An encoded message to JSON.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use gotext::json::{self, Escapes};
+use go_text::json::{self, Escapes};
 use prost::{
     DecodeError,
     bytes::Buf,

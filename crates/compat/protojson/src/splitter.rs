@@ -5,7 +5,7 @@
 //! strings, which nobody has looked at.
 
 use bytes::{Buf, Bytes, BytesMut};
-use gotext::quote::quote;
+use go_text::quote::quote;
 
 use crate::Error;
 

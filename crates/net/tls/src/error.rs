@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use gotext::time::rfc3339;
+use go_text::time::rfc3339;
 use rustls::{
     AlertDescription, CertificateError, PeerIncompatible, PeerMisbehaved, pki_types::UnixTime,
 };

@@ -72,7 +72,7 @@ impl Checks {
                 Certificate::parse(certificate).map_err(|_| CertificateError::BadEncoding)?;
             if revoked.contains(certificate.serial) {
                 notes::names(&parsed);
-                let serial = gotext::hex::encode(certificate.serial);
+                let serial = go_text::hex::encode(certificate.serial);
                 return Err(other(Refusal::Revoked(serial)));
             }
         }

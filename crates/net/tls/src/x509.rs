@@ -5,7 +5,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use gotext::moment;
+use go_text::moment;
 use rustls::pki_types::SignatureVerificationAlgorithm;
 
 use crate::der::{Malformed, Reader, Tag, TagNumber, context};

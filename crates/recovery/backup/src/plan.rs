@@ -119,7 +119,7 @@ pub struct Moment(pub u64);
 impl fmt::Display for Moment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let unix_ns = i64::try_from(self.0).unwrap_or(i64::MAX).saturating_mul(1_000_000);
-        f.write_str(&gotext::moment::format(unix_ns))
+        f.write_str(&go_text::moment::format(unix_ns))
     }
 }
 

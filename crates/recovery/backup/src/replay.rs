@@ -15,9 +15,9 @@ use api::{
     raftpb::Entry,
 };
 use apply::{Context, Effect, OpenError, Shared, StateMachine};
-use member::store::Parts;
+use backend::{Backend, Window, image};
+use member_core::store::Parts;
 use mvcc::HashKv;
-use storage::{Backend, Window, image};
 
 use crate::{
     names::Base,
@@ -57,7 +57,7 @@ pub enum ReplayError {
     Open(#[from] OpenError),
     /// The backend failed.
     #[error(transparent)]
-    Storage(#[from] storage::Error),
+    Storage(#[from] backend::Error),
     /// The image is not of the entry that the name of the base says.
     #[error(
         "the snapshot of the full backup ends at entry {found}, but its name has entry {expected}"
@@ -146,7 +146,7 @@ pub struct Progress {
 pub fn fill<S: bbolt::Source>(
     backend: &dyn Backend,
     image: &bbolt::Db<S>,
-) -> Result<(), storage::Error> {
+) -> Result<(), backend::Error> {
     let v2 = image::import_v2(image)?.into_iter().flatten();
     backend.replace(&mut image::import(image).chain(v2))
 }

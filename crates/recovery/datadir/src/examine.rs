@@ -3,18 +3,18 @@
 use std::{fs::File, path::Path, sync::Arc};
 
 use anyhow::{Context, Result};
-use recovery::standing::{Fault, Standing};
-use storage::{
+use backend::{
     engine::{self, Adoption, DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
     mem::MemBackend,
 };
+use repair::standing::{Fault, Standing};
 use vfs::os::OsFs;
 
 use crate::place::Held;
 
 impl Held {
     /// Keeps a member from opening the store while the answer lives. Fails if one runs on it.
-    pub fn lock_store(&self) -> Result<Option<File>, storage::Error> {
+    pub fn lock_store(&self) -> Result<Option<File>, backend::Error> {
         let store = self.dir.store();
         store.is_dir().then(|| engine::hold(&store)).transpose()
     }
@@ -22,7 +22,7 @@ impl Held {
     /// Reads the log and every page and row of the store. Returns `None` if a member runs on them.
     pub fn examine(&self) -> Result<Option<Standing>> {
         match self.lock_store() {
-            Err(storage::Error::Locked(_)) => return Ok(None),
+            Err(backend::Error::Locked(_)) => return Ok(None),
             lock => drop(lock?),
         }
         examine(&self.dir.wal, &self.dir.member().join("snap")).map(Some)

@@ -3,7 +3,7 @@
 use std::{fs, io::ErrorKind, path::PathBuf};
 
 use anyhow::{Context, Result};
-use recovery::{plan::Order, standing::Peer};
+use repair::{plan::Order, standing::Peer};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::place::{At, DataDir, rename, sync, with_suffix};

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use storage::engine::STORE_NAME;
+use backend::engine::STORE_NAME;
 
 /// The folders of a member.
 #[derive(Clone, Debug)]

@@ -4,12 +4,12 @@ use std::{fs, sync::Arc};
 
 use anyhow::{Result, bail, ensure};
 use api::walpb::Metadata;
-use recovery::{
+use backend::engine::{DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME};
+use repair::{
     plan::Order,
     refound::{NewLog, refound},
     standing::{Log, Standing},
 };
-use storage::engine::{DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME};
 use vfs::os::OsFs;
 use wal::Wal;
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use recovery::plan::Order;
+use repair::plan::Order;
 use serde::{Deserialize, Serialize};
 
 use crate::{

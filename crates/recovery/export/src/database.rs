@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, ops::ControlFlow, path::Path};
 
-use storage::{Backend, Bucket, Op, ReadTx, Visit, image::Image, mem::MemBackend};
+use backend::{Backend, Bucket, Op, ReadTx, Visit, image::Image, mem::MemBackend};
 use vfs::{Fs, OpenMode};
 
 use crate::error::{Error, failed};
@@ -64,7 +64,7 @@ impl Changed<'_> {
 }
 
 impl ReadTx for Changed<'_> {
-    fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, storage::Error> {
+    fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, backend::Error> {
         self.of(bucket).get(bucket, key)
     }
 
@@ -73,7 +73,7 @@ impl ReadTx for Changed<'_> {
         bucket: Bucket,
         from: &[u8],
         visit: &mut Visit<'_>,
-    ) -> Result<(), storage::Error> {
+    ) -> Result<(), backend::Error> {
         self.of(bucket).scan(bucket, from, visit)
     }
 

@@ -44,7 +44,7 @@ pub enum Error {
     Log(#[from] wal::Error),
     /// The store cannot be read, or the database not written.
     #[error(transparent)]
-    Store(#[from] storage::Error),
+    Store(#[from] backend::Error),
     /// The members cannot be read.
     #[error(transparent)]
     Members(#[from] membership::LoadError),

@@ -31,11 +31,11 @@ use api::{
     raftpb::{Snapshot, SnapshotMetadata},
     walpb,
 };
-use membership::Version;
-use storage::{
+use backend::{
     ReadTx,
     engine::{DB_NAME, STORE_NAME},
 };
+use membership::Version;
 use vfs::{Fs, OpenMode};
 use wal::Wal;
 

@@ -6,9 +6,9 @@ use api::{
     raftpb::{Entry, EntryType, HardState},
     walpb,
 };
+use backend::{Op, ReadTx, schema::meta};
 use membership::{Downgrade, Membership, Version};
 use prost::Message;
-use storage::{Op, ReadTx, schema::meta};
 
 use crate::error::Error;
 

@@ -6,9 +6,9 @@ use api::{
     membershippb::ClusterVersionSetRequest,
     raftpb::{ConfState, Entry, HardState},
 };
+use backend::{Backend, mem::MemBackend, schema::meta};
 use membership::{Member, Membership};
 use prost::Message;
-use storage::{Backend, mem::MemBackend, schema::meta};
 use vfs::{
     fault::{Fault, FaultFs, Operation},
     mem::MemFs,
@@ -71,7 +71,7 @@ impl Stopped {
     fn open_as_oldest(&self) -> Vec<u64> {
         let Files { fs, snap_dir, wal_dir, .. } = files(self.disk.clone());
         let (file, db) = (fs.read(&snap_dir.join(DB_NAME)).unwrap(), MemBackend::new());
-        storage::image::restore(&db, &bbolt::Db::open(&file[..]).unwrap()).unwrap();
+        backend::image::restore(&db, &bbolt::Db::open(&file[..]).unwrap()).unwrap();
         let view = db.read().unwrap();
         assert_eq!(meta::read_storage_version(&*view).unwrap(), None);
         assert_eq!(meta::read_consistent(&*view).unwrap(), Some((RaftIndex(APPLIED), Term(2))));

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use cli::go::{self, FlagSet, Mistake, Words};
+use go_flags::go::{self, FlagSet, Mistake, Words};
 
 use crate::flags::{self, Flag};
 use crate::log::Notice;

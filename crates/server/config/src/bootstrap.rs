@@ -6,9 +6,9 @@
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
-use gotext::duration::GoDuration;
-use gotext::error;
-use gotext::quote::{quote, quote_list};
+use go_text::duration::GoDuration;
+use go_text::error;
+use go_text::quote::{quote, quote_list};
 
 use crate::Url;
 use crate::settings::{Config, DEFAULT_NAME};

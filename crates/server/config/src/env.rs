@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gotext::quote::quote;
+use go_text::quote::quote;
 
 use crate::argv::Argv;
 use crate::flags::{self, Status};

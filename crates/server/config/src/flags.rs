@@ -18,7 +18,7 @@ mod tuning;
 
 pub(crate) use self::kind::Kind;
 pub(crate) use self::row::{Flag, Group, Status};
-use gotext::number::truth;
+use go_text::number::truth;
 
 use crate::meant;
 use crate::settings::Config;

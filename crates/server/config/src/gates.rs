@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use gotext::number::parse_bool;
+use go_text::number::parse_bool;
 
 /// How settled a feature is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

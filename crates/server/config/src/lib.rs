@@ -31,8 +31,8 @@ mod validate;
 
 pub use bootstrap::{Retention, same_addresses};
 pub use gates::{FeatureGates, GATES, Gate, Stage};
-pub use gotext::duration::GoDuration;
-pub use gotext::url::Url;
+pub use go_text::duration::GoDuration;
+pub use go_text::url::Url;
 pub use help::{GIT_SHA, go_arch, go_os};
 pub use host::default_host;
 pub use parse::{Exit, Parsed, parse, start};

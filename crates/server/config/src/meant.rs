@@ -8,8 +8,8 @@
 use std::borrow::Cow;
 use std::path::Path;
 
-use gotext::duration::GoDuration;
-use gotext::number::{int, uint};
+use go_text::duration::GoDuration;
+use go_text::number::{int, uint};
 
 use crate::Url;
 use crate::flags::Kind;

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::time::Instant;
 
-use gotext::duration::GoDuration;
-use gotext::error;
-use gotext::quote::quote;
+use go_text::duration::GoDuration;
+use go_text::error;
+use go_text::quote::quote;
 
 use crate::argv::{self, Argv, ArgvError};
 use crate::env::{self, Env, EnvError};

@@ -6,7 +6,7 @@
 
 mod sections;
 
-use gotext::duration::GoDuration;
+use go_text::duration::GoDuration;
 
 pub use self::sections::{DiscoveryConfig, LogConfig, TlsConfig, TracingConfig};
 use crate::Url;

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use gotext::duration::GoDuration;
-use gotext::quote::{quote, quote_list};
+use go_text::duration::GoDuration;
+use go_text::quote::{quote, quote_list};
 
 use crate::Url;
 use crate::log::rotate_options::Options;

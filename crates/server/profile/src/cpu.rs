@@ -102,7 +102,7 @@ pub(crate) async fn sample(length: Duration) -> Result<Vec<u8>, Busy> {
     let lost = shared.lost.load(Ordering::Relaxed);
     drop(running);
     let encode = move || encode(&stacks, began.elapsed(), lost);
-    let encoded = cores::blocking(encode).await;
+    let encoded = executor::blocking(encode).await;
     encoded.map_err(|error| Busy::Refused(io::Error::other(error)))
 }
 

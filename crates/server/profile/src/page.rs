@@ -72,7 +72,7 @@ pub async fn page(name: &str, query: &str, symbols: String, known: HeapPart) -> 
         "goroutine" | "threadcreate" => Page::Profile(threads(name)),
         "block" | "mutex" => Page::Profile(empty()),
         "symbol" => {
-            let names = cores::blocking(move || names(&symbols)).await;
+            let names = executor::blocking(move || names(&symbols)).await;
             Page::Text(names.unwrap_or_default().into())
         }
         "trace" => {

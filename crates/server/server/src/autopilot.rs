@@ -1,5 +1,5 @@
 //! The leader's loop over its members: looks at them, tells what it sees, and takes the autopilot's
-//! steps. The rules are `member::lookout` and `member::autopilot`.
+//! steps. The rules are `member_core::lookout` and `member_core::autopilot`.
 
 use std::{
     collections::BTreeMap,
@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ::member::{
+use ::member_core::{
     autopilot::{Autopilot, Obstacle, Policy, STABLE_MS, Step, obstacle},
     lookout::{LOOK_MS, Lookout, Standing},
 };
@@ -17,7 +17,7 @@ use api::{
     oxetcdpb::{Replication, replication::State},
 };
 use config::GoDuration;
-use driver::handle::Handle;
+use member_runtime::handle::Handle;
 use tokio::{task::JoinSet, time::sleep};
 
 /// The least time between two lines about one member, which may waver between two states.
@@ -55,7 +55,7 @@ pub(crate) async fn run(handle: Handle) {
 }
 
 /// Takes a step that was decided on at `seen`.
-async fn take(handle: Handle, step: Step, standing: Standing, seen: replica::Status) {
+async fn take(handle: Handle, step: Step, standing: Standing, seen: raft_node::Status) {
     let (action, done) = match step {
         Step::Promote(_) => ("promote", "promoted a learner"),
         Step::RemoveDead(_) => {

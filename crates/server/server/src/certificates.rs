@@ -7,7 +7,7 @@ use std::{
 };
 
 use api::oxetcdpb::{Certificate, certificate};
-use driver::{clock::unix_ms, handle::Handle};
+use member_runtime::{clock::unix_ms, handle::Handle};
 use tls::expiry::{Expiry, Kind, Urgency};
 
 use crate::tls_setup::Security;
@@ -32,7 +32,7 @@ pub(crate) async fn watch(handle: Handle, security: Security) {
             let renewal = security.renewal(&expiry.file);
             match renewal.filter(|_| failed.is_none_or(|at| at.elapsed() >= RENEW)) {
                 Some(renew) => {
-                    let done = cores::blocking(renew).await.unwrap_or(false);
+                    let done = executor::blocking(renew).await.unwrap_or(false);
                     failed = (!done).then(Instant::now);
                 }
                 None => {
@@ -83,7 +83,7 @@ fn warn(certificate: &Certificate) {
         kind = certificate.kind().as_str_name().to_lowercase(),
         file = certificate.file,
         "common-name" = certificate.common_name,
-        "not-after" = gotext::time::rfc3339(certificate.not_after, None),
+        "not-after" = go_text::time::rfc3339(certificate.not_after, None),
         "days-left" = certificate.days_left,
         "certificate {state}; {remedy}"
     );

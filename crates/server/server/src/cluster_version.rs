@@ -1,7 +1,7 @@
 //! The version that the cluster agrees on, the version of the storage schema that follows it, and
 //! downgrades (`docs/internals/spec/raft-server.md`, section 10).
 //!
-//! `driver::versions` is pure: what the versions of all members mean for the cluster. `monitor` asks the other
+//! `member_runtime::versions` is pure: what the versions of all members mean for the cluster. `monitor` asks the other
 //! members and proposes what was decided; `downgrade` answers the RPC; `storage` keeps the schema's
 //! version in the store; `departure` leaves a data dir for the older release.
 

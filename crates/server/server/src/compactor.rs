@@ -20,7 +20,7 @@ use api::{
 use config::{GoDuration, Retention};
 
 use by_revision::ByRevision;
-use driver::proposal::Proposer;
+use member_runtime::proposal::Proposer;
 use periodic::Periodic;
 
 /// When to compact, and at which revision.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use config::{Config, GoDuration};
-use gotext::size;
+use go_text::size;
 
 /// The largest proposal that is recommended.
 const REQUEST_BYTES: u64 = 10 << 20;

@@ -21,10 +21,10 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep},
 };
 
-use driver::{
+use judge::{Compared, Own};
+use member_runtime::{
     failure::Failure, handle::Handle, member_status::MemberStatus, peer_client::hash_kv::PeerHash,
 };
-use judge::{Compared, Own};
 
 /// Compares this member with its peers before it serves anybody (gate InitialCorruptCheck). Peers
 /// that do not answer, or are ahead or behind, are passed over.
@@ -156,7 +156,7 @@ async fn own_hash(handle: &Handle, revision: i64) -> Result<HashKv, Failure> {
 /// This member's hash, off the threads that serve connections: it may read everything.
 pub(crate) async fn hash(status: &MemberStatus, revision: i64) -> Result<HashKv, ReadError> {
     let store = status.shared().store().clone();
-    let hashed = cores::blocking(move || store.hash_kv(revision)).await;
+    let hashed = executor::blocking(move || store.hash_kv(revision)).await;
     hashed.expect("hashing does not panic")
 }
 

@@ -13,13 +13,13 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use storage::{
+use backend::{
     Bucket, Damage,
     schema::{key::RevisionKey, revision},
     scrub::{self, Position},
 };
 
-use driver::{fatal::fatal, handle::Handle};
+use member_runtime::{fatal::fatal, handle::Handle};
 
 /// How often reads are asked for what they found.
 const LOOK: Duration = Duration::from_secs(1);
@@ -72,7 +72,7 @@ fn user_key(handle: &Handle, damage: &Damage) -> Option<String> {
     }
     let of = damage.revision()?;
     let view = handle.backend().read().ok()?;
-    let put = RevisionKey::new(of, damage.key.len() == storage::schema::key::TOMBSTONE_BYTES);
+    let put = RevisionKey::new(of, damage.key.len() == backend::schema::key::TOMBSTONE_BYTES);
     let row = view.get(Bucket::Revision, &put).ok()??;
     Some(revision::decode(&row)?.key.escape_ascii().to_string())
 }
@@ -103,7 +103,7 @@ async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
     let (mut rows, mut bytes, mut damaged) = (0, 0, 0);
     loop {
         let backend = handle.backend().clone();
-        let step = cores::blocking(move || scrub::step(&*backend, &at, STEP_BYTES));
+        let step = executor::blocking(move || scrub::step(&*backend, &at, STEP_BYTES));
         let step = match step.await.expect("a step does not panic") {
             Ok(step) => step,
             Err(error) if error.is_damage() => {

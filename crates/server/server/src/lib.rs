@@ -36,7 +36,7 @@ use anyhow::{Context, Result};
 use config::Config;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use cores::Cores;
+use executor::Cores;
 use member::{Listeners, Member};
 use settings::Settings;
 
@@ -95,7 +95,7 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     bootstrap::discover(&mut settings).await?;
     config_warnings::warn(config);
     // Joining waits for other members; nothing has been begun that could not be left as it is.
-    let explained = storage::engine::explain_signals(&settings.data_dir);
+    let explained = backend::engine::explain_signals(&settings.data_dir);
     let member = tokio::select! {
         started = Member::start(&settings) => started?,
         signal = signalled(&mut terminate, &mut interrupt) => leave(signal),
@@ -125,7 +125,7 @@ fn check_data_dir(config: &Config) {
     if let Err(error) = std::fs::read_dir(dir)
         && error.kind() != std::io::ErrorKind::NotFound
     {
-        let error = format!("open {dir}: {}", gotext::error::system(&error));
+        let error = format!("open {dir}: {}", go_text::error::system(&error));
         config::fatal!(dir = %dir, error, "failed to list data directory")
     }
 }

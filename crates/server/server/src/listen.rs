@@ -116,7 +116,7 @@ async fn bind_url(url: &Url, config: &Config) -> Result<Listener> {
     if url.is_unix() {
         let place = place(url);
         let failed = |error: io::Error| {
-            anyhow!("listen unix {place}: bind: {}", gotext::error::system(&error))
+            anyhow!("listen unix {place}: bind: {}", go_text::error::system(&error))
         };
         let socket = bind_unix(&place).map_err(failed)?;
         return Ok(Listener::Unix(socket));

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use cores::Cores;
-use driver::{
+use executor::Cores;
+use member_runtime::{
     auth,
     handle::Handle,
     peer_client::PeerClient,
@@ -98,7 +98,7 @@ impl Member {
         }
         // Those that stop may wait, too.
         let expiring =
-            handle.tasks().spawn(driver::proposal::expire_waits(handle.proposer().clone()));
+            handle.tasks().spawn(member_runtime::proposal::expire_waits(handle.proposer().clone()));
         let mut tasks = tokio::task::JoinSet::new();
         for bound in listeners.clients {
             let settings = settings.http.clone();
@@ -110,7 +110,7 @@ impl Member {
             ));
         }
         tasks.spawn(lease_loop::run(handle.clone()));
-        tasks.spawn(driver::v2::sync((&handle).into()));
+        tasks.spawn(member_runtime::v2::sync((&handle).into()));
         tasks.spawn(auth::sweep(handle.status().clone()));
         tasks.spawn(systemd::run(handle.proposer().clone()));
         monitors::spawn(&handle, &settings.monitors, &settings.security, &mut tasks);

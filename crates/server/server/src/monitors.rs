@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use driver::{handle::Handle, leadership, room::defrag};
+use member_runtime::{handle::Handle, leadership, room::defrag};
 
 use crate::{
     autopilot, certificates,

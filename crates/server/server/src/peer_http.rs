@@ -12,16 +12,16 @@ use api::{
     leasepb::{LeaseInternalRequest, LeaseInternalResponse},
 };
 use bytes::Bytes;
-use front::reply::{go_error, method_not_allowed, reply};
 use http::{
     Extensions, HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header,
 };
 use http_body_util::{BodyExt, LengthLimitError, Limited};
+use http_server::reply::{go_error, method_not_allowed, reply};
 use hyper::body::Incoming;
 use prost::Message;
 use tonic::{body::Body, metadata::MetadataMap};
 
-use driver::{
+use member_runtime::{
     auth::{Authenticator, Caller},
     leases::{self, Leases, Unanswered},
     members::{self, Members},
@@ -37,7 +37,7 @@ use driver::{
 
 use crate::{corruption, http::plain::version_json};
 
-driver::ports! {
+member_runtime::ports! {
     /// The ports behind these paths.
     pub(crate) struct PeerPaths {
         auth: Arc<Authenticator>,
@@ -176,7 +176,7 @@ async fn hash_kv(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body
                 }
                 // As in `status`: the member stops rather than to go on without its store.
                 mvcc::ReadError::Storage(error) => {
-                    driver::fatal::fatal("failed to read the backend", &error)
+                    member_runtime::fatal::fatal("failed to read the backend", &error)
                 }
             };
             go_error(StatusCode::BAD_REQUEST, text)

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
+use rafthttp::Served;
 use tls::Acceptor;
 use tokio::task::JoinSet;
-use transport::Served;
 
 use crate::{listen::Listener, mending::Routes};
 
@@ -82,8 +82,8 @@ async fn serve_connection(
         async move { route(&ports, heals, request).await }
     };
     let shutdown = async move { stopping.progress().wait_peers_stopping().await };
-    if let Err(error) = transport::serve_connection(stream, stalled, answer, shutdown).await {
-        front::refusal::log_http1(remote, &error);
+    if let Err(error) = rafthttp::serve_connection(stream, stalled, answer, shutdown).await {
+        http_server::refusal::log_http1(remote, &error);
         tracing::debug!(%error, ?remote, "peer connection closed with an error");
     }
 }

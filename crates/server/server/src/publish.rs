@@ -6,7 +6,7 @@ use api::{etcdserverpb::InternalRaftRequest, membershippb};
 use membership::Version;
 use tokio::time::{sleep, timeout};
 
-use driver::{proposal::Outcome, proposal::Proposer, v2, versions};
+use member_runtime::{proposal::Outcome, proposal::Proposer, v2, versions};
 
 /// Between two attempts.
 const RETRY: Duration = Duration::from_millis(500);

@@ -7,9 +7,9 @@ use std::{
 };
 
 use config::Config;
-use front::Versions;
+use http_server::Versions;
 
-use driver::{backup::Keep, limits::Limits};
+use member_runtime::{backup::Keep, limits::Limits};
 
 use crate::{
     http::{access::Access, settings::HttpSettings},
@@ -62,7 +62,7 @@ pub(crate) struct Settings {
     /// The certificates of listeners and connections.
     pub(crate) security: Security,
     /// The backup, if there is to be one (`--backup-url`).
-    pub(crate) backup: Option<driver::backup::Options>,
+    pub(crate) backup: Option<member_runtime::backup::Options>,
     /// Where the log is: the operating system's files, but for tests.
     pub(crate) fs: Arc<dyn vfs::Fs>,
     /// The configuration from flags, environment or file.
@@ -111,7 +111,7 @@ fn monitor_settings(config: &Config) -> anyhow::Result<MonitorSettings> {
         version_check: Duration::from_secs(4),
         downgrade_check: config.downgrade_check_time().to_std(),
         corrupt_check: config.corrupt_check_time().to_std(),
-        defrag: driver::room::defrag::Automatic::new(config),
+        defrag: member_runtime::room::defrag::Automatic::new(config),
         scrub: config.scrub_interval().to_std(),
         compaction_check: compactions.then(|| config.compact_hash_check_time().to_std()),
         retention: config.auto_compaction_retention().map_err(anyhow::Error::msg)?,
@@ -119,9 +119,9 @@ fn monitor_settings(config: &Config) -> anyhow::Result<MonitorSettings> {
 }
 
 /// The backup that the flags ask for.
-fn backup(config: &Config, wal_dir: &Path) -> Option<driver::backup::Options> {
+fn backup(config: &Config, wal_dir: &Path) -> Option<member_runtime::backup::Options> {
     let key_file = config.backup_encryption_key();
-    (!config.backup_url().is_empty()).then(|| driver::backup::Options {
+    (!config.backup_url().is_empty()).then(|| member_runtime::backup::Options {
         url: config.backup_url().clone(),
         key_file: (!key_file.is_empty()).then(|| key_file.into()),
         log_bytes_max: config.backup_log_limit(),
@@ -145,7 +145,7 @@ fn http_settings(config: &Config) -> HttpSettings {
         Duration::ZERO => Duration::from_secs(5 * 60),
         time => time,
     };
-    let connections = front::Settings {
+    let connections = http_server::Settings {
         versions: Versions::All,
         concurrent_streams_max: config.max_concurrent_streams(),
         ping_interval: on.then(|| interval.to_std()),

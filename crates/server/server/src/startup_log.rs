@@ -3,7 +3,7 @@
 
 use config::{Config, GoDuration, Retention, UrlsMap, log::strings};
 
-use driver::member_status::MemberStatus;
+use member_runtime::member_status::MemberStatus;
 
 /// Says what a member is about to start with.
 pub(crate) fn announce(config: &Config, initialized: bool) {

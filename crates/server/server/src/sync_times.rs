@@ -3,7 +3,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use driver::handle::Handle;
+use member_runtime::handle::Handle;
 
 /// Time between two readings.
 const READ: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tokio::time::{interval, timeout};
 
-use driver::proposal::Proposer;
+use member_runtime::proposal::Proposer;
 
 /// Runs until the member stops.
 pub(crate) async fn run(proposer: Arc<Proposer>) {
@@ -43,6 +43,6 @@ async fn watchdog(proposer: &Proposer) {
 
 fn tell(message: &str) {
     if let Err(error) = config::notify_supervisor(message) {
-        tracing::error!(error = gotext::error::system(&error), "failed to notify systemd");
+        tracing::error!(error = go_text::error::system(&error), "failed to notify systemd");
     }
 }

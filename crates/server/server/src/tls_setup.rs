@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail};
 use config::{Config, TlsConfig, Url, log::strings};
-use gotext::quote::quote_list;
+use go_text::quote::quote_list;
 use tls::{
     Acceptor, Allowed, CertificateNames, ClientOptions, Connector, Policy, Rejected, ServerOptions,
     expiry::{Expiry, Kind},
@@ -164,7 +164,7 @@ pub(crate) fn log_refusal(side: &str, remote: Option<SocketAddr>, rejected: &Rej
         tracing::debug!("remote-addr" = remote, %error, "rejected connection on {side} endpoint");
         return;
     }
-    let Some(suppressed) = front::refusal::admit(address, &format!("{side}: {error}")) else {
+    let Some(suppressed) = http_server::refusal::admit(address, &format!("{side}: {error}")) else {
         return;
     };
     let texts = |names: &CertificateNames| {

@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use apply::V2Request;
 use bytes::Bytes;
-use front::{Incoming, reply::method_not_allowed};
 use http::{Method, Request, Response, StatusCode};
+use http_server::{Incoming, reply::method_not_allowed};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tonic::body::Body;
 use v2store::Code;
@@ -13,7 +13,7 @@ use v2store::Code;
 use super::{
     Requester, V2, internal_error, json, keys, message, roles::Role, users::User, with_cluster_id,
 };
-use driver::v2::V2Failure;
+use member_runtime::v2::V2Failure;
 
 /// The role that may do everything.
 pub(super) const ROOT: &str = "root";
@@ -100,7 +100,7 @@ impl V2 {
         serde_json::from_str(value).map_err(|error| {
             let message = format!("a stored v2 user or role is not valid JSON: {error}").into();
             let code = api::error::Code::Internal;
-            V2Failure::Member(driver::failure::Failure::new(code, message))
+            V2Failure::Member(member_runtime::failure::Failure::new(code, message))
         })
     }
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use gotext::{
+use go_text::{
     escape::{Part, unescape},
     number,
 };
@@ -11,7 +11,7 @@ use http::{Method, Request, header};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Body;
 
-use driver::limits::V2_BODY_BYTES_MAX;
+use member_runtime::limits::V2_BODY_BYTES_MAX;
 
 /// The parameters of a request, those of the body before those of the query.
 #[derive(Debug, Default)]

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use apply::V2Request;
 use bytes::Bytes;
-use front::{Incoming, reply::method_not_allowed};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
+use http_server::{Incoming, reply::method_not_allowed};
 use tonic::body::Body;
 use v2store::{Action, Code, Error, Event, text};
 
 use super::{KEYS, Requester, V2, form::Form, header, json, watch};
-use driver::{clock, limits::V2_PATH_PARTS_MAX, v2::V2Failure};
+use member_runtime::{clock, limits::V2_PATH_PARTS_MAX, v2::V2Failure};
 
 /// Where keys are in the store.
 pub(super) const NAMESPACE: &str = "/1";

@@ -14,16 +14,16 @@ mod watch;
 
 use std::sync::{Arc, atomic::AtomicBool};
 
-use front::reply::reply;
 use http::{HeaderValue, Response, StatusCode};
+use http_server::reply::reply;
 use tonic::body::Body;
 use v2store::text;
 
-use driver::{auth::Authenticator, members::Members, observers::Observers, v2::V2Keys};
 pub use form::Form;
+use member_runtime::{auth::Authenticator, members::Members, observers::Observers, v2::V2Keys};
 use requester::Requester;
 
-driver::ports! {
+member_runtime::ports! {
     /// The ports behind the v2 API.
     pub struct Ports {
         auth: Arc<Authenticator>,

@@ -1,11 +1,11 @@
 //! `/v2/members` and `/v2/machines`.
 
 use api::{error::Error, ids::MemberId};
-use front::{
+use http::{Method, Request, Response, StatusCode, header};
+use http_server::{
     Incoming,
     reply::{go_error, method_not_allowed, reply},
 };
-use http::{Method, Request, Response, StatusCode, header};
 use membership::Member;
 use serde::{Deserialize, Serialize};
 use tonic::body::Body;
@@ -16,7 +16,7 @@ use super::{
     form::read_body,
     internal_error, json, message, with_cluster_id,
 };
-use driver::{auth::Caller, failure::Failure, members};
+use member_runtime::{auth::Caller, failure::Failure, members};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::{Request, header};
 
-use driver::auth::CommonName;
+use member_runtime::auth::CommonName;
 
 /// The credentials of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use front::Incoming;
 use http::{Method, Request, Response, StatusCode};
+use http_server::Incoming;
 use serde::{Deserialize, Serialize};
 use tonic::body::Body;
 use v2store::Code;

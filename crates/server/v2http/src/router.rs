@@ -1,8 +1,8 @@
 //! Sends requests of the v2 API to what answers them.
 
-use front::{Incoming, reply::go_error};
-use gotext::escape::{Part, unescape};
+use go_text::escape::{Part, unescape};
 use http::{Request, Response, StatusCode};
+use http_server::{Incoming, reply::go_error};
 use tonic::body::Body;
 use v2store::text;
 

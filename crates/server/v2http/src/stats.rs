@@ -1,7 +1,7 @@
 //! `/v2/stats`: what this member did, how its followers are, what was asked of its store.
 
-use front::{Incoming, reply::method_not_allowed};
 use http::{Method, Request, Response, StatusCode};
+use http_server::{Incoming, reply::method_not_allowed};
 use tonic::body::Body;
 
 use super::{V2, json, message};

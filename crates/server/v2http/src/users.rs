@@ -1,7 +1,7 @@
 //! `/v2/auth/users`.
 
-use front::Incoming;
 use http::{Method, Request, Response, StatusCode};
+use http_server::Incoming;
 use serde::{Deserialize, Serialize};
 use tonic::body::Body;
 use v2store::Code;
@@ -13,7 +13,7 @@ use super::{
     json, message,
     roles::Role,
 };
-use driver::v2::V2Failure;
+use member_runtime::v2::V2Failure;
 
 /// A user, as it is stored, asked for and answered. Lists that are not there are `null`, as in etcd.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

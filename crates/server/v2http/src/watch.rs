@@ -11,7 +11,7 @@ use tonic::{Status, body::Body};
 use v2store::{Code, Error, Event, Sink, WatcherId};
 
 use super::{Ports, add_indexes, json, keys::NAMESPACE};
-use driver::limits::{V2_WATCHER_EVENTS_MAX, V2_WATCHERS_MAX};
+use member_runtime::limits::{V2_WATCHER_EVENTS_MAX, V2_WATCHERS_MAX};
 
 /// The end of a watcher that the store holds.
 struct Events(mpsc::Sender<Arc<Event>>);

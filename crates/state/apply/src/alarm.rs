@@ -9,7 +9,7 @@ use api::{
     },
     ids::MemberId,
 };
-use storage::{Op, schema};
+use backend::{Op, schema};
 
 use crate::{
     ApplyError, Response, Shared,

@@ -14,8 +14,8 @@ use api::{
     kv::RawKeyValue,
     raftpb::{ConfChange, Entry, EntryType},
 };
+use backend::{Window, mem::MemBackend};
 use prost::Message;
-use storage::{Window, mem::MemBackend};
 
 use crate::{Applied, ApplyError, Config, Context, Response, Shared, StateMachine};
 

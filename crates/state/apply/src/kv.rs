@@ -155,7 +155,7 @@ fn move_lease(lessor: &Mutex<::lease::Lessor>, key: &[u8], from: LeaseId, to: Le
 /// A version that the index names, for an answer.
 fn stored(txn: &WriteTxn<'_>, revision: Revision) -> Result<RawKeyValue, ReadError> {
     let what = "the backend has no value for a revision in the key index";
-    let missing = || storage::Error::Corrupt { bucket: storage::Bucket::Key.name(), what };
+    let missing = || backend::Error::Corrupt { bucket: backend::Bucket::Key.name(), what };
     Ok(txn.value(revision)?.ok_or_else(missing)?)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! [`StateMachine::apply`] is the only writer of the store, the lessor, the alarms and the
 //! membership. It runs on one thread, one entry at a time, and never touches the disk: what must be
-//! stored leaves as [`storage::Op`]s. `admit` decides whether a request may run, then the
+//! stored leaves as [`backend::Op`]s. `admit` decides whether a request may run, then the
 //! function of its family runs it: `kv`, `txn`, `compact`, `lease`, `alarm`, `cluster`,
 //! `conf_change`, `auth`.
 //!

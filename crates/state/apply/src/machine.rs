@@ -13,8 +13,8 @@ use api::{
     ids::{ClusterId, MemberId, RaftIndex, Term},
     raftpb::{Entry, EntryType},
 };
+use backend::{Backend, schema};
 use prost::Message;
-use storage::{Backend, schema};
 
 use crate::{
     Alarms, Applied, ApplyError, Effect, Permit, Response, Shared, alarm, auth, cluster, compact,
@@ -77,7 +77,7 @@ pub struct Context {
 pub enum OpenError {
     /// The backend failed.
     #[error(transparent)]
-    Storage(#[from] storage::Error),
+    Storage(#[from] backend::Error),
     /// The stored membership cannot be read.
     #[error(transparent)]
     Membership(#[from] membership::LoadError),

@@ -9,9 +9,9 @@ use api::{
     ids::{MemberId, Term},
     raftpb::ConfChange,
 };
+use backend::Op;
 use membership::{Member, Version};
 use mvcc::ReadError;
-use storage::Op;
 
 /// Everything that applying one entry brought about.
 #[derive(Debug)]

@@ -10,10 +10,10 @@ use api::{
     membershippb,
     raftpb::{ConfChange, ConfChangeType, Entry, EntryType},
 };
+use backend::Op;
 use bytes::Bytes;
 use membership::{Change, V2Put};
 use prost::{Message, encoding};
-use storage::Op;
 use v2store::{Action, Compare, Error, Event, Store, Ttl, text};
 
 use crate::{Context, Effect, Response, Shared, StateMachine, cluster, outcome::Effects};

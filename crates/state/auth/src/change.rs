@@ -9,8 +9,8 @@ use api::{
     etcdserverpb as pb,
     ids::RaftIndex,
 };
+use backend::{KEY_BYTES_MAX, Op, schema};
 use bytes::Bytes;
-use storage::{KEY_BYTES_MAX, Op, schema};
 
 use crate::{AuthStore, Error, ROOT_ROLE, ROOT_USER, order, password};
 

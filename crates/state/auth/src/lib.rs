@@ -1,7 +1,7 @@
 //! Users, roles and permissions as a deterministic state machine, and the tokens of who logged in.
 //!
 //! [`AuthStore`] is changed by committed entries alone and stores what it changed as
-//! [`storage::Op`]s; everyone else asks it whether a user may do something. [`SimpleTokens`] maps
+//! [`backend::Op`]s; everyone else asks it whether a user may do something. [`SimpleTokens`] maps
 //! tokens to users for as long as they are used.
 //!
 //! **Invariants**

@@ -6,8 +6,8 @@ use api::{
     authpb::{self, Permission, Role},
     range::KeyRange,
 };
+use backend::{Op, ReadTx, schema};
 use bytes::Bytes;
-use storage::{Op, ReadTx, schema};
 
 use crate::{
     Error, ROOT_ROLE,
@@ -60,7 +60,7 @@ const FIRST_REVISION: u64 = 1;
 
 impl AuthStore {
     /// What a store holds. Used at start and again after the store was replaced by a snapshot.
-    pub fn load(view: &dyn ReadTx) -> Result<AuthStore, storage::Error> {
+    pub fn load(view: &dyn ReadTx) -> Result<AuthStore, backend::Error> {
         let enabled = schema::auth::read_enabled(view)?;
         let stored = schema::auth::read_revision(view)?;
         let roles = schema::auth_roles::all(view)?;

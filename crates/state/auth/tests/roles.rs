@@ -3,7 +3,7 @@
 
 use api::{authpb::Permission, etcdserverpb as pb, ids::RaftIndex, range::KeyRange};
 use auth::{AuthStore, Identity, password};
-use storage::{Backend, Op, mem::MemBackend};
+use backend::{Backend, Op, mem::MemBackend};
 
 fn permission(word: &str) -> Permission {
     let (range, kind) = word.rsplit_once(':').unwrap();

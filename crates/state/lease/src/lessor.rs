@@ -7,9 +7,9 @@ use api::{
     ids::{LeaseId, Term},
     leasepb,
 };
+use backend::{Op, schema};
 use bytes::Bytes;
 use mutants::{Mutant, is_on};
-use storage::{Op, schema};
 
 use crate::expiry::{Deadlines, pace};
 

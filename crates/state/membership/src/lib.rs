@@ -1,7 +1,7 @@
 //! Who belongs to the cluster: members, learners, those removed for ever, and the cluster version.
 //!
 //! Pure data and rules. Changes come as applied raft entries; what must be stored leaves as
-//! [`storage::Op`]s. Identifiers and JSON forms are etcd's (`docs/internals/spec/storage.md`, sections 2 and
+//! [`backend::Op`]s. Identifiers and JSON forms are etcd's (`docs/internals/spec/storage.md`, sections 2 and
 //! 8).
 //!
 //! **Invariants**

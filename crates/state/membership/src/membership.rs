@@ -14,7 +14,7 @@ use api::{
     oxetcdpb::AutopilotSettings,
     raftpb::ConfState,
 };
-use storage::{Op, schema};
+use backend::{Op, schema};
 
 use crate::{Change, Member, Version, json};
 

@@ -16,15 +16,15 @@ use api::{
     ids::{LeaseId, RaftIndex, Term},
     range::{KeyRange, prefix_end},
 };
+use backend::{
+    Backend, Window,
+    engine::{LmdbBackend, LmdbOptions},
+    mem::MemBackend,
+};
 use bytes::Bytes;
 use mvcc::{
     CheckpointDir, CheckpointRules, CheckpointStep, Checkpointer, Compaction, Opened, RangeQuery,
     RecentLimits, Store,
-};
-use storage::{
-    Backend, Window,
-    engine::{LmdbBackend, LmdbOptions},
-    mem::MemBackend,
 };
 
 #[global_allocator]

@@ -11,5 +11,5 @@ pub enum ReadError {
     Future,
     /// The backend failed, or holds what no store wrote.
     #[error(transparent)]
-    Storage(#[from] storage::Error),
+    Storage(#[from] backend::Error),
 }

@@ -6,7 +6,7 @@
 //! - One entry that changes something is one main revision; its changes are the sub revisions
 //!   0, 1, 2, ... in the order of execution. The empty store is at revision 1.
 //! - The disk is never waited for: a write goes into the index and the ring of recent revisions, and
-//!   comes out as [`storage::Op`]s for the storage thread.
+//!   comes out as [`backend::Op`]s for the storage thread.
 //! - A reader at revision r never sees a change after r, nor the changes of an entry that has not
 //!   ended: unpublished revisions are simply greater than the current one.
 //! - What is not in the ring is in the backend: the ring lets go of nothing that is not committed.
@@ -23,12 +23,12 @@ mod runs;
 mod store;
 mod threads;
 
+pub use backend::Error;
 pub use checkpoint::{CheckpointDir, CheckpointError, Origin, rules::CheckpointRules};
 pub use error::ReadError;
 pub use index::KeyMeta;
 pub use query::{RangeAnswer, RangeQuery, SortOrder, SortTarget};
 pub use recent::RecentLimits;
-pub use storage::Error;
 pub use store::{
     CheckpointStep, Checkpointer, Compaction, CompactionStep, Deleted, HashKv, Opened, Replaced,
     Stats, Store, WriteTxn, revision_of,

@@ -5,9 +5,9 @@ mod common;
 use std::sync::Arc;
 
 use api::ids::LeaseId;
+use backend::mem::MemBackend;
 use common::Member;
 use mvcc::ReadError;
-use storage::mem::MemBackend;
 
 /// Hash, compact revision and current revision, as `etcdctl endpoint hashkv --rev` printed them.
 #[track_caller]

@@ -5,10 +5,10 @@ mod common;
 use std::{ops::ControlFlow, sync::Arc};
 
 use api::{ids::Revision, range::KeyRange};
+use backend::{Backend, Bucket, Op, mem::MemBackend};
 use bytes::Bytes;
 use common::Member;
 use mvcc::{RangeQuery, RecentLimits};
-use storage::{Backend, Bucket, Op, mem::MemBackend};
 
 /// Everything in a backend, as operations for an empty one.
 fn dump(backend: &dyn Backend) -> Vec<Op> {

@@ -1,6 +1,6 @@
 //! Paths as Go's `path` package treats them.
 
-pub use gotext::path::clean;
+pub use go_text::path::clean;
 
 /// `path` below `prefix`, cleaned.
 pub fn join(prefix: &str, path: &str) -> String {

@@ -1,6 +1,6 @@
 //! JSON strings and times as Go writes them.
 
-use gotext::{
+use go_text::{
     json::{self, Escapes},
     moment,
 };

@@ -46,13 +46,13 @@ macro_rules! mutants {
 }
 
 mutants! {
-    IndexAhead = "index-ahead", "etcd 13766", "storage::Window",
+    IndexAhead = "index-ahead", "etcd 13766", "backend::Window",
         "the consistent index is committed without the latest writes";
     AckBeforeSync = "ack-before-sync", "etcd 14370", "wal::Wal::save",
         "entries are treated as durable before they are synced";
     AuthNotReloaded = "auth-not-reloaded", "etcd 14571", "apply::StateMachine::restore",
         "a member keeps its old users and roles after installing the leader's snapshot";
-    DefragIndex = "defrag-index", "etcd 14685", "storage::Window",
+    DefragIndex = "defrag-index", "etcd 14685", "backend::Window",
         "defragmentation commits the consistent index without the pending writes";
     ProgressUnsynced = "progress-unsynced", "etcd 15220", "watch::WatchHub::progress",
         "a progress notification is sent while earlier events are still pending";
@@ -78,9 +78,9 @@ mutants! {
         "a watcher that starts at a future revision receives earlier events";
     SnapshotOfTwoViews = "snapshot-of-two-views", "etcd 20271", "peers (as the simulator has it)",
         "a snapshot sent to a member mixes data from two states of the backend";
-    ReadIdReused = "read-id-reused", "etcd 20418", "member::reads",
+    ReadIdReused = "read-id-reused", "etcd 20418", "member_core::reads",
         "a response to an older ReadIndex request is accepted for a newer one";
-    LostLeadershipServes = "lost-leadership-serves", "oxetcd", "member::reads",
+    LostLeadershipServes = "lost-leadership-serves", "oxetcd", "member_core::reads",
         "reads that Raft has not confirmed are served when another leader is elected";
     LockNotChecked = "lock-not-checked", "Jepsen, etcd 3.4.3", "lock (as the simulator has it)",
         "a client that waited for a lock does not check whether its lease has expired";
@@ -92,11 +92,11 @@ mutants! {
         "the parent of a new WAL directory is not synced";
     FoundNotDurable = "found-not-durable", "oxetcd", "wal::Wal::open",
         "unsynced writes of a killed process are treated as durable after a restart";
-    ExpiryForwarded = "expiry-forwarded", "oxetcd", "replica::Node",
+    ExpiryForwarded = "expiry-forwarded", "oxetcd", "raft_node::Node",
         "a deposed leader forwards a lease expiry to the new leader";
-    RenewalUnconfirmed = "renewal-unconfirmed", "oxetcd", "member::renewals",
+    RenewalUnconfirmed = "renewal-unconfirmed", "oxetcd", "member_core::renewals",
         "a deposed leader renews leases";
-    GoneUnconfirmed = "gone-unconfirmed", "oxetcd", "member::renewals",
+    GoneUnconfirmed = "gone-unconfirmed", "oxetcd", "member_core::renewals",
         "a deposed leader reports a lease as missing because it has not seen the grant";
     PromoteKeepsTime = "promote-keeps-time", "oxetcd", "lease::Lessor::promote",
         "a new leader does not reset leases to their full TTL";
@@ -106,43 +106,43 @@ mutants! {
         "the revocation of an expired lease is proposed once and never retried";
     AttachmentsLost = "attachments-lost", "oxetcd", "lease::Lessor::restore",
         "keys are not reattached to their leases after a restart";
-    StaleWindow = "stale-window", "oxetcd", "storage::Window::replace",
+    StaleWindow = "stale-window", "oxetcd", "backend::Window::replace",
         "writes buffered for the old backend are committed to its replacement";
     WatchersOfOldStore = "watchers-of-old-store", "oxetcd", "mvcc::Store::replace",
         "watchers get cached events of the old backend after a snapshot is installed";
     VoteForgotten = "vote-forgotten", "oxetcd", "wal::Wal::save",
         "the term and vote are not synced";
-    EarlyAcknowledgement = "early-acknowledgement", "oxetcd", "replica::Node",
+    EarlyAcknowledgement = "early-acknowledgement", "oxetcd", "raft_node::Node",
         "a follower acknowledges entries before persisting them";
-    UnsavedTerm = "unsaved-term", "oxetcd", "replica::Node",
+    UnsavedTerm = "unsaved-term", "oxetcd", "raft_node::Node",
         "a leader that is the only voter sends entries before persisting its term";
     ChecksumIgnored = "checksum-ignored", "oxetcd", "wal reader",
         "the WAL is read without verifying its checksums";
     FailedSyncIgnored = "failed-sync-ignored", "oxetcd", "wal::Wal",
         "a failed sync is treated as successful";
-    RecordBeforeStore = "record-before-store", "oxetcd", "member::snapshots",
+    RecordBeforeStore = "record-before-store", "oxetcd", "member_core::snapshots",
         "a Raft snapshot is recorded before the backend has committed up to its index";
-    AnsweredBeforeSaved = "answered-before-saved", "oxetcd", "member::consensus",
+    AnsweredBeforeSaved = "answered-before-saved", "oxetcd", "member_core::consensus",
         "a single member applies an entry and responds before the entry is in its WAL";
-    LogReleasedBeyondStore = "log-released-beyond-store", "oxetcd", "member::log",
+    LogReleasedBeyondStore = "log-released-beyond-store", "oxetcd", "member_core::log",
         "a Raft snapshot releases all but the last WAL segment, even those still needed";
-    ReadWithoutQuorum = "read-without-quorum", "oxetcd", "replica::Node",
+    ReadWithoutQuorum = "read-without-quorum", "oxetcd", "raft_node::Node",
         "a leader serves reads without confirming that it is still the leader";
-    ReadBeforeApplied = "read-before-applied", "oxetcd", "replica::Node",
+    ReadBeforeApplied = "read-before-applied", "oxetcd", "raft_node::Node",
         "a single member serves reads before applying writes that it acknowledged earlier";
     AuthRevisionIgnored = "auth-revision-ignored", "oxetcd", "auth::AuthStore",
         "an identity resolved before a permission change is still accepted";
     CompactedReadable = "compacted-readable", "oxetcd", "mvcc::Store",
         "a read at a compacted revision succeeds instead of returning an error";
-    RecoveryKeepsId = "recovery-keeps-id", "etcd, --force-new-cluster", "recovery::plan",
+    RecoveryKeepsId = "recovery-keeps-id", "etcd, --force-new-cluster", "repair::plan",
         "a recovered cluster keeps the ID of the cluster that lost quorum";
-    RecoveryDropsTail = "recovery-drops-tail", "etcd, --force-new-cluster", "recovery::refound",
+    RecoveryDropsTail = "recovery-drops-tail", "etcd, --force-new-cluster", "repair::refound",
         "a surviving member drops the entries that it does not know to be committed";
-    HealingCostsQuorum = "healing-costs-quorum", "oxetcd", "recovery::healing",
+    HealingCostsQuorum = "healing-costs-quorum", "oxetcd", "repair::healing",
         "a corrupt member is removed while the other members have no quorum";
-    PromotedUnready = "promoted-unready", "oxetcd", "member::autopilot",
+    PromotedUnready = "promoted-unready", "oxetcd", "member_core::autopilot",
         "a learner is promoted even if it has not caught up";
-    ReplacedInRestart = "replaced-in-restart", "oxetcd", "member::autopilot",
+    ReplacedInRestart = "replaced-in-restart", "oxetcd", "member_core::autopilot",
         "a voter that is briefly unresponsive is replaced as if it had failed";
     LogReleasedUnseen = "log-released-unseen", "oxetcd", "backup::shipper",
         "the WAL is released when an upload is acknowledged, before the object is listed";
@@ -150,7 +150,7 @@ mutants! {
         "a timeline is continued without checking that the Raft log matches its last entry";
     PartsDeletedUnverified = "parts-deleted-unverified", "oxetcd", "backup::shipper",
         "the parts of a merged segment are deleted before it is listed and read back";
-    IndexBehind = "index-behind", "oxetcd", "storage::Window",
+    IndexBehind = "index-behind", "oxetcd", "backend::Window",
         "writes are committed without their consistent index, so they are applied again";
 }
 

@@ -9,10 +9,10 @@ use api::{
     raftpb::{Entry, EntryType},
 };
 use apply::{Applied, Context, Effect, Response, Shared, StateMachine};
+use backend::{Backend, Window, mem::MemBackend};
 use model::{Answer, Model};
 use mvcc::{Compaction, RangeQuery, ReadError};
 use prost::Message;
-use storage::{Backend, Window, mem::MemBackend};
 
 /// The state machine, and what a crash leaves of it.
 pub struct Member {

@@ -220,7 +220,7 @@ impl Ports {
 
     /// Reserves two ports, which stay a server's own across its restarts.
     pub(crate) fn free() -> Result<Self> {
-        let port = || anyhow::Ok(loopback::reserve().context("failed to reserve a port")?.port());
+        let port = || anyhow::Ok(test_ports::reserve().context("failed to reserve a port")?.port());
         Ok(Self { client: port()?, peer: port()? })
     }
 }

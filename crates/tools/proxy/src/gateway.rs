@@ -6,7 +6,7 @@ mod pick;
 
 use std::{io, sync::Arc, time::Duration};
 
-use cli::flag::{Flag, Kind};
+use go_flags::flag::{Flag, Kind};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 

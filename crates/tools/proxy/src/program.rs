@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, process::ExitCode};
 
-use cli::flag::Flag;
+use go_flags::flag::Flag;
 
 use crate::{
     flags::{Asked, Values, parse, usage},

@@ -12,7 +12,7 @@ use crate::{
 
 /// Starts `moto_server` with its log and keys in a folder. Returns it, and the URL of a new bucket.
 pub fn start(program: &Path, folder: &Path) -> Result<(Process, String)> {
-    let address = loopback::reserve()?;
+    let address = test_ports::reserve()?;
     let arguments = vec![format!("--host={}", address.ip()), format!("--port={}", address.port())];
     let (path, log) = (program.to_owned(), folder.join("moto.log"));
     let process = Process::start(Program { path, arguments, log, namespace: None })?;

@@ -16,7 +16,7 @@ use cluster::{
     connection::Connection,
     measure,
 };
-use gotext::size;
+use go_text::size;
 use tokio::sync::watch;
 
 /// Fills one member, deletes four fifths, compacts, and measures puts before and during `Defragment`.

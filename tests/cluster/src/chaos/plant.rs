@@ -1,6 +1,6 @@
 //! Faults planted into a recorded history, to show that the checkers find such.
 
-use checker::{
+use history_checker::{
     History,
     history::{Outcome, StepResult, lease, watch},
 };
@@ -74,7 +74,7 @@ pub fn plant(what: Planted, history: &mut History, rng: &mut SmallRng) -> bool {
 fn answers(
     history: &mut History,
     rng: &mut SmallRng,
-    change: impl Fn(bool, &mut checker::history::Response) -> bool,
+    change: impl Fn(bool, &mut history_checker::history::Response) -> bool,
 ) -> bool {
     let count = history.operations.len();
     let from = rng.random_range(0..count.max(1));
@@ -118,7 +118,7 @@ fn stale_read(history: &mut History, rng: &mut SmallRng) -> bool {
 }
 
 fn operation_is_linearizable(history: &History, index: usize) -> bool {
-    use checker::history::Consistency;
+    use history_checker::history::Consistency;
     history.operations[index].request.consistency == Consistency::Linearizable
 }
 
@@ -214,7 +214,7 @@ fn stream(what: Planted, history: &mut History, rng: &mut SmallRng) -> bool {
 
 /// Says that a lease was renewed just before its keys went.
 fn early_expiry(history: &mut History, rng: &mut SmallRng) -> bool {
-    let serial = checker::serial::check(history);
+    let serial = history_checker::serial::check(history);
     let expiries = &serial.expiries;
     for _ in 0..expiries.len() * 2 {
         let expiry = &expiries[rng.random_range(0..expiries.len())];

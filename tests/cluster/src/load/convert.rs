@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail};
 use api::{etcdserverpb as pb, kv::RawKeyValue, mvccpb};
 use bytes::Bytes;
-use checker::history::{
+use history_checker::history::{
     Compare, Consistency, Event, Kv, Relation, Request, Response, Step, StepResult, Target, watch,
 };
 use pb::{request_op, response_op};

@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc, sync::atomic::Ordering, time::Duratio
 
 use api::etcdserverpb as pb;
 use bytes::Bytes;
-use checker::history::{
+use history_checker::history::{
     Compare, Consistency, History, Relation, Request, Response, Step, StepResult, Target,
 };
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};

@@ -6,7 +6,7 @@ use std::{
 };
 
 use api::etcdserverpb as pb;
-use checker::history::{
+use history_checker::history::{
     History, Request, Step,
     lease::{Action, Kind, Record},
 };

@@ -4,7 +4,7 @@ use std::{sync::Arc, sync::atomic::Ordering, time::Duration};
 
 use api::etcdserverpb::{self as pb, watch_request::RequestUnion};
 use bytes::Bytes;
-use checker::history::{
+use history_checker::history::{
     History,
     watch::{Kind, Record},
 };

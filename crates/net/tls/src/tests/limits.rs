@@ -160,7 +160,7 @@ async fn a_host_that_is_left_out_is_this_machine_in_both_families() {
 
 #[tokio::test]
 async fn a_connection_that_nobody_accepts_says_so() {
-    let port = loopback::reserve().unwrap().port();
+    let port = test_ports::reserve().unwrap().port();
     let connector = Connector::plain(&ClientOptions::default());
     let error = connector.connect(Scheme::Plain, "127.0.0.1", port).await.unwrap_err();
     assert_eq!(

@@ -7,9 +7,9 @@ use api::{
     },
     raftpb::EntryType,
 };
+use backend::{hash_all, mem::MemBackend};
 use proptest::prelude::*;
 use prost::Message;
-use storage::{hash_all, mem::MemBackend};
 
 use super::*;
 use crate::segment::{Mark, Writer};

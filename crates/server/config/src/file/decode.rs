@@ -1,6 +1,6 @@
 //! From the file's tree to the configuration, by the table of fields.
 
-use gotext::duration::GoDuration;
+use go_text::duration::GoDuration;
 
 use super::fields::{FIELDS, Field, flat};
 use super::node::{Entry, Node, Value};

@@ -3,7 +3,7 @@
 //! Source: etcd's reader, which follows YAML 1.1: `yes` and `off` are booleans, `0144` is octal,
 //! underscores may stand anywhere in a number. Dates and times of day are texts.
 
-use gotext::number;
+use go_text::number;
 
 use super::node::Value;
 

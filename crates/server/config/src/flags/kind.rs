@@ -1,8 +1,8 @@
 //! What the value of a flag is, and how Go reads it.
 
-use gotext::duration::GoDuration;
-use gotext::number::{self, NumberError};
-use gotext::quote::quote;
+use go_text::duration::GoDuration;
+use go_text::number::{self, NumberError};
+use go_text::quote::quote;
 
 use crate::gates::FeatureGates;
 use crate::settings::Config;

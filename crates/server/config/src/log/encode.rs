@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::SystemTime;
 
-use gotext::json::{self, Escapes};
+use go_text::json::{self, Escapes};
 
 use super::notice::Severity;
 use super::timestamp::write_timestamp;
@@ -180,7 +180,7 @@ mod tests {
     #[test]
     fn callers_are_a_folder_and_a_file() {
         assert_eq!(
-            short_file("crates/server/driver/src/threads/apply_loop.rs"),
+            short_file("crates/server/member-runtime/src/threads/apply_loop.rs"),
             "threads/apply_loop.rs"
         );
         assert_eq!(short_file("crates/server/config/src/env.rs"), "config/env.rs");

@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 
-use gotext::error;
+use go_text::error;
 
 use super::notice::Severity;
 

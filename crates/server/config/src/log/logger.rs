@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
-use gotext::quote::quote;
+use go_text::quote::quote;
 
 use super::encode::{Format, Head, Line};
 use super::notice::{Notice, Severity, Value};

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use gotext::error;
-use gotext::quote::quote;
+use go_text::error;
+use go_text::quote::quote;
 
 use super::encode::{Format, short_file};
 use super::journal::{JOURNAL, Journal, SOCKET};

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use gotext::error;
+use go_text::error;
 
 use super::encode::{Format, Head, Line};
 use super::notice::Severity;

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use gotext::quote::quote;
+use go_text::quote::quote;
 
 /// Megabytes of a file when nothing is said.
 const MEGABYTES: u64 = 100;

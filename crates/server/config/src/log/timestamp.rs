@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use gotext::time::rfc3339;
+use go_text::time::rfc3339;
 
 /// Appends the local time of this machine; `Z` where it is UTC, else the offset as `+hhmm`.
 pub(crate) fn write_timestamp(out: &mut String, now: SystemTime) {

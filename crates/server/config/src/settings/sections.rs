@@ -1,6 +1,6 @@
 //! Groups of flags that are handed on as a whole: discovery, TLS, the log and tracing.
 
-use gotext::duration::GoDuration;
+use go_text::duration::GoDuration;
 
 use super::DEFAULT_ROTATION;
 

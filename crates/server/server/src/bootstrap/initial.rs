@@ -10,10 +10,10 @@ use api::{
     walpb::Metadata,
 };
 use membership::{InitialCluster, Member};
-use replica::bootstrap_entries;
+use raft_node::bootstrap_entries;
 
 use super::{Identity, check_learners, urls_of_others};
-use driver::peer_client::PeerClient;
+use member_runtime::peer_client::PeerClient;
 
 use crate::settings::Settings;
 
@@ -34,7 +34,7 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
         "initial cluster unset and no discovery endpoints found"
     );
     let config = settings.config.clone();
-    let checked = cores::blocking(move || config.verify_bootstrap()).await;
+    let checked = executor::blocking(move || config.verify_bootstrap()).await;
     checked.context("failed to validate the cluster flags")?.map_err(|error| anyhow!(error))?;
     let members = members(settings)?;
     check_learners(settings, members.iter())?;
@@ -49,7 +49,7 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
             tracing::warn!(
                 "remote-peer-cluster-id" = %running,
                 "local-member-cluster-id" = %cluster,
-                advice = transport::JOIN_ADVICE,
+                advice = rafthttp::JOIN_ADVICE,
                 "a member of --initial-cluster belongs to another cluster, which this member cannot \
                  join with --initial-cluster-state=new"
             );

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use membership::{Member, Membership};
 
 use super::{Identity, check_learners, urls_of_others};
-use driver::peer_client::PeerClient;
+use member_runtime::peer_client::PeerClient;
 
 use crate::settings::Settings;
 
@@ -57,7 +57,8 @@ async fn find_self(
         let existing = Membership::from_members(cluster, settings.learners_max, remotes.clone());
         let shown = describe(&existing);
         let local = local.clone();
-        let matched = cores::blocking(move || local.with_ids_of(&existing, config::same_addresses));
+        let matched =
+            executor::blocking(move || local.with_ids_of(&existing, config::same_addresses));
         match matched.await.context("failed to compare the peer URLs")? {
             Ok(matched) => return Ok((matched, remotes)),
             Err(error) => {

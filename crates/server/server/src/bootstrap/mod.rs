@@ -16,20 +16,20 @@ use std::{fs, path::Path, sync::Arc};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::ids::{ClusterId, MemberId};
-use membership::Member;
-use storage::{
+use backend::{
     Backend,
     engine::{self, LmdbBackend, LmdbOptions},
     schema::meta,
 };
+use membership::Member;
 use wal::Wal;
 
 pub(crate) use discover::discover;
 pub(crate) use takeover::Takeover;
 
-use driver::{peer_client::PeerClient, running::Parts};
+use member_runtime::{peer_client::PeerClient, running::Parts};
 
-use driver::peers;
+use member_runtime::peers;
 
 use crate::settings::Settings;
 
@@ -77,7 +77,7 @@ pub(crate) async fn open(settings: &Settings, client: &PeerClient) -> Result<Par
     }
     // `--force-new-cluster` is about what is there: without anything, it means nothing, as in etcd.
     let view = backend.read().context("failed to read the backend")?;
-    let applied = storage::schema::meta::read_consistent(&*view)
+    let applied = backend::schema::meta::read_consistent(&*view)
         .context("failed to read the consistent index")?;
     ensure!(applied.is_none(), NO_WAL);
     drop(view);
@@ -140,7 +140,7 @@ fn private_dir(dir: &Path) -> Result<()> {
 fn make_dir(dir: &Path) -> Result<()> {
     use std::os::unix::fs::DirBuilderExt;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| {
-        let (dir, error) = (dir.display(), gotext::error::system(&error));
+        let (dir, error) = (dir.display(), go_text::error::system(&error));
         anyhow!("cannot access data directory: mkdir {dir}: {error}")
     })?;
     let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());

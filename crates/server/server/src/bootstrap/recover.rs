@@ -9,14 +9,14 @@ use api::{
     walpb,
 };
 use apply::StateMachine;
-use replica::Recovered;
-use storage::{Backend, engine::DbSum, schema::meta};
+use backend::{Backend, engine::DbSum, schema::meta};
+use raft_node::Recovered;
 use wal::Wal;
 
 use super::{Identity, Parts, check_learners, force, initial, takeover, wal_options};
-use driver::{threads::snapshots, v2};
+use member_runtime::{threads::snapshots, v2};
 
-use driver::peers;
+use member_runtime::peers;
 
 use crate::settings::Settings;
 
@@ -57,7 +57,7 @@ pub(super) fn recover(
     takeover::repair_members(settings, &snap_dir, &*backend, &at, &entries)
         .context("failed to check the members in the backend")?;
     let config = apply_config(settings, member, cluster);
-    let dir = driver::threads::checkpoint_loop::dir(fs, &snap_dir);
+    let dir = member_runtime::threads::checkpoint_loop::dir(fs, &snap_dir);
     let (mut machine, (applied, applied_term)) =
         StateMachine::open_from(backend.clone(), config, Some(&dir))
             .context("failed to load the backend")?;
@@ -175,14 +175,14 @@ fn catch_up(
         "replacing the backend with a snapshot from the leader"
     );
     DbSum::verify(&path).with_context(|| format!("failed to read {}", path.display()))?;
-    let db = storage::engine::open_db(&path)
+    let db = backend::engine::open_db(&path)
         .with_context(|| format!("failed to open {}", path.display()))?;
     let at = meta::put_consistent(RaftIndex(newest.index), Term(newest.term));
     let snapshot = snapshot_at(fs, snap_dir, newest).unwrap_or_default();
     let rows = v2::rows_of(&snapshot.data).into_iter();
     let rows = rows.chain(peers::member_corrections(&path, &snapshot));
     backend
-        .replace(&mut storage::image::import(&db).chain(at.into_iter().chain(rows).map(Ok)))
+        .replace(&mut backend::image::import(&db).chain(at.into_iter().chain(rows).map(Ok)))
         .with_context(|| format!("failed to recover v3 backend from snapshot {}", path.display()))
 }
 

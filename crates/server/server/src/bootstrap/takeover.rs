@@ -16,14 +16,14 @@ use api::{
     walpb,
 };
 use apply::StateMachine;
-use driver::peers;
-use membership::{Membership, Version};
-use prost::Message as _;
-use storage::{
+use backend::{
     Backend, Op,
     engine::{self, ADOPTED_NAME, Adopted, Adoption, DbSum, LmdbBackend, LmdbOptions},
     schema::meta,
 };
+use member_runtime::peers;
+use membership::{Membership, Version};
+use prost::Message as _;
 use wal::Wal;
 
 use super::{NO_WAL, check_learners, recover};
@@ -43,7 +43,7 @@ impl Takeover {
     /// Gives the data dir back to etcd after the start has failed with `cause`.
     pub(crate) fn revert(self, cause: &anyhow::Error) {
         // Another process has opened the new backend, and may be serving from it.
-        if matches!(cause.downcast_ref(), Some(storage::Error::Locked(_))) {
+        if matches!(cause.downcast_ref(), Some(backend::Error::Locked(_))) {
             return;
         }
         match Adoption::revert(&self.snap_dir) {
@@ -68,7 +68,7 @@ pub(super) fn run(
     let plan = Plan::make(settings, snap_dir, &mut adoption)?;
     let (backend, adopted) = match import(&adoption, snap_dir, options) {
         // Every restart during a downgrade exports and takes over, and `db` is newer than both copies.
-        Err(storage::Error::Full(_)) if snap_dir.join(export::EXPORTED_NAME).exists() => {
+        Err(backend::Error::Full(_)) if snap_dir.join(export::EXPORTED_NAME).exists() => {
             tracing::warn!(
                 "not enough disk space to import the database; removing the backends from before \
                  the last export"
@@ -80,7 +80,7 @@ pub(super) fn run(
         imported => imported,
     }
     .map_err(|error| match error {
-        storage::Error::Full(_) => anyhow::Error::from(error).context(format!(
+        backend::Error::Full(_) => anyhow::Error::from(error).context(format!(
             "importing the etcd database needs free space for a second copy of it, plus {} MiB",
             FREE_BYTES_MIN >> 20
         )),
@@ -111,13 +111,13 @@ fn import(
     adoption: &Adoption,
     snap_dir: &Path,
     options: LmdbOptions,
-) -> Result<(LmdbBackend, Adopted), storage::Error> {
+) -> Result<(LmdbBackend, Adopted), backend::Error> {
     let imported = adoption.import(options, &mut |done, total| {
         let path = adoption.source().display();
         tracing::info!(%path, done, total, "importing the etcd database");
     })?;
     if engine::disk_room(snap_dir).is_some_and(|free| free < FREE_BYTES_MIN) {
-        return Err(storage::Error::Full(snap_dir.to_owned()));
+        return Err(backend::Error::Full(snap_dir.to_owned()));
     }
     Ok(imported)
 }

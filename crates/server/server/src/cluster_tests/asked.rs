@@ -15,7 +15,7 @@ use client::{
 use http::{HeaderMap, Method};
 
 use super::*;
-use driver::{
+use member_runtime::{
     failure::Failure,
     members,
     peer_client::{Answer, Ask},

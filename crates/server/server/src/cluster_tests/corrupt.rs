@@ -2,9 +2,9 @@
 //! compactions, and by themselves before they serve.
 
 use api::etcdserverpb::{AlarmType, CompactionRequest};
+use backend::{Backend, Bucket, Op, engine::LmdbBackend};
 use bytes::Bytes;
 use prost::Message;
-use storage::{Backend, Bucket, Op, engine::LmdbBackend};
 
 use super::*;
 use crate::corruption;
@@ -13,7 +13,7 @@ impl Rig {
     /// Changes the first value in the store of a member that does not run.
     fn tamper(&self, number: usize) {
         let path = self.data_dir(number).join("member/snap/oxetcd");
-        let backend = LmdbBackend::open(&path, storage::engine::LmdbOptions::default()).unwrap();
+        let backend = LmdbBackend::open(&path, backend::engine::LmdbOptions::default()).unwrap();
         let mut found = None;
         backend
             .read()

@@ -10,7 +10,7 @@ use http::Method;
 use tonic::Request;
 
 use super::*;
-use driver::threads::storage_loop;
+use member_runtime::threads::storage_loop;
 
 use crate::{cluster_version::storage, services::MaintenanceService};
 

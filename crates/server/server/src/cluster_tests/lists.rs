@@ -7,7 +7,7 @@ use prost::Message as _;
 use tokio::time::timeout;
 
 use super::*;
-use driver::limits::LONG_ANSWERS_BYTES;
+use member_runtime::limits::LONG_ANSWERS_BYTES;
 
 const KEYS: usize = 300;
 const VALUE_BYTES: usize = 16 << 10;

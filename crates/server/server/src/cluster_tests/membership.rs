@@ -1,7 +1,7 @@
 //! Members that come and go.
 
 use super::*;
-use driver::members;
+use member_runtime::members;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_join_learn_vote_and_leave() {

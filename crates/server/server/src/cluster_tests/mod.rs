@@ -25,7 +25,7 @@ use config::Config;
 use mvcc::RangeQuery;
 use tokio::{sync::oneshot, task::JoinHandle, time::sleep};
 
-use driver::handle::Handle;
+use member_runtime::handle::Handle;
 
 use crate::{
     listen,
@@ -56,7 +56,7 @@ struct Rig {
 
 /// Reserves ports: while a member is stopped nobody takes its own.
 fn free_ports(count: usize) -> Vec<u16> {
-    (0..count).map(|_| loopback::reserve().unwrap().port()).collect()
+    (0..count).map(|_| test_ports::reserve().unwrap().port()).collect()
 }
 
 /// Waits until a condition holds.
@@ -71,7 +71,7 @@ async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// Tries again until it succeeds.
-async fn persist<T, F: Future<Output = Result<T, driver::failure::Failure>>>(
+async fn persist<T, F: Future<Output = Result<T, member_runtime::failure::Failure>>>(
     what: &str,
     mut attempt: impl FnMut() -> F,
 ) -> T {
@@ -194,7 +194,7 @@ impl Rig {
         let handle = member.handle();
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(async move {
-            let cores = std::sync::Arc::new(cores::Cores::start().unwrap());
+            let cores = std::sync::Arc::new(executor::Cores::start().unwrap());
             let listeners = Listeners { clients, cores, peer };
             let stop = async { drop(stopped.await) };
             member.serve(&settings, listeners, stop).await;
@@ -216,8 +216,8 @@ impl Rig {
     async fn wait_unlocked(&self, number: usize) {
         let store = self.data_dir(number).join("member/snap/oxetcd");
         eventually("a stopped member lets go of its store", || {
-            let options = storage::engine::LmdbOptions::default();
-            storage::engine::LmdbBackend::open(&store, options).is_ok()
+            let options = backend::engine::LmdbOptions::default();
+            backend::engine::LmdbBackend::open(&store, options).is_ok()
         })
         .await;
     }
@@ -308,15 +308,15 @@ impl Rig {
 
     /// Keeps a member from hearing and being heard.
     fn isolate(&self, number: usize) {
-        self.each_link(number, transport::Transport::cut);
+        self.each_link(number, rafthttp::Transport::cut);
     }
 
     /// Ends that.
     fn rejoin(&self, number: usize) {
-        self.each_link(number, transport::Transport::mend);
+        self.each_link(number, rafthttp::Transport::mend);
     }
 
-    fn each_link(&self, number: usize, change: fn(&transport::Transport, MemberId)) {
+    fn each_link(&self, number: usize, change: fn(&rafthttp::Transport, MemberId)) {
         let id = self.handle(number).member();
         for other in self.numbers().into_iter().filter(|other| *other != number) {
             let other = self.handle(other);

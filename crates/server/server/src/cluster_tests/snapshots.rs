@@ -1,14 +1,14 @@
 //! Members too far behind for the log.
 
 use api::{ids::RaftIndex, raftpb::HardState, walpb};
-use storage::{
+use backend::{
     Backend,
     engine::{DbSum, LmdbBackend},
     image::Image,
 };
 
 use super::*;
-use driver::peers::received_path;
+use member_runtime::peers::received_path;
 
 /// A rig whose log is cut early.
 fn forgetful() -> Rig {
@@ -93,7 +93,7 @@ async fn a_running_member_takes_the_store_in_place() {
     let applied = rig.handle(follower).progress().applied();
     eventually("changes after the replacement reach the store", || {
         let view = rig.handle(follower).backend().read().unwrap();
-        let stored = storage::schema::read_consistent(&*view).unwrap();
+        let stored = backend::schema::read_consistent(&*view).unwrap();
         stored.is_some_and(|(index, _)| index >= applied)
     })
     .await;
@@ -121,7 +121,7 @@ async fn a_start_finishes_what_a_crash_cut_off() {
     fill(&rig, rig.leader().await).await;
     let (leader, term) = (rig.leader().await, rig.handle(rig.leader().await).progress().term());
     let handle = rig.handle(leader).clone();
-    driver::threads::storage_loop::flush(&handle);
+    member_runtime::threads::storage_loop::flush(&handle);
     let (index, conf_state) = write_image(&handle, &rig.data_dir(follower).join("member/snap"));
     assert!(index > behind);
     drop(handle);
@@ -161,7 +161,7 @@ async fn a_start_finishes_what_a_crash_cut_off() {
 /// Writes the store of a member to where a snapshot of it would arrive.
 fn write_image(handle: &Handle, snap_dir: &std::path::Path) -> (RaftIndex, api::raftpb::ConfState) {
     let view = handle.backend().read().unwrap();
-    let (index, _) = storage::schema::read_consistent(&*view).unwrap().unwrap();
+    let (index, _) = backend::schema::read_consistent(&*view).unwrap().unwrap();
     let mut file = Vec::new();
     Image::plan(&*view)
         .unwrap()
@@ -190,6 +190,6 @@ async fn a_store_that_is_gone_is_not_made_up() {
     // An empty store is not left behind as if it were one.
     let store = LmdbBackend::open(&snap_dir.join("oxetcd"), Default::default()).unwrap();
     let view = store.read().unwrap();
-    assert_eq!(storage::schema::read_consistent(&*view).unwrap(), None);
+    assert_eq!(backend::schema::read_consistent(&*view).unwrap(), None);
     rig.end().await;
 }

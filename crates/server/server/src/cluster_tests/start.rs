@@ -19,7 +19,8 @@ async fn three_members_become_one_cluster() {
         assert!(membership.members().all(|member| !member.client_urls.is_empty()));
     }
     persist("read on a follower", || rig.handle(follower).reader().linearizable()).await;
-    let series = String::from_utf8(driver::metrics::exposition::text(&rig.handle(follower).into()));
+    let series =
+        String::from_utf8(member_runtime::metrics::exposition::text(&rig.handle(follower).into()));
     let series = series.unwrap();
     for name in [
         "etcd_server_heartbeat_send_failures_total",
@@ -102,8 +103,8 @@ async fn joining_that_was_cut_off_goes_on() {
     rig.try_start(1, rig.settings_of(1, [1], "new")).await.unwrap();
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
-    let learner = driver::members::new_member(&[rig.peer_url(2)], true).unwrap();
-    driver::members::add(&rig.handle(1).into(), &learner).await.unwrap();
+    let learner = member_runtime::members::new_member(&[rig.peer_url(2)], true).unwrap();
+    member_runtime::members::add(&rig.handle(1).into(), &learner).await.unwrap();
     leave_empty_log(&rig, 2, learner.id, rig.handle(1).cluster());
     // The member's identity comes from the log, even if the flags have changed.
     rig.try_start(2, rig.settings_of(2, [1, 2], "new")).await.unwrap();
@@ -167,8 +168,8 @@ async fn force_does_not_split_off_a_member_with_an_empty_wal() {
     rig.try_start(1, rig.settings_of(1, [1], "new")).await.unwrap();
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
-    let learner = driver::members::new_member(&[rig.peer_url(2)], true).unwrap();
-    driver::members::add(&rig.handle(1).into(), &learner).await.unwrap();
+    let learner = member_runtime::members::new_member(&[rig.peer_url(2)], true).unwrap();
+    member_runtime::members::add(&rig.handle(1).into(), &learner).await.unwrap();
     leave_empty_log(&rig, 2, learner.id, rig.handle(1).cluster());
     rig.config.set("force-new-cluster", true).unwrap();
     rig.try_start(2, rig.settings_of(2, [1, 2], "existing")).await.unwrap();
@@ -186,8 +187,8 @@ async fn the_first_write_is_never_stored_without_the_storage_version() {
     rig.try_start(1, settings).await.unwrap();
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
-    driver::threads::storage_loop::flush(rig.handle(1));
+    member_runtime::threads::storage_loop::flush(rig.handle(1));
     let version = crate::cluster_version::storage::version(rig.handle(1)).unwrap();
-    assert_eq!(version, Some(driver::versions::server().minor_only()));
+    assert_eq!(version, Some(member_runtime::versions::server().minor_only()));
     rig.end().await;
 }

@@ -10,14 +10,14 @@ use std::{
 
 use ::membership::{Change, Membership};
 use api::ids::{ClusterId, RaftIndex, Term};
-use driver::{peer_client::PeerClient, peers::received_path, running::Parts};
-use storage::{
+use backend::{
     Backend, Op, ReadTx,
     engine::{self, Adoption, LmdbOptions},
     image::{self, Image},
     mem::MemBackend,
     schema::{self, meta},
 };
+use member_runtime::{peer_client::PeerClient, peers::received_path, running::Parts};
 
 use super::*;
 use crate::bootstrap;
@@ -306,7 +306,7 @@ async fn in_a_cluster_of_version_3_4_a_member_publishes_itself_through_the_v2_st
     let entry: apply::V2Request =
         prost::Message::decode(&log.entries.last().unwrap().data[..]).unwrap();
     assert_eq!(entry.path, format!("/0/members/{}/attributes", handle.member()));
-    let cores = Arc::new(cores::Cores::start().unwrap());
+    let cores = Arc::new(executor::Cores::start().unwrap());
     let listeners = Listeners { clients: Vec::new(), cores, peer: Vec::new() };
     member.serve(&settings, listeners, async {}).await;
 }

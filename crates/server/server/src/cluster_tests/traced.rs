@@ -1,14 +1,14 @@
 //! Tests of the spans that a member sends to a collector.
 
 use api::etcdserverpb::{LeaseGrantRequest, RangeRequest, TxnRequest};
+use diagnostics::collector::{Collector, Seen};
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
 use prost::Message;
-use telemetry::collector::{Collector, Seen};
 use tonic::body::Body;
 
 use super::*;
-use driver::slow::Ends;
+use member_runtime::slow::Ends;
 
 use crate::http::grpc::Grpc;
 

@@ -4,7 +4,7 @@
 use export::{Files, Target};
 use membership::Version;
 
-use driver::{handle::Handle, versions as decide};
+use member_runtime::{handle::Handle, versions as decide};
 
 /// Follows the cluster version until the member stops; returns the last one that a downgrade led to.
 ///

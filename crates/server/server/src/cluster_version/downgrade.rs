@@ -12,10 +12,10 @@ use api::{
 };
 use membership::{Downgrade, Version};
 
-use driver::failure::Failure;
-use driver::{proposal::Proposer, reader::Reader, versions as decide};
+use member_runtime::failure::Failure;
+use member_runtime::{proposal::Proposer, reader::Reader, versions as decide};
 
-driver::ports! {
+member_runtime::ports! {
     /// The port that validates, begins and ends downgrades.
     pub(crate) struct Downgrades {
         proposer: Arc<Proposer>,

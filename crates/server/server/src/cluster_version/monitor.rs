@@ -8,8 +8,8 @@ use membership::{Member, Version};
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{downgrade, storage};
-use driver::handle::Handle;
-use driver::versions as decide;
+use member_runtime::handle::Handle;
+use member_runtime::versions as decide;
 
 /// Decides the cluster version at the beginning of a leadership and each `interval` of it, until the
 /// member stops.
@@ -136,7 +136,7 @@ pub(crate) async fn watch_storage(handle: Handle, interval: Duration) {
             () = handle.progress().wait_stopping() => return,
         }
         let handle = handle.clone();
-        let done = cores::blocking(move || storage::follow_cluster(&handle, reported)).await;
+        let done = executor::blocking(move || storage::follow_cluster(&handle, reported)).await;
         match done.expect("it does not panic") {
             Ok(version) => reported = version,
             Err(failure) => {

@@ -4,11 +4,11 @@
 //! etcd refuses to lower it while its log holds what the older release cannot read. Ours can be
 //! lowered at once: an export has etcd begin behind those entries, and images carry no log.
 
+use backend::{Op, schema::meta};
 use membership::Version;
-use storage::{Op, schema::meta};
 
-use driver::{failure::Failure, threads::storage_loop};
-use driver::{store_handle::StoreHandle, versions as decide};
+use member_runtime::{failure::Failure, threads::storage_loop};
+use member_runtime::{store_handle::StoreHandle, versions as decide};
 
 /// The version of a store that has none recorded.
 const UNRECORDED: Version = Version { major: 3, minor: 5, patch: 0 };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api::ids::MemberId;
 use mvcc::HashKv;
 
-use driver::peer_client::hash_kv::{HashAnswer, PeerHash};
+use member_runtime::peer_client::hash_kv::{HashAnswer, PeerHash};
 
 /// The leader's side of a look at the current revision.
 #[derive(Clone, Copy, Debug)]
@@ -94,7 +94,7 @@ fn answers(peers: &[PeerHash]) -> impl Iterator<Item = (MemberId, &HashAnswer)> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use driver::peer_client::hash_kv::{HashError, HashHeader};
+    use member_runtime::peer_client::hash_kv::{HashError, HashHeader};
 
     const LEADER: MemberId = MemberId(1);
 

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use config::Config;
-use front::{INVALID_AUTHORITY, reply::go_error};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
+use http_server::{INVALID_AUTHORITY, reply::go_error};
 use tonic::body::Body;
 
-use driver::{auth::CommonName, member_status::MemberStatus};
+use member_runtime::{auth::CommonName, member_status::MemberStatus};
 
 /// Marks the requests of connections with TLS.
 #[derive(Clone, Copy, Debug)]

@@ -4,15 +4,15 @@
 use std::{future::Future, sync::Arc};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use front::grpc::PREFIX_BYTES;
 use http::HeaderMap;
+use http_server::grpc::PREFIX_BYTES;
 use tonic::{Request, Response, Status};
 
 use super::{
     grpc::{Grpc, Serving},
     pieces::{Outgoing, Pieces},
 };
-use driver::{lists::Reservation, slow::Ends};
+use member_runtime::{lists::Reservation, slow::Ends};
 
 use crate::services::KvService;
 

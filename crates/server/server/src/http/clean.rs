@@ -1,7 +1,7 @@
 //! Paths as Go's router wants them: without empty parts, `.` and `..`, whether these are written
 //! plainly or as escapes. Rights are judged by paths, so what is asked for must be what is judged.
 
-use gotext::{
+use go_text::{
     escape::{Part, escape, unescape},
     path::canonical,
 };

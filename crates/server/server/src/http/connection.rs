@@ -2,15 +2,15 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use cores::Cores;
-use front::{Settings, Versions};
+use executor::Cores;
 use http::Extensions;
 use http_limits::SILENCE;
+use http_server::{Settings, Versions};
 use tls::{Acceptor, PeerIdentity};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::{access::Encrypted, router::Router, settings::HttpSettings};
-use driver::{auth::CommonName, handle::Handle, slow::Ends};
+use member_runtime::{auth::CommonName, handle::Handle, slow::Ends};
 
 use crate::{
     listen::{Bound, Surface},
@@ -153,7 +153,7 @@ async fn serve_connection(
         known.insert(Encrypted);
     }
     let settings = for_surface(settings, router.surface, identity.is_tls);
-    if let Err(error) = front::serve(stream, remote, router, known, &settings).await {
+    if let Err(error) = http_server::serve(stream, remote, router, known, &settings).await {
         tracing::debug!(%error, ?remote, "client connection closed with an error");
     }
 }

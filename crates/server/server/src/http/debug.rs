@@ -1,17 +1,17 @@
 //! `/debug/vars` and `/debug/pprof/` (`docs/internals/spec/http.md`, section 1).
 
 use api::ids::MemberId;
-use front::{
+use http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Limited};
+use http_server::{
     Incoming,
     reply::{go_error, reply},
 };
-use http::{HeaderValue, Method, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt as _, Limited};
 use profile::{HeapPart, Memory, Page};
 use serde_json::{Map, Value, json};
 use tonic::body::Body;
 
-use driver::{metrics::open_files_max, store_handle::StoreHandle};
+use member_runtime::{metrics::open_files_max, store_handle::StoreHandle};
 
 /// Bytes of a request for names.
 const SYMBOLS_BYTES_MAX: usize = 1 << 20;

@@ -19,13 +19,13 @@ use api::{
     v3electionpb::election_server::ElectionServer,
     v3lockpb::lock_server::LockServer,
 };
-use front::grpc::{ENCODING, deadline, split_path, translate, unknown_service};
 use http::{HeaderMap, HeaderValue, Request, Response};
+use http_server::grpc::{ENCODING, deadline, split_path, translate, unknown_service};
 use tonic::{Status, body::Body, codec::CompressionEncoding};
 use tower_service::Service;
 
 use super::leader_bound::LeaderBound;
-use driver::{
+use member_runtime::{
     failure::Failure,
     handle::Handle,
     member_status::MemberStatus,
@@ -172,9 +172,9 @@ impl Grpc {
         };
         async move {
             let served = if STREAMS.contains(&path) {
-                telemetry::within(span, serving).await
+                diagnostics::within(span, serving).await
             } else {
-                telemetry::within(span, slow::watched(slow, path, ends, serving)).await
+                diagnostics::within(span, slow::watched(slow, path, ends, serving)).await
             };
             (served, call)
         }

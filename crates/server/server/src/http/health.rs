@@ -7,15 +7,17 @@ use api::{
     ids::MemberId,
 };
 use bytes::Bytes;
-use front::reply::{go_error, method_not_allowed, reply};
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use http_server::reply::{go_error, method_not_allowed, reply};
 use mvcc::RangeQuery;
 use tonic::body::Body;
 
-use driver::{failure::Failure, observers::Observers, reader::Reader, store_handle::StoreHandle};
+use member_runtime::{
+    failure::Failure, observers::Observers, reader::Reader, store_handle::StoreHandle,
+};
 use v2http::Form;
 
-driver::ports! {
+member_runtime::ports! {
     /// The ports that checks of health ask.
     pub(crate) struct Probes {
         observers: Arc<Observers>,
@@ -203,8 +205,8 @@ async fn probe(ports: &Probes, serializable: bool) -> Result<(), String> {
         Ok::<(), Failure>(())
     };
     let told = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
-    let span = ports.observers().tracer().own("range", telemetry::range(&told));
-    let read = telemetry::within(span, read).await;
+    let span = ports.observers().tracer().own("range", diagnostics::range(&told));
+    let read = diagnostics::within(span, read).await;
     read.map_err(|failure: Failure| failure.message().to_owned())
 }
 

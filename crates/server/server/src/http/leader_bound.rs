@@ -9,12 +9,12 @@ use std::{
 
 use api::error::Error;
 use bytes::Bytes;
-use front::grpc::set_message;
 use http::{HeaderMap, HeaderValue};
+use http_server::grpc::set_message;
 use hyper::body::{Body as HttpBody, Frame};
 use tonic::{Status, body::Body};
 
-use driver::member_status::MemberStatus;
+use member_runtime::member_status::MemberStatus;
 
 /// The body of a response until the leader is lost; then the error as its trailers.
 pub(super) struct LeaderBound {

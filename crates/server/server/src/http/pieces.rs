@@ -15,7 +15,7 @@ use api::{
 use bytes::BufMut as _;
 #[cfg(test)]
 use bytes::{Buf as _, Bytes, BytesMut};
-use front::{
+use http_server::{
     grpc::PREFIX_BYTES,
     payload::{Builder, Payload, SHARED_MIN_BYTES},
 };
@@ -24,7 +24,7 @@ use prost::{
     encoding::{self, WireType},
 };
 
-use driver::lists::Reservation;
+use member_runtime::lists::Reservation;
 
 /// Messages from this length on are sent in pieces.
 const LONG_BYTES: usize = 256 << 10;

@@ -3,20 +3,20 @@
 use std::io::Write as _;
 
 use api::version;
-use driver::{metrics::exposition::Exposition, store_handle::StoreHandle};
 use flate2::{Compression, write::GzEncoder};
-use front::{
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
+use http_server::{
     Incoming,
     reply::{go_error, method_not_allowed, reply},
 };
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
+use member_runtime::{metrics::exposition::Exposition, store_handle::StoreHandle};
 use tonic::body::Body;
 
 use super::health;
 
 use crate::{cluster_version::storage, listen::Surface};
 
-driver::ports! {
+member_runtime::ports! {
     /// The ports behind the plain paths.
     pub(crate) struct Pages {
         exposition: Exposition,
@@ -38,7 +38,7 @@ pub(crate) async fn route(
     match path {
         "/metrics" => {
             let kind = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
-            let text = driver::metrics::exposition::text(ports.exposition());
+            let text = member_runtime::metrics::exposition::text(ports.exposition());
             if takes_gzip(request.headers()) {
                 let mut response = reply(StatusCode::OK, kind, gzipped(&text));
                 let gzip = HeaderValue::from_static("gzip");

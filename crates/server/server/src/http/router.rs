@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use front::{
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header, request::Parts};
+use http_server::{
     Application, Call, Incoming, Next,
     grpc::{is_call, not_grpc, not_post},
 };
-use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header, request::Parts};
 use tonic::body::Body;
 
 use super::{
@@ -16,11 +16,11 @@ use super::{
     grpc::{Grpc, INSPECT},
     plain, unary,
 };
-use driver::{handle::Handle, slow::Ends, store_handle::StoreHandle};
+use member_runtime::{handle::Handle, slow::Ends, store_handle::StoreHandle};
 
 use crate::listen::Surface;
 
-driver::ports! {
+member_runtime::ports! {
     /// The ports of the paths that belong to no service.
     pub(super) struct Paths {
         pages: plain::Pages,

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use driver::peer_client::{self, Ask, PeerClient};
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use http::{HeaderMap, Method};
-use recovery::{
+use member_runtime::peer_client::{self, Ask, PeerClient};
+use repair::{
     healing::{Answer, Request},
     standing::{self, Standing},
 };

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use api::{error::Error, ids::MemberId};
-use driver::{
+use futures_util::future::join_all;
+use http::{Method, Response, StatusCode};
+use http_server::reply::{go_error, method_not_allowed, reply};
+use hyper::body::Incoming;
+use member_runtime::{
     failure::Failure, peer_client::PeerClient, proposal::Proposer, reader::Reader,
     store_handle::StoreHandle,
 };
-use front::reply::{go_error, method_not_allowed, reply};
-use futures_util::future::join_all;
-use http::{Method, Response, StatusCode};
-use hyper::body::Incoming;
-use recovery::{
+use repair::{
     healing::{self, Answer, Request, Step, View},
     standing::{self, Fault, Position, Standing, State},
 };
@@ -21,7 +21,7 @@ use tonic::body::Body;
 use super::ask::{self, HEAL_PATH, Reply};
 use crate::peer_http;
 
-driver::ports! {
+member_runtime::ports! {
     /// The ports behind these answers.
     pub(crate) struct Routes {
         other_paths: peer_http::PeerPaths,

@@ -8,9 +8,9 @@ use api::{
     walpb::Metadata,
 };
 use datadir::{DataDir, Failure, Held, Roster, Superseded};
-use driver::{peer_client::PeerClient, running::Parts};
+use member_runtime::{peer_client::PeerClient, running::Parts};
 use membership::{InitialCluster, Member};
-use recovery::{
+use repair::{
     healing::{Answer, Request},
     plan::{ORDER_VALID, Order},
     standing::{Fault, Standing},
@@ -46,7 +46,7 @@ pub(crate) async fn prepare(settings: &Settings, client: &PeerClient) -> Result<
     let dir = data_dir(settings);
     if dir.is_in_repair() {
         let dir = dir.clone();
-        cores::blocking(move || obey(&dir)).await??;
+        executor::blocking(move || obey(&dir)).await??;
     }
     // A data dir that cannot be entered is reported by the start, in the words of etcd.
     if dir.path_of::<Superseded>().exists()
@@ -58,7 +58,7 @@ pub(crate) async fn prepare(settings: &Settings, client: &PeerClient) -> Result<
         return Ok(false);
     }
     let examine = move || dir.hold().and_then(|held| Ok((held.examine()?, held)));
-    match cores::blocking(examine).await? {
+    match executor::blocking(examine).await? {
         Ok((Some(standing), held)) => heal(settings, client, &held, &standing).await,
         // Opening the store says that another process has it.
         Ok((None, _)) => Ok(false),

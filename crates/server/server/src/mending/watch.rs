@@ -4,9 +4,9 @@
 use std::{os::unix::process::CommandExt, process::Command, time::Duration};
 
 use datadir::{DataDir, Roster, Superseded};
-use driver::{fatal::fatal, handle::Handle};
 use futures_util::future::join_all;
-use recovery::{
+use member_runtime::{fatal::fatal, handle::Handle};
+use repair::{
     healing::{self, Answer, Request},
     standing::Peer,
 };
@@ -87,7 +87,7 @@ impl Warden {
     async fn end_if_superseded(&self) {
         let (handle, dir) = (&self.handle, self.dir.clone());
         // `etcdutl recover` also marks members that run.
-        if let Ok(Ok(Some(mark))) = cores::blocking(move || dir.read::<Superseded>()).await {
+        if let Ok(Ok(Some(mark))) = executor::blocking(move || dir.read::<Superseded>()).await {
             fatal(
                 "the member belongs to a cluster that has been replaced",
                 &refusal(&self.dir, &mark),
@@ -129,7 +129,7 @@ impl Warden {
             }
             sleep(LOOK).await;
             let dir = self.dir.clone();
-            if cores::blocking(move || dir.is_in_repair()).await.unwrap_or(false) {
+            if executor::blocking(move || dir.is_in_repair()).await.unwrap_or(false) {
                 restart("to recover the cluster, as requested by `etcdutl recover`");
             }
         }
@@ -140,7 +140,7 @@ impl Warden {
         let (dir, own) = (self.dir.clone(), self.handle.member().0);
         let is_listed = members.iter().any(|peer| peer.id == own);
         let write = move || dir.roster() == members || dir.write(&Roster(members)).is_ok();
-        is_listed && cores::blocking(write).await.unwrap_or(false)
+        is_listed && executor::blocking(write).await.unwrap_or(false)
     }
 
     /// Asks for the turn to heal while the member is damaged, and for its vote while it is an heir.

@@ -9,12 +9,12 @@ use api::etcdserverpb::{self as pb, InternalRaftRequest, ResponseHeader, auth_se
 use apply::Response as Applied;
 use tonic::{Request, Response, Status};
 
-use driver::{
+use member_runtime::{
     auth::{Authenticator, Caller},
     failure::Failure,
 };
 
-driver::ports! {
+member_runtime::ports! {
     /// Serves `Auth`.
     pub(crate) struct AuthService {
         auth: Arc<Authenticator>,

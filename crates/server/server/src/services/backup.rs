@@ -10,7 +10,7 @@ use api::{
     },
 };
 use backup::shipper;
-use driver::{
+use member_runtime::{
     auth::{Authenticator, Caller},
     backup::view,
     clock::unix_ms,
@@ -18,7 +18,7 @@ use driver::{
 };
 use tonic::{Request, Response, Status};
 
-driver::ports! {
+member_runtime::ports! {
     /// Serves `Backup`.
     pub(crate) struct BackupService {
         auth: Arc<Authenticator>,

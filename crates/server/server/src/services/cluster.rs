@@ -13,13 +13,13 @@ use api::{
 use http::HeaderValue;
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
-use driver::{
+use member_runtime::{
     auth::{Authenticator, Caller},
     members::{self, Members},
     reader::Reader,
 };
 
-driver::ports! {
+member_runtime::ports! {
     /// Serves `Cluster`.
     pub(crate) struct ClusterService {
         auth: Arc<Authenticator>,

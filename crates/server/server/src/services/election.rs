@@ -96,7 +96,7 @@ impl Election for Sessions {
         let (leaders, stream) = mpsc::channel(OBSERVED_MAX);
         let observer =
             Observer { session, ports: self.clone(), prefix: prefix_of(&request.name), leaders };
-        cores::spawn(async move {
+        executor::spawn(async move {
             let client_gone = observer.leaders.clone();
             tokio::select! {
                 () = client_gone.closed() => {}

@@ -10,7 +10,7 @@ use futures_core::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use driver::member_status::MemberStatus;
+use member_runtime::member_status::MemberStatus;
 
 /// Answers health checks of one member.
 #[derive(Clone)]
@@ -45,7 +45,7 @@ impl HealthService for Health {
         let (sender, stream) = tokio::sync::mpsc::channel(2);
         let status = self.0.clone();
         let first = if known { ServingStatus::Serving } else { ServingStatus::ServiceUnknown };
-        cores::spawn(async move {
+        executor::spawn(async move {
             if sender.send(Ok(answer(first))).await.is_err() {
                 return;
             }

@@ -19,7 +19,7 @@ use prost::Message as _;
 use tonic::{Request, Response, Status};
 
 use self::range_stream::RangeStream;
-use driver::{
+use member_runtime::{
     auth::{Authenticator, Caller},
     describe,
     failure::Failure,
@@ -31,7 +31,7 @@ use driver::{
     store_handle::StoreHandle,
 };
 
-driver::ports! {
+member_runtime::ports! {
     /// Serves `KV`.
     pub(crate) struct KvService {
         auth: Arc<Authenticator>,
@@ -60,8 +60,8 @@ impl KvService {
         self.observers().metrics().ranges.inc();
         validate::check_range(&request).map_err(Failure::from)?;
         slow::asks(|| Asked::Range(request.clone()));
-        let span = telemetry::child("range", || telemetry::range(&request));
-        let answer = telemetry::within(span, read(&self, &caller, &request, began)).await;
+        let span = diagnostics::child("range", || diagnostics::range(&request));
+        let answer = diagnostics::within(span, read(&self, &caller, &request, began)).await;
         let error = answer.as_ref().err().map(|failure| failure.message());
         slow::warn_of_apply(
             self.observers().slow_apply(),
@@ -97,9 +97,9 @@ impl KvService {
         let (caller, request) = Caller::split(request);
         self.store().check_quota(quota::put_cost(&request)).await?;
         validate::check_put(&request).map_err(Failure::from)?;
-        let span = telemetry::child("put", || telemetry::key_only(&request.key));
+        let span = diagnostics::child("put", || diagnostics::key_only(&request.key));
         let proposal = self.auth().propose_as(&caller, Proposal::Put(request));
-        match telemetry::within(span, proposal).await? {
+        match diagnostics::within(span, proposal).await? {
             Applied::Put(mut response) => {
                 self.complete(&mut response.header);
                 slow::answers(|| Answered {
@@ -120,9 +120,9 @@ impl KvService {
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let (caller, request) = Caller::split(request);
         validate::check_delete_range(&request).map_err(Failure::from)?;
-        let span = telemetry::child("delete_range", || telemetry::deletion(&request));
+        let span = diagnostics::child("delete_range", || diagnostics::deletion(&request));
         let proposal = self.auth().propose_as(&caller, Proposal::DeleteRange(request));
-        match telemetry::within(span, proposal).await? {
+        match diagnostics::within(span, proposal).await? {
             Applied::DeleteRange(mut response) => {
                 self.complete(&mut response.header);
                 slow::answers(|| Answered {
@@ -145,12 +145,12 @@ impl KvService {
         self.store().check_quota(quota::txn_cost(&request)).await?;
         validate::check_txn(&request, self.limits().txn_ops_max).map_err(Failure::from)?;
         let read_only = txn::is_read_only(&request);
-        let span = telemetry::child("txn", || telemetry::transaction(&request, read_only));
+        let span = diagnostics::child("txn", || diagnostics::transaction(&request, read_only));
         let mut response = if read_only {
             let began = Instant::now();
             slow::asks(|| Asked::Reads(request.clone()));
             let asked = request.clone();
-            let read = telemetry::within(span, read_only_txn(&self, &caller, request)).await;
+            let read = diagnostics::within(span, read_only_txn(&self, &caller, request)).await;
             self.observers().metrics().observe_request(
                 "ReadonlyTxn",
                 read.is_ok(),
@@ -167,7 +167,7 @@ impl KvService {
             read?
         } else {
             let proposal = self.auth().propose_as(&caller, Proposal::Txn(request));
-            match telemetry::within(span, proposal).await? {
+            match diagnostics::within(span, proposal).await? {
                 Applied::Txn(response) => response,
                 other => unreachable!("a transaction was answered by {other:?}"),
             }
@@ -201,7 +201,7 @@ impl Kv for KvService {
         self.observers().metrics().ranges.inc();
         validate::check_range(&request).map_err(Failure::from)?;
         validate::check_range_stream(&request).map_err(Failure::from)?;
-        let span = telemetry::child("range_streaming", || telemetry::range_stream(&request));
+        let span = diagnostics::child("range_streaming", || diagnostics::range_stream(&request));
         if !request.serializable {
             self.reader().linearizable().await?;
         }
@@ -231,12 +231,12 @@ impl Kv for KvService {
         let (caller, request) = Caller::split(request);
         self.auth().require_admin(&caller).await?;
         let (physical, revision) = (request.physical, request.revision);
-        let span = telemetry::child("compact", || telemetry::compaction(&request));
+        let span = diagnostics::child("compact", || diagnostics::compaction(&request));
         let compaction = Some(request);
         let request = InternalRaftRequest { compaction, ..Default::default() };
         // The span goes on until the store is compacted, if the client waits for that.
         let proposal = self.auth().propose_as(&caller, request);
-        let outcome = telemetry::within(span.clone(), proposal).await;
+        let outcome = diagnostics::within(span.clone(), proposal).await;
         // A refused one waits too: for the compaction that made it superfluous.
         let compacted = |failure: &Failure| failure.is(Error::Compacted);
         if physical && outcome.as_ref().err().is_none_or(compacted) {
@@ -328,7 +328,7 @@ async fn read_only_txn(
     }
     let who = ports.auth().permitted(caller, |permit| permit.txn(&request)).await?;
     let store = ports.shared().store().clone();
-    let read = cores::blocking(move || txn::read_only(&store, &request)).await;
+    let read = executor::blocking(move || txn::read_only(&store, &request)).await;
     ports.auth().still_permitted(&who)?;
     let read = read.map_err(|_| Failure::from(Error::Stopped))??;
     ports.observers().metrics().ranges.inc_by(read.responses.len() as u64);

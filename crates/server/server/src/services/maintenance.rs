@@ -23,7 +23,7 @@ use futures_core::Stream;
 use membership::Downgrade;
 use tonic::{Request, Response, Status};
 
-use driver::{
+use member_runtime::{
     auth::{Authenticator, Caller},
     failure::Failure,
     observers::Observers,
@@ -35,7 +35,7 @@ use driver::{
 
 use crate::cluster_version::{self, downgrade};
 
-driver::ports! {
+member_runtime::ports! {
     /// Serves `Maintenance`.
     pub(crate) struct MaintenanceService {
         auth: Arc<Authenticator>,
@@ -96,7 +96,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
-        let deadline = front::grpc::deadline(&request.metadata().clone().into_headers());
+        let deadline = http_server::grpc::deadline(&request.metadata().clone().into_headers());
         self.auth().require_admin(&Caller::split(request).0).await?;
         let patience = deadline.map_or(UNTIL_THE_CLIENT_LEAVES, |deadline| deadline / 5 * 4);
         room::defrag::request(self.store(), patience).await?;
@@ -109,7 +109,7 @@ impl Maintenance for MaintenanceService {
         let began = Instant::now();
         let hash = blocking(move || {
             storage_loop::flush(&handle);
-            Ok(storage::hash_all(&*handle.backend().read()?)?)
+            Ok(backend::hash_all(&*handle.backend().read()?)?)
         })
         .await?;
         self.observers().metrics().store.hash.observe(began.elapsed().as_secs_f64());
@@ -182,7 +182,7 @@ impl Maintenance for MaintenanceService {
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
-    cores::blocking(work).await.unwrap_or_else(|_| Err(Error::Stopped.into()))
+    executor::blocking(work).await.unwrap_or_else(|_| Err(Error::Stopped.into()))
 }
 
 pub(super) fn status(handle: &StoreHandle) -> StatusResponse {

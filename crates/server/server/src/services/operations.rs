@@ -13,7 +13,7 @@ use api::{
         operations_server::Operations,
     },
 };
-use driver::{
+use member_runtime::{
     auth::{Authenticator, Caller},
     backup::view,
     clock::unix_ms,
@@ -24,7 +24,7 @@ use tonic::{Request, Response, Status};
 
 use super::maintenance;
 
-driver::ports! {
+member_runtime::ports! {
     /// Serves `Operations`.
     pub(crate) struct OperationsService {
         auth: Arc<Authenticator>,

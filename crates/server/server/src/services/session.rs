@@ -30,7 +30,7 @@ use watch::{
 };
 
 use super::{KvService, LeaseService, watch::next_stream};
-use driver::{
+use member_runtime::{
     auth::{Authenticator, Caller},
     inbox::Inbox,
     threads::{
@@ -39,7 +39,7 @@ use driver::{
     },
 };
 
-driver::ports! {
+member_runtime::ports! {
     /// Serves `Lock` and `Election`.
     pub(crate) struct Sessions {
         auth: Arc<Authenticator>,

@@ -16,16 +16,16 @@ use std::{
 
 use api::{etcdserverpb::SnapshotResponse, ids::RaftIndex};
 use aws_lc_rs::digest;
+use backend::{image::Image, schema};
 use bytes::Bytes;
 use config::GoDuration;
-use cores::{LongAnswer, priority};
-use gotext::size;
-use storage::{image::Image, schema};
+use executor::{LongAnswer, priority};
+use go_text::size;
 use tokio::sync::mpsc::{self, error::SendTimeoutError};
 use tokio_stream::{Stream, wrappers::ReceiverStream};
 use tonic::Status;
 
-use driver::{room, store_handle::StoreHandle, threads::storage_loop};
+use member_runtime::{room, store_handle::StoreHandle, threads::storage_loop};
 
 /// Messages that are made and not yet taken by the connection.
 const QUEUED_MAX: usize = 8;
@@ -111,7 +111,7 @@ fn send(handle: &StoreHandle, sender: &mpsc::Sender<Message>, last_word: &LastWo
                 "successfully sent database snapshot to client"
             );
         }
-        Err(storage::Error::Image(bbolt::Error::Io(_))) => {
+        Err(backend::Error::Image(bbolt::Error::Io(_))) => {
             let why = last_word.get().unwrap_or(&"the client disconnected");
             tracing::warn!(why, "aborted sending a database snapshot");
         }
@@ -157,7 +157,7 @@ fn send_view(
     sender: &mpsc::Sender<Message>,
     last_word: &LastWord,
     with_v2: bool,
-) -> Result<u64, storage::Error> {
+) -> Result<u64, backend::Error> {
     let view = handle.backend().read()?;
     let version = schema::meta::read_storage_version(&*view)?.unwrap_or_default();
     let index = schema::read_consistent(&*view)?.map_or(RaftIndex(0), |(index, _)| index);

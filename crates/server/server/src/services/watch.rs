@@ -20,8 +20,8 @@ use api::{
     etcdserverpb::{WatchRequest, WatchResponse, watch_request::RequestUnion, watch_server::Watch},
     range::KeyRange,
 };
+use diagnostics::Span;
 use futures_core::Stream;
-use telemetry::Span;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
 use watch::{
@@ -31,7 +31,7 @@ use watch::{
 };
 
 use self::rights::Rights;
-use driver::{
+use member_runtime::{
     auth::{Authenticator, Caller},
     failure::Failure,
     inbox::Inbox,
@@ -43,7 +43,7 @@ use driver::{
     },
 };
 
-driver::ports! {
+member_runtime::ports! {
     /// Serves `Watch`.
     pub(crate) struct WatchService {
         auth: Arc<Authenticator>,
@@ -75,7 +75,7 @@ impl Watch for WatchService {
         let (caller, requests) = Caller::split(request);
         let input = Input { caller, requests };
         let work = serve(self.clone(), stream, input, outlet.clone(), end);
-        cores::spawn(telemetry::within(telemetry::current(), work));
+        executor::spawn(diagnostics::within(diagnostics::current(), work));
         Ok(Response::new(Responses {
             ports: self.clone(),
             stream,
@@ -181,7 +181,7 @@ impl Spans {
         let Some(RequestUnion::CreateRequest(create)) = &request.request_union else {
             return None;
         };
-        telemetry::child("watch", || telemetry::watcher(create))
+        diagnostics::child("watch", || diagnostics::watcher(create))
     }
 
     fn follow(&mut self, action: &Action, span: &Option<Span>) {

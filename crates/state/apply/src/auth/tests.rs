@@ -390,7 +390,7 @@ fn a_crash_loses_no_user() {
     again.flush();
     guarded.member.flush();
     let hash = |member: &Member| {
-        storage::hash_all(&*storage::Backend::read(&member.backend).unwrap()).unwrap()
+        backend::hash_all(&*backend::Backend::read(&member.backend).unwrap()).unwrap()
     };
     assert_eq!(hash(&again), hash(&guarded.member));
     let third = again.crash();
@@ -407,7 +407,7 @@ fn a_snapshot_brings_its_users() {
     let guarded = Guarded::new();
     guarded.member.flush();
     let other = Member::new();
-    let view = storage::Backend::read(&guarded.member.backend).unwrap();
+    let view = backend::Backend::read(&guarded.member.backend).unwrap();
     other.shared.replace_auth(auth::AuthStore::load(&*view).unwrap());
     let (mine, theirs) = (other.shared.auth(), guarded.member.shared.auth());
     assert_eq!(*mine, *theirs);
@@ -446,7 +446,7 @@ fn a_snapshot_voids_tokens_of_users_that_changed() {
 fn the_first_entry_stores_the_first_revision() {
     let mut member = Member::new();
     let applied = member.entry(EntryType::EntryNormal, Vec::new());
-    assert_eq!(applied.ops, [storage::schema::auth::put_revision(1)]);
+    assert_eq!(applied.ops, [backend::schema::auth::put_revision(1)]);
     let applied = member.entry(EntryType::EntryNormal, Vec::new());
     assert!(applied.ops.is_empty());
 }

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use api::ids::{LeaseId, RaftIndex};
+use backend::{Backend, ReadTx, schema};
 use bytes::Bytes;
 use membership::Membership;
-use storage::{Backend, ReadTx, schema};
 
 use super::{Config, OpenError, StateMachine};
 use crate::{Alarms, Shared, cluster};

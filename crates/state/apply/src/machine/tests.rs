@@ -15,9 +15,9 @@ use api::{
     },
     raftpb::{ConfChange, ConfChangeType},
 };
+use backend::{Bucket, Op};
 use bytes::Bytes;
 use membership::{Downgrade, Version};
-use storage::{Bucket, Op};
 
 use super::*;
 use crate::harness::*;
@@ -456,7 +456,7 @@ fn members_publish_themselves_and_agree_on_a_version() {
 
 #[test]
 fn a_release_older_than_its_cluster_does_not_open() {
-    let backend = storage::mem::MemBackend::new();
+    let backend = backend::mem::MemBackend::new();
     backend.commit(&[schema::cluster::put_version("3.9.0")]).unwrap();
     let opened = StateMachine::open(Arc::new(backend), config());
     let text = opened.map(|_| ()).unwrap_err().to_string();

@@ -9,7 +9,7 @@ use api::{
     },
     ids::Revision,
 };
-use storage::{Backend, Bucket, schema::key::RevisionKey};
+use backend::{Backend, Bucket, schema::key::RevisionKey};
 
 use super::*;
 use crate::harness::*;

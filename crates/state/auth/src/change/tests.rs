@@ -1,6 +1,6 @@
 //! Changes of users, roles and permissions: refusals, revisions, what is stored.
 
-use storage::{Backend, mem::MemBackend};
+use backend::{Backend, mem::MemBackend};
 
 use super::*;
 use crate::{Identity, ROOT_ROLE};
@@ -289,7 +289,7 @@ fn records_are_encoded_as_etcd_does() {
     stored.role("r").unwrap();
     stored.permit("r", Type::Write, "k", "m").unwrap();
     let roles = stored.ops.iter().filter_map(|op| match op {
-        Op::Put { bucket: storage::Bucket::AuthRoles, value, .. } => Some(value.clone()),
+        Op::Put { bucket: backend::Bucket::AuthRoles, value, .. } => Some(value.clone()),
         _ => None,
     });
     let last = roles.last().unwrap();

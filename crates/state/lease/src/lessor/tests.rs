@@ -1,6 +1,6 @@
 //! The lessor on a clock set by hand.
 
-use storage::{Backend, Bucket, mem::MemBackend, schema};
+use backend::{Backend, Bucket, mem::MemBackend, schema};
 
 use super::*;
 use crate::LeaseAction;

@@ -2,8 +2,8 @@
 //! and go before the flags of whichever member leads.
 
 use api::oxetcdpb::{AutopilotSettings, SetAutopilotRequest};
+use backend::{Op, schema};
 use prost::Message;
-use storage::{Op, schema};
 
 use crate::Membership;
 

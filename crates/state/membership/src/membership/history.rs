@@ -10,8 +10,8 @@ use api::{
     membershippb::ClusterMemberAttrSetRequest,
     raftpb::{ConfChange, Entry, EntryType, Snapshot},
 };
+use backend::{Bucket, Op, schema};
 use prost::Message;
-use storage::{Bucket, Op, schema};
 
 use super::v2store;
 use crate::{Change, Invalid, Member, Membership, V2Put, json};
@@ -134,7 +134,7 @@ mod tests {
         ids::ClusterId,
         raftpb::{ConfChangeType, SnapshotMetadata},
     };
-    use storage::{Backend, mem::MemBackend};
+    use backend::{Backend, mem::MemBackend};
 
     use super::*;
 

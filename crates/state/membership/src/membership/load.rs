@@ -1,7 +1,7 @@
 //! Reading the membership back from the backend.
 
 use api::ids::ClusterId;
-use storage::{ReadTx, schema};
+use backend::{ReadTx, schema};
 
 use crate::{Membership, Version, json};
 
@@ -10,7 +10,7 @@ use crate::{Membership, Version, json};
 pub enum LoadError {
     /// The backend failed, or a key is no member id.
     #[error("failed to read the membership: {0}")]
-    Storage(#[from] storage::Error),
+    Storage(#[from] backend::Error),
     /// A record is not what it should be.
     #[error("{record} is corrupt: {reason}")]
     Corrupt {

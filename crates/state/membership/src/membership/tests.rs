@@ -1,6 +1,6 @@
 //! What is stored, and what comes back.
 
-use storage::{Backend, Bucket, mem::MemBackend};
+use backend::{Backend, Bucket, mem::MemBackend};
 
 use super::*;
 

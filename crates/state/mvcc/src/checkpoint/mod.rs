@@ -70,7 +70,7 @@ pub enum CheckpointError {
     File(#[from] std::io::Error),
     /// The backend failed.
     #[error(transparent)]
-    Storage(#[from] storage::Error),
+    Storage(#[from] backend::Error),
     /// The file is not the one that the store has sealed.
     #[error(
         "the index checkpoint is corrupt, or was written for another backend or by another \

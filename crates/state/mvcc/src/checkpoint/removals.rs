@@ -7,9 +7,9 @@
 use std::ops::ControlFlow;
 
 use api::ids::Revision;
+use backend::{Bucket, Error, Op, ReadTx};
 use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
-use storage::{Bucket, Error, Op, ReadTx};
 
 use super::seal;
 

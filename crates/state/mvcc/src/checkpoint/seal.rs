@@ -1,8 +1,8 @@
 //! The seal: the row by which a store names its checkpoint. Five varints, the format and the fields.
 
+use backend::{Bucket, Op, ReadTx};
 use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
-use storage::{Bucket, Op, ReadTx};
 
 use super::CheckpointError;
 

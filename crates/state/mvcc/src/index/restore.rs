@@ -6,8 +6,8 @@
 use std::mem;
 
 use api::ids::Revision;
+use backend::schema::revision::Record;
 use bytes::Bytes;
-use storage::schema::revision::Record;
 
 use super::{Index, batch::Batch, chunk::Chunk, describe, version::Version};
 use crate::Threads;

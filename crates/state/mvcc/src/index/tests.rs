@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use api::range::KeyRange;
-use storage::schema::revision::Record;
+use backend::schema::revision::Record;
 
 use super::{
     chunk::{CHUNK_KEYS_MAX, COPIES},

@@ -3,7 +3,7 @@
 
 use std::{mem, sync::atomic::Ordering, time::Duration};
 
-use storage::schema::meta;
+use backend::schema::meta;
 
 use super::Store;
 use crate::{

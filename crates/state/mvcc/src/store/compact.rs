@@ -14,12 +14,12 @@
 use std::{collections::VecDeque, iter::Peekable, sync::atomic::Ordering};
 
 use api::ids::Revision;
-use bytes::Bytes;
-use parking_lot::{Mutex, RwLockWriteGuard};
-use storage::{
+use backend::{
     Error, Op,
     schema::{key, meta},
 };
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLockWriteGuard};
 
 use super::{
     Store,

@@ -9,11 +9,11 @@
 use std::{iter::Peekable, ops::ControlFlow, sync::atomic::Ordering};
 
 use api::{event::EventKind, ids::Revision};
-use parking_lot::RwLock;
-use storage::{
+use backend::{
     Bucket, Error,
     schema::key::{self, RevisionKey},
 };
+use parking_lot::RwLock;
 
 use super::{PIECE_KEYS, Store};
 use crate::{

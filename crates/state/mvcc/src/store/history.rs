@@ -7,11 +7,11 @@ use api::{
     ids::Revision,
     kv::RawKeyValue,
 };
-use bytes::Bytes;
-use storage::{
+use backend::{
     Bucket, Error,
     schema::key::{self, RevisionKey},
 };
+use bytes::Bytes;
 
 use super::Store;
 use crate::{

@@ -18,9 +18,9 @@ use std::sync::{
 };
 
 use api::ids::LeaseId;
+use backend::Backend;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use storage::Backend;
 
 use crate::{
     ReadError,

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use api::ids::Revision;
-use storage::{
+use backend::{
     Bucket, Error, ReadTx,
     schema::{
         key::{self, RevisionKey},

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use api::{event::Event, ids::Revision, kv::RawKeyValue, range::KeyRange};
-use storage::{Bucket, schema::key::RevisionKey};
+use backend::{Bucket, schema::key::RevisionKey};
 
 use super::{PIECE_KEYS, Store};
 use crate::{
@@ -168,7 +168,7 @@ impl View<'_> {
             if !self.fetch_piece(piece)? {
                 self.store.still_readable(at)?;
                 let what = "a revision of the index has no value";
-                return Err(storage::Error::Corrupt { bucket: Bucket::Key.name(), what }.into());
+                return Err(backend::Error::Corrupt { bucket: Bucket::Key.name(), what }.into());
             }
         }
         Ok(())
@@ -203,7 +203,7 @@ impl View<'_> {
         for chosen in missing {
             let key = RevisionKey::new(chosen.version.revision(), false);
             let Some(value) = tx.get(Bucket::Key, &key)? else { return Ok(false) };
-            chosen.raw = RawKeyValue(storage::to_bytes(value));
+            chosen.raw = RawKeyValue(backend::to_bytes(value));
         }
         Ok(true)
     }
@@ -217,7 +217,7 @@ impl View<'_> {
         }
         let tx = self.store.backend.read()?;
         let value = tx.get(Bucket::Key, &RevisionKey::new(revision, false))?;
-        Ok(value.map(|value| RawKeyValue(storage::to_bytes(value))))
+        Ok(value.map(|value| RawKeyValue(backend::to_bytes(value))))
     }
 
     fn own_value(&self, revision: Revision) -> Option<RawKeyValue> {
@@ -277,6 +277,6 @@ fn clear_values(chosen: &mut [Chosen]) -> Result<(), ReadError> {
 fn decode(raw: &RawKeyValue) -> Result<api::kv::KeyValue, ReadError> {
     raw.decode().map_err(|_| {
         let what = "a value is not a valid KeyValue message";
-        storage::Error::Corrupt { bucket: Bucket::Key.name(), what }.into()
+        backend::Error::Corrupt { bucket: Bucket::Key.name(), what }.into()
     })
 }

@@ -9,13 +9,13 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use api::ids::{LeaseId, Revision};
-use bytes::Bytes;
-use mutants::{Mutant, is_on};
-use parking_lot::{Mutex, MutexGuard};
-use storage::{
+use backend::{
     Bucket, Error, Op,
     schema::{key, meta, revision},
 };
+use bytes::Bytes;
+use mutants::{Mutant, is_on};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Store;
 use crate::{

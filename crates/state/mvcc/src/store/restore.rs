@@ -4,11 +4,11 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use api::ids::LeaseId;
-use parking_lot::{Mutex, RwLock};
-use storage::{
+use backend::{
     Backend, Bucket, Error, ReadTx,
     schema::{key, meta, revision},
 };
+use parking_lot::{Mutex, RwLock};
 
 use super::{Opened, Store, compact};
 use crate::{

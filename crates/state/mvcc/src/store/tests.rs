@@ -7,13 +7,13 @@ use api::{
     ids::{LeaseId, RaftIndex, Revision, Term},
     range::KeyRange,
 };
-use bytes::Bytes;
-use parking_lot::Mutex;
-use storage::{
+use backend::{
     Backend, Bucket, Error, Op, ReadTx, Size, Window,
     mem::MemBackend,
     schema::{key, meta, revision},
 };
+use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::{Compaction, Opened, Store};
 use crate::{RangeQuery, ReadError, RecentLimits};

@@ -8,16 +8,16 @@ use api::{
     kv::RawKeyValue,
     range::KeyRange,
 };
-use bytes::Bytes;
-use parking_lot::MutexGuard;
-use std::sync::atomic::Ordering;
-use storage::{
+use backend::{
     Op,
     schema::{
         key::{self, RevisionKey},
         revision::{self, Record},
     },
 };
+use bytes::Bytes;
+use parking_lot::MutexGuard;
+use std::sync::atomic::Ordering;
 
 use super::{PIECE_KEYS, Store, read::View};
 use crate::{

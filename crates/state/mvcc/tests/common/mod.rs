@@ -10,9 +10,9 @@ use api::{
     ids::{LeaseId, RaftIndex, Term},
     range::KeyRange,
 };
+use backend::{Backend, Op, Window};
 use bytes::Bytes;
 use mvcc::{CheckpointDir, Compaction, Opened, ReadError, RecentLimits, Store, WriteTxn};
-use storage::{Backend, Op, Window};
 
 /// See the module.
 pub struct Member {
@@ -38,7 +38,7 @@ impl Member {
         recent: RecentLimits,
         dir: Option<&CheckpointDir>,
     ) -> Member {
-        let applied = storage::schema::read_consistent(&*backend.read().unwrap()).unwrap();
+        let applied = backend::schema::read_consistent(&*backend.read().unwrap()).unwrap();
         let applied = applied.map_or(0, |(index, _)| index.0);
         let Opened { store, attachments, .. } =
             Store::open_from(backend.clone(), recent, dir).unwrap();

@@ -3,15 +3,15 @@
 use std::{ops::ControlFlow, path::Path, sync::Arc};
 
 use api::ids::{LeaseId, RaftIndex, Term};
+use backend::{
+    Backend, Bucket, Op,
+    engine::{LmdbBackend, LmdbOptions},
+    mem::MemBackend,
+};
 use bytes::Bytes;
 use mvcc::{
     CheckpointDir, CheckpointError, CheckpointRules, CheckpointStep, Checkpointer, Origin,
     RecentLimits,
-};
-use storage::{
-    Backend, Bucket, Op,
-    engine::{LmdbBackend, LmdbOptions},
-    mem::MemBackend,
 };
 use vfs::{
     Fs, OpenMode,

@@ -11,14 +11,14 @@ mod naive;
 use std::sync::Arc;
 
 use api::{ids::LeaseId, range::KeyRange};
+use backend::{
+    engine::{LmdbBackend, LmdbOptions},
+    mem::MemBackend,
+};
 use bytes::Bytes;
 use common::Member;
 use mvcc::{RangeQuery, ReadError, RecentLimits, SortOrder, SortTarget};
 use naive::{Action, Entry, Model, Outcome, counted_as, outcome};
-use storage::{
-    engine::{LmdbBackend, LmdbOptions},
-    mem::MemBackend,
-};
 
 /// A small generator, so that a seed repeats.
 struct Random(u64);
@@ -319,7 +319,7 @@ fn hashes_do_not_depend_on_flushes_and_compaction() {
         one.settle();
         other.settle();
         let hash_all =
-            |member: &Member| storage::hash_all(&*member.backend.read().unwrap()).unwrap();
+            |member: &Member| backend::hash_all(&*member.backend.read().unwrap()).unwrap();
         assert_eq!(hash_all(&one), hash_all(&other));
         one.put("last", "");
     }

@@ -9,9 +9,9 @@
 
 use std::ops::ControlFlow;
 
+use backend::{Bucket, Op, ReadTx};
 use bytes::Bytes;
 use prost::Message;
-use storage::{Bucket, Op, ReadTx};
 
 use super::save::EventJson;
 use crate::{
@@ -33,7 +33,7 @@ pub(crate) struct Stored {
 pub enum LoadError {
     /// The backend failed.
     #[error(transparent)]
-    Storage(#[from] storage::Error),
+    Storage(#[from] backend::Error),
     /// A row is not one that [`Store::take_ops`] makes.
     #[error("corrupt v2 store: {0}")]
     Corrupt(&'static str),

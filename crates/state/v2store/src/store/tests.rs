@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use storage::{Backend, Op, mem::MemBackend};
+use backend::{Backend, Op, mem::MemBackend};
 
 use super::*;
 use crate::text::SECOND_NS;
@@ -250,7 +250,7 @@ fn broken_rows_are_refused() {
     let bad = |key: &'static [u8], value: &'static [u8]| {
         let backend = MemBackend::new();
         let (key, value) = (key.into(), value.into());
-        backend.commit(&[Op::Put { bucket: storage::Bucket::V2, key, value }]).unwrap();
+        backend.commit(&[Op::Put { bucket: backend::Bucket::V2, key, value }]).unwrap();
         let view = backend.read().unwrap();
         assert!(Store::load(&*view).is_err(), "{key:?}", key = &backend.size());
     };

@@ -13,14 +13,14 @@ use api::{
     walpb,
 };
 use apply::StateMachine;
-use member::{
+use backend::{Backend, Window, schema};
+use member_core::{
     apply::Apply,
     consensus::Consensus,
     log::Log,
     snapshots::{self, Cuts, Snapshots},
 };
-use replica::{Node, Recovered, bootstrap_entries};
-use storage::{Backend, Window, schema};
+use raft_node::{Node, Recovered, bootstrap_entries};
 use vfs::{Fs, fault::FaultFs};
 use wal::Wal;
 
@@ -75,9 +75,9 @@ impl Live {
             applied: RaftIndex(applied.0.max(snapshot.index)),
         };
         let applied = recovered.applied;
-        let config = replica::Config {
+        let config = raft_node::Config {
             pre_vote: identity.pre_vote,
-            ..replica::Config::new(identity.member, seed)
+            ..raft_node::Config::new(identity.member, seed)
         };
         let node = Node::new(config, recovered).map_err(|error| error.to_string())?;
         let cuts = Cuts::new(RaftIndex(snapshot.index), identity.snapshot_count);

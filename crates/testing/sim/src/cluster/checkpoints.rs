@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use backend::Backend;
 use mvcc::{CheckpointDir, CheckpointError, CheckpointRules, Checkpointer, Origin, Store};
-use storage::Backend;
 use vfs::mem::MemFs;
 
 /// The folder of checkpoints on their file system.

@@ -13,14 +13,14 @@ use std::{
     },
 };
 
-use bytes::Bytes;
-use rand::{Rng, SeedableRng, rngs::StdRng};
-use storage::{
+use backend::{
     Backend, Bucket, Damage, Defragmented, Error, Op, ReadTx, Size,
     engine::{LmdbBackend, LmdbOptions},
     image::{self, Image},
     mem::MemBackend,
 };
+use bytes::Bytes;
+use rand::{Rng, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 use vfs::{Fs, OpenMode, mem::MemFs};
 

@@ -12,15 +12,15 @@ use api::{
     raftpb::{Entry, Snapshot},
 };
 use apply::{Applied, Context, Effect, Shared};
-use member::{
+use backend::{Op, Window};
+use member_core::{
     apply::{Answer, Apply, Around, At},
     consensus::{self, Job},
     log::{Log, LogDone, LogJob, Save},
     snapshots,
     store::Parts,
 };
-use replica::{Input, Refusal, Role};
-use storage::{Op, Window};
+use raft_node::{Input, Refusal, Role};
 use vfs::fault::FaultFs;
 
 use super::{

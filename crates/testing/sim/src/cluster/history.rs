@@ -9,9 +9,9 @@ use api::{
     raftpb::Entry,
 };
 use apply::Response;
+use backend::{Bucket, Op};
 pub(super) use model::Who;
 use mvcc::RangeAnswer;
-use storage::{Bucket, Op};
 
 use super::client::Claim;
 

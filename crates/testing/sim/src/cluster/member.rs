@@ -8,17 +8,17 @@ use api::{
     raftpb::{Entry, Message},
 };
 use apply::Shared;
+use backend::{Backend, Defragmented, Op, ReadTx, schema};
 use bytes::Bytes;
 use lease::LeaseAction;
-use member::{
+use member_core::{
     apply::Answer,
     consensus::{Consensus, Ticked},
     log::{Keep, LogError},
     store::Parts,
 };
 use mutants::{Mutant, is_on};
-use replica::Input;
-use storage::{Backend, Defragmented, Op, ReadTx, schema};
+use raft_node::Input;
 use vfs::fault::{Fault, Operation};
 
 use super::{
@@ -97,8 +97,8 @@ impl From<LogError> for Died {
     }
 }
 
-impl From<storage::Error> for Died {
-    fn from(error: storage::Error) -> Died {
+impl From<backend::Error> for Died {
+    fn from(error: backend::Error) -> Died {
         Died(error.to_string())
     }
 }
@@ -372,7 +372,7 @@ impl Live {
 
     /// A hash over all buckets, of the last commit.
     pub(super) fn hash(&self) -> u32 {
-        storage::hash_all(&*view(&*self.hands.rest.backend))
+        backend::hash_all(&*view(&*self.hands.rest.backend))
             .expect("a store that was written can be read")
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::raftpb::{Message, MessageType};
-use member::{
+use member_core::{
     autopilot::{Autopilot, Step},
     lookout::Lookout,
 };

@@ -1,7 +1,7 @@
 //! The readers that wait at a member.
 
 use api::ids::Term;
-use member::{
+use member_core::{
     reads::{Limits, Reads},
     renewals::{Renewals, Renewed},
 };

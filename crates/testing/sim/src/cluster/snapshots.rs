@@ -1,10 +1,10 @@
 //! Snapshots of a member: the store as it is sent to another member, and one that has arrived.
 
 use api::raftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
+use backend::{ReadTx, schema};
 use bytes::Bytes;
-use member::apply::At;
+use member_core::apply::At;
 use mutants::{Mutant, is_on};
-use storage::{ReadTx, schema};
 
 use super::{
     disk::{image_of, with_import},

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use api::event::Changes;
-use member::history::StoreHistory;
+use member_core::history::StoreHistory;
 use mvcc::Store;
 use watch::{
     delivery::{Delivery, Full, Sink, StreamId, WatcherKey},

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gotext::duration::GoDuration;
+use go_text::duration::GoDuration;
 
 /// Reads a time as `10s`, `500ms`, `1h30m`, or plain seconds.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {

@@ -24,7 +24,7 @@ impl MutualTls {
     pub(crate) fn new() -> Result<Self> {
         let folder =
             tempfile::tempdir().context("failed to create a directory for certificates")?;
-        let url = format!("https://{}", loopback::reserve().context("failed to reserve a port")?);
+        let url = format!("https://{}", test_ports::reserve().context("failed to reserve a port")?);
         let (cert, key) = (folder.path().join("cert.pem"), folder.path().join("key.pem"));
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
         fs::write(&cert, made.cert.pem())?;

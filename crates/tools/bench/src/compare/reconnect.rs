@@ -23,7 +23,7 @@ const STALL: Duration = Duration::from_secs(60);
 /// and a linearizable read, and stays connected. A client that fails, fails the run.
 pub(crate) async fn measure(program: &Program, host: &HostArgs, clients: usize) -> Result<Figures> {
     ensure!(clients > 0, "--reconnect-clients must be greater than zero");
-    loopback::raise_open_files().context("failed to raise the open file limit")?;
+    test_ports::raise_open_files().context("failed to raise the open file limit")?;
     let (home, ports, tls) = (Home::create(host)?, Ports::free()?, MutualTls::new()?);
     let mut program = program.clone();
     tls.serve(&mut program, ports);

@@ -7,11 +7,11 @@ use crate::grpc::{
 };
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use front::framing::Decoder;
 use h2::{
     RecvStream,
     client::{ResponseFuture, SendRequest},
 };
+use http_server::framing::Decoder;
 use std::{future::poll_fn, rc::Rc, time::Duration};
 use tokio::time::timeout;
 
@@ -68,7 +68,7 @@ impl Channel {
             .initial_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let (sender, task) =
-            front::connect(stream, builder).await.context("HTTP/2 handshake failed")?;
+            http_server::connect(stream, builder).await.context("HTTP/2 handshake failed")?;
         tokio::task::spawn_local(task);
         Ok(Self { sender, heads: Rc::new(heads) })
     }

@@ -1,8 +1,8 @@
 //! How a call failed: the status that the server sent, or the connection under it.
 
 use api::error::CODE_NAMES;
-use front::framing::FrameError;
 use http::HeaderMap;
+use http_server::framing::FrameError;
 
 /// The code under which failures are counted that are no answers of the server.
 pub(crate) const TRANSPORT: &str = "Transport";

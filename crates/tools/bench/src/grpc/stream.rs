@@ -6,8 +6,8 @@ use crate::grpc::{
     status::{self, Failure},
 };
 use bytes::Bytes;
-use front::framing::Decoder;
 use h2::{RecvStream, SendStream, client::ResponseFuture};
+use http_server::framing::Decoder;
 
 /// The sending side. Dropping it before [`Sender::close`] resets the stream.
 #[derive(Debug)]

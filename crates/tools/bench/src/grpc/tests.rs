@@ -133,7 +133,7 @@ fn a_stream_gives_its_messages_and_then_its_end() {
 #[test]
 fn nobody_listening_is_an_error() {
     let outcome = block_on(async {
-        let endpoint = loopback::reserve().expect("a port").to_string();
+        let endpoint = test_ports::reserve().expect("a port").to_string();
         Channel::connect(&target(&endpoint)).await.map(|_| ())
     });
     assert!(outcome.expect("runtime").is_err());

@@ -3,7 +3,7 @@
 //!
 //! It has a thread and connections of its own, so that it costs the load nothing but the server's
 //! attention, as far as there are cores. Where these are taken, the measuring thread is prompt
-//! (`cores::priority::ShortSlice`), quiet or not.
+//! (`executor::priority::ShortSlice`), quiet or not.
 
 mod catch_up;
 
@@ -29,7 +29,7 @@ use api::etcdserverpb::{
     RangeRequest, RangeResponse, SnapshotRequest,
 };
 use bytes::{Bytes, BytesMut};
-use cores::priority;
+use executor::priority;
 use prost::Message;
 use std::{
     sync::{

@@ -32,7 +32,7 @@ use crate::{
     report::Report,
 };
 use anyhow::{Context as _, Result, bail, ensure};
-use cores::priority;
+use executor::priority;
 use std::time::{Duration, Instant};
 
 /// Clients that fill a key space.

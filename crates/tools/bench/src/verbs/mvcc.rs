@@ -16,13 +16,13 @@ use api::{
     ids::{LeaseId, RaftIndex, Term},
     range::KeyRange,
 };
-use bytes::Bytes;
-use mvcc::{RangeQuery, Store};
-use std::{sync::Arc, time::Instant};
-use storage::{
+use backend::{
     Window,
     engine::{LmdbBackend, LmdbOptions},
 };
+use bytes::Bytes;
+use mvcc::{RangeQuery, Store};
+use std::{sync::Arc, time::Instant};
 
 /// Runs the verb.
 pub(crate) fn run(command: &MvccCommand) -> Result<()> {
@@ -38,7 +38,7 @@ pub(crate) fn run(command: &MvccCommand) -> Result<()> {
         .tempdir_in(&args.dir)
         .with_context(|| format!("failed to create a directory in {}", args.dir.display()))?;
     let backend = LmdbBackend::open(folder.path(), LmdbOptions::default())?;
-    let backend: Arc<dyn storage::Backend> = Arc::new(backend);
+    let backend: Arc<dyn backend::Backend> = Arc::new(backend);
     let store = Store::open(Arc::clone(&backend))?.store;
     let mut bench = Bench { args, space: args.keys.space()?, store, backend, at: 0, dirty: 0 };
     let mut figures = Figures::default();
@@ -58,7 +58,7 @@ struct Bench<'a> {
     args: &'a MvccArgs,
     space: KeySpace,
     store: Store,
-    backend: Arc<dyn storage::Backend>,
+    backend: Arc<dyn backend::Backend>,
     /// The index of the last transaction, as an entry of a log would have it.
     at: u64,
     /// Operations since the last commit.
@@ -126,7 +126,7 @@ impl Bench<'_> {
         &mut self,
         name: &str,
         figures: &mut Figures,
-        mut step: impl FnMut(&mut Self, &mut Vec<storage::Op>) -> Result<()>,
+        mut step: impl FnMut(&mut Self, &mut Vec<backend::Op>) -> Result<()>,
         window: &Window,
     ) -> Result<()> {
         let pid = std::process::id();

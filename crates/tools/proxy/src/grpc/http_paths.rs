@@ -9,8 +9,8 @@ use client::{
     endpoint::{Address, Endpoint, Security},
     kv::get,
 };
-use front::reply::{go_error, method_not_allowed, reply};
 use http::{Method, Request, Response, StatusCode, header};
+use http_server::reply::{go_error, method_not_allowed, reply};
 use rand::seq::IndexedRandom as _;
 use tonic::body::Body;
 
@@ -98,9 +98,9 @@ async fn scrape(connector: &tls::Connector, endpoint: &Endpoint, encrypted: bool
         Security::Optional | Security::Plain => tls::Scheme::Plain,
     };
     let stream = connector.connect(scheme, host, port.parse().ok()?).await.ok()?;
-    let mut connection = http1::Connection::over(Box::new(stream)).await.ok()?;
+    let mut connection = http_base::Connection::over(Box::new(stream)).await.ok()?;
     let request = Request::get("/metrics").header(header::HOST, &endpoint.authority);
-    let response = connection.send(request.body(http1::empty()).ok()?).await.ok()?;
+    let response = connection.send(request.body(http_base::empty()).ok()?).await.ok()?;
     connection.collect(response.into_body(), SCRAPE_MAX).await.ok()
 }
 

@@ -74,7 +74,7 @@ async fn serve_connection(stream: TcpStream, acceptor: Acceptor, proxy: Proxy, s
     let (stream, identity) = match accepted {
         Ok(Ok(accepted)) => accepted,
         Ok(Err(error)) if !error.error.is_closed() => {
-            return front::refusal::log(remote, "the TLS handshake failed", &error);
+            return http_server::refusal::log(remote, "the TLS handshake failed", &error);
         }
         Ok(Err(error)) => {
             tracing::debug!(%error, "rejected connection");
@@ -84,7 +84,9 @@ async fn serve_connection(stream: TcpStream, acceptor: Acceptor, proxy: Proxy, s
     };
     let settings = *proxy.connections();
     let entrance = Entrance { proxy, surface, encrypted: identity.is_tls };
-    if let Err(error) = front::serve(stream, remote, entrance, Extensions::new(), &settings).await {
+    if let Err(error) =
+        http_server::serve(stream, remote, entrance, Extensions::new(), &settings).await
+    {
         tracing::debug!(%error, "client connection ended");
     }
 }

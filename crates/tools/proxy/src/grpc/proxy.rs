@@ -6,13 +6,13 @@ use api::etcdserverpb::{
     kv_server::KvServer, lease_server::LeaseServer, watch_server::WatchServer,
 };
 use client::{client::Client, endpoint::Endpoint};
-use front::{
+use http::{HeaderMap, Request, Response, StatusCode, Version, header, request::Parts as Head};
+use http_body_util::BodyExt as _;
+use http_server::{
     Application, Call, Incoming, Next, Settings, Versions,
     grpc::{ENCODING, deadline, is_call, not_grpc, split_path, translate, unknown_service},
     reply::{go_error, reply},
 };
-use http::{HeaderMap, Request, Response, StatusCode, Version, header, request::Parts as Head};
-use http_body_util::BodyExt as _;
 use prost::Message as _;
 use tonic::{Status, body::Body};
 use tower_service::Service as _;

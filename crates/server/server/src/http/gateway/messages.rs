@@ -2,9 +2,9 @@
 //! messages, and the messages of the answer.
 
 use bytes::{Bytes, BytesMut};
-use front::framing::{self, Decoder};
 use http::Response;
 use http_body_util::{BodyExt as _, Full, StreamBody};
+use http_server::framing::{self, Decoder};
 use hyper::body::Frame;
 use protojson::{Method, Splitter};
 use tokio::{sync::mpsc, task::JoinHandle};
@@ -85,7 +85,7 @@ pub(super) async fn single(method: &Method, body: Body, limit: usize) -> Result<
 /// requests and nothing else, as in etcd.
 pub(super) fn stream(method: &'static Method, body: Body, limit: usize) -> (Body, Feeding) {
     let (frames, requests) = mpsc::channel::<Bytes>(1);
-    let feeding = cores::spawn(async move {
+    let feeding = executor::spawn(async move {
         let mut values = Values::new(body, limit);
         loop {
             let frame = match values.next().await {

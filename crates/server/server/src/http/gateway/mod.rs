@@ -12,9 +12,9 @@ mod websocket;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use front::Incoming;
 use http::{HeaderValue, Method as Verb, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, StreamBody};
+use http_server::Incoming;
 use hyper::body::Frame;
 use protojson::Method;
 use tokio::sync::mpsc;
@@ -22,7 +22,7 @@ use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};
 
 use super::grpc::Grpc;
-use driver::{member_status::MemberStatus, slow::Ends};
+use member_runtime::{member_status::MemberStatus, slow::Ends};
 use messages::{Answers, Feeding};
 
 /// How much longer JSON may be than the message that it says: base64 whose every character is

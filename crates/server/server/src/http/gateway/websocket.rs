@@ -3,10 +3,10 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use front::{Incoming, reply::go_error};
 use futures_util::{SinkExt as _, StreamExt as _};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, StreamBody};
+use http_server::{Incoming, reply::go_error};
 use hyper::{body::Frame, upgrade::OnUpgrade};
 use hyper_util::rt::TokioIo;
 use tokio::sync::mpsc;
@@ -59,7 +59,7 @@ pub(super) fn accept(gateway: &Gateway, mut request: Request<Incoming>) -> Respo
     let protocol = headers.get(header::SEC_WEBSOCKET_PROTOCOL).cloned();
     let forwarded = forwarded(headers);
     let upgrade = hyper::upgrade::on(&mut request);
-    cores::spawn(serve(gateway.clone(), upgrade, request.uri().clone(), forwarded));
+    executor::spawn(serve(gateway.clone(), upgrade, request.uri().clone(), forwarded));
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     let headers = response.headers_mut();

@@ -12,14 +12,14 @@ use std::{
 
 use api::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
 use auth::Identity;
+use diagnostics::Span;
 use futures_core::Stream;
 use mvcc::{RangeAnswer, RangeQuery};
 use prost::Message;
-use telemetry::Span;
 use tonic::Status;
 
 use super::{KvService, key_range};
-use driver::{failure::Failure, lists::next_key};
+use member_runtime::{failure::Failure, lists::next_key};
 
 const FIRST_CHUNK_KEYS: i64 = 10;
 

@@ -42,7 +42,7 @@ fn state(member: &Member) -> (u32, String) {
     let hash = member.hash_kv();
     let view = member.backend.read().unwrap();
     let mut rest = String::new();
-    for bucket in storage::Bucket::ALL {
+    for bucket in backend::Bucket::ALL {
         view.scan(bucket, &[], &mut |key, value| {
             rest += &format!("{} {key:02x?} {value:02x?}\n", bucket.name());
             std::ops::ControlFlow::Continue(())
@@ -62,7 +62,7 @@ fn the_same_entries_give_the_same_state() {
         let mut two = Member::open(Default::default(), config(), log);
         two.context =
             Context { now_ms: 12_345, has_waiter: false, size_in_use: u64::MAX, unix_ns: 9 };
-        let ops = |member: &mut Member| -> Vec<Vec<storage::Op>> {
+        let ops = |member: &mut Member| -> Vec<Vec<backend::Op>> {
             member.log.clone().iter().map(|entry| member.replay(entry).ops).collect()
         };
         assert_eq!(ops(&mut one), ops(&mut two));
@@ -108,13 +108,13 @@ fn an_entry_that_is_applied_already_has_no_effect() {
 }
 
 /// Everything in a backend, as operations for an empty one.
-fn dump(member: &Member) -> Vec<storage::Op> {
+fn dump(member: &Member) -> Vec<backend::Op> {
     let mut ops = Vec::new();
     let view = member.backend.read().unwrap();
-    for bucket in storage::Bucket::ALL {
+    for bucket in backend::Bucket::ALL {
         view.scan(bucket, &[], &mut |key, value| {
             let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-            ops.push(storage::Op::Put { bucket, key, value });
+            ops.push(backend::Op::Put { bucket, key, value });
             std::ops::ControlFlow::Continue(())
         })
         .unwrap();
@@ -137,7 +137,7 @@ fn a_member_goes_on_from_the_state_of_another() {
         whole.flush();
         let ops = dump(&whole);
         let old = dump(&member).into_iter().map(|op| match op {
-            storage::Op::Put { bucket, key, .. } => storage::Op::Delete { bucket, key },
+            backend::Op::Put { bucket, key, .. } => backend::Op::Delete { bucket, key },
             delete => delete,
         });
         let old: Vec<_> = old.collect();
@@ -148,7 +148,7 @@ fn a_member_goes_on_from_the_state_of_another() {
         let at = RaftIndex(sent as u64);
         let attachments = replaced.unwrap().attachments;
         member.machine.restore(&member.backend.clone(), attachments, at).unwrap();
-        member.window = storage::Window::new();
+        member.window = backend::Window::new();
         for entry in &log[sent..] {
             member.replay(entry);
             whole.replay(entry);

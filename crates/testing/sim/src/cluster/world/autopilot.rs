@@ -1,4 +1,4 @@
-//! The autopilot in one seed of eight: every leader runs `member::autopilot` under the seed's faults.
+//! The autopilot in one seed of eight: every leader runs `member_core::autopilot` under the seed's faults.
 //!
 //! The operator of these seeds adds learners, some of which never start, and loses machines for good.
 //! It removes none of those: the run ends well only if the autopilot does. Each step is also judged
@@ -8,13 +8,13 @@ use api::{
     oxetcdpb::replication::State,
     raftpb::{ConfChange, ConfChangeType},
 };
-use member::{
+use member_core::{
     autopilot::{Autopilot, Policy, STABLE_MS, Step},
     lookout::{LOOK_MS, Lookout, Standing},
 };
 use membership::{Member, Membership};
+use raft_node::Input;
 use rand::Rng;
-use replica::Input;
 
 use super::{Event, World, member_of};
 use crate::cluster::{

@@ -16,10 +16,10 @@ use api::{
     ids::{RaftIndex, Term},
     raftpb::Entry,
 };
+use backend::{mem::MemBackend, schema};
 use bytes::Bytes;
 use prost::Message;
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use storage::{mem::MemBackend, schema};
 use vfs::Fs;
 use wal::{Followed, Follower};
 

@@ -7,8 +7,8 @@ use api::{
 };
 use mutants::{Mutant, is_on};
 use prost::Message;
+use raft_node::Input;
 use rand::Rng;
-use replica::Input;
 
 use super::{Event, World};
 use crate::{

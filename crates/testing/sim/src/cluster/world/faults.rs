@@ -4,8 +4,8 @@ use api::{
     ids::MemberId,
     raftpb::{ConfChange, ConfChangeType},
 };
+use raft_node::Input;
 use rand::Rng;
-use replica::Input;
 use vfs::fault::{Fault, Operation};
 
 use super::{Event, World, member_of};

@@ -1,9 +1,9 @@
 //! Damaged members that heal: each asks whichever member leads for the next step, while the faults go on.
 
-use ::recovery::healing::{self, Answer, Request, Step, View};
+use ::repair::healing::{self, Answer, Request, Step, View};
 use api::ids::MemberId;
+use raft_node::Input;
 use rand::Rng;
-use replica::Input;
 
 use super::{Event, World, member_of};
 use crate::cluster::CLUSTER;

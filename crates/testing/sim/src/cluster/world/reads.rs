@@ -1,15 +1,15 @@
 //! Linearizable reads and renewals of leases, as the server answers them.
 //!
-//! A member without others serves its readers at once, any other one by rounds (`member::reads`). A
-//! leader renews a lease by `member::renewals`.
+//! A member without others serves its readers at once, any other one by rounds (`member_core::reads`). A
+//! leader renews a lease by `member_core::renewals`.
 
 use api::ids::LeaseId;
-use member::{
+use member_core::{
     reads::{Reads, Step},
     renewals::{Proof, Renewed},
 };
 use mvcc::RangeQuery;
-use replica::Input;
+use raft_node::Input;
 
 use super::{Event, World};
 use crate::cluster::{

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
-use ::recovery::{
+use ::repair::{
     plan::{self, Plan, Wishes},
     refound::{NewLog, refound},
     standing::{Log, Standing},
@@ -15,11 +15,11 @@ use api::{
     ids::{ClusterId, MemberId},
     raftpb::{Entry, EntryType},
 };
+use backend::mem::MemBackend;
 use model::Model;
 use prost::Message;
+use raft_node::Input;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use replica::Input;
-use storage::mem::MemBackend;
 use vfs::Fs;
 
 use super::{Slot, World, restore::same_keys};

@@ -16,11 +16,11 @@ use api::{
     range::KeyRange,
 };
 use apply::StateMachine;
+use backend::{hash_all, mem::MemBackend};
 use bytes::Bytes;
 use model::Model;
 use mvcc::RangeQuery;
 use rand::Rng;
-use storage::{hash_all, mem::MemBackend};
 
 use super::{
     World,

@@ -4,9 +4,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use ::backup::shipper::Event as Told;
 use api::ids::MemberId;
-use member::reads::Reads;
+use member_core::reads::Reads;
+use raft_node::Input;
 use rand::Rng;
-use replica::Input;
 
 use super::{Event, World, faults::is_planned};
 use crate::cluster::{

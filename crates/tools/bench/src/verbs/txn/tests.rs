@@ -22,7 +22,8 @@ fn updates(line: &str) -> Updates {
 fn sent(requests: &mut impl Requests) -> (Call, TxnRequest) {
     let mut message = BytesMut::new();
     let call = requests.next(&mut message);
-    let txn = TxnRequest::decode(&message[front::grpc::PREFIX_BYTES..]).expect("a transaction");
+    let txn =
+        TxnRequest::decode(&message[http_server::grpc::PREFIX_BYTES..]).expect("a transaction");
     (call, txn)
 }
 

@@ -1,0 +1,252 @@
+//! The dialect of Go's own `flag` package: one or two dashes are the same, the first argument ends the
+//! flags, and a value may be a word of its own unless the flag is a switch.
+//!
+//! Command lines of Go's app library move flags before arguments first ([`parse_reordered`]). A flag
+//! behind an argument is found then, unless a switch stands before the argument: what follows a flag is
+//! taken for its value when the arguments are moved, switch or not.
+
+use std::{collections::VecDeque, fmt};
+
+use go_text::quote::quote;
+
+use super::flag::{Flag, Flags, Kind};
+
+/// The words of a command line that are still to be read.
+pub type Words = VecDeque<Vec<u8>>;
+
+/// The flags of a program, and the place of their values.
+pub trait FlagSet {
+    /// One of the flags.
+    type Flag: Copy;
+
+    /// Looks a flag up by a name without dashes.
+    fn find(&self, name: &str) -> Option<Self::Flag>;
+
+    /// Whether the flag alone means `true`.
+    fn is_switch(flag: Self::Flag) -> bool;
+
+    /// Stores the value of a flag that was given as `name`, or says why it is no valid one.
+    fn set(&mut self, flag: Self::Flag, name: &str, value: &str) -> Result<(), String>;
+
+    /// Rewrites the next words, where a flag is expected, into a form that Go reads.
+    fn normalize(&mut self, _words: &mut Words) {}
+}
+
+/// A mistake in a command line. It is displayed in Go's words.
+#[derive(Debug)]
+pub enum Mistake {
+    /// No flag has this name.
+    Undefined(String),
+    /// Any other mistake, with its text.
+    Other(String),
+}
+
+impl fmt::Display for Mistake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Mistake::Undefined(name) => write!(f, "flag provided but not defined: -{name}"),
+            Mistake::Other(text) => f.write_str(text),
+        }
+    }
+}
+
+/// Takes flags from the front of `words`, up to the first argument, `--` or mistake.
+pub fn read<S: FlagSet>(flags: &mut S, words: &mut Words) -> Result<(), Mistake> {
+    let next = |words: &mut Words| Some(String::from_utf8_lossy(&words.pop_front()?).into_owned());
+    loop {
+        flags.normalize(words);
+        if !words.front().is_some_and(|word| word.len() > 1 && word[0] == b'-') {
+            return Ok(());
+        }
+        let Some(word) = next(words).filter(|word| word != "--") else { return Ok(()) };
+        let body = word.strip_prefix("--").unwrap_or(&word[1..]);
+        if body.starts_with(['-', '=']) {
+            return Err(Mistake::Other(format!("bad flag syntax: {word}")));
+        }
+        let (name, value) = match body.split_once('=') {
+            Some((name, value)) => (name, Some(value.to_owned())),
+            None => (body, None),
+        };
+        let flag = flags.find(name).ok_or_else(|| Mistake::Undefined(name.to_owned()))?;
+        let value = value
+            .or_else(|| if S::is_switch(flag) { Some("true".to_owned()) } else { next(words) })
+            .ok_or_else(|| Mistake::Other(format!("flag needs an argument: -{name}")))?;
+        flags.set(flag, name, &value).map_err(|why| {
+            Mistake::Other(match S::is_switch(flag) {
+                true => format!("invalid boolean value {} for -{name}: {why}", quote(&value)),
+                false => format!("invalid value {} for flag -{name}: {why}", quote(&value)),
+            })
+        })?;
+    }
+}
+
+/// The result of reading a command line by a table of flags.
+#[derive(Debug, Default)]
+pub struct Parsed {
+    /// The flags.
+    pub flags: Flags,
+    /// What is left.
+    pub args: Vec<Vec<u8>>,
+    /// How many plain arguments stand before `--`, if it is there.
+    pub before_dash: Option<usize>,
+    /// Why the line is not understood.
+    pub error: Option<String>,
+    /// That a flag was given by two of its names.
+    pub twice: Option<String>,
+}
+
+/// Reads a line whose flags stand before its arguments.
+pub fn parse(flags: Flags, words: &[Vec<u8>]) -> Parsed {
+    let mut given = Given { flags, names: Vec::new() };
+    let mut words = Words::from(words.to_vec());
+    let error = read(&mut given, &mut words).err().map(|mistake| mistake.to_string());
+    let twice = given.flags.all().find_map(|flag| twice(flag, &given.names));
+    Parsed { flags: given.flags, args: words.into(), before_dash: None, error, twice }
+}
+
+/// Reads a line whose flags may stand behind its arguments.
+pub fn parse_reordered(flags: Flags, words: &[Vec<u8>]) -> Parsed {
+    let (words, before_dash) = reorder(&flags, words);
+    Parsed { before_dash, ..parse(flags, &words) }
+}
+
+/// The flags of a table, and the names that they were given by.
+struct Given {
+    flags: Flags,
+    names: Vec<String>,
+}
+
+impl FlagSet for Given {
+    type Flag = &'static Flag;
+
+    fn find(&self, name: &str) -> Option<&'static Flag> {
+        self.flags.named(name)
+    }
+
+    fn is_switch(flag: &Flag) -> bool {
+        matches!(flag.kind(), Kind::Bool)
+    }
+
+    fn set(&mut self, flag: &'static Flag, name: &str, value: &str) -> Result<(), String> {
+        const RANGE: &str = "value out of range";
+        let taken = self.flags.take(flag, value);
+        taken.map_err(|why| if why.ends_with(RANGE) { RANGE } else { "parse error" })?;
+        self.names.push(name.to_owned());
+        Ok(())
+    }
+}
+
+fn twice(flag: &Flag, seen: &[String]) -> Option<String> {
+    let mut given = flag.names().filter(|name| seen.iter().any(|seen| seen == name));
+    let (first, second) = (given.next()?, given.next()?);
+    Some(format!("Cannot use two forms of the same flag: {second} {first}"))
+}
+
+/// Moves flags, and what may be their values, before arguments; `--` comes to stand before all
+/// arguments.
+fn reorder(flags: &Flags, words: &[Vec<u8>]) -> (Vec<Vec<u8>>, Option<usize>) {
+    let mut moved: Vec<Vec<u8>> = Vec::new();
+    let mut left: Vec<Vec<u8>> = Vec::new();
+    let mut before_dash = None;
+    let mut may_be_value = false;
+    for (at, word) in words.iter().enumerate() {
+        let is_flag = is_flag(flags, word);
+        if may_be_value && !is_flag {
+            may_be_value = false;
+            moved.push(word.clone());
+        } else if word == b"--" {
+            before_dash = Some(left.len());
+            left.insert(0, word.clone());
+            left.extend_from_slice(&words[at + 1..]);
+            break;
+        } else if is_flag {
+            moved.push(word.clone());
+            may_be_value = !word.contains(&b'=');
+        } else {
+            left.push(word.clone());
+        }
+    }
+    moved.append(&mut left);
+    (moved, before_dash)
+}
+
+fn is_flag(flags: &Flags, word: &[u8]) -> bool {
+    let word = String::from_utf8_lossy(word);
+    let Some(body) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else {
+        return false;
+    };
+    let body = body.strip_prefix('-').unwrap_or(body);
+    flags.named(body.split('=').next().unwrap_or(body)).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const FLAGS: &[Flag] = &[
+        Flag::new("sort", Kind::Bool, ""),
+        Flag::new("recursive", Kind::Bool, "").others(&["r"]),
+        Flag::new("ttl", Kind::Int, ""),
+        Flag::new("timeout", Kind::Duration, "").default("2s"),
+        Flag::new("roles", Kind::Texts, ""),
+    ];
+
+    fn read(line: &str) -> Parsed {
+        let words: Vec<_> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
+        parse_reordered(Flags::of(&[FLAGS]), &words)
+    }
+
+    #[track_caller]
+    fn args(line: &str, expected: &[&str]) -> Parsed {
+        let parsed = read(line);
+        assert_eq!(parsed.error, None);
+        let found: Vec<_> = parsed.args.iter().map(|w| String::from_utf8_lossy(w)).collect();
+        assert_eq!(found, expected, "{line}");
+        parsed
+    }
+
+    #[test]
+    fn flags_before_and_behind_arguments() {
+        let parsed = args("k v --ttl 0x10 -sort", &["k", "v"]);
+        assert_eq!(parsed.flags.int("ttl"), 16);
+        assert!(parsed.flags.bool("sort") && !parsed.flags.bool("recursive"));
+        assert!(args("-r k", &["k"]).flags.bool("recursive"));
+        // What follows a switch is taken for its value, so the second switch stays an argument.
+        assert!(!args("--sort k --recursive", &["k", "--recursive"]).flags.bool("recursive"));
+        assert_eq!(args("k", &["k"]).flags.duration("timeout"), Duration::from_secs(2));
+        let parsed = args("u --roles a,c --roles=b", &["u"]);
+        assert_eq!(parsed.flags.list("roles"), ["a,c", "b"]);
+    }
+
+    #[test]
+    fn words_behind_dashes_are_arguments() {
+        assert_eq!(args("k -- -v --sort", &["k", "-v", "--sort"]).before_dash, Some(1));
+        assert_eq!(args("-- k", &["k"]).before_dash, Some(0));
+        assert_eq!(args("k -5", &["k", "-5"]).before_dash, None);
+        args("-", &["-"]);
+    }
+
+    #[test]
+    fn what_is_not_understood() {
+        for (line, error) in [
+            ("--nope", "flag provided but not defined: -nope"),
+            ("-=x", "bad flag syntax: -=x"),
+            ("---sort", "bad flag syntax: ---sort"),
+            ("--ttl", "flag needs an argument: -ttl"),
+            ("--ttl x", "invalid value \"x\" for flag -ttl: parse error"),
+            (
+                "--ttl 9223372036854775808",
+                "invalid value \"9223372036854775808\" for flag -ttl: value out of range",
+            ),
+            ("--sort=x", "invalid boolean value \"x\" for -sort: parse error"),
+            ("--timeout 5", "invalid value \"5\" for flag -timeout: parse error"),
+        ] {
+            assert_eq!(read(line).error.as_deref(), Some(error), "{line}");
+        }
+        let twice = "Cannot use two forms of the same flag: r recursive";
+        assert_eq!(read("-r --recursive").twice.as_deref(), Some(twice));
+        assert_eq!(read("-r -r").twice, None);
+    }
+}

@@ -1,0 +1,210 @@
+//! The lookout and the rules together, on a cluster that commits ten entries between two looks.
+
+use std::collections::BTreeSet;
+
+use api::ids::{ClusterId, RaftIndex, Term};
+use membership::Membership;
+use raft_node::{PeerProgress, ReplicationState, Role, Status, progress::Positions};
+
+use super::*;
+use crate::lookout::Lookout;
+
+/// A cluster that member 1 leads.
+struct Rig {
+    members: Vec<(Member, PeerProgress)>,
+    /// Members that do not answer.
+    down: BTreeSet<u64>,
+    /// Members that answer heartbeats and take no entries.
+    stuck: BTreeSet<u64>,
+    policy: Policy,
+    term: u64,
+    committed: u64,
+    now_ms: u64,
+    lookout: Lookout,
+    pilot: Autopilot,
+    view: Vec<Standing>,
+}
+
+impl Rig {
+    fn new(voters: u64) -> Rig {
+        let mut rig = Rig {
+            members: Vec::new(),
+            down: BTreeSet::new(),
+            stuck: BTreeSet::new(),
+            policy: Policy {
+                enabled: true,
+                dead_after_ms: 60_000,
+                start_within_ms: 30_000,
+                permanent_learners: "other, m9".to_owned(),
+            },
+            term: 1,
+            committed: 0,
+            now_ms: 0,
+            lookout: Lookout::new(1_000),
+            pilot: Autopilot::default(),
+            view: Vec::new(),
+        };
+        (1..=voters).for_each(|id| rig.add(id, false));
+        assert_eq!(rig.run(10), []);
+        rig
+    }
+
+    fn add(&mut self, id: u64, learner: bool) {
+        let peer = PeerProgress {
+            id: MemberId(id),
+            learner,
+            matched: RaftIndex(0),
+            next: RaftIndex(1),
+            state: ReplicationState::Replicate,
+            recent_active: true,
+            heartbeats: 0,
+        };
+        self.members.push((Member { id: peer.id, is_learner: learner, ..Member::default() }, peer));
+    }
+
+    /// Lets time pass, and returns the steps that were taken.
+    fn run(&mut self, seconds: u64) -> Vec<Step> {
+        (0..seconds * 1000 / LOOK_MS).filter_map(|_| self.look()).collect()
+    }
+
+    fn look(&mut self) -> Option<Step> {
+        self.now_ms += LOOK_MS;
+        self.committed += 10;
+        let committed = RaftIndex(self.committed);
+        for (member, peer) in self.members.iter_mut().filter(|m| !self.down.contains(&m.0.id.0)) {
+            peer.heartbeats += 1;
+            if !self.stuck.contains(&peer.id.0) {
+                (member.name, peer.matched) = (format!("m{}", peer.id), committed);
+            }
+        }
+        let status = Status {
+            id: MemberId(1),
+            term: Term(self.term),
+            vote: MemberId(1),
+            role: Role::Leader,
+            leader: MemberId(1),
+            transferee: None,
+            positions: Positions { committed, ..Positions::default() },
+            first: RaftIndex(1),
+            members_at: RaftIndex(1),
+            last_term: Term(self.term),
+            waiting_proposals: 0,
+        };
+        let (members, peers): (Vec<_>, Vec<_>) = self.members.iter().cloned().unzip();
+        let members = Membership::from_members(ClusterId(1), 1, members);
+        self.view = self.lookout.look(&status, &peers, &members, self.now_ms);
+        let step = self.pilot.step(&self.view, &self.policy)?;
+        let at = peers.iter().position(|peer| peer.id == step.member()).unwrap();
+        match step {
+            Step::Promote(_) => self.members[at].0.is_learner = false,
+            _ => drop(self.members.remove(at)),
+        }
+        Some(step)
+    }
+
+    fn obstacle(&self) -> Option<Obstacle> {
+        obstacle(&self.view, self.view.last().unwrap(), &self.policy)
+    }
+}
+
+fn exchange(dead: u64, heir: u64) -> [Step; 2] {
+    [Step::RemoveDead(MemberId(dead)), Step::Promote(MemberId(heir))]
+}
+
+#[test]
+fn a_learner_is_promoted_five_seconds_after_it_has_caught_up() {
+    let mut rig = Rig::new(3);
+    rig.add(4, true);
+    rig.stuck.insert(4);
+    assert_eq!(rig.run(100), [], "one that answers is not taken for one that never started");
+    assert_eq!(rig.obstacle(), Some(Obstacle::Behind(rig.committed)));
+    rig.stuck.clear();
+    assert_eq!((rig.run(4), rig.obstacle()), (vec![], Some(Obstacle::Unproven)));
+    assert_eq!(rig.run(1), [Step::Promote(MemberId(4))]);
+}
+
+#[test]
+fn nothing_happens_while_it_is_off() {
+    let mut rig = Rig::new(3);
+    let off = AutopilotSettings { enabled: Some(false), ..AutopilotSettings::default() };
+    rig.policy = rig.policy.overridden(&off);
+    rig.add(4, true);
+    assert_eq!((rig.run(100), rig.obstacle()), (vec![], None));
+}
+
+#[test]
+fn a_permanent_learner_is_not_promoted_and_replaces_nobody() {
+    let mut rig = Rig::new(3);
+    rig.add(9, true);
+    assert_eq!(rig.run(100), []);
+    rig.down.insert(3);
+    assert_eq!((rig.run(100), rig.obstacle()), (vec![], Some(Obstacle::Permanent)));
+}
+
+#[test]
+fn each_ready_learner_replaces_one_dead_voter() {
+    let mut rig = Rig::new(5);
+    rig.down.insert(4);
+    rig.run(1);
+    rig.down.insert(5);
+    assert_eq!(rig.run(100), []);
+    rig.add(6, true);
+    assert_eq!(rig.run(100), exchange(4, 6));
+    rig.add(7, true);
+    assert_eq!(rig.run(100), exchange(5, 7));
+}
+
+#[test]
+fn a_voter_that_restarts_is_waited_for() {
+    let mut rig = Rig::new(3);
+    rig.down.insert(3);
+    rig.add(4, true);
+    assert_eq!((rig.run(59), rig.obstacle()), (vec![], Some(Obstacle::SilentVoter(MemberId(3)))));
+    rig.down.clear();
+    assert_eq!(rig.run(100), [Step::Promote(MemberId(4))]);
+}
+
+#[test]
+fn neither_a_jump_of_the_clock_nor_an_earlier_term_counts_as_silence() {
+    let mut rig = Rig::new(3);
+    rig.down.insert(3);
+    rig.add(4, true);
+    rig.now_ms += 3_600_000;
+    assert_eq!(rig.run(50), []);
+    rig.term += 1;
+    assert_eq!(rig.run(59), []);
+    assert_eq!(rig.run(2), exchange(3, 4));
+}
+
+#[test]
+fn nothing_changes_without_a_quorum_in_sync() {
+    let mut rig = Rig::new(3);
+    rig.down.insert(3);
+    rig.stuck.insert(2);
+    rig.add(4, true);
+    assert_eq!((rig.run(100), rig.obstacle()), (vec![], Some(Obstacle::UnstableQuorum)));
+}
+
+#[test]
+fn a_member_that_never_starts_is_removed() {
+    for learner in [true, false] {
+        let mut rig = Rig::new(2);
+        rig.add(3, learner);
+        rig.down.insert(3);
+        assert_eq!(rig.run(30), []);
+        assert_eq!(rig.run(1), [Step::RemoveUnstarted(MemberId(3))]);
+    }
+}
+
+#[test]
+fn lag_is_told_in_entries_and_time_however_long_it_lasts() {
+    let mut rig = Rig::new(5);
+    rig.down.insert(5);
+    rig.run(1_000);
+    rig.stuck.insert(4);
+    rig.run(3);
+    let told = |s: &Standing| (s.state, s.entries_behind, s.behind_ms, s.silent_ms);
+    assert_eq!(told(&rig.view[2]), (State::InSync, 0, 0, 0));
+    assert_eq!(told(&rig.view[3]), (State::Behind, 120, 2_750, 0));
+    assert_eq!(told(&rig.view[4]), (State::Silent, 40_120, 1_002_750, 1_003_000));
+}

@@ -1,0 +1,93 @@
+//! Tests of which thread does each job, and in which order.
+
+use std::convert::Infallible;
+
+use api::raftpb::{ConfChange, ConfChangeType, ConfState, HardState};
+use raft_node::{Config, Recovered};
+
+use super::*;
+use crate::snapshots;
+
+/// Writes down what it is asked for, and has applied it at once.
+#[derive(Default)]
+struct Notes(Vec<String>);
+
+impl Hands for Notes {
+    type Error = Infallible;
+
+    fn arrange(&mut self, on_one_thread: bool) -> Result<(), Infallible> {
+        self.0.push(format!("one thread: {on_one_thread}"));
+        Ok(())
+    }
+
+    fn work(&mut self, job: Job) -> Result<(), Infallible> {
+        self.0.extend(match job {
+            Job::Save(save) if !save.entries.is_empty() => {
+                Some(format!("save {}", save.entries.len()))
+            }
+            Job::Apply(entries) => Some(format!("apply {}", entries.len())),
+            Job::ServesReads(serves) => Some(format!("reads: {serves}")),
+            _ => None,
+        });
+        Ok(())
+    }
+}
+
+/// A member that has applied five entries.
+fn member(voters: &[u64]) -> Consensus {
+    let index = RaftIndex(5);
+    let conf_state = ConfState { voters: voters.to_vec(), ..ConfState::default() };
+    let recovered = Recovered {
+        snapshot: (index, Term(1), conf_state.clone()),
+        hard_state: HardState { term: 1, vote: 0, commit: 5 },
+        entries: Vec::new(),
+        applied: index,
+    };
+    let node = Node::new(Config::new(MemberId(1), 7), recovered).expect("it can start");
+    let limits = snapshots::Limits { memory_count: 10, catchup: 5, install_ms: 0 };
+    Consensus::new(node, Snapshots::new(limits, conf_state, index), 1_000, 4)
+}
+
+fn settle(consensus: &mut Consensus) -> Vec<String> {
+    let mut notes = Notes::default();
+    let Ok(()) = consensus.settle(0, &mut notes);
+    notes.0
+}
+
+#[test]
+fn alone_an_entry_is_saved_applied_and_readable_in_one_go() {
+    let mut consensus = member(&[1]);
+    assert_eq!(consensus.tick(0), Ticked::Passed);
+    assert_eq!(settle(&mut consensus), ["one thread: true", "save 1", "apply 1"]);
+    consensus.handle(Input::Applied { index: RaftIndex(6) }, 0);
+    assert_eq!(settle(&mut consensus), ["reads: true"]);
+    for ticket in 0..3 {
+        consensus.handle(Input::Propose { ticket, data: "x".into() }, 0);
+    }
+    assert_eq!(settle(&mut consensus), ["save 3", "apply 3"]);
+}
+
+#[test]
+fn with_a_learner_others_work_while_this_thread_goes_on() {
+    let mut consensus = member(&[1]);
+    consensus.tick(0);
+    settle(&mut consensus);
+    consensus.handle(Input::Applied { index: RaftIndex(6) }, 0);
+    let change = ConfChange {
+        r#type: ConfChangeType::ConfChangeAddLearnerNode as i32,
+        node_id: 2,
+        ..ConfChange::default()
+    };
+    consensus.handle(Input::ProposeConfChange { ticket: 1, change: change.clone() }, 0);
+    assert_eq!(settle(&mut consensus), ["save 1", "reads: true", "apply 1"]);
+    consensus.handle(Input::ApplyConfChange { change }, 0);
+    assert_eq!(settle(&mut consensus), ["one thread: false", "reads: false"]);
+    consensus.handle(Input::Propose { ticket: 2, data: "x".into() }, 0);
+    assert_eq!(settle(&mut consensus), ["save 1"], "it is applied when the disk has it");
+}
+
+#[test]
+fn one_that_has_not_joined_yet_is_not_alone() {
+    assert_eq!(settle(&mut member(&[])), ["one thread: false"]);
+    assert_eq!(settle(&mut member(&[1, 2, 3])), ["one thread: false"]);
+}

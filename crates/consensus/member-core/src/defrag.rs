@@ -1,0 +1,102 @@
+//! Decides when a store is defragmented without a request, and how fast any defragmentation goes.
+
+use std::time::Duration;
+
+use api::ids::MemberId;
+use backend::{Defragmented, Size};
+
+/// Bytes that a step copies and syncs: a sync of the log may wait for as much.
+pub const STEP_BYTES: usize = 256 << 10;
+/// The least pause after a step, which makes 50 MB/s at most.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+/// The longest: on a machine that is always busy the copy must still end.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// The least pause after a part of the old file was freed, which makes 40 MB/s at most. Disks discard
+/// the blocks and virtual machines hand the page cache back to their host, and syncs wait for both.
+const RELEASE_PAUSE_MIN: Duration = Duration::from_millis(25);
+/// Fewer free bytes are not worth a copy that nobody asked for.
+const FREE_BYTES_MIN: u64 = 64 << 20;
+
+/// The pause after a step that took so long: twice as long, so that a slow disk is left to clients for
+/// two thirds of the time. Time spent on keeping up with commits does not count. A disk that `needs_room`
+/// gets the old file back at full speed.
+pub fn pause(step: Defragmented, took: Duration, needs_room: bool) -> Duration {
+    let own = match step {
+        Defragmented::Held => PAUSE_MAX,
+        Defragmented::Copied(bytes) => {
+            took.mul_f64(STEP_BYTES as f64 / bytes.max(STEP_BYTES) as f64)
+        }
+        Defragmented::Released if needs_room => return Duration::ZERO,
+        Defragmented::Released => took.max(RELEASE_PAUSE_MIN / 2),
+        _ => took,
+    };
+    (2 * own).clamp(PAUSE_MIN, PAUSE_MAX)
+}
+
+/// Finds a file that stays largely free. Pages that are filled again between two compactions are not
+/// worth giving back.
+#[derive(Debug)]
+pub struct Trigger {
+    percent: u64,
+    delay_ms: u64,
+    since_ms: Option<u64>,
+}
+
+impl Trigger {
+    /// Fires when `percent` of the file, 0 for never, were free for `delay_ms`. Each member waits up to
+    /// half as long again: their files are alike, and they should not all copy at once.
+    pub fn new(member: MemberId, percent: u64, delay_ms: u64) -> Trigger {
+        let delay_ms = delay_ms.saturating_add(member.0 % (delay_ms / 2 + 1));
+        Trigger { percent, delay_ms, since_ms: None }
+    }
+
+    /// Tells whether it is time. After that the delay begins anew.
+    pub fn is_due(&mut self, size: Size, now_ms: u64) -> bool {
+        let free = size.allocated.saturating_sub(size.in_use);
+        let is_sparse = self.percent > 0
+            && free >= FREE_BYTES_MIN
+            && free * 100 / size.allocated >= self.percent;
+        self.since_ms = is_sparse.then(|| self.since_ms.unwrap_or(now_ms));
+        self.since_ms.take_if(|since| now_ms.saturating_sub(*since) >= self.delay_ms).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn size(allocated: u64, in_use: u64) -> Size {
+        Size { allocated: allocated << 20, in_use: in_use << 20, ..Size::default() }
+    }
+
+    #[test]
+    fn a_file_must_stay_free_for_the_whole_delay() {
+        let mut trigger = Trigger::new(MemberId(100), 50, 1000);
+        let looks = [(0, 500), (900, 501), (1000, 500), (2099, 100), (2100, 100), (2200, 100)];
+        let due = looks.map(|(now_ms, in_use)| trigger.is_due(size(1000, in_use), now_ms));
+        assert_eq!(due, [false, false, false, false, true, false]);
+    }
+
+    #[test]
+    fn small_files_are_left_alone_and_zero_percent_is_off() {
+        let is_due = |percent, size| Trigger::new(MemberId(7), percent, 0).is_due(size, 0);
+        assert!(is_due(50, size(65, 1)));
+        assert!(!is_due(50, size(64, 1)) && !is_due(50, size(0, 0)) && !is_due(0, size(1000, 1)));
+    }
+
+    #[test]
+    fn the_old_file_is_freed_slowly_unless_its_room_is_needed() {
+        let after =
+            |needs_room| pause(Defragmented::Released, Duration::from_millis(1), needs_room);
+        assert_eq!([after(false), after(true)], [RELEASE_PAUSE_MIN, Duration::ZERO]);
+    }
+
+    #[test]
+    fn a_slow_disk_gets_longer_pauses_but_keeping_up_does_not() {
+        let after = |steps, ms| {
+            pause(Defragmented::Copied(steps * STEP_BYTES), Duration::from_millis(ms), true)
+        };
+        assert_eq!([after(1, 0), after(1, 9000)], [PAUSE_MIN, PAUSE_MAX]);
+        assert_eq!([after(1, 20), after(4, 80)], [Duration::from_millis(40); 2]);
+    }
+}

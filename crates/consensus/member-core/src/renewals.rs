@@ -1,0 +1,171 @@
+//! Lease renewals, which the leader handles in memory.
+//!
+//! The remaining time of a lease is not in the Raft log: a new leader gives every lease its full TTL
+//! again, plus an extension ([`extension_ms`]). A leader therefore does not have to confirm its leadership
+//! for each renewal. A ReadIndex round that began at time `s` and succeeded shows that any other leader
+//! was elected after `s`. Until `s` plus that leader's extension, a lease renewed here expires no earlier
+//! there than the client was told.
+//!
+//! Members may have different election timeouts and do not know each other's. So a leader trusts a round
+//! for at most [`TRUST_MAX_MS`], and every oxetcd leader extends leases by more than that. An etcd leader
+//! extends them by its election timeout. If that is shorter than the time for which its predecessor
+//! trusts a round, a lease can expire early by the difference, which is less than [`TRUST_MAX_MS`].
+//!
+//! A cluster of one member follows the same steps. Its rounds complete at once when that is safe
+//! (`raft_node::Node::serves_reads_alone`).
+//!
+//! ```text
+//! everything committed is applied -> renew -> Proof::Given  -> answer
+//!                                             Proof::Quorum -> a round of reads -> confirm -> answer
+//! ```
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use api::ids::LeaseId;
+use apply::Shared;
+use lease::{Lessor, RenewError};
+use mutants::{Mutant, is_on};
+use parking_lot::MutexGuard;
+
+/// Leases that are looked at before others have their turn at the lock: every write needs it.
+const TURN: usize = 256;
+
+/// The longest time for which a leader renews leases without confirming its leadership again.
+pub const TRUST_MAX_MS: u64 = 500;
+
+/// Returns the time that a new leader adds to every lease. This is its election timeout, as in etcd, but
+/// at least [`TRUST_MAX_MS`] plus a tenth for clocks that run at different rates.
+pub fn extension_ms(election_timeout_ms: u64) -> u64 {
+    election_timeout_ms.max(TRUST_MAX_MS + TRUST_MAX_MS / 10)
+}
+
+/// The outcome of renewing one lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Renewed {
+    /// It lives for so many seconds from now on.
+    Alive(i64),
+    /// There is no such lease.
+    Gone,
+    /// Its end is on its way, or its beginning is: the answer is what comes of that. Ask again.
+    Undecided,
+}
+
+/// This member does not renew leases; another one does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NotPrimary;
+
+/// Whether renewals may be answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Proof {
+    /// Yes.
+    Given,
+    /// After a round of reads that begins now, if this member still leads, and [`Renewals::confirm`].
+    Quorum,
+}
+
+/// The renewals of one member. Any thread may renew.
+#[derive(Debug)]
+pub struct Renewals {
+    /// The time for which a successful round is trusted.
+    trust_ms: u64,
+    /// Until then no other leader gives leases less time than this one says.
+    trusted_until_ms: AtomicU64,
+}
+
+impl Renewals {
+    /// Creates the state of a member whose leadership has not been confirmed yet.
+    pub fn new(election_timeout_ms: u64) -> Renewals {
+        Renewals::trusting((election_timeout_ms / 2).min(TRUST_MAX_MS))
+    }
+
+    /// Like [`Renewals::new`], but trusts each round for exactly `trust_ms`. For tests on a real clock.
+    pub fn trusting(trust_ms: u64) -> Renewals {
+        Renewals { trust_ms, trusted_until_ms: AtomicU64::new(0) }
+    }
+
+    /// Renews leases and adds what became of each to `all`. Returns those that have a remaining time on
+    /// record: a checkpoint of 0 has to be committed for them, then they can be renewed.
+    pub fn renew(
+        &self,
+        shared: &Shared,
+        ids: &[LeaseId],
+        now_ms: u64,
+        all: &mut Vec<Renewed>,
+    ) -> Result<Vec<LeaseId>, NotPrimary> {
+        let mut checkpointed = Vec::new();
+        let mut lessor = shared.lessor().lock();
+        for (at, id) in ids.iter().enumerate() {
+            yield_lock(&mut lessor, at);
+            all.push(match lessor.renew(*id, now_ms) {
+                Ok(ttl) => Renewed::Alive(ttl),
+                Err(RenewError::NotFound) => Renewed::Gone,
+                // It is being revoked. A failed revocation is tried again.
+                Err(RenewError::Expired) => Renewed::Undecided,
+                Err(RenewError::Checkpointed) => {
+                    checkpointed.push(*id);
+                    Renewed::Undecided
+                }
+                Err(RenewError::NotPrimary) => return Err(NotPrimary),
+            });
+        }
+        Ok(checkpointed)
+    }
+
+    /// Decides whether these results may be returned without a ReadIndex round. The leases were renewed
+    /// at `now_ms` or earlier.
+    pub fn proof(&self, renewed: &[Renewed], now_ms: u64) -> Proof {
+        // A leader that was replaced without knowing it has not heard of newer leases: a quorum has to say
+        // that one is gone.
+        let gone = renewed.contains(&Renewed::Gone);
+        let trusted = !gone && now_ms < self.trusted_until_ms.load(Ordering::Acquire);
+        let unconfirmed = if gone { Mutant::GoneUnconfirmed } else { Mutant::RenewalUnconfirmed };
+        match trusted || is_on(unconfirmed) {
+            true => Proof::Given,
+            false => Proof::Quorum,
+        }
+    }
+
+    /// A round of reads that began at `asked_ms` has confirmed that this member leads. Everything decided
+    /// before it has been applied by now, the end of a lease perhaps, and another one may have been granted
+    /// under its id: looks at the leases again.
+    pub fn confirm(
+        &self,
+        shared: &Shared,
+        ids: &[LeaseId],
+        (asked_ms, now_ms): (u64, u64),
+        all: &mut [Renewed],
+    ) {
+        self.trusted_until_ms.fetch_max(asked_ms + self.trust_ms, Ordering::AcqRel);
+        let mut lessor = shared.lessor().lock();
+        for (at, (id, renewed)) in ids.iter().zip(all).enumerate() {
+            yield_lock(&mut lessor, at);
+            *renewed = match (&renewed, lessor.time_to_live(*id, now_ms)) {
+                (Renewed::Alive(_), Some(found)) => Renewed::Alive(found.granted_ttl),
+                (_, None) => Renewed::Gone,
+                (Renewed::Gone | Renewed::Undecided, Some(_)) => Renewed::Undecided,
+            };
+        }
+    }
+}
+
+/// Lets waiting threads take the lessor's lock, once every [`TURN`] leases.
+fn yield_lock(lessor: &mut MutexGuard<'_, Lessor>, at: usize) {
+    if at % TURN == TURN - 1 {
+        MutexGuard::bump(lessor);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_leader_extends_leases_by_more_than_any_predecessor_trusts_a_round() {
+        // From the shortest to the longest election timeout that the flags allow.
+        let timeouts = [5, 100, 1000, 5000, 50_000];
+        for (old, new) in timeouts.into_iter().flat_map(|old| timeouts.map(|new| (old, new))) {
+            assert!(Renewals::new(old).trust_ms < extension_ms(new), "{old} ms, then {new} ms");
+        }
+        assert_eq!(extension_ms(1000), 1000, "the default is etcd's");
+    }
+}

@@ -1,0 +1,150 @@
+//! The store of a member: what is committed to it, in which steps a compaction removes, and how a
+//! snapshot of the leader takes its place.
+
+use std::time::Duration;
+
+use api::{ids::RaftIndex, ids::Term};
+use backend::{Backend, Bucket, Error, Flushed, Op, Window, schema::meta};
+use mvcc::{CompactionStep, Replaced, Store};
+
+/// The parts of a store: keys as they are read, changes that wait, and the disk.
+#[derive(Clone, Copy)]
+pub struct Parts<'a> {
+    /// The keys.
+    pub store: &'a Store,
+    /// The changes.
+    pub window: &'a Window,
+    /// The disk.
+    pub backend: &'a dyn Backend,
+}
+
+/// etcd's pause between two batches of a compaction, and the longest pause here.
+const PAUSE_MAX: Duration = Duration::from_millis(10);
+
+/// A step of a compaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Step {
+    /// The revision of the compaction that this step finished. Later compactions may still be queued.
+    pub finished: Option<i64>,
+    /// The number of revisions that it removed.
+    pub removed: usize,
+    /// Whether the step has operations to commit.
+    pub must_flush: bool,
+    /// Whether the step did nothing because the compaction is not recorded in the backend yet.
+    pub is_blocked: bool,
+}
+
+impl Step {
+    /// Returns the pause after this step, which took `took` including its commit.
+    ///
+    /// A `fixed` pause comes from the flags. Without one, the pause is half as long as the step. The length
+    /// of a step determines how long a request can be delayed, so steps stay small, and a fixed pause after
+    /// each would make a large compaction take minutes.
+    pub fn pause(&self, took: Duration, fixed: Option<Duration>) -> Duration {
+        fixed.unwrap_or(if self.is_blocked { PAUSE_MAX } else { (took / 2).min(PAUSE_MAX) })
+    }
+}
+
+impl Parts<'_> {
+    /// Commits everything that waits, as one transaction with the index and term of its last entry.
+    /// `None` when no entry is new. After an error the member must stop.
+    pub fn flush(&self) -> Result<Option<Flushed>, Error> {
+        let flushed = self.window.flush(self.backend)?;
+        if let Some(flushed) = &flushed {
+            self.store.committed(flushed.revision);
+        }
+        Ok(flushed)
+    }
+
+    /// Takes the next step of a compaction, of about `batch` revisions; `None` when none is under way.
+    /// What it removes is committed with, or after, the entry that asked for it.
+    pub fn compact(&self, batch: usize) -> Result<Option<Step>, Error> {
+        if self.store.compacting().is_none() {
+            return Ok(None);
+        }
+        let mut ops = Vec::new();
+        let step = self.store.advance_compaction(batch, &mut ops)?;
+        let finished = match step {
+            CompactionStep::Finished(revision) => Some(revision),
+            CompactionStep::Idle | CompactionStep::Advanced => None,
+        };
+        let is_key = |op: &&Op| matches!(op, Op::Delete { bucket: Bucket::Key, .. });
+        let removed = ops.iter().filter(is_key).count();
+        let must_flush = !ops.is_empty();
+        self.window.append_background(ops);
+        Ok(Some(Step { finished, removed, must_flush, is_blocked: step == CompactionStep::Idle }))
+    }
+
+    /// Replaces the store by a snapshot of the leader that ends with the entry `at`: by its rows, and
+    /// those of the v2 API that came beside them. Readers go on meanwhile; what waits is older and is
+    /// dropped. No entry may be applied until it is done. After an error the member must stop.
+    pub fn install(
+        &self,
+        at: (RaftIndex, Term),
+        rows: impl Iterator<Item = Result<Op, Error>>,
+        v2: Vec<Op>,
+    ) -> Result<Replaced, Error> {
+        let rows = rows.chain(meta::put_consistent(at.0, at.1).map(Ok));
+        let rows = rows.chain(v2.into_iter().map(Ok));
+        self.window.replace(at, || {
+            let replaced = self.store.replace(rows, |rows| self.backend.replace(rows))?;
+            Ok((replaced, self.store.revision()))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use api::ids::LeaseId;
+    use backend::mem::MemBackend;
+
+    use super::*;
+
+    /// Overwrites 20 keys and requests a compaction of the old values. Returns its revision.
+    fn overwrite_and_compact(parts: Parts<'_>) -> i64 {
+        let mut ops = Vec::new();
+        let mut txn = parts.store.write(&mut ops);
+        for number in 0..20 {
+            txn.put(format!("k{number}").into(), "v".into(), LeaseId(0));
+        }
+        txn.end();
+        let revision = parts.store.revision();
+        parts.store.compact(revision, &mut ops).unwrap();
+        parts.window.append(ops, (RaftIndex(revision as u64), Term(1)), revision);
+        revision
+    }
+
+    #[test]
+    fn each_compaction_is_reported_finished_while_later_ones_are_queued() {
+        let (backend, window) = (Arc::new(MemBackend::new()), Window::new());
+        let store = Store::open(backend.clone()).unwrap().store;
+        let parts = Parts { store: &store, window: &window, backend: &*backend };
+        let mut queued = vec![overwrite_and_compact(parts), overwrite_and_compact(parts)];
+        assert!(parts.compact(5).unwrap().unwrap().is_blocked);
+        parts.flush().unwrap();
+        let mut finished = Vec::new();
+        for _ in 0..100 {
+            let step = parts.compact(5).unwrap().expect("the queue is never empty");
+            if let Some(revision) = step.finished {
+                assert!(step.must_flush);
+                queued.push(overwrite_and_compact(parts));
+                parts.flush().unwrap();
+                let recorded = meta::read_finished_compact(&*backend.read().unwrap()).unwrap();
+                assert_eq!(recorded, Some(revision));
+                finished.push(revision);
+            }
+        }
+        assert!(finished.len() >= 3 && queued.starts_with(&finished), "{finished:?}, {queued:?}");
+    }
+
+    #[test]
+    fn the_pause_follows_the_length_of_the_step_unless_it_is_fixed() {
+        let ms = Duration::from_millis;
+        let step = Step { finished: None, removed: 0, must_flush: false, is_blocked: false };
+        assert_eq!([step.pause(ms(2), None), step.pause(ms(900), None)], [ms(1), PAUSE_MAX]);
+        assert_eq!(step.pause(ms(2), Some(ms(300))), ms(300));
+        assert_eq!(Step { is_blocked: true, ..step }.pause(ms(0), None), PAUSE_MAX);
+    }
+}

@@ -1,0 +1,259 @@
+//! What went wrong with a bucket, in one sentence: what was tried, where, why it failed, what to do.
+
+use std::{error::Error as _, time::Duration};
+
+use http::StatusCode;
+
+use crate::{
+    place::{Place, Provider},
+    requests::{Failure, Refusal},
+};
+
+/// A difference of clocks that signatures stand, at Amazon and most others.
+const SKEW_MAX_S: i64 = 15 * 60;
+
+/// What kind of thing went wrong; what to do about it stands in the text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// The URL, a file that it names, or a name of an object does not do.
+    Settings,
+    /// There is no such object.
+    NotFound,
+    /// There is no such bucket.
+    NoBucket,
+    /// There are no keys, or the provider does not know them.
+    Keys,
+    /// The keys are known and may not do this.
+    Denied,
+    /// Object lock, a hold or a retention policy keeps the object.
+    Locked,
+    /// The clocks of this machine and of the provider differ too much.
+    Clock,
+    /// The server cannot be reached, or cannot show who it is.
+    Unreachable,
+    /// There was no answer in time.
+    Timeout,
+    /// The provider cannot serve the request now.
+    Busy,
+    /// There is no room left.
+    Full,
+    /// An object is cut off, or was altered.
+    Damaged,
+    /// An object has more bytes than it may have.
+    TooLarge,
+    /// Anything else.
+    Other,
+}
+
+/// What went wrong; the text is one sentence for operators, without secrets.
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
+pub struct Error {
+    kind: Kind,
+    text: String,
+}
+
+impl Error {
+    /// What kind of thing went wrong.
+    pub fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    pub(crate) fn new(kind: Kind, text: String) -> Error {
+        Error { kind, text }
+    }
+}
+
+/// What was tried, for the beginning of the sentence.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Attempt<'a> {
+    /// Such as `read`.
+    pub(crate) verb: &'static str,
+    /// The name of the object, or what stands before names.
+    pub(crate) name: &'a str,
+    /// Where.
+    pub(crate) place: &'a Place,
+}
+
+impl Attempt<'_> {
+    pub(crate) fn failed(&self, kind: Kind, why: impl std::fmt::Display) -> Error {
+        let Attempt { verb, name, place } = self;
+        let slash = if name.is_empty() { "" } else { "/" };
+        Error::new(kind, format!("cannot {verb} {place}{slash}{name}: {why}"))
+    }
+
+    pub(crate) fn timed_out(&self, limit: Duration) -> Error {
+        let limit = go_text::duration::format(limit);
+        let why = format!(
+            "no response within {limit}; check the network, or increase timeout= in the URL"
+        );
+        self.failed(Kind::Timeout, why)
+    }
+
+    /// Finds the words for what the library reports.
+    pub(crate) fn of(&self, error: &object_store::Error) -> Error {
+        let (kind, why) = match failure(error) {
+            Some(failure) => self.explain(failure),
+            None => of_library(error),
+        };
+        self.failed(kind, why)
+    }
+
+    fn explain(&self, failure: &Failure) -> (Kind, String) {
+        match failure {
+            Failure::Refused(refusal) => self.explain_refusal(refusal),
+            Failure::Keys(text) => (Kind::Keys, text.clone()),
+            Failure::Cut(text) => {
+                let endpoint = self.place.endpoint.as_deref().unwrap_or_default();
+                let hint = match endpoint.starts_with("http:") {
+                    true => "; if the server uses TLS, set endpoint=https://",
+                    false => "",
+                };
+                (Kind::Unreachable, format!("{text}{hint}"))
+            }
+            Failure::Unreached(text) => {
+                (Kind::Unreachable, format!("{text}; check endpoint=, region= and the network"))
+            }
+            Failure::Certificate(text) => {
+                let advice = "specify the server's CA certificate with ca=FILE, or set endpoint=http:// \
+                     if the server does not use TLS";
+                (Kind::Unreachable, format!("{text}; {advice}"))
+            }
+        }
+    }
+
+    fn explain_refusal(&self, refusal: &Refusal) -> (Kind, String) {
+        let bucket = &self.place.bucket;
+        let said = refusal.to_string();
+        let keys = match self.place.provider {
+            Provider::Google => "the service account key file",
+            Provider::Azure => "the account key or SAS token",
+            _ => "the access key ID and secret access key",
+        };
+        match refusal.code.as_str() {
+            _ if refusal.is_locked() => (Kind::Locked, format!("the object is locked ({said})")),
+            "RequestTimeTooSkewed" | "RequestExpired" => (Kind::Clock, clock(refusal)),
+            "NoSuchBucket" | "ContainerNotFound" => {
+                let why = format!("bucket {bucket} does not exist; create it, or correct the URL");
+                (Kind::NoBucket, why)
+            }
+            "InvalidAccessKeyId"
+            | "SignatureDoesNotMatch"
+            | "AuthenticationFailed"
+            | "InvalidAuthenticationInfo"
+            | "InvalidToken"
+            | "InvalidSecurity" => {
+                let skewed = refusal.ahead_s.is_some_and(|ahead| ahead.abs() > SKEW_MAX_S);
+                if skewed {
+                    return (Kind::Clock, clock(refusal));
+                }
+                (Kind::Keys, format!("the credentials are invalid; check {keys} ({said})"))
+            }
+            "ExpiredToken" | "TokenRefreshRequired" => {
+                (Kind::Keys, format!("the credentials have expired; renew {keys} ({said})"))
+            }
+            "PermanentRedirect"
+            | "AuthorizationHeaderMalformed"
+            | "IllegalLocationConstraint"
+            | "IncorrectEndpoint" => (Kind::Settings, self.elsewhere(refusal)),
+            "QuotaExceeded" | "XMinioStorageFull" | "InsufficientStorage" => (
+                Kind::Full,
+                format!("the object storage is full; free some space, or raise the quota ({said})"),
+            ),
+            _ => match refusal.status {
+                status if status.is_redirection() => (Kind::Settings, self.elsewhere(refusal)),
+                StatusCode::NOT_FOUND => (Kind::NotFound, "the object does not exist".to_owned()),
+                StatusCode::UNAUTHORIZED => {
+                    (Kind::Keys, format!("the credentials are invalid; check {keys} ({said})"))
+                }
+                StatusCode::FORBIDDEN => {
+                    let why = format!(
+                        "access denied; grant the credentials permission to {} objects ({said})",
+                        self.verb
+                    );
+                    (Kind::Denied, why)
+                }
+                StatusCode::INSUFFICIENT_STORAGE => {
+                    (Kind::Full, format!("the object storage is full ({said})"))
+                }
+                StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => (
+                    Kind::Busy,
+                    format!(
+                        "the server is throttling requests or unavailable; try again later \
+                         ({said})"
+                    ),
+                ),
+                status if status.is_server_error() => (
+                    Kind::Busy,
+                    format!("the server reported an internal error; try again later ({said})"),
+                ),
+                _ => (Kind::Other, format!("the server rejected the request ({said})")),
+            },
+        }
+    }
+
+    fn elsewhere(&self, refusal: &Refusal) -> String {
+        match &refusal.region {
+            Some(region) => format!("the bucket is in another region; set region={region}"),
+            None => format!(
+                "the bucket is not served at this endpoint; check region= and endpoint= \
+                 ({refusal})"
+            ),
+        }
+    }
+}
+
+fn clock(refusal: &Refusal) -> String {
+    let by = match refusal.ahead_s {
+        Some(ahead) if ahead.abs() > 1 => {
+            let size = go_text::duration::format(Duration::from_secs(ahead.unsigned_abs()));
+            format!("is {size} {} the server's", if ahead > 0 { "ahead of" } else { "behind" })
+        }
+        _ => "differs too much from the server's".to_owned(),
+    };
+    format!("this machine's clock {by}; correct it, and keep it synchronized with NTP")
+}
+
+/// What this crate's connections reported, below the library's errors.
+pub(crate) fn failure(error: &object_store::Error) -> Option<&Failure> {
+    let mut error: &(dyn std::error::Error + 'static) = error.source()?;
+    loop {
+        if let Some(failure) = error.downcast_ref() {
+            return Some(failure);
+        }
+        error = error.source()?;
+    }
+}
+
+/// The answer at the bottom of an error, if the server gave one.
+pub(crate) fn refusal(error: &object_store::Error) -> Option<&Refusal> {
+    match failure(error)? {
+        Failure::Refused(refusal) => Some(refusal),
+        _ => None,
+    }
+}
+
+/// Errors of folders, and answers that make no sense.
+fn of_library(error: &object_store::Error) -> (Kind, String) {
+    let mut inner: &(dyn std::error::Error + 'static) = error;
+    while let Some(source) = inner.source() {
+        inner = source;
+    }
+    if let object_store::Error::NotFound { .. } = error {
+        return (Kind::NotFound, "the object does not exist".to_owned());
+    }
+    let Some(io) = inner.downcast_ref::<std::io::Error>() else {
+        return (Kind::Other, inner.to_string());
+    };
+    let text = go_text::error::system(io);
+    match io.kind() {
+        std::io::ErrorKind::NotFound => (Kind::NotFound, "the object does not exist".to_owned()),
+        std::io::ErrorKind::PermissionDenied => {
+            (Kind::Denied, format!("{text}; check that this user has access to the directory"))
+        }
+        std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
+            (Kind::Full, format!("{text}; free some disk space"))
+        }
+        _ => (Kind::Other, text),
+    }
+}

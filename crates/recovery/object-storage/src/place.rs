@@ -1,0 +1,322 @@
+//! The URL of a bucket: where the objects are, and how to get there. Keys never stand in it, and what is
+//! shown of it is the part before the question mark.
+
+use std::{borrow::Cow, fmt, path::PathBuf, time::Duration};
+
+use url::Url;
+
+use crate::error::{Error, Kind};
+
+/// Whose protocol is spoken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Provider {
+    /// Amazon S3, and all who speak like it.
+    S3,
+    /// Google Cloud Storage.
+    Google,
+    /// Azure Blob Storage.
+    Azure,
+    /// A folder of this machine.
+    Folder,
+}
+
+/// Where the keys come from, if the URL says so.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Given {
+    /// Variables of the environment.
+    Environment,
+    /// A file.
+    File,
+    /// A token that is exchanged for keys: IRSA, workload identity.
+    WebIdentity,
+    /// An address that is told to the container: EKS pod identity, ECS.
+    Container,
+    /// The metadata of the machine.
+    Instance,
+    /// Nowhere: requests are not signed.
+    Anonymous,
+}
+
+/// A URL, understood.
+#[derive(Clone, Debug)]
+pub(crate) struct Place {
+    /// Whose protocol is spoken.
+    pub(crate) provider: Provider,
+    /// The name of the bucket, which Azure calls a container; empty for a folder.
+    pub(crate) bucket: String,
+    /// What stands before all names, without a slash at its ends; the whole path of a folder.
+    pub(crate) prefix: String,
+    /// The region.
+    pub(crate) region: Option<String>,
+    /// The server, with its scheme.
+    pub(crate) endpoint: Option<String>,
+    /// Whether the bucket stands in the path, and not in the name of the host.
+    pub(crate) path_style: Option<bool>,
+    /// The authorities that sign the server's certificate.
+    pub(crate) ca: Option<PathBuf>,
+    /// Whether any certificate will do.
+    pub(crate) insecure_skip_verify: bool,
+    /// How the provider encrypts objects.
+    pub(crate) sse: Option<String>,
+    /// The provider's key to do it with.
+    pub(crate) kms_key: Option<String>,
+    /// How long an operation may take, without the time for its bytes.
+    pub(crate) timeout: Duration,
+    /// Where the keys come from.
+    pub(crate) credentials: Option<Given>,
+    /// The file that has them.
+    pub(crate) credentials_file: Option<PathBuf>,
+    /// The part of Amazon's file that counts.
+    pub(crate) profile: Option<String>,
+    /// The storage account of Azure.
+    pub(crate) account: Option<String>,
+}
+
+/// How long an operation may take if the URL says nothing.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+const S3: &[Provider] = &[Provider::S3];
+const SERVERS: &[Provider] = &[Provider::S3, Provider::Google, Provider::Azure];
+
+/// The settings behind the question mark, and whose they are.
+const SETTINGS: &[(&str, &[Provider])] = &[
+    ("region", S3),
+    ("endpoint", SERVERS),
+    ("path-style", S3),
+    ("ca", SERVERS),
+    ("insecure-skip-verify", SERVERS),
+    ("sse", S3),
+    ("kms-key", S3),
+    ("timeout", &[Provider::S3, Provider::Google, Provider::Azure, Provider::Folder]),
+    ("credentials", SERVERS),
+    ("credentials-file", SERVERS),
+    ("profile", S3),
+    ("account", &[Provider::Azure]),
+];
+
+/// What operators know under other names.
+const ALIASES: &[(&str, &str)] = &[
+    ("endpoint-ca", "ca"),
+    ("force-path-style", "path-style"),
+    ("forcepathstyle", "path-style"),
+    ("bucket-lookup-type", "path-style"),
+    ("bucket-lookup", "path-style"),
+    ("skip-verify", "insecure-skip-verify"),
+    ("skip-ssl-verify", "insecure-skip-verify"),
+    ("kms-key-id", "kms-key"),
+    ("sse-kms-key-id", "kms-key"),
+    ("server-side-encryption", "sse"),
+    ("endpoint-url", "endpoint"),
+    ("storage-account", "account"),
+];
+
+/// Parts of names that belong to secrets.
+const SECRETS: [&str; 6] = ["access-key", "accesskey", "secret", "token", "password", "sas"];
+
+const FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIR";
+
+impl Place {
+    /// Understands a URL.
+    pub(crate) fn parse(text: &str) -> Result<Place, Error> {
+        let shown = without_secrets(text);
+        let bad = |why: String| {
+            Error::new(Kind::Settings, format!("invalid backup URL \"{shown}\": {why}"))
+        };
+        let url = Url::parse(text).map_err(|error| match error {
+            url::ParseError::RelativeUrlWithoutBase => bad(format!("expected {FORMS}")),
+            error => bad(format!("{error}; expected {FORMS}")),
+        })?;
+        let provider = match url.scheme() {
+            "s3" => Provider::S3,
+            "gs" => Provider::Google,
+            "az" => Provider::Azure,
+            "file" => Provider::Folder,
+            other => return Err(bad(format!("unknown scheme {other}://; expected {FORMS}"))),
+        };
+        if !url.username().is_empty() || url.password().is_some() {
+            let why = "the URL must not contain credentials; set them in environment variables (such \
+                 as AWS_ACCESS_KEY_ID) or in a file";
+            return Err(bad(why.to_owned()));
+        }
+        if url.port().is_some() {
+            return Err(bad("use endpoint= to specify a server and port".to_owned()));
+        }
+        let host = url.host_str().unwrap_or_default();
+        let path = decode(url.path()).map_err(&bad)?;
+        let (bucket, prefix) = match provider {
+            Provider::Folder if !host.is_empty() => {
+                return Err(bad("a directory URL has three slashes: file:///DIR".to_owned()));
+            }
+            Provider::Folder => (String::new(), path),
+            _ if host.is_empty() => {
+                return Err(bad(format!("the bucket name is missing; expected {FORMS}")));
+            }
+            _ => (host.to_owned(), path),
+        };
+        let prefix =
+            prefix.split('/').filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/");
+        if prefix.split('/').any(|part| part == "." || part == "..") {
+            return Err(bad("the path must not contain . or .. components".to_owned()));
+        }
+        let mut place = Place {
+            provider,
+            bucket,
+            prefix,
+            region: None,
+            endpoint: None,
+            path_style: None,
+            ca: None,
+            insecure_skip_verify: false,
+            sse: None,
+            kms_key: None,
+            timeout: TIMEOUT,
+            credentials: None,
+            credentials_file: None,
+            profile: None,
+            account: None,
+        };
+        for (name, value) in url.query_pairs() {
+            place.set(&name, value).map_err(&bad)?;
+        }
+        if place.kms_key.is_some() && !place.sse.as_deref().is_some_and(|sse| sse.contains("kms")) {
+            return Err(bad("kms-key= requires sse=aws:kms".to_owned()));
+        }
+        Ok(place)
+    }
+
+    fn set(&mut self, name: &str, value: Cow<'_, str>) -> Result<(), String> {
+        let whose = SETTINGS.iter().find(|(known, _)| *known == name).map(|(_, whose)| *whose);
+        if !whose.is_some_and(|whose| whose.contains(&self.provider)) {
+            return Err(self.unknown(name));
+        }
+        if value.is_empty() {
+            return Err(format!("{name}= has no value"));
+        }
+        let text = || Some(value.clone().into_owned());
+        match name {
+            "region" => self.region = text(),
+            "endpoint" => self.endpoint = Some(endpoint(&value)?),
+            "path-style" => self.path_style = Some(truth(name, &value)?),
+            "ca" => self.ca = text().map(PathBuf::from),
+            "insecure-skip-verify" => self.insecure_skip_verify = truth(name, &value)?,
+            "sse" if ["AES256", "aws:kms", "aws:kms:dsse"].contains(&&*value) => self.sse = text(),
+            "sse" => return Err("sse= must be AES256, aws:kms or aws:kms:dsse".to_owned()),
+            "kms-key" => self.kms_key = text(),
+            "timeout" => self.timeout = time(&value)?,
+            "credentials" => self.credentials = Some(given(&value)?),
+            "credentials-file" => self.credentials_file = text().map(PathBuf::from),
+            "profile" => self.profile = text(),
+            "account" => self.account = text(),
+            _ => return Err(self.unknown(name)),
+        }
+        Ok(())
+    }
+
+    /// What to say of a setting that there is not: never its value.
+    fn unknown(&self, name: &str) -> String {
+        let lower = name.to_lowercase().replace('_', "-");
+        if SECRETS.iter().any(|part| lower.contains(part)) {
+            return format!(
+                "the URL must not contain {name}; set credentials in environment variables \
+                 (such as AWS_ACCESS_KEY_ID) or in the file given by credentials-file="
+            );
+        }
+        if lower == "insecure" {
+            return "unknown parameter insecure; use endpoint=http://HOST to connect without TLS, \
+                 or insecure-skip-verify=true to skip certificate verification"
+                .to_owned();
+        }
+        let mine = || SETTINGS.iter().filter(|(_, whose)| whose.contains(&self.provider));
+        let alias = ALIASES.iter().find(|(alias, _)| *alias == lower).map(|(_, name)| *name);
+        let alias = alias.filter(|alias| mine().any(|(name, _)| name == alias));
+        let likeness = |known: &str| strsim::normalized_damerau_levenshtein(&lower, known);
+        let near =
+            mine().map(|(known, _)| *known).max_by(|a, b| likeness(a).total_cmp(&likeness(b)));
+        let near = alias.or(near.filter(|near| likeness(near) > 0.5));
+        match near {
+            Some(near) => format!("unknown parameter {name}; did you mean {near}?"),
+            None => {
+                let all = mine().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+                format!("unknown parameter {name}; the valid parameters are: {all}")
+            }
+        }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme = match self.provider {
+            Provider::S3 => "s3",
+            Provider::Google => "gs",
+            Provider::Azure => "az",
+            Provider::Folder => "file",
+        };
+        write!(f, "{scheme}://{}", self.bucket)?;
+        if self.prefix.is_empty() { Ok(()) } else { write!(f, "/{}", self.prefix) }
+    }
+}
+
+/// What may be shown of a URL that was not understood. Keys can have any letter, so that where something
+/// stands before an `@`, only the scheme is sure.
+fn without_secrets(text: &str) -> String {
+    match text.split_once("://") {
+        Some((scheme, _)) if text.contains('@') => format!("{scheme}://..."),
+        None if text.contains('@') => "...".to_owned(),
+        _ => text.split(['?', '#']).next().unwrap_or_default().to_owned(),
+    }
+}
+
+fn decode(path: &str) -> Result<String, String> {
+    let bytes = go_text::escape::unescape(path, go_text::escape::Part::Path)?;
+    String::from_utf8(bytes).map_err(|_| "the path is not valid UTF-8".to_owned())
+}
+
+/// The server's address; with TLS, if nothing else is said.
+fn endpoint(value: &str) -> Result<String, String> {
+    let full = if value.contains("://") { value.to_owned() } else { format!("https://{value}") };
+    let usable = Url::parse(&full).ok().filter(|url| {
+        ["http", "https"].contains(&url.scheme())
+            && url.has_host()
+            && url.username().is_empty()
+            && url.password().is_none()
+            && url.query().is_none()
+    });
+    let usable = usable.ok_or("endpoint= must be http://HOST:PORT or https://HOST:PORT")?;
+    Ok(usable.as_str().trim_end_matches('/').to_owned())
+}
+
+fn truth(name: &str, value: &str) -> Result<bool, String> {
+    match value {
+        "true" | "1" => Ok(true),
+        "false" | "0" => Ok(false),
+        _ => Err(format!("{name}= must be true or false")),
+    }
+}
+
+fn time(value: &str) -> Result<Duration, String> {
+    let time = go_text::duration::parse(value)
+        .map_err(|_| "timeout= must be a duration such as 30s or 2m".to_owned())?;
+    match time >= Duration::from_millis(100) {
+        true => Ok(time),
+        false => Err("timeout= must be at least 100ms".to_owned()),
+    }
+}
+
+fn given(value: &str) -> Result<Given, String> {
+    let given = match value {
+        "environment" => Given::Environment,
+        "file" => Given::File,
+        "web-identity" => Given::WebIdentity,
+        "container" => Given::Container,
+        "instance" => Given::Instance,
+        "anonymous" => Given::Anonymous,
+        _ => {
+            let all = "environment, file, web-identity, container, instance or anonymous";
+            return Err(format!("credentials= must be {all}"));
+        }
+    };
+    Ok(given)
+}
+
+#[cfg(test)]
+mod tests;

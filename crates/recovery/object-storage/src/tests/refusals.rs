@@ -1,0 +1,116 @@
+//! What operators read when something is wrong.
+
+use super::{server::Fault, *};
+use crate::Kind;
+
+#[tokio::test]
+async fn errors_say_what_where_why_and_what_to_do() {
+    let server = Server::start().await;
+    let bucket = bucket(&server, "");
+    let answer = Fault::Answer;
+    let cases = [
+        (
+            answer(403, "InvalidAccessKeyId", "no"),
+            Kind::Keys,
+            "check the access key ID and secret access key",
+        ),
+        (answer(403, "SignatureDoesNotMatch", "no"), Kind::Keys, "the credentials are invalid"),
+        (answer(400, "ExpiredToken", "old"), Kind::Keys, "the credentials have expired"),
+        (
+            answer(403, "AccessDenied", "no"),
+            Kind::Denied,
+            "grant the credentials permission to read",
+        ),
+        (answer(404, "NoSuchBucket", "none"), Kind::NoBucket, "bucket b does not exist; create it"),
+        (answer(404, "NoSuchKey", "none"), Kind::NotFound, "the object does not exist"),
+        (answer(403, "RequestTimeTooSkewed", "no"), Kind::Clock, "keep it synchronized with NTP"),
+        (answer(301, "PermanentRedirect", "no"), Kind::Settings, "check region= and endpoint="),
+        (answer(507, "QuotaExceeded", "full"), Kind::Full, "the object storage is full"),
+        (
+            answer(418, "Teapot", "tea"),
+            Kind::Other,
+            "the server rejected the request (418 I'm a teapot, Teapot",
+        ),
+    ];
+    for (fault, kind, text) in cases {
+        server.fail("GET", fault);
+        let error = bucket.get("v1/x").await.unwrap_err();
+        assert_eq!(error.kind(), kind, "{error}");
+        let error = error.to_string();
+        assert!(error.starts_with("cannot read s3://b/etcd/v1/x: "), "{error}");
+        assert!(error.contains(text), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_busy_server_is_tried_again_and_then_named() {
+    let server = Server::start().await;
+    let bucket = bucket(&server, "");
+    for _ in 0..5 {
+        server.fail("GET", Fault::Answer(503, "SlowDown", "Please reduce your request rate."));
+    }
+    let error = bucket.list("").await.unwrap_err();
+    assert_eq!(error.kind(), Kind::Busy);
+    let text = "cannot list s3://b/etcd: the server is throttling requests or unavailable; try again later (503 Service Unavailable, \
+                SlowDown: Please reduce your request rate.)";
+    assert_eq!(error.to_string(), text);
+}
+
+#[tokio::test]
+async fn a_server_that_hangs_is_given_up() {
+    let server = Server::start().await;
+    let bucket = bucket(&server, "&timeout=300ms");
+    for verb in ["GET", "PUT", "DELETE"] {
+        server.fail(verb, Fault::Hang);
+    }
+    let read = bucket.get("a").await.unwrap_err();
+    let written = bucket.put("a", Bytes::from("a")).await.unwrap_err();
+    let deleted = bucket.delete(&["a".to_owned()]).await.unwrap_err();
+    for error in [read, written, deleted] {
+        assert_eq!(error.kind(), Kind::Timeout);
+        assert!(error.to_string().contains("no response within 300ms"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn nobody_at_the_address_is_named() {
+    let address = test_ports::reserve().unwrap();
+    let url = format!("s3://b?endpoint=http://{address}&timeout=2s");
+    let bucket = Bucket::open(&url, &options()).unwrap();
+    let error = bucket.list("").await.unwrap_err();
+    let text = format!("dial tcp {address}: connect: connection refused");
+    assert!(error.to_string().contains(&text), "{error}");
+    assert_eq!(error.kind(), Kind::Unreachable);
+}
+
+#[tokio::test]
+async fn a_server_without_tls_is_named() {
+    let server = Server::start().await;
+    let url = format!("s3://b?endpoint=https://{}&timeout=5s", server.address());
+    let bucket = Bucket::open(&url, &options()).unwrap();
+    let error = bucket.list("").await.unwrap_err();
+    assert!(error.to_string().contains("set endpoint=http://"), "{error}");
+}
+
+#[tokio::test]
+async fn a_connection_that_is_always_cut_is_named() {
+    let server = Server::start().await;
+    let bucket = bucket(&server, "");
+    for _ in 0..5 {
+        server.fail("GET", Fault::CutBefore);
+    }
+    let error = bucket.get("a").await.unwrap_err();
+    assert_eq!(error.kind(), Kind::Unreachable);
+    assert!(error.to_string().contains("the connection was interrupted"), "{error}");
+    assert!(error.to_string().ends_with("set endpoint=https://"), "{error}");
+}
+
+#[tokio::test]
+async fn answers_that_make_no_sense_are_errors() {
+    let server = Server::start().await;
+    let bucket = bucket(&server, "");
+    for page in ["", "<html>", "<ListBucketResult><Contents>", "\u{0}"] {
+        server.page("GET /b", page);
+        assert!(bucket.list("").await.is_err(), "{page}");
+    }
+}

@@ -1,0 +1,97 @@
+//! Against a real server of S3: the bucket whose URL `S3_SERVER` has, with keys in `AWS_ACCESS_KEY_ID` and
+//! `AWS_SECRET_ACCESS_KEY`; or else `moto_server`, if it is installed (`pip install 'moto[server]'`).
+
+use std::{
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use object_storage::{Bucket, Kind, Options, Put};
+
+/// Ends the server with the test.
+struct Moto(Child);
+
+impl Drop for Moto {
+    fn drop(&mut self) {
+        self.0.kill().expect("the server is ours");
+        self.0.wait().expect("it ends");
+    }
+}
+
+/// A running `moto_server` with a bucket, and the address of it.
+fn moto() -> Option<(Moto, String)> {
+    let address = test_ports::reserve().expect("a port");
+    let child = Command::new("moto_server")
+        .args(["-H", "127.0.0.1", "-p", &address.port().to_string()])
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn();
+    let moto = Moto(child.ok()?);
+    let request = format!(
+        "PUT /test HTTP/1.1\r\nhost: {address}\r\nauthorization: AWS4-HMAC-SHA256 Credential=\
+         test/20260101/us-east-1/s3/aws4_request\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
+    );
+    for _ in 0..300 {
+        std::thread::sleep(Duration::from_millis(100));
+        let Ok(mut socket) = TcpStream::connect(address) else { continue };
+        socket.write_all(request.as_bytes()).expect("it takes requests");
+        let mut answer = String::new();
+        socket.read_to_string(&mut answer).expect("it answers");
+        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        return Some((moto, format!("s3://test/of/oxetcd?endpoint=http://{address}")));
+    }
+    panic!("moto_server does not listen at {address}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_real_server_does() {
+    // Keys are always given: nothing is ever asked for them.
+    let variable = |name: &str, other: &str| std::env::var(name).unwrap_or(other.to_owned());
+    let options = Options::default()
+        .with("AWS_ACCESS_KEY_ID", &variable("AWS_ACCESS_KEY_ID", "test"))
+        .with("AWS_SECRET_ACCESS_KEY", &variable("AWS_SECRET_ACCESS_KEY", "testtest"));
+    let given = std::env::var("S3_SERVER").ok().filter(|url| !url.is_empty());
+    let (_server, url) = match (given, moto()) {
+        (Some(url), _) => (None, url),
+        (None, Some((server, url))) => (Some(server), url),
+        (None, None) => {
+            eprintln!("skipped: S3_SERVER is not set, and there is no moto_server");
+            return;
+        }
+    };
+    let bucket = Bucket::open(&url, &options).expect("the URL does");
+    let old = bucket.list("").await.expect("it lists");
+    let old: Vec<String> = old.into_iter().map(|object| object.name).collect();
+    bucket.delete(&old).await.expect("it deletes");
+
+    for number in 0..12 {
+        let name = format!("v1/log/{number:04x}");
+        assert_eq!(bucket.put(&name, Bytes::from(name.clone())).await.unwrap(), Put::Created);
+    }
+    assert_eq!(bucket.list("v1/log/").await.unwrap().len(), 12);
+    // Some servers list folders for a while after everything in them was deleted.
+    assert!(bucket.folders("v1").await.unwrap().contains(&"log".to_owned()));
+    assert_eq!(bucket.put("v1/log/0001", Bytes::from("other")).await.unwrap(), Put::Exists);
+    assert_eq!(bucket.get("v1/log/0001").await.unwrap(), "v1/log/0001");
+
+    let data: Vec<u8> = (0..12 << 20).map(|at: u32| (at ^ (at >> 9)) as u8).collect();
+    for end in [Put::Created, Put::Exists] {
+        let mut writer = bucket.write("v1/base/db").await;
+        for chunk in data.chunks(1 << 20) {
+            writer.write(chunk).await.unwrap();
+        }
+        assert_eq!(writer.finish().await.unwrap(), end);
+    }
+    assert!(bucket.get("v1/base/db").await.unwrap() == data);
+
+    let names: Vec<String> = (0..14).map(|number| format!("v1/log/{number:04x}")).collect();
+    assert_eq!(bucket.delete(&names).await.unwrap().gone, names);
+    assert_eq!(bucket.list("").await.unwrap().len(), 1);
+    assert_eq!(bucket.get("v1/log/0001").await.unwrap_err().kind(), Kind::NotFound);
+    let elsewhere = url.replacen("s3://", "s3://no-", 1);
+    let elsewhere = Bucket::open(&elsewhere, &options).expect("the URL does");
+    assert_eq!(elsewhere.list("").await.unwrap_err().kind(), Kind::NoBucket);
+}

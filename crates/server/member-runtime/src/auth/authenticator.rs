@@ -1,0 +1,58 @@
+//! Builds the port that identifies and judges callers.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use config::Config;
+use jwt::Provider;
+use tokio::sync::Semaphore;
+
+use super::{Authenticator, login::Passwords};
+use crate::{limits::LOGINS_AT_ONCE_MAX, proposal::Proposer, reader::Reader};
+
+impl Authenticator {
+    /// The port that the flags describe.
+    pub(crate) fn new(
+        config: &Config,
+        proposer: Arc<Proposer>,
+        reader: Arc<Reader>,
+    ) -> anyhow::Result<Authenticator> {
+        let provider = Provider::new(config.auth_token()).inspect_err(|error| {
+            tracing::warn!(%error, "failed to create token provider");
+        })?;
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        // Half of the cores at most: writes go on while users log in.
+        let passwords = Passwords::new(checked_cost(config.bcrypt_cost()), (cores / 2).max(1))
+            .context("failed to start the password hashing threads")?;
+        let trusts_certificates = config.client_tls().client_cert_auth;
+        let logins = Semaphore::new(LOGINS_AT_ONCE_MAX);
+        let ends_watches = config.watch_needs_right();
+        Ok(Authenticator {
+            status: proposer.status().clone(),
+            proposer,
+            reader,
+            provider,
+            passwords,
+            logins,
+            trusts_certificates,
+            ends_watches,
+        })
+    }
+}
+
+/// A cost that bcrypt does not have is replaced, as in etcd.
+fn checked_cost(given: u64) -> u32 {
+    let cost = u32::try_from(given).ok().filter(|cost| auth::password::COSTS.contains(cost));
+    cost.unwrap_or_else(|| {
+        let (min, max) = auth::password::COSTS.into_inner();
+        let default = auth::password::DEFAULT_COST;
+        tracing::warn!(
+            "min-cost" = min,
+            "max-cost" = max,
+            "default-cost" = default,
+            "given-cost" = given,
+            "use default bcrypt cost instead of the invalid given cost"
+        );
+        default
+    })
+}

@@ -1,0 +1,155 @@
+//! Makes a base: the image of the store at one entry, on its way into the bucket while it is read.
+
+use std::io::{self, Write};
+
+use ::backup::{
+    info::{self, Info},
+    names::{Base, History, Object},
+};
+use anyhow::{Context, Result, bail, ensure};
+use aws_lc_rs::digest::{self, SHA256};
+use backend::{ReadTx, image::Image, schema};
+use mvcc::HashKv;
+use object_storage::{
+    Put,
+    envelope::{LEVEL, Sealer},
+};
+
+use super::objects::Objects;
+use crate::{
+    clock::unix_ms,
+    handle::Handle,
+    room,
+    threads::{spread::Spread, storage_loop},
+};
+
+/// How often a view is taken anew because a compaction came between it and its hash.
+const ATTEMPTS: usize = 5;
+
+/// Makes a base of a history. It counts once its [`Info`] is there, which is written when the image has been
+/// read back.
+pub(super) fn make(
+    handle: &Handle,
+    objects: &Objects,
+    history: History,
+    about: Info,
+) -> Result<Base> {
+    let (view, base, hash) = view(handle)?;
+    let image = Image::plan_with_v2(&*view)?;
+    let name = Object::Image(history, base);
+    let writer = objects.write(name);
+    let mut sealer = Sealer::new(&objects.keys, LEVEL, Hashed::new(writer))?;
+    let mut sum = digest::Context::new(&SHA256);
+    let mut spread = Spread::over(image.bytes());
+    image.write(&mut |chunk| {
+        spread.pass(handle.progress().stopping(), chunk.len());
+        if room::keeper::pins_too_much(handle, &*view) {
+            return Err(io::Error::other(
+                "the full backup was aborted because its read transaction kept too much free \
+                 space in the backend from being reused",
+            ));
+        }
+        if objects.is_late() || handle.progress().stopping() {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        sum.update(&chunk);
+        sealer.write_all(&chunk)
+    })?;
+    drop(view);
+    // As `snapshot save` ends its files.
+    sealer.write_all(sum.finish().as_ref())?;
+    let Hashed { target, sum, bytes } = sealer.finish()?;
+    let written = objects.wait(target.into_inner().finish())?;
+    ensure!(written == Put::Created, "a full backup named {name} already exists");
+
+    let members = handle.shared().membership().members().map(member).collect();
+    let info = Info {
+        index: base.index.0,
+        term: base.term.0,
+        revision: base.revision,
+        compact_revision: hash.compact_revision,
+        hash_kv: hash.hash,
+        time_ms: base.time_ms,
+        bytes,
+        sha256: go_text::hex::encode(sum.finish().as_ref()),
+        members,
+        ..about
+    };
+    read_back(objects, name, &info)?;
+    let name = Object::Info(history, base).to_string();
+    let written = objects.wait(objects.bucket.put(&name, info.write().into()))?;
+    ensure!(written == Put::Created, "an object named {name} already exists");
+    tracing::info!(
+        index = base.index.0,
+        revision = base.revision,
+        bytes,
+        "completed a full backup"
+    );
+    Ok(base)
+}
+
+/// Reads an image as it is stored, and compares it with what was written. That takes no key.
+pub(super) fn read_back(objects: &Objects, image: Object, info: &Info) -> Result<()> {
+    let mut read = Hashed::new(io::sink());
+    io::copy(&mut objects.read(image)?, &mut read)?;
+    let sum = go_text::hex::encode(read.sum.finish().as_ref());
+    ensure!(sum == info.sha256, "{image}: the stored object does not match its checksum");
+    Ok(())
+}
+
+/// A view of the store with everything that is applied, where it ends, and its hash.
+fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, Base, HashKv)> {
+    for _ in 0..ATTEMPTS {
+        let near = handle.shared().store().revision();
+        storage_loop::flush(handle);
+        let time_ms = unix_ms();
+        let view = handle.backend().read()?;
+        let (index, term) = schema::read_consistent(&*view)?.context("the backend is empty")?;
+        let revision = mvcc::revision_of(&*view, near)?;
+        let compacted = schema::meta::read_scheduled_compact(&*view)?.unwrap_or(-1);
+        match handle.shared().store().hash_kv(revision) {
+            Ok(hash) if hash.compact_revision == compacted => {
+                return Ok((view, Base { index, term, revision, time_ms }, hash));
+            }
+            Ok(_) | Err(mvcc::ReadError::Compacted) => {}
+            Err(error) => return Err(error).context("failed to hash the key space"),
+        }
+    }
+    bail!("failed to hash the key space: compactions interrupted every attempt")
+}
+
+fn member(member: &membership::Member) -> info::Member {
+    info::Member {
+        id: member.id.to_string(),
+        name: member.name.clone(),
+        peer_urls: member.peer_urls.clone(),
+        client_urls: member.client_urls.clone(),
+        is_learner: member.is_learner,
+    }
+}
+
+/// Sums up what is written through it.
+struct Hashed<W> {
+    target: W,
+    sum: digest::Context,
+    bytes: u64,
+}
+
+impl<W> Hashed<W> {
+    fn new(target: W) -> Hashed<W> {
+        Hashed { target, sum: digest::Context::new(&SHA256), bytes: 0 }
+    }
+}
+
+impl<W: Write> Write for Hashed<W> {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        let written = self.target.write(data)?;
+        self.sum.update(&data[..written]);
+        self.bytes += written as u64;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.target.flush()
+    }
+}

@@ -1,0 +1,149 @@
+//! The bucket as the shipper uses it: everything in it is compressed, and encrypted if there is a key.
+//!
+//! Requests run on background threads, which those that serve clients preempt: signing, TLS and
+//! compression are most of what a backup costs.
+
+use std::{
+    io::{self, Write},
+    path::Path,
+    time::Instant,
+};
+
+use ::backup::{
+    names::{self, History, Object, Segment},
+    pack,
+    shipper::Answer,
+};
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use executor::priority;
+use object_storage::{
+    Blocking, Bucket, Reader,
+    envelope::{self, Keys},
+};
+use parking_lot::Mutex;
+use tokio::runtime::{self, Runtime};
+
+/// Threads for the files of a `file://` bucket and for looking up names: enough for two segments and two
+/// parts of a large object. Each keeps some megabytes of what it has allocated.
+const FILE_THREADS_MAX: usize = 4;
+
+/// A bucket and the keys for it; cheap to clone. Its methods wait, within [`Objects::aside`].
+#[derive(Clone)]
+pub(super) struct Objects {
+    pub(super) bucket: Bucket,
+    pub(super) keys: Keys,
+    threads: runtime::Handle,
+    /// When the work at hand is given up.
+    end: Instant,
+}
+
+/// Starts the threads, once. They last as long as the process: a member that stops waits for no request.
+fn threads() -> io::Result<runtime::Handle> {
+    static RUNTIME: Mutex<Option<Runtime>> = Mutex::new(None);
+    let mut runtime = RUNTIME.lock();
+    if let Some(runtime) = &*runtime {
+        return Ok(runtime.handle().clone());
+    }
+    let mut builder = runtime::Builder::new_multi_thread();
+    builder.worker_threads(1).thread_name("backup-io").max_blocking_threads(FILE_THREADS_MAX);
+    Ok(runtime
+        .insert(builder.on_thread_start(priority::set_background).enable_all().build()?)
+        .handle()
+        .clone())
+}
+
+impl Objects {
+    pub(super) fn open(url: &str, key_file: Option<&Path>) -> Result<Objects> {
+        let bucket = Bucket::open(url, &object_storage::Options::of_process())?;
+        let keys = key_file.map(Keys::read).transpose()?.unwrap_or_default();
+        let threads = threads().context("failed to start a thread")?;
+        Ok(Objects { bucket, keys, threads, end: Instant::now() })
+    }
+
+    pub(super) fn place(&self) -> String {
+        self.bucket.to_string()
+    }
+
+    /// Runs slow work on a new thread. The allocators keep freed buffers for the thread that had them, so
+    /// threads of a pool would each come to hold those of the largest request.
+    pub(super) fn aside(&self, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+        let threads = self.threads.clone();
+        let run = move || {
+            let _within = threads.enter();
+            work();
+        };
+        std::thread::Builder::new().name("backup-work".to_owned()).spawn(run).map(drop)
+    }
+
+    /// Returns a copy whose requests are given up at `end`.
+    pub(super) fn until(&self, end: Instant) -> Objects {
+        Objects { end, ..self.clone() }
+    }
+
+    /// Whether the work at hand is given up.
+    pub(super) fn is_late(&self) -> bool {
+        self.end <= Instant::now()
+    }
+
+    /// Waits for an operation of the bucket.
+    pub(super) fn wait<T>(
+        &self,
+        operation: impl Future<Output = Result<T, object_storage::Error>>,
+    ) -> Result<T> {
+        let done = self.threads.block_on(tokio::time::timeout_at(self.end.into(), operation));
+        Ok(done.ok().context("the request timed out")??)
+    }
+
+    pub(super) fn read(&self, object: Object) -> Result<Blocking<Reader>> {
+        self.wait(self.bucket.read(&object.to_string())).map(Blocking::new)
+    }
+
+    pub(super) fn write(&self, object: Object) -> Blocking<object_storage::Writer> {
+        Blocking::new(self.threads.block_on(self.bucket.write(&object.to_string())))
+    }
+
+    /// Seals and stores a segment. One that is there already has the same entries: its name says so.
+    pub(super) fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        let stored = pack::stored(name, envelope::seal(&self.keys, bytes).into());
+        self.wait(self.bucket.put(name, stored)).map(drop)
+    }
+
+    /// Checks segments, and stores them as one if there is a name for that.
+    pub(super) fn copy(
+        &self,
+        history: History,
+        chain: &[Segment],
+        into: Option<Segment>,
+    ) -> Result<Answer> {
+        let mut writer = into.map(|into| self.write(Object::Segment(history, into)));
+        let mut nowhere = io::sink();
+        let target = writer.as_mut().map_or(&mut nowhere as &mut dyn Write, |writer| writer);
+        let open = |segment| self.read(Object::Segment(history, segment)).map_err(io::Error::other);
+        if let Err(error) = pack::merge(chain, open, target) {
+            return Ok(error.into());
+        }
+        if let Some(writer) = writer {
+            self.wait(writer.into_inner().finish())?;
+        }
+        Ok(Answer::Done)
+    }
+
+    pub(super) fn delete(&self, names: &[String]) -> Result<Answer> {
+        Ok(Answer::Deleted { refused: self.wait(self.bucket.delete(names))?.locked.len() })
+    }
+
+    /// Lists all names after one, which is the beginning of those of a history, or nothing. Older histories
+    /// cost nothing.
+    pub(super) fn list(&self, after: &str) -> Result<Vec<(String, u64)>> {
+        let mut listing = Vec::new();
+        for history in self.wait(self.bucket.folders(names::ROOT))? {
+            let prefix = format!("{}{history}/", names::ROOT);
+            if *prefix >= *after {
+                let objects = self.wait(self.bucket.list(&prefix))?;
+                listing.extend(objects.into_iter().map(|object| (object.name, object.bytes)));
+            }
+        }
+        Ok(listing)
+    }
+}

@@ -1,0 +1,51 @@
+//! The last findings of the loops that watch members, disk and certificates, for services and metrics.
+
+use api::oxetcdpb::{Certificate, Replication};
+use config::Config;
+use member_core::autopilot::Policy;
+use membership::Membership;
+use parking_lot::Mutex;
+
+/// The findings at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct Findings {
+    /// The members as this one sees them; empty unless it leads.
+    pub replication: Vec<Replication>,
+    /// The certificates in use.
+    pub certificates: Vec<Certificate>,
+    /// Mean time of the recent syncs of the log.
+    pub sync_ms: u64,
+}
+
+/// The findings, and the flags of the autopilot.
+pub struct Oversight {
+    flags: Policy,
+    findings: Mutex<Findings>,
+}
+
+impl Oversight {
+    pub(crate) fn new(config: &Config) -> Oversight {
+        let flags = Policy {
+            enabled: config.autopilot(),
+            dead_after_ms: config.autopilot_dead_after().to_std().as_millis() as u64,
+            start_within_ms: config.autopilot_start_within().to_std().as_millis() as u64,
+            permanent_learners: config.autopilot_permanent_learners().join(","),
+        };
+        Oversight { flags, findings: Mutex::default() }
+    }
+
+    /// Returns the autopilot's settings in force: the cluster's, and this member's flags for the rest.
+    pub fn policy(&self, members: &Membership) -> Policy {
+        self.flags.overridden(members.autopilot())
+    }
+
+    /// Returns the last findings.
+    pub fn findings(&self) -> Findings {
+        self.findings.lock().clone()
+    }
+
+    /// Changes them.
+    pub fn note(&self, change: impl FnOnce(&mut Findings)) {
+        change(&mut self.findings.lock());
+    }
+}

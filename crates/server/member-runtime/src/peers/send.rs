@@ -1,0 +1,118 @@
+//! Sending the store to a follower that is too far behind for the log.
+//!
+//! Raft's message only says that the follower needs it. What is sent is a view of the store as it is
+//! by now, flushed before, and the message is made anew from that view: its index, its term and its
+//! members belong together by construction. The message's data is the v2 store as JSON, from which
+//! members of etcd up to 3.6 also read the membership.
+
+use std::io;
+
+use api::{
+    ids::MemberId,
+    raftpb::{Message, Snapshot, SnapshotMetadata},
+};
+use backend::{ReadTx, image::Image};
+use bytes::Bytes;
+use membership::Membership;
+use rafthttp::SnapshotBody;
+
+use crate::{
+    handle::Handle,
+    room,
+    threads::{NodeEvent, spread::Spread, storage_loop},
+};
+
+/// Why a transfer is broken off; the member asks for the store of that time.
+const TOO_SLOW: &str = "the transfer was so slow that it prevented too much free space \
+                        in the backend from being reused";
+
+/// Bytes a second at which the view is measured: a processor would be busy with nothing else.
+const PLAN_RATE: f64 = (256 << 20) as f64;
+
+/// Begins to send the store to the receiver of `message`. Raft always hears how it ended.
+pub(super) fn snapshot(handle: &Handle, message: Message) {
+    let to = MemberId(message.to);
+    let tasks = handle.tasks().clone();
+    let handle = handle.clone();
+    tasks.spawn_blocking(move || {
+        if let Err(error) = send(&handle, message) {
+            tracing::warn!("remote-peer-id" = %to, %error, "failed to send database snapshot");
+            handle
+                .proposer()
+                .node()
+                .push_always(NodeEvent::SnapshotStatus { to, delivered: false });
+        }
+    });
+}
+
+/// Hands the transfer over to the transport, then feeds it on this thread, which holds the view.
+fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
+    storage_loop::flush(handle);
+    let broken = |error: backend::Error| io::Error::other(error);
+    let view = handle.backend().read().map_err(broken)?;
+    let mut spread = Spread::at_rate(PLAN_RATE);
+    let mut pause = |bytes| spread.pass(handle.progress().stopping(), bytes);
+    let image = Image::plan_in_pieces(&*view, &mut pause).map_err(broken)?;
+    message.snapshot = Some(describe(handle, &*view)?);
+    let Some(transport) = handle.network().transport() else {
+        return Err(io::ErrorKind::NotConnected.into());
+    };
+    let (body, feed) = body();
+    transport.send_snapshot(message, image.bytes(), body);
+    // A receiver that goes away ends the feed: the transport has noticed that, too.
+    let mut spread = Spread::over(image.bytes());
+    let mut send = |chunk: Bytes| {
+        spread.pass(handle.progress().stopping(), chunk.len());
+        if room::keeper::pins_too_much(handle, &*view) {
+            return Err(io::Error::other(TOO_SLOW));
+        }
+        feed.send(chunk)
+    };
+    match image.write(&mut send) {
+        Ok(()) => Ok(()),
+        Err(error) => {
+            tracing::warn!(%error, "aborted sending a database snapshot");
+            feed.fail(&error);
+            Ok(())
+        }
+    }
+}
+
+/// The description of the store in `view`.
+fn describe(handle: &Handle, view: &dyn ReadTx) -> io::Result<Snapshot> {
+    let at = backend::schema::read_consistent(view).map_err(io::Error::other)?;
+    let (index, term) = at.unwrap_or_default();
+    let membership =
+        Membership::load(view, handle.cluster(), usize::MAX).map_err(io::Error::other)?;
+    let metadata = SnapshotMetadata {
+        conf_state: Some(membership.conf_state()),
+        index: index.0,
+        term: term.0,
+    };
+    let v2 = v2store::Store::load(view).map_err(io::Error::other)?;
+    let data = v2.save(&membership.to_v2_node()).into();
+    Ok(Snapshot { data, metadata: Some(metadata) })
+}
+
+/// Chunks that may wait for the connection.
+const CHUNKS_MAX: usize = 16;
+
+/// The writing end of a body.
+struct Feed(tokio::sync::mpsc::Sender<io::Result<Bytes>>);
+
+impl Feed {
+    fn send(&self, chunk: Bytes) -> io::Result<()> {
+        self.0.blocking_send(Ok(chunk)).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    /// Breaks the transfer: what was sent must not be taken for the whole.
+    fn fail(&self, error: &backend::Error) {
+        let _nobody_listens = self.0.blocking_send(Err(io::Error::other(error.to_string())));
+    }
+}
+
+fn body() -> (SnapshotBody, Feed) {
+    let (sender, receiver) = tokio::sync::mpsc::channel(CHUNKS_MAX);
+    let chunks = tokio_stream::wrappers::ReceiverStream::new(receiver);
+    (SnapshotBody::new(chunks), Feed(sender))
+}

@@ -1,0 +1,151 @@
+//! The file systems below store and log: their free space, and a reserve on each.
+//!
+//! Deletes and compactions need space before they give any back. The reserve is a file without a name
+//! that is given up when the disk runs full, and goes with the process, so that a start finds room too.
+//! Puts never get its space.
+
+use std::{
+    fs::{self, File},
+    hash::{BuildHasher, RandomState},
+    io,
+    os::{
+        fd::AsRawFd,
+        unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
+    },
+    path::{Path, PathBuf},
+};
+
+use backend::engine::disk_room;
+
+/// The reserve: some large commits, or 200,000 deletes in the log.
+const RESERVE_BYTES: u64 = 32 << 20;
+/// It is first taken from a disk with so much left: a smaller one needs all that it has.
+const TAKE_ABOVE_BYTES: u64 = 128 << 20;
+/// It is given up when less than this is left, and taken again when that leaves twice as much.
+const RELEASE_BELOW_BYTES: u64 = 16 << 20;
+/// The size of one write when the reserve has to be filled with data.
+const FILL_BYTES: u64 = 1 << 20;
+
+/// Free bytes of a file system.
+#[derive(Clone, Copy)]
+pub(super) struct Free {
+    /// Without the reserve, whether that is held or not.
+    pub(super) for_puts: u64,
+    /// With it.
+    pub(super) in_all: u64,
+}
+
+/// The file system of the store, and that of the log if it is another one.
+pub(super) struct Volumes {
+    store: Volume,
+    log: Option<Volume>,
+}
+
+impl Volumes {
+    pub(super) fn new(store: &Path, log: &Path) -> Volumes {
+        let device = |dir| fs::metadata(dir).ok().map(|found| found.dev());
+        let volume = |dir: &Path| Volume { dir: dir.to_owned(), reserve: Reserve::NotTaken };
+        Volumes { store: volume(store), log: (device(store) != device(log)).then(|| volume(log)) }
+    }
+
+    /// Measures those of store and log, and takes or gives up their reserves.
+    pub(super) fn look(&mut self, is_commit_refused: bool) -> (Free, Free) {
+        let store = self.store.look(is_commit_refused);
+        (store, self.log.as_mut().map_or(store, |log| log.look(false)))
+    }
+}
+
+struct Volume {
+    dir: PathBuf,
+    reserve: Reserve,
+}
+
+enum Reserve {
+    NotTaken,
+    Held {
+        _file: File,
+    },
+    Released,
+    /// The file system has no files without a name, or reserves nothing.
+    Unsupported,
+}
+
+impl Volume {
+    fn look(&mut self, is_full: bool) -> Free {
+        let Some(free) = disk_room(&self.dir) else {
+            return Free { for_puts: u64::MAX, in_all: u64::MAX };
+        };
+        let is_held = matches!(self.reserve, Reserve::Held { .. });
+        let in_all = free.saturating_add(if is_held { RESERVE_BYTES } else { 0 });
+        match self.reserve {
+            Reserve::Held { .. } if is_full || free < RELEASE_BELOW_BYTES => {
+                self.reserve = Reserve::Released;
+                tracing::warn!(
+                    path = %self.dir.display(),
+                    "left-bytes" = free,
+                    "reserve-bytes" = RESERVE_BYTES,
+                    "the disk is almost full: released the reserve for deletes and compactions"
+                );
+            }
+            _ if is_full => {}
+            Reserve::NotTaken if free >= TAKE_ABOVE_BYTES => {
+                self.reserve = self.take().unwrap_or(Reserve::Unsupported);
+            }
+            Reserve::Released if free >= RESERVE_BYTES + 2 * RELEASE_BELOW_BYTES => {
+                self.reserve = self.take().unwrap_or(Reserve::Released);
+            }
+            _ => {}
+        }
+        let has_reserve = matches!(self.reserve, Reserve::Held { .. } | Reserve::Released);
+        Free {
+            for_puts: in_all.saturating_sub(if has_reserve { RESERVE_BYTES } else { 0 }),
+            in_all,
+        }
+    }
+
+    fn take(&self) -> Option<Reserve> {
+        let mut options = File::options();
+        options.write(true).mode(0o600).custom_flags(libc::O_TMPFILE);
+        let file = options.open(&self.dir).ok()?;
+        // SAFETY: a plain system call on a descriptor that is open.
+        let code = unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, RESERVE_BYTES as libc::off_t) };
+        (code == 0 && fill_if_sparse(&file).is_ok()).then_some(Reserve::Held { _file: file })
+    }
+}
+
+/// Makes sure that the reserve occupies disk blocks. OpenZFS accepts `fallocate` without allocating any,
+/// and does not store zeros or duplicates, so it gets data that cannot be compressed.
+fn fill_if_sparse(file: &File) -> io::Result<()> {
+    if file.metadata()?.blocks() >= RESERVE_BYTES / 512 {
+        return Ok(());
+    }
+    let (random, mut chunk) = (RandomState::new(), Vec::new());
+    for offset in (0..RESERVE_BYTES).step_by(FILL_BYTES as usize) {
+        chunk.clear();
+        let words = (offset..offset + FILL_BYTES).step_by(size_of::<u64>());
+        chunk.extend(words.flat_map(|at| random.hash_one(at).to_le_bytes()));
+        file.write_all_at(&chunk, offset)?;
+    }
+    file.sync_data()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use super::*;
+
+    #[test]
+    fn a_reserve_without_blocks_is_filled_with_incompressible_data() {
+        // This is what `fallocate` leaves on OpenZFS.
+        let file = tempfile::tempfile().unwrap();
+        file.set_len(RESERVE_BYTES).unwrap();
+        fill_if_sparse(&file).unwrap();
+        let first_word = |offset| {
+            let mut word = [0; 8];
+            file.read_exact_at(&mut word, offset).map(|()| word).unwrap()
+        };
+        let words: HashSet<_> = (0..RESERVE_BYTES).step_by(4096).map(first_word).collect();
+        assert_eq!(words.len() as u64, RESERVE_BYTES / 4096);
+    }
+}

@@ -1,0 +1,355 @@
+//! Starts the threads of a member, and ends them in order.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, mpsc},
+    thread::JoinHandle,
+    time::Duration,
+};
+
+use anyhow::{Context, Result};
+use api::ids::{ClusterId, MemberId, RaftIndex, Term};
+use apply::StateMachine;
+use backend::Backend;
+use config::Config;
+use executor::priority;
+use member_core::{
+    apply::Apply,
+    consensus::Consensus,
+    renewals::Renewals,
+    snapshots::{self, Cuts, Snapshots},
+};
+use membership::Member;
+use raft_node::{Node, Recovered};
+use rand::Rng;
+use tokio::sync::Semaphore;
+use wal::Wal;
+
+use crate::{
+    auth, backup, damaged,
+    handle::{Handle, Inner},
+    inbox::Inbox,
+    limits::Limits,
+    lists::RangeReaders,
+    member_status::MemberStatus,
+    observers::Observers,
+    peer_client::PeerClient,
+    peers,
+    progress::Progress,
+    proposal::Proposer,
+    reader::Reader,
+    room::{Room, stalls},
+    store_handle::{StoreHandle, StoreParts},
+    threads::{
+        NodeEvent, WatchCommand,
+        apply_loop::{self, ApplyLoop, Outlets},
+        checkpoint_loop,
+        compaction::CompactionProgress,
+        loan::loan,
+        node_loop::{Hands, NodeLoop},
+        storage_loop::{self, StorageEvent},
+        wal_loop::{self, Logger},
+        watch_loop,
+    },
+};
+
+/// How a member runs.
+pub struct Options {
+    /// The configuration from flags, environment or file.
+    pub config: Config,
+    /// Limits of requests and queues.
+    pub limits: Limits,
+    /// `--name`.
+    pub name: String,
+    /// `--initial-advertise-peer-urls`.
+    pub peer_urls: Vec<String>,
+    /// How long a stream between members may stall.
+    pub peer_stalled: Duration,
+    /// `--pre-vote`.
+    pub pre_vote: bool,
+    /// The folder of snapshots of the log, `member/snap` in the data dir.
+    pub snap_dir: PathBuf,
+    /// Where the log is.
+    pub fs: Arc<dyn vfs::Fs>,
+    /// Opens connections to other members.
+    pub dial: Arc<tls::Connector>,
+    /// The backup, if there is to be one.
+    pub backup: Option<backup::Options>,
+}
+
+/// A member that is not running yet.
+pub struct Parts {
+    /// This member.
+    pub member: MemberId,
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// The store on the disk.
+    pub backend: Arc<dyn Backend>,
+    /// The state that was read from it.
+    pub machine: StateMachine,
+    /// The log.
+    pub wal: Wal,
+    /// The state of consensus, read from the log.
+    pub recovered: Recovered,
+    /// Members of the running cluster that this one joins, as one of them told: they can be
+    /// answered before the log says who they are.
+    pub remotes: Vec<Member>,
+    /// The members that a new cluster begins with.
+    pub founders: Vec<Member>,
+    /// How many members the cluster has, as far as is known.
+    pub members: usize,
+    /// Whether the member had data before.
+    pub had_data: bool,
+}
+
+/// Ticks between elections, fixed: `--election-timeout` over `--heartbeat-interval` in etcd's terms.
+fn election_ticks(options: &Options) -> usize {
+    let ticks = options.limits.election_timeout.as_millis() / options.limits.heartbeat.as_millis();
+    usize::try_from(ticks).expect("the configuration bounds the election timeout")
+}
+
+/// A folder on the disk of the log.
+fn log_disk(options: &Options) -> &Path {
+    match options.config.wal_dir().as_str() {
+        "" => &options.snap_dir,
+        dir => Path::new(dir),
+    }
+}
+
+/// The threads of a member and the inboxes that end them.
+pub struct Threads {
+    handle: Handle,
+    storage: Arc<Inbox<StorageEvent>>,
+    node: JoinHandle<()>,
+    wal: JoinHandle<()>,
+    apply: JoinHandle<()>,
+    store: JoinHandle<()>,
+    watch: JoinHandle<()>,
+    disks: JoinHandle<()>,
+    /// Ends `disks` when it is dropped.
+    running: mpsc::Sender<()>,
+    checkpoint: JoinHandle<()>,
+    /// Ends `checkpoint` when it is dropped.
+    checkpointing: mpsc::Sender<()>,
+}
+
+impl Threads {
+    /// Connects the member to the others and starts its threads.
+    pub fn start(handle: &Handle, options: &Options, parts: Parts) -> Result<Threads> {
+        if let Some(options) = &options.backup {
+            // Before anything of the log can go.
+            handle.progress().hold_log(Some(RaftIndex(0)));
+            let backup = backup::start(handle, options.clone())
+                .context("failed to start continuous backup")?;
+            handle.set_backup(backup);
+        }
+        start_network(handle, options, &parts.remotes, &parts.founders);
+        storage_loop::refresh_size(handle);
+        let Parts { member, machine, wal, recovered, members, .. } = parts;
+        let at = (recovered.applied, Term(recovered.hard_state.term));
+        let cuts = Cuts::new(recovered.snapshot.0, options.limits.snapshot_count);
+        let storage = Arc::new(Inbox::new(usize::MAX));
+        let outlets = Outlets { storage: storage.clone(), tasks: handle.tasks().clone() };
+        let (log, logger) = loan(Logger::new(handle, wal));
+        let (apply, applier) = loan(ApplyLoop { apply: Apply::new(machine, at, cuts), outlets });
+        let node_loop = node_loop(options, (member, members), recovered, Hands { log, apply })?;
+        let inbox = storage.clone();
+        let (running, ended) = mpsc::channel();
+        let stall_limit = options.config.disk_stall_timeout().to_std();
+        let (checkpointing, over) = mpsc::channel();
+        let started = Threads {
+            running,
+            disks: spawn("disks", handle, move |handle| stalls::run(handle, stall_limit, &ended))?,
+            storage,
+            wal: spawn("wal", handle, |handle| wal_loop::run(handle, logger))?,
+            apply: spawn("apply", handle, |handle| apply_loop::run(handle, applier))?,
+            store: spawn("storage", handle, move |handle| storage_loop::run(handle, &inbox))?,
+            checkpointing,
+            checkpoint: spawn("checkpoint", handle, move |handle| {
+                checkpoint_loop::run(handle, &over)
+            })?,
+            watch: spawn("watch", handle, watch_loop::run)?,
+            node: spawn("node", handle, |handle| node_loop.run(handle))?,
+            handle: handle.clone(),
+        };
+        if members > 1 && options.config.initial_election_tick_advance() {
+            handle.tasks().spawn(advance_ticks(handle.clone(), election_ticks(options)));
+        }
+        Ok(started)
+    }
+
+    /// Ends the threads, each after what it was given before, and the waits of requests.
+    pub fn stop(self) {
+        let joined = "a thread that panics ends the process";
+        if let Some(backup) = self.handle.backup() {
+            backup.stop();
+        }
+        self.handle.proposer().node().push_always(NodeEvent::Stop);
+        self.node.join().expect(joined);
+        self.wal.join().expect(joined);
+        self.apply.join().expect(joined);
+        self.handle.watch().push_always(WatchCommand::Stop);
+        self.watch.join().expect(joined);
+        drop(self.checkpointing);
+        self.checkpoint.join().expect(joined);
+        self.storage.push_always(StorageEvent::Stop);
+        self.store.join().expect(joined);
+        drop(self.running);
+        self.disks.join().expect(joined);
+        self.handle.proposer().waiters().forget();
+    }
+}
+
+/// Starts a thread of the member.
+fn spawn(
+    name: &str,
+    handle: &Handle,
+    work: impl FnOnce(&Handle) + Send + 'static,
+) -> Result<JoinHandle<()>> {
+    // These are what a write passes through.
+    let is_prompt = matches!(name, "node" | "wal" | "apply");
+    let handle = handle.clone();
+    let work = move || {
+        if is_prompt {
+            priority::set_short_slice();
+        }
+        work(&handle);
+    };
+    std::thread::Builder::new()
+        .name(name.to_owned())
+        .spawn(work)
+        .context("failed to start a thread")
+}
+
+/// A member that neither talks to others nor applies anything yet.
+pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Handle> {
+    let Parts { member, cluster, machine, recovered, .. } = parts;
+    let shared = machine.shared().clone();
+    let unfinished = shared.store().compacting().is_some();
+    let compacted = shared.store().compact_revision();
+    let finished = if unfinished { compacted - 1 } else { compacted };
+    let term = api::ids::Term(recovered.hard_state.term);
+    let progress = Progress::new(recovered.applied, term);
+    let Options { name, config, limits, .. } = options;
+    let status = Arc::new(MemberStatus::new(*member, *cluster, progress, shared, limits.clone()));
+    let observers = Arc::new(Observers::start(name, config, limits.slow_apply));
+    let window = Arc::new(backend::Window::new());
+    let proposer = Arc::new(Proposer::new(status.clone(), observers.clone(), window.clone()));
+    let reader = Arc::new(Reader::new(proposer.clone(), observers.clone()));
+    Ok(Handle::new(Inner {
+        auth: Arc::new(auth::Authenticator::new(config, proposer.clone(), reader.clone())?),
+        store: StoreHandle::new(StoreParts {
+            status: status.clone(),
+            proposer: proposer.clone(),
+            observers,
+            compactions: CompactionProgress::new(finished),
+            damaged: damaged::Damaged::default(),
+            room: Room::new(&options.snap_dir, log_disk(options)),
+            window,
+            backend: parts.backend.clone(),
+            snapshots: Arc::new(Semaphore::new(options.limits.snapshot_streams_max)),
+            tasks: tokio::runtime::Handle::current(),
+        }),
+        status,
+        proposer,
+        reader,
+        renewals: Arc::new(Renewals::new(options.limits.election_timeout.as_millis() as u64)),
+        forwards: Arc::default(),
+        watch: Arc::new(Inbox::new(usize::MAX)),
+        oversight: Arc::new(crate::oversight::Oversight::new(&options.config)),
+        watch_backlog: Default::default(),
+        watch_stats: Arc::default(),
+        peers: Arc::new(peers),
+        snap_dir: options.snap_dir.clone(),
+        fs: options.fs.clone(),
+        lists: Arc::new(RangeReaders::start().context("failed to start the reader threads")?),
+        backup: Arc::default(),
+    }))
+}
+
+/// Begins to talk to the members that are known: those of the store, those that found the cluster
+/// with this one, and those that a joining member was told of.
+fn start_network(
+    handle: &Handle,
+    options: &Options,
+    remotes: &[membership::Member],
+    founders: &[membership::Member],
+) {
+    let config = rafthttp::Config {
+        member: handle.member(),
+        cluster: handle.cluster(),
+        versions: rafthttp::Versions::default(),
+        peer_urls: options.peer_urls.clone(),
+        dial: options.dial.clone(),
+        runtime: handle.tasks().clone(),
+        timing: rafthttp::Timing { stalled: options.peer_stalled, ..rafthttp::Timing::default() },
+    };
+    let sink = Arc::new(peers::MemberSink(handle.clone()));
+    handle.network().start(rafthttp::Transport::new(config, sink));
+    for member in remotes.iter().filter(|member| member.id != handle.member()) {
+        handle.network().add_remote(member.id, &member.peer_urls);
+    }
+    let membership = handle.shared().membership().clone();
+    let known = membership.members().chain(founders);
+    for member in known.filter(|member| member.id != handle.member()) {
+        handle.network().add(member.id, &member.peer_urls);
+    }
+}
+
+/// Lets the first election come early, once this member hears others: a leader would have been heard
+/// of meanwhile.
+async fn advance_ticks(handle: Handle, election_ticks: usize) {
+    const POLL: Duration = Duration::from_millis(50);
+    const POLLS: u32 = 100;
+    for _ in 0..POLLS {
+        tokio::time::sleep(POLL).await;
+        if handle.progress().stopping() {
+            return;
+        }
+        let active = handle.network().active_count();
+        if active > 1 {
+            let ticks = election_ticks.saturating_sub(2);
+            tracing::info!(
+                "local-member-id" = %handle.member(),
+                "forward-ticks" = ticks,
+                "election-ticks" = election_ticks,
+                "active-remote-members" = active,
+                "initialized peer connections; fast-forwarding election ticks"
+            );
+            handle.proposer().node().push_always(NodeEvent::AdvanceTicks(ticks));
+            return;
+        }
+    }
+}
+
+/// How long a member that was sent the store may take to install it before the entries after it are
+/// let go of, beside twice the time of the transfer.
+const INSTALL: Duration = Duration::from_secs(30);
+
+fn node_loop(
+    options: &Options,
+    (member, members): (MemberId, usize),
+    recovered: raft_node::Recovered,
+    hands: Hands,
+) -> Result<NodeLoop> {
+    let limits = snapshots::Limits {
+        memory_count: options.limits.memory_snapshot_count,
+        catchup: options.limits.catchup_entries,
+        install_ms: INSTALL.as_millis() as u64,
+    };
+    let snapshots = Snapshots::new(limits, recovered.snapshot.2.clone(), recovered.applied);
+    let config = raft_node::Config {
+        election_tick: election_ticks(options),
+        pre_vote: options.pre_vote,
+        waiting_timeout_ms: options.limits.request_timeout.as_millis() as u64,
+        ..raft_node::Config::new(member, rand::rng().random())
+    };
+    let mut node = Node::new(config, recovered).context("failed to start raft")?;
+    if members <= 1 {
+        node.advance_ticks(election_ticks(options) - 1);
+    }
+    let patience_ms = options.limits.election_timeout.as_millis() as u64;
+    let many = options.limits.one_thread_entries_max;
+    let consensus = Consensus::new(node, snapshots, patience_ms, many);
+    Ok(NodeLoop { consensus, hands, tick: options.limits.heartbeat, ticked_at: None })
+}

@@ -1,0 +1,128 @@
+//! Requests of the v2 API as a member carries them out: reads from its own store, everything else
+//! through raft; and the entries by which the leader has keys expire.
+
+use std::{sync::Arc, time::Duration};
+
+use apply::{Response, V2Request};
+use backend::Op;
+use bytes::Bytes;
+use tokio::time::{MissedTickBehavior, interval};
+use v2store::{Code, Event};
+
+use crate::{
+    clock, failure::Failure, observers::Observers, proposal::Proposer, store_handle::StoreHandle,
+};
+
+crate::ports! {
+    /// The port that reads and changes the keys of the v2 API.
+    pub struct V2Keys {
+        observers: Arc<Observers>,
+        proposer: Arc<Proposer>,
+        store: StoreHandle,
+    }
+}
+
+/// How often the leader looks for keys that expire.
+const SYNC: Duration = Duration::from_millis(500);
+
+/// Why a request failed.
+#[derive(Clone, Debug, PartialEq)]
+pub enum V2Failure {
+    /// By the rules of the store.
+    Store(v2store::Error),
+    /// It did not get so far.
+    Member(Failure),
+}
+
+impl V2Failure {
+    /// The number of the store's error.
+    pub fn code(&self) -> Option<Code> {
+        match self {
+            V2Failure::Store(error) => Some(error.code),
+            V2Failure::Member(_) => None,
+        }
+    }
+}
+
+impl From<Failure> for V2Failure {
+    fn from(failure: Failure) -> V2Failure {
+        V2Failure::Member(failure)
+    }
+}
+
+impl V2Keys {
+    /// Reads from this member's store.
+    pub fn get(&self, path: &str, recursive: bool) -> Result<Arc<Event>, V2Failure> {
+        let found = self.shared().v2().get(path, recursive, clock::unix_ns());
+        found.map_err(V2Failure::Store)
+    }
+
+    /// Takes a request through raft.
+    pub async fn propose(&self, request: V2Request) -> Result<Arc<Event>, V2Failure> {
+        self.proposer().check_pressure()?;
+        let grows = matches!(&request.method[..], b"PUT" | b"POST");
+        let cost = if grows { request.path.len() + request.val.len() } else { 0 };
+        self.store().check_quota(cost as u64).await?;
+        match self.through_raft(request).await? {
+            Response::V2(answer) => answer.map_err(V2Failure::Store),
+            other => panic!("a request of the v2 API is answered with an event: {other:?}"),
+        }
+    }
+
+    async fn through_raft(&self, mut request: V2Request) -> Result<Response, Failure> {
+        let id = self.proposer().next_id();
+        request.id = id;
+        if request.time == 0 {
+            request.time = clock::unix_ns();
+        }
+        let data = Bytes::from(request.to_entry());
+        self.proposer().outcome(self.proposer().send_entry(id, data, None)?).await
+    }
+}
+
+/// Proposes a put below `/0`, where etcd 3.4 keeps what it knows about the cluster.
+pub async fn put_cluster_key(
+    proposer: &Proposer,
+    path: String,
+    value: String,
+) -> Result<Response, Failure> {
+    let (id, method) = (proposer.next_id(), Bytes::from_static(b"PUT"));
+    let request =
+        V2Request { id, method, path: path.into(), val: value.into(), ..V2Request::default() };
+    proposer.outcome(proposer.send_entry(id, request.to_entry().into(), None)?).await
+}
+
+/// The rows of the v2 store that came with a snapshot. Data without one, as members of etcd from 3.6
+/// on may send, means an empty store; those of 3.8 send no data at all.
+pub fn rows_of(data: &[u8]) -> Vec<Op> {
+    let mut ops = Vec::new();
+    if data.is_empty() {
+        return ops;
+    }
+    match v2store::Store::recover(data) {
+        Ok(mut store) => store.take_ops(&mut ops),
+        Err(error) => tracing::warn!(%error, "a snapshot came without a v2 store"),
+    }
+    ops
+}
+
+/// As the leader, tells the cluster the time while there are keys that expire. Until the member stops.
+pub async fn sync(ports: V2Keys) {
+    let mut ticks = interval(SYNC);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            _ = ticks.tick() => {}
+            () = ports.progress().wait_stopping() => return,
+        }
+        ports.observers().v2_stats().saw_leader(ports.progress().leader());
+        let leads = ports.progress().leader() == ports.member();
+        if leads && ports.shared().v2().has_ttl() {
+            let method = Bytes::from_static(b"SYNC");
+            let request = V2Request { method, ..V2Request::default() };
+            if let Err(failure) = ports.through_raft(request).await {
+                tracing::debug!(error = %failure.message(), "failed to expire v2 keys");
+            }
+        }
+    }
+}

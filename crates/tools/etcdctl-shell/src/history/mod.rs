@@ -1,0 +1,23 @@
+//! The past of keys: `history` and `diff`.
+
+pub(crate) mod diff;
+pub(crate) mod lines;
+pub(crate) mod log;
+mod replay;
+
+use go_flags::exit::Failure;
+use go_text::{number, quote::quote};
+
+/// A revision as it is typed.
+pub fn revision(text: &str) -> Result<i64, Failure> {
+    match number::parse_int(text.trim(), 10) {
+        Ok(revision) if revision > 0 => Ok(revision),
+        _ => Err(Failure::bad_args(format!(
+            "invalid revision {}: expected a positive integer",
+            quote(text)
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests;

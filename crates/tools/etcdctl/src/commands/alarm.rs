@@ -1,0 +1,54 @@
+//! `alarm`: what members complain of.
+
+use api::etcdserverpb::{AlarmRequest, AlarmResponse, AlarmType, alarm_request::AlarmAction};
+use go_flags::{
+    Command, Group, Invocation,
+    exit::{Failure, Outcome},
+};
+
+use super::arguments::none;
+use crate::{printer::Answer, session::Session};
+
+/// `alarm`.
+pub(crate) static COMMAND: Command = Command::parent(
+    "alarm <subcommand>",
+    "Lists or disarms alarms: `etcdctl alarm --help` lists subcommands",
+    &[
+        &Command::new("disarm", "Disarms all active alarms", disarm),
+        &Command::new("list", "Lists all alarms", list),
+    ],
+)
+.long("Lists or disarms alarms, such as NOSPACE and CORRUPT")
+.group(Group::Maintenance);
+
+fn list(invocation: &Invocation) -> Outcome {
+    none(invocation, "alarm list command accepts no arguments")?;
+    let session = Session::open(invocation)?;
+    let answer = session.run(session.timed_client()?.alarm(all()))?;
+    session.print(&Answer::Alarm(&answer))
+}
+
+/// Clears one alarm after the other; the answer has no header of its own.
+fn disarm(invocation: &Invocation) -> Outcome {
+    none(invocation, "alarm disarm command accepts no arguments")?;
+    let session = Session::open(invocation)?;
+    let client = session.timed_client()?;
+    let mut cleared = AlarmResponse::default();
+    session.run(async {
+        for raised in client.alarm(all()).await?.alarms {
+            let request = AlarmRequest {
+                action: AlarmAction::Deactivate.into(),
+                member_id: raised.member_id,
+                alarm: raised.alarm,
+            };
+            cleared.alarms.extend(client.alarm(request).await?.alarms);
+        }
+        Ok::<(), Failure>(())
+    })?;
+    session.print(&Answer::Alarm(&cleared))
+}
+
+/// Asks for all alarms of all members.
+pub(crate) fn all() -> AlarmRequest {
+    AlarmRequest { action: AlarmAction::Get.into(), member_id: 0, alarm: AlarmType::None.into() }
+}

@@ -1,0 +1,69 @@
+//! `auth`: authentication of the whole cluster.
+
+use api::{
+    error::Error as Etcd,
+    etcdserverpb::{
+        AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthStatusRequest,
+        AuthUserGrantRoleRequest,
+    },
+};
+use client::{client::Client, error::Error};
+use go_flags::{Command, Group, Invocation, exit::Outcome};
+
+use super::arguments::none;
+use crate::{
+    printer::Answer,
+    session::{Session, say},
+};
+
+/// `auth`.
+pub(crate) static COMMAND: Command = Command::parent(
+    "auth <enable or disable>",
+    "Enables or disables authentication: `etcdctl auth --help` lists subcommands",
+    &[
+        &Command::new("enable", "Enables authentication (the root user must exist)", enable),
+        &Command::new("disable", "Disables authentication", disable),
+        &Command::new("status", "Shows whether authentication is enabled", status),
+    ],
+)
+.long("Enables or disables authentication")
+.group(Group::Authentication);
+
+fn enable(invocation: &Invocation) -> Outcome {
+    none(invocation, "auth enable command does not accept any arguments")?;
+    let session = Session::open(invocation)?;
+    let client = session.timed_client()?;
+    session.run(enable_with_root(&client))?;
+    say("Authentication Enabled")
+}
+
+/// Turns authentication on; gives the user root its role when that is what is missing. Any other
+/// refusal is tried again once the role was granted, as it may have been the cause.
+async fn enable_with_root(client: &Client) -> Result<(), Error> {
+    let answer = client.auth_enable(AuthEnableRequest {}).await;
+    match answer {
+        Err(error) if error.is(Etcd::RootRoleNotExist) => {
+            let root = || "root".to_owned();
+            client.role_add(AuthRoleAddRequest { name: root() }).await?;
+            let grant = AuthUserGrantRoleRequest { user: root(), role: root() };
+            client.user_grant_role(grant).await?;
+            client.auth_enable(AuthEnableRequest {}).await?;
+            Ok(())
+        }
+        answer => answer.map(drop),
+    }
+}
+
+fn disable(invocation: &Invocation) -> Outcome {
+    none(invocation, "auth disable command does not accept any arguments")?;
+    let session = Session::open(invocation)?;
+    session.run(session.timed_client()?.auth_disable(AuthDisableRequest {}))?;
+    say("Authentication Disabled")
+}
+
+fn status(invocation: &Invocation) -> Outcome {
+    none(invocation, "auth status command does not accept any arguments")?;
+    let session = Session::open(invocation)?;
+    let answer = session.run(session.timed_client()?.auth_status(AuthStatusRequest {}))?;
+    session.print(&Answer::AuthStatus(&answer))
+}

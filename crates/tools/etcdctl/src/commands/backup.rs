@@ -1,0 +1,76 @@
+//! `backup`: commands for continuous backup (docs/operate/backup.md). Some query running members, and some
+//! read object storage directly. The v2 tool has an unrelated command with the same name.
+
+mod bucket;
+mod changes;
+mod members;
+mod restore_keys;
+mod spans;
+
+use go_flags::{
+    Command, Group,
+    flag::{Flag, Kind},
+};
+
+use super::endpoint::CLUSTER;
+
+/// `backup`.
+pub(crate) static COMMAND: Command = Command::parent(
+    "backup <subcommand>",
+    "Manages continuous backup: `etcdctl backup --help` lists subcommands",
+    &[
+        &Command::new("status", "Shows the backup status of each endpoint", members::status)
+            .long(
+                "Shows the backup status of each endpoint. One member uploads the backup, \
+                 and the others track its\nprogress. In the simple format, each line lists: \
+                 endpoint, backup activity, latest restorable\nrevision and time, age of the \
+                 oldest write that is not backed up yet, time of the latest full\nbackup, \
+                 time of the last verification by a test restore, consecutive failures, and \
+                 the last error.",
+            )
+            .persistent(CLUSTER),
+        &Command::new(
+            "now",
+            "Takes a full backup on the leader and waits for it to finish",
+            members::now,
+        )
+        .flags(&[Flag::new(
+            "timeout",
+            Kind::Duration,
+            "how long to wait for the full backup to finish",
+        )
+        .default("10m")]),
+        &Command::new("ls", "Lists the time ranges that can be restored from a backup", bucket::ls)
+            .flags(&[FROM]),
+        &Command::new(
+            "verify",
+            "Verifies a backup by restoring it to a temporary directory and comparing hashes",
+            bucket::verify,
+        )
+        .long(
+            "Restores the latest state to a temporary directory under $TMPDIR, and compares \
+             its hashes with\nthose that the members recorded. Reports how long the restore \
+             took and the age of the latest\nrestore point. The result is recorded in object \
+             storage, and members report it as their last\nverification.",
+        )
+        .flags(&[FROM, KEY_FILE, TIMELINE]),
+        &restore_keys::COMMAND,
+        &restore_keys::OLD_NAME,
+    ],
+)
+.long("Manages the continuous backup that members write when they run with --backup-url")
+.group(Group::Own);
+
+const FROM: Flag = Flag::new(
+    "from",
+    Kind::Text,
+    "URL of the backup, in the same form as the server's --backup-url (required)",
+);
+const KEY_FILE: Flag = Flag::new(
+    "encryption-key",
+    Kind::Text,
+    "file containing the secret key that decrypts the backup",
+);
+const TIMELINE: Flag =
+    Flag::new("timeline", Kind::Text, "timeline to restore from, as listed by `backup ls`")
+        .others(&["history"]);

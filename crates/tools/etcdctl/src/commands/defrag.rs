@@ -1,0 +1,47 @@
+//! `defrag`: gives unused space back.
+
+use std::time::Instant;
+
+use api::etcdserverpb::DefragmentRequest;
+use go_flags::{
+    Command, Group, Invocation,
+    exit::{Code, Failure, Outcome},
+};
+use go_text::duration::GoDuration;
+
+use super::endpoint::{CLUSTER, endpoints};
+use crate::{
+    progress::{Progress, Unit},
+    session::{Session, say},
+};
+
+/// `defrag`.
+pub(crate) static COMMAND: Command = Command::new(
+    "defrag",
+    "Defragments the backend of each endpoint, returning free space to the file system",
+    run,
+)
+.group(Group::Maintenance)
+.persistent(CLUSTER);
+
+fn run(invocation: &Invocation) -> Outcome {
+    let session = Session::open(invocation)?;
+    let mut failed = false;
+    for endpoint in endpoints(&session)? {
+        let client = session.client_at(&endpoint)?.with_timeout(session.timeout());
+        let start = Instant::now();
+        let progress = Progress::new(format!("defragmenting {endpoint}"), Unit::Seconds);
+        let answer = session.run(progress.during(client.defragment(DefragmentRequest {})));
+        let took = GoDuration::from(start.elapsed());
+        match answer {
+            Ok(_) => {
+                say(format_args!("Finished defragmenting etcd member[{endpoint}]. took {took}"))?;
+            }
+            Err(error) => {
+                eprintln!("Failed to defragment etcd member[{endpoint}]. took {took}. ({error})");
+                failed = true;
+            }
+        }
+    }
+    if failed { Err(Failure::silent(Code::Error as u8)) } else { Ok(()) }
+}

@@ -1,0 +1,119 @@
+//! `lease`: keys that live for a time.
+
+use api::etcdserverpb::{
+    LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
+};
+use client::error::Error;
+use go_flags::{
+    Command, Group, Invocation,
+    exit::{Code, Failure, Outcome},
+    flag::{Flag, Kind},
+    format::Format,
+};
+use go_text::number;
+
+use super::arguments::{self, only};
+use crate::{
+    printer::Answer,
+    session::{Session, say},
+};
+
+/// `lease`.
+pub(crate) static COMMAND: Command = Command::parent(
+    "lease <subcommand>",
+    "Manages leases: `etcdctl lease --help` lists subcommands",
+    &[
+        &Command::new("grant <ttl>", "Creates a lease with a time to live (TTL) in seconds", grant),
+        &Command::new(
+            "revoke <leaseID>",
+            "Revokes a lease and deletes the keys attached to it",
+            revoke,
+        ),
+        &Command::new(
+            "timetolive <leaseID> [options]",
+            "Shows the remaining time to live of a lease",
+            time_to_live,
+        )
+        .flags(&[Flag::new("keys", Kind::Bool, "show the keys attached to the lease")]),
+        &Command::new("list", "Lists all leases", list),
+        &Command::new(
+            "keep-alive [options] <leaseID>",
+            "Keeps a lease alive by renewing it until interrupted",
+            keep_alive,
+        )
+        .flags(&[Flag::new("once", Kind::Bool, "renew the lease once and exit")]),
+    ],
+)
+.long("Manages leases")
+.group(Group::KeyValue);
+
+fn grant(invocation: &Invocation) -> Outcome {
+    let ttl = only(invocation, "lease grant command needs TTL argument")?;
+    let ttl =
+        number::parse_int(&ttl, 10).map_err(|why| Failure::bad_args(format!("bad TTL ({why})")))?;
+    let session = Session::open(invocation)?;
+    let request = LeaseGrantRequest { ttl, id: 0 };
+    let answer = session.run(session.timed_client()?.lease_grant(request));
+    let answer =
+        answer.map_err(|error| Failure::error(format!("failed to grant lease ({error})")))?;
+    session.print(&Answer::Grant(&answer))
+}
+
+fn revoke(invocation: &Invocation) -> Outcome {
+    let id = id(invocation, "lease revoke command needs 1 argument")?;
+    let session = Session::open(invocation)?;
+    let answer = session.run(session.timed_client()?.lease_revoke(LeaseRevokeRequest { id }));
+    let response =
+        answer.map_err(|error| Failure::error(format!("failed to revoke lease ({error})")))?;
+    session.print(&Answer::Revoke { id, response: &response })
+}
+
+fn time_to_live(invocation: &Invocation) -> Outcome {
+    only(invocation, "lease timetolive command needs lease ID as argument")?;
+    let session = Session::open(invocation)?;
+    let client = session.client()?;
+    let id = id(invocation, "")?;
+    let keys = session.flags().bool("keys");
+    let response = session
+        .run(client.lease_time_to_live(LeaseTimeToLiveRequest { id, keys }))
+        .map_err(unreachable_lease)?;
+    session.print(&Answer::TimeToLive { response: &response, keys })
+}
+
+fn list(invocation: &Invocation) -> Outcome {
+    let session = Session::open(invocation)?;
+    let answer = session.run(session.client()?.lease_leases(LeaseLeasesRequest {}));
+    session.print(&Answer::Leases(&answer.map_err(unreachable_lease)?))
+}
+
+fn keep_alive(invocation: &Invocation) -> Outcome {
+    let id = id(invocation, "lease keep-alive command needs lease ID as argument")?;
+    let session = Session::open(invocation)?;
+    let client = session.client()?;
+    if session.flags().bool("once") {
+        let answer = session.run(client.keep_alive_once(id)).map_err(unreachable_lease)?;
+        return session.print(&Answer::KeepAlive(&answer));
+    }
+    session.run(async {
+        let mut renewals = client.keep_alive(id);
+        while let Some(answer) = renewals.next().await {
+            session.print(&Answer::KeepAlive(&answer))?;
+        }
+        Ok::<(), Failure>(())
+    })?;
+    if session.format() == Format::Simple {
+        say(format_args!("lease {id:016x} expired or revoked."))?;
+    }
+    Ok(())
+}
+
+/// Commands without a timeout call any failure one of the connection.
+fn unreachable_lease(error: Error) -> Failure {
+    Failure::new(Code::BadConnection, error)
+}
+
+/// The only argument as a lease in hex.
+fn id(invocation: &Invocation, usage: &str) -> Result<i64, Failure> {
+    arguments::lease(&only(invocation, usage)?)
+        .map_err(|why| Failure::bad_args(format!("bad lease ID arg ({why}), expecting ID in Hex")))
+}

@@ -1,0 +1,152 @@
+//! `member`: who belongs to the cluster.
+
+use api::etcdserverpb::{
+    Member, MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,
+    MemberRemoveRequest, MemberUpdateRequest, ResponseHeader,
+};
+use go_flags::{
+    Command, Group, Invocation,
+    exit::{Failure, Outcome},
+    flag::{Flag, Kind},
+    format::Format,
+};
+use go_text::quote::quote;
+
+use super::{
+    arguments::{self, only},
+    get::{CONSISTENCY, serializable},
+    peer_urls, replication,
+};
+use crate::{
+    printer::Answer,
+    session::{Session, say},
+};
+
+/// `member`.
+pub(crate) static COMMAND: Command = Command::parent(
+    "member <subcommand>",
+    "Manages members: `etcdctl member --help` lists subcommands",
+    &[
+        &Command::new("add <memberName> [options]", "Adds a member to the cluster", add).flags(&[
+            Flag::new("peer-urls", Kind::Text, "comma-separated peer URLs of the new member"),
+            Flag::new(
+                "learner",
+                Kind::Bool,
+                "add the member as a learner, which does not vote until it is promoted",
+            ),
+        ]),
+        &Command::new("remove <memberID>", "Removes a member from the cluster", remove),
+        &Command::new("update <memberID> [options]", "Changes the peer URLs of a member", update)
+            .flags(&[Flag::new(
+                "peer-urls",
+                Kind::Text,
+                "comma-separated new peer URLs of the member",
+            )]),
+        &Command::new("list", "Lists the members of the cluster", list)
+            .long(
+                "Lists the members of the cluster. In the simple format, each line lists: \
+                 ID, status, name,\npeer addresses, client addresses, is learner.",
+            )
+            .flags(&[CONSISTENCY, replication::FLAG]),
+        &Command::new("promote <memberID>", "Promotes a learner to a voting member", promote),
+    ],
+)
+.long("Manages the members of the cluster")
+.group(Group::Maintenance);
+
+fn add(invocation: &Invocation) -> Outcome {
+    let name = match invocation.args() {
+        [] => return Err(Failure::bad_args("member name not provided")),
+        [name] => String::from_utf8_lossy(name),
+        names => {
+            let mut text = "too many arguments".to_owned();
+            for name in names.iter().map(|name| String::from_utf8_lossy(name)) {
+                if name.to_lowercase().starts_with("http") {
+                    text.push_str(&format!(", did you mean --peer-urls={name}"));
+                }
+            }
+            return Err(Failure::bad_args(text));
+        }
+    };
+    let urls = invocation.flags().text("peer-urls");
+    if urls.is_empty() {
+        return Err(Failure::bad_args("member peer urls not provided"));
+    }
+    let session = Session::open(invocation)?;
+    let client = session.timed_client()?;
+    let is_learner = session.flags().bool("learner");
+    let request = MemberAddRequest { peer_urls: peer_urls::parse(urls)?, is_learner };
+    let answer = session.run(client.member_add(request))?;
+    session.print(&Answer::MemberAdd(&answer))?;
+    if session.format() != Format::Simple {
+        return Ok(());
+    }
+    let added = answer.member.unwrap_or_default().id;
+    let mut cluster = Vec::new();
+    for member in &answer.members {
+        let name = if member.id == added { &name } else { member.name.as_str() };
+        cluster.extend(member.peer_urls.iter().map(|url| format!("{name}={url}")));
+    }
+    say(format_args!("\nETCD_NAME={}", quote(name.as_bytes())))?;
+    say(format_args!("ETCD_INITIAL_CLUSTER={}", quote(cluster.join(","))))?;
+    say(format_args!("ETCD_INITIAL_ADVERTISE_PEER_URLS={}", quote(urls)))?;
+    say("ETCD_INITIAL_CLUSTER_STATE=\"existing\"")
+}
+
+fn remove(invocation: &Invocation) -> Outcome {
+    let id = id(invocation)?;
+    let session = Session::open(invocation)?;
+    let answer = session.run(session.timed_client()?.member_remove(MemberRemoveRequest { id }))?;
+    changed(&session, id, "removed from", answer.header, answer.members)
+}
+
+fn update(invocation: &Invocation) -> Outcome {
+    let id = id(invocation)?;
+    let urls = invocation.flags().text("peer-urls");
+    if urls.is_empty() {
+        return Err(Failure::bad_args("member peer urls not provided"));
+    }
+    let session = Session::open(invocation)?;
+    let client = session.timed_client()?;
+    let request = MemberUpdateRequest { id, peer_urls: peer_urls::parse(urls)? };
+    let answer = session.run(client.member_update(request))?;
+    changed(&session, id, "updated in", answer.header, answer.members)
+}
+
+fn list(invocation: &Invocation) -> Outcome {
+    let linearizable = !serializable(invocation.flags())?;
+    let session = Session::open(invocation)?;
+    if session.flags().bool("replication") {
+        return replication::of_members(&session);
+    }
+    let request = MemberListRequest { linearizable };
+    let answer = session.run(session.timed_client()?.member_list(request))?;
+    session.print(&Answer::MemberList(&answer))
+}
+
+fn promote(invocation: &Invocation) -> Outcome {
+    let id = id(invocation)?;
+    let session = Session::open(invocation)?;
+    let answer =
+        session.run(session.timed_client()?.member_promote(MemberPromoteRequest { id }))?;
+    changed(&session, id, "promoted in", answer.header, answer.members)
+}
+
+/// Prints that a member was changed, and who belongs to the cluster now.
+fn changed(
+    session: &Session,
+    id: u64,
+    what: &str,
+    header: Option<ResponseHeader>,
+    members: Vec<Member>,
+) -> Outcome {
+    let list = MemberListResponse { header, members };
+    session.print(&Answer::MemberChanged { id, what, list })
+}
+
+/// The only argument as a member in hex.
+fn id(invocation: &Invocation) -> Result<u64, Failure> {
+    let id = only(invocation, "member ID is not provided")?;
+    arguments::member(&id)
+        .map_err(|why| Failure::bad_args(format!("bad member ID arg ({why}), expecting ID in Hex")))
+}

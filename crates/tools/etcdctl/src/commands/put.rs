@@ -1,0 +1,80 @@
+//! `put`: writes a key.
+
+use std::io::Read;
+
+use api::etcdserverpb::PutRequest;
+use go_flags::{
+    Command, Group, Invocation,
+    exit::{Failure, Outcome},
+    flag::{Flag, Flags, Kind},
+};
+
+use super::arguments;
+use crate::{printer::Answer, session::Session};
+
+/// `put`.
+pub(crate) static COMMAND: Command = Command::new(
+    "put [options] <key> <value> (<value> can also be given from stdin)",
+    "Writes a value to a key",
+    run,
+)
+.long(
+    "Writes a value to a key.\n\n\
+           A value that begins with '-' must follow '--', or it is read as a flag:\n\n\
+           $ etcdctl put <key> -- <value>\n\n\
+           Without a value, and without --ignore-value, the value is read from standard input:\n\n\
+           $ cat file | etcdctl put <key>",
+)
+.group(Group::KeyValue)
+.flags(&[
+    Flag::new("lease", Kind::Text, "ID of the lease to attach to the key, in hexadecimal")
+        .default("0"),
+    Flag::new("prev-kv", Kind::Bool, "print the previous key-value pair"),
+    Flag::new("ignore-value", Kind::Bool, "update the key but keep its current value"),
+    Flag::new("ignore-lease", Kind::Bool, "update the key but keep its current lease"),
+]);
+
+fn run(invocation: &Invocation) -> Outcome {
+    let request = request(invocation.flags(), invocation.args(), standard_input)?;
+    let session = Session::open(invocation)?;
+    let answer = session.run(session.timed_client()?.put(request))?;
+    session.print(&Answer::Put(&answer))
+}
+
+/// The request that flags and arguments make; also a line of a transaction. `input` has the value
+/// that is not among them.
+pub(crate) fn request(
+    flags: &Flags,
+    args: &[Vec<u8>],
+    input: fn() -> Option<Vec<u8>>,
+) -> Result<PutRequest, Failure> {
+    let usage = "put command needs 1 argument and input from stdin or 2 arguments";
+    let ignore_value = flags.bool("ignore-value");
+    let (key, value) = match (args, ignore_value) {
+        ([], _) => return Err(Failure::bad_args(usage)),
+        ([_, _, ..], true) => {
+            let text = "put command needs only 1 argument when 'ignore-value' is set";
+            return Err(Failure::bad_args(text));
+        }
+        ([key], true) => (key, Vec::new()),
+        ([key, value, ..], false) => (key, value.clone()),
+        ([key], false) => (key, input().ok_or_else(|| Failure::bad_args(usage))?),
+    };
+    let lease = arguments::lease(flags.text("lease"))
+        .map_err(|why| Failure::bad_args(format!("bad lease ID ({why}), expecting ID in Hex")))?;
+    Ok(PutRequest {
+        key: key.clone().into(),
+        value: value.into(),
+        lease,
+        prev_kv: flags.bool("prev-kv"),
+        ignore_value,
+        ignore_lease: flags.bool("ignore-lease"),
+    })
+}
+
+/// Everything that standard input has, when it has anything.
+fn standard_input() -> Option<Vec<u8>> {
+    let mut value = Vec::new();
+    std::io::stdin().lock().read_to_end(&mut value).ok()?;
+    (!value.is_empty()).then_some(value)
+}

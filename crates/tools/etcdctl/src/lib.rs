@@ -1,0 +1,55 @@
+//! etcdctl: the command-line client, with the verbs, flags, output and exit codes of etcd's own.
+//!
+//! A new command is a table in `commands` and its row in `commands::ROOT`. Commands print through
+//! `printer`, speak to the cluster through the `client` crate, and never open a data directory.
+//!
+//! **Architecture invariant:** what scripts read (standard output, exit codes, `Error:` lines) is
+//! etcdctl's to the byte; help texts are our own.
+
+mod commands;
+mod console;
+mod global;
+mod log;
+mod printer;
+mod process;
+mod progress;
+mod session;
+
+use std::{ffi::OsString, io::Write, os::unix::ffi::OsStringExt, process::ExitCode};
+
+use commands::ROOT;
+use go_flags::{Asked, Command, Misused, exit::Failure, usage};
+
+pub use console::console;
+
+/// Runs the command line; the first of `args` is the program's name.
+///
+/// `ETCDCTL_API=2` in the environment asks for the command line of the v2 store.
+pub fn main(args: Vec<OsString>) -> ExitCode {
+    if std::env::var_os("ETCDCTL_API").is_some_and(|version| version == "2") {
+        return etcdctl_v2::main(args);
+    }
+    let words: Vec<_> = args.into_iter().skip(1).map(OsString::into_vec).collect();
+    run(&ROOT, &words).unwrap_or_else(|failure| failure.exit())
+}
+
+fn run(root: &'static Command, words: &[Vec<u8>]) -> Result<ExitCode, Failure> {
+    match go_flags::read(root, words) {
+        Ok(Asked::Run(run, invocation)) => {
+            if let Some(hint) = go_flags::flag_without_dashes(&invocation) {
+                eprintln!("Warning: {hint}");
+            }
+            run(&invocation)?;
+        }
+        Ok(Asked::Forward(forward, words)) => return Ok(forward(words)),
+        Ok(Asked::Help(path)) => std::io::stdout().write_all(usage::help(&path).as_bytes())?,
+        Err(Misused { message, usage }) => {
+            eprintln!("Error: {message}\n{usage}");
+            return Err(Failure::silent(1));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests;

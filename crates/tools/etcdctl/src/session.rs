@@ -1,0 +1,134 @@
+//! What a command works with once its arguments are fine: flags with the environment applied, the
+//! output format, a runtime, and clients.
+
+use std::{io::Write, time::Duration};
+
+use api::etcdserverpb::ResponseHeader;
+use client::client::Client;
+use go_flags::{
+    Invocation,
+    exit::{Code, Failure, Outcome},
+    flag::Flags,
+    format::Format,
+};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::{
+    global::{self, Spec},
+    log,
+    printer::{Answer, Display},
+};
+
+/// One command at work.
+pub(crate) struct Session {
+    flags: Flags,
+    spec: Spec,
+    format: Format,
+    runtime: Runtime,
+}
+
+impl Session {
+    /// Reads environment and flags. Fails as etcdctl does, in its order: environment, endpoints,
+    /// TLS, credentials, output format.
+    pub(crate) fn open(invocation: &Invocation) -> Result<Session, Failure> {
+        Session::open_on(invocation, &mut Builder::new_current_thread())
+    }
+
+    /// Opens a session for a command that makes many calls at once.
+    pub(crate) fn open_parallel(invocation: &Invocation) -> Result<Session, Failure> {
+        Session::open_on(invocation, &mut Builder::new_multi_thread())
+    }
+
+    fn open_on(invocation: &Invocation, runtime: &mut Builder) -> Result<Session, Failure> {
+        let mut flags = invocation.flags().clone();
+        global::apply_environment(&mut flags, invocation.command().name() == "watch")?;
+        let debug = flags.bool("debug");
+        if debug {
+            for (flag, _) in flags.inherited() {
+                eprintln!("{}={}", global::variable(flag.name()), flags.shown(flag.name()));
+            }
+        }
+        log::install(debug);
+        let spec = Spec::from_flags(&flags)?;
+        let format = Format::named(flags.text("write-out"))?;
+        let runtime = runtime.enable_all().build();
+        let runtime = runtime.map_err(Failure::error)?;
+        Ok(Session { flags, spec, format, runtime })
+    }
+
+    /// A client of the configured endpoints.
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
+        self.client_of(&self.spec)
+    }
+
+    /// A client of one endpoint.
+    pub(crate) fn client_at(&self, endpoint: &str) -> Result<Client, Failure> {
+        self.client_of(&Spec { endpoints: vec![endpoint.to_owned()], ..self.spec.clone() })
+    }
+
+    /// A client for `spec`. Unusable settings and refused credentials have exit codes of their
+    /// own.
+    pub(crate) fn client_of(&self, spec: &Spec) -> Result<Client, Failure> {
+        let config = spec.config()?;
+        let client = self.runtime.block_on(Client::new(config));
+        client.map_err(|error| Failure::new(Code::BadConnection, error))
+    }
+
+    /// A client whose calls end after `--command-timeout`.
+    pub(crate) fn timed_client(&self) -> Result<Client, Failure> {
+        Ok(self.client()?.with_timeout(self.timeout()))
+    }
+
+    /// `--command-timeout`.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.flags.duration("command-timeout")
+    }
+
+    /// What runs the work of the command.
+    pub(crate) fn runtime(&self) -> &Runtime {
+        &self.runtime
+    }
+
+    /// Runs `work` to its end.
+    pub(crate) fn run<T>(&self, work: impl Future<Output = T>) -> T {
+        self.runtime.block_on(work)
+    }
+
+    /// How answers are printed.
+    pub(crate) fn display(&self) -> Display {
+        Display { format: self.format, hex: self.flags.bool("hex"), value_only: false }
+    }
+
+    /// Prints an answer in the chosen format.
+    pub(crate) fn print(&self, answer: &Answer<'_>) -> Outcome {
+        self.display().print(answer)
+    }
+
+    /// Prints that something was done: `text` for people, the header of the answer for programs.
+    pub(crate) fn done(&self, header: Option<ResponseHeader>, text: impl Into<Vec<u8>>) -> Outcome {
+        self.print(&Answer::Done { text: text.into(), header })
+    }
+
+    /// The flags, with those that the environment sets.
+    pub(crate) fn flags(&self) -> &Flags {
+        &self.flags
+    }
+
+    /// The cluster, as the flags describe it.
+    pub(crate) fn spec(&self) -> &Spec {
+        &self.spec
+    }
+
+    /// The output format.
+    pub(crate) fn format(&self) -> Format {
+        self.format
+    }
+}
+
+/// Prints a line to standard output.
+pub(crate) fn say(line: impl std::fmt::Display) -> Outcome {
+    let mut out = std::io::stdout().lock();
+    writeln!(out, "{line}")?;
+    out.flush()?;
+    Ok(())
+}

@@ -1,0 +1,422 @@
+//! The command line: which commands there are, and what each does with its flags.
+//!
+//! Commands, flags, exit codes and messages are those of etcdutl; names of commands may be shortened.
+
+mod repair;
+#[cfg(test)]
+mod tests;
+
+use std::{ffi::OsString, os::unix::ffi::OsStringExt, path::PathBuf, process::ExitCode};
+
+use go_flags::{
+    Asked, Misused, completion,
+    exit::Failure,
+    flag::{Flag, Kind},
+    format::Format,
+    usage,
+};
+
+use crate::{
+    bbolt_files, check, defrag, hashkv, migrate,
+    open::Timeout,
+    print::{Column, render},
+    restore, snapshot, way_back,
+};
+
+pub(crate) type Command = ::go_flags::Command<Result<String, Ended>>;
+pub(crate) type Invocation = ::go_flags::Invocation<Result<String, Ended>>;
+
+/// Runs a command line and says how it ended.
+pub(crate) fn run(args: Vec<OsString>) -> ExitCode {
+    let words: Vec<_> = args.into_iter().skip(1).map(OsString::into_vec).collect();
+    match output(&words) {
+        Ok(output) => {
+            print!("{output}");
+            ExitCode::SUCCESS
+        }
+        Err(Ended::Failed(failure)) => failure.exit(),
+        // Twice, as etcdutl has it.
+        Err(Ended::Wrong(Misused { message, usage })) => {
+            eprintln!("Error: {message}\n{usage}\nError: {message}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Why a command line has no output.
+#[derive(Debug)]
+pub(crate) enum Ended {
+    Failed(Failure),
+    /// The command line is to blame.
+    Wrong(Misused),
+}
+
+impl From<Failure> for Ended {
+    fn from(failure: Failure) -> Ended {
+        Ended::Failed(failure)
+    }
+}
+
+/// Runs the command that `words` name; returns what goes to standard output.
+fn output(words: &[Vec<u8>]) -> Result<String, Ended> {
+    match ::go_flags::read(&ROOT, words).map_err(Ended::Wrong)? {
+        Asked::Run(run, invocation) => run(&invocation),
+        Asked::Help(path) => Ok(usage::usage(&path)),
+        Asked::Forward(..) => unreachable!("no command of etcdutl is another tool's"),
+    }
+}
+
+/// What is said of a command line that makes no sense, or of a command that always shows its usage.
+pub(crate) fn wrong(path: &[&'static Command], message: String) -> Ended {
+    Ended::Wrong(Misused::new(path, message))
+}
+
+/// The tool itself.
+static ROOT: Command = Command::parent(
+    "etcdutl",
+    "An administrative command line tool for etcd3.",
+    &[
+        &bbolt_files::COMMAND,
+        &CHECK,
+        &COMPLETION,
+        &DEFRAG,
+        &EXPORT,
+        &HASHKV,
+        &HELP,
+        &MIGRATE,
+        &repair::REBUILD,
+        &repair::RECOVER,
+        &FROM_BACKUP,
+        &SNAPSHOT,
+        &VERSION,
+    ],
+)
+.persistent(&[
+    Flag::new(
+        "timeout",
+        Kind::Duration,
+        "time to wait to obtain a file lock on db file, 0 to block indefinitely",
+    )
+    .default("10s"),
+    Flag::new(
+        "write-out",
+        Kind::Text,
+        "set the output format (fields, json, protobuf, simple, table)",
+    )
+    .short('w')
+    .default("simple")
+    .hints(&["fields", "json", "protobuf", "simple", "table"]),
+]);
+
+const WAL_DIR: Flag =
+    Flag::new("wal-dir", Kind::Text, "Path to the WAL directory (use --data-dir if none given)");
+const PEER_URLS: Flag = Flag::new(
+    "initial-advertise-peer-urls",
+    Kind::Text,
+    "List of this member's peer URLs to advertise to the rest of the cluster",
+)
+.default("http://localhost:2380");
+const INITIAL_CLUSTER: Flag =
+    Flag::new("initial-cluster", Kind::Text, "Initial cluster configuration for restore bootstrap")
+        .default("default=http://localhost:2380");
+const TOKEN: Flag = Flag::new(
+    "initial-cluster-token",
+    Kind::Text,
+    "Initial cluster token for the etcd cluster during restore bootstrap",
+)
+.default("etcd-cluster");
+const NAME: Flag =
+    Flag::new("name", Kind::Text, "Human-readable name for this member").default("default");
+const MEMBER_DIR: Flag =
+    Flag::new("data-dir", Kind::Text, "Required. Path to the data directory of the member.");
+
+/// Not a command of etcd.
+static CHECK: Command = Command::new(
+    "check --data-dir {data dir}",
+    "Checks a stopped member's WAL, snapshot files and backend for corruption",
+    |invocation| {
+        require(invocation, &["data-dir"])?;
+        Ok(check::check(&path_of(invocation, "data-dir"), some_path(invocation, "wal-dir"))?)
+    },
+)
+.flags(&[MEMBER_DIR, WAL_DIR]);
+
+static COMPLETION: Command = Command::new(
+    "completion [bash|zsh|fish|powershell]",
+    "Generate completion script",
+    |invocation| {
+        let script = completion::script(&ROOT, &argument(&invocation.args()[0]));
+        Ok(String::from_utf8_lossy(&script).into_owned())
+    },
+)
+.choices(&["bash", "zsh", "fish", "powershell"]);
+
+static DEFRAG: Command =
+    Command::new("defrag", "Defragments the storage of the etcd", |invocation| {
+        require(invocation, &["data-dir"])?;
+        defrag::defrag(&path_of(invocation, "data-dir"), timeout(invocation))?;
+        Ok(String::new())
+    })
+    .flags(&[Flag::new(
+        "data-dir",
+        Kind::Text,
+        "Required. Defragments a data directory not in use by etcd.",
+    )]);
+
+/// Not a command of etcd.
+static EXPORT: Command = Command::new(
+    "export --data-dir {data dir}",
+    "Converts a stopped member's data directory to etcd's format, for rolling back to etcd",
+    |invocation| {
+        require(invocation, &["data-dir"])?;
+        Ok(way_back::run(invocation.flags(), timeout(invocation))?)
+    },
+)
+.flags(&[way_back::ALL_STOPPED, MEMBER_DIR, way_back::TARGET, WAL_DIR]);
+
+static HASHKV: Command =
+    Command::new("hashkv <filename>", "Prints the KV history hash of a given file", |invocation| {
+        let file = only_file(invocation)?;
+        format(invocation)?;
+        let hash = hashkv::hash(&file, invocation.flags().int("rev"), timeout(invocation))?;
+        show(invocation, &hashkv::columns(&hash))
+    })
+    .flags(&[Flag::new(
+        "rev",
+        Kind::Int,
+        "maximum revision to hash (default: latest revision)",
+    )]);
+
+static HELP: Command = Command::new("help [command]", "Help about any command", |invocation| {
+    match usage::topic(&ROOT, invocation.args()) {
+        Some(path) => Ok(usage::usage(&path)),
+        None => {
+            let topic = argument(&invocation.args()[0]);
+            eprint!("Unknown help topic [`{topic}`]\n{}", usage::usage(&[&ROOT]));
+            Ok(String::new())
+        }
+    }
+});
+
+static MIGRATE: Command = Command::new(
+    "migrate",
+    "Migrates schema of etcd data dir files to make them compatible with different etcd version",
+    |invocation| {
+        require(invocation, &["data-dir", "target-version"])?;
+        let target = migrate::parse_target(invocation.flags().text("target-version"))?;
+        let force = invocation.flags().bool("force");
+        migrate::migrate(&path_of(invocation, "data-dir"), target, force, timeout(invocation))?;
+        Ok(String::new())
+    },
+)
+.flags(&[
+    Flag::new("data-dir", Kind::Text, "Path to the etcd data dir"),
+    Flag::new(
+        "force",
+        Kind::Bool,
+        "Ignore migration failure and forcefully override storage version. Not recommended.",
+    ),
+    Flag::new(
+        "target-version",
+        Kind::Text,
+        "Target etcd version to migrate contents of data dir. Minimal value 3.5. Format \"X.Y\" \
+             for example 3.6.",
+    ),
+]);
+
+/// Not a command of etcd.
+static FROM_BACKUP: Command = Command::new(
+    "restore --from {url} --data-dir {output dir} [options]",
+    "Restores a member from a continuous backup to a point in time or a revision",
+    from_backup,
+)
+.flags(&[
+    Flag::new(
+        "at",
+        Kind::Text,
+        "Point in time to restore, such as 2026-01-31T14:02:11Z, or 15m for 15 minutes ago \
+         (default: the latest state)",
+    ),
+    Flag::new("data-dir", Kind::Text, "Path to the output data directory"),
+    Flag::new("dry-run", Kind::Bool, "Show what would be restored without writing anything"),
+    Flag::new(
+        "encryption-key",
+        Kind::Text,
+        "Path to the age secret key file that decrypts the backup",
+    ),
+    Flag::new(
+        "from",
+        Kind::Text,
+        "Required. URL of the backup, in the same form as the server's --backup-url",
+    ),
+    PEER_URLS,
+    INITIAL_CLUSTER,
+    TOKEN,
+    NAME,
+    Flag::new("revision", Kind::Int, "Revision to restore (default: the latest state)"),
+    Flag::new(
+        "timeline",
+        Kind::Text,
+        "Timeline to restore from, as printed by --dry-run (alias: --history)",
+    )
+    .others(&["history"]),
+    WAL_DIR,
+]);
+
+static SNAPSHOT: Command =
+    Command::parent("snapshot", "Manages etcd node snapshots", &[&RESTORE, &STATUS]);
+
+static RESTORE: Command = Command::new(
+    "restore <filename> --data-dir {output dir} [options]",
+    "Restores an etcd member snapshot to an etcd directory",
+    restore_snapshot,
+)
+.flags(&[
+    Flag::new(
+        "bump-revision",
+        Kind::Uint,
+        "How much to increase the latest revision after restore",
+    ),
+    Flag::new("data-dir", Kind::Text, "Path to the output data directory"),
+    PEER_URLS,
+    INITIAL_CLUSTER,
+    TOKEN,
+    Flag::new(
+        "initial-memory-map-size",
+        Kind::Uint,
+        "Initial memory map size of the database in bytes. It uses the default value if not \
+             defined or defined to 0",
+    )
+    .default("10737418240"),
+    Flag::new(
+        "mark-compacted",
+        Kind::Bool,
+        "Mark the latest revision after restore as the point of scheduled compaction (required \
+             if --bump-revision > 0, disallowed otherwise)",
+    ),
+    NAME,
+    Flag::new(
+        "skip-hash-check",
+        Kind::Bool,
+        "Ignore snapshot integrity hash value (required if copied from data directory)",
+    ),
+    WAL_DIR,
+]);
+
+static STATUS: Command = Command::new(
+    "status <filename>",
+    "Gets backend snapshot status of a given file",
+    |invocation| {
+        let [file] = invocation.args() else {
+            let message = "snapshot status requires exactly one argument";
+            return Err(Failure::bad_args(message).into());
+        };
+        let file = path(file);
+        crate::open::exists(&file)?;
+        format(invocation)?;
+        show(invocation, &snapshot::status(&file, timeout(invocation))?.columns())
+    },
+);
+
+static VERSION: Command = Command::new("version", "Prints the version of etcdutl", |_| {
+    let version = api::version::SERVER;
+    let api = version.rsplit_once('.').map_or("", |(minor, _)| minor);
+    Ok(format!("etcdutl version: {version}\nAPI version: {api}\n"))
+});
+
+fn restore_snapshot(invocation: &Invocation) -> Result<String, Ended> {
+    let [snapshot] = invocation.args() else {
+        let message = "snapshot restore requires exactly one argument";
+        return Err(Failure::bad_args(message).into());
+    };
+    let flags = invocation.flags();
+    snapshot::restore(&snapshot::Restore {
+        snapshot: path(snapshot),
+        skip_hash_check: flags.bool("skip-hash-check"),
+        initial_mmap_bytes: flags.uint("initial-memory-map-size"),
+        bump_revision: flags.uint("bump-revision"),
+        mark_compacted: flags.bool("mark-compacted"),
+        ..new_member(invocation)
+    })?;
+    Ok(String::new())
+}
+
+/// The member that a restore makes.
+fn new_member(invocation: &Invocation) -> snapshot::Restore {
+    let flags = invocation.flags();
+    let name = flags.text("name").to_owned();
+    snapshot::Restore {
+        data_dir: some_path(invocation, "data-dir")
+            .unwrap_or_else(|| format!("{name}.etcd").into()),
+        wal_dir: some_path(invocation, "wal-dir"),
+        name,
+        peer_urls: flags.text("initial-advertise-peer-urls").to_owned(),
+        initial_cluster: flags.text("initial-cluster").to_owned(),
+        token: flags.text("initial-cluster-token").to_owned(),
+        ..snapshot::Restore::default()
+    }
+}
+
+fn from_backup(invocation: &Invocation) -> Result<String, Ended> {
+    require(invocation, &["from"])?;
+    let flags = invocation.flags();
+    let revision = flags.changed("revision").then(|| flags.int("revision"));
+    let history = Some(flags.text("timeline").to_owned()).filter(|name| !name.is_empty());
+    Ok(restore::restore(&restore::FromBackup {
+        url: flags.text("from").to_owned(),
+        key_file: some_path(invocation, "encryption-key"),
+        target: restore::target(flags.text("at"), revision, restore::now_ms())?,
+        history,
+        dry_run: flags.bool("dry-run"),
+        member: new_member(invocation),
+    })?)
+}
+
+fn argument(word: &[u8]) -> String {
+    String::from_utf8_lossy(word).into_owned()
+}
+
+pub(crate) fn path(word: &[u8]) -> PathBuf {
+    OsString::from_vec(word.to_vec()).into()
+}
+
+fn path_of(invocation: &Invocation, flag: &str) -> PathBuf {
+    invocation.flags().text(flag).into()
+}
+
+fn some_path(invocation: &Invocation, flag: &str) -> Option<PathBuf> {
+    Some(path_of(invocation, flag)).filter(|path| !path.as_os_str().is_empty())
+}
+
+/// How long to wait for a lock: zero is for ever.
+fn timeout(invocation: &Invocation) -> Timeout {
+    Some(invocation.flags().duration("timeout")).filter(|timeout| !timeout.is_zero())
+}
+
+fn format(invocation: &Invocation) -> Result<Format, Failure> {
+    Format::named(invocation.flags().text("write-out"))
+}
+
+fn show(invocation: &Invocation, columns: &[Column]) -> Result<String, Ended> {
+    Ok(render(format(invocation)?, columns)?)
+}
+
+/// The only argument of a command that cobra lets have one.
+fn only_file(invocation: &Invocation) -> Result<PathBuf, Ended> {
+    match invocation.args() {
+        [file] => Ok(path(file)),
+        args => {
+            let why = format!("accepts 1 arg(s), received {}", args.len());
+            Err(wrong(invocation.path(), why))
+        }
+    }
+}
+
+fn require(invocation: &Invocation, names: &[&str]) -> Result<(), Ended> {
+    let missing = names.iter().filter(|name| !invocation.flags().changed(name));
+    let missing: Vec<String> = missing.map(|name| format!("{name:?}")).collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(wrong(invocation.path(), format!("required flag(s) {} not set", missing.join(", "))))
+}

@@ -1,0 +1,101 @@
+//! Opening database files with bbolt's lock.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use backend::engine::{DB_NAME, DbFile, STORE_NAME, Share};
+use bbolt::{Db, Source};
+use go_flags::exit::Failure;
+
+use crate::exit::io;
+
+/// How often a lock that another process has is tried.
+const RETRY: Duration = Duration::from_millis(50);
+
+/// What files begin with that are no database yet. A database begins with the number of its first
+/// page, which is 0.
+const WRAPPED: [(&[u8], &str); 9] = [
+    (b"\x1f\x8b", "a gzip file: decompress it first"),
+    (b"PK\x03\x04", "a zip file: extract it first"),
+    (b"\x28\xb5\x2f\xfd", "a zstd file: decompress it first"),
+    (b"\xfd7zXZ\0", "an xz file: decompress it first"),
+    (b"BZh", "a bzip2 file: decompress it first"),
+    (b"\x04\x22\x4d\x18", "an lz4 file: decompress it first"),
+    (b"7z\xbc\xaf\x27\x1c", "a 7z file: extract it first"),
+    (b"Salted__", "encrypted with openssl: decrypt it first"),
+    (b"age-encr", "encrypted with age: decrypt it first"),
+];
+
+/// How long to wait for a lock; `None` for ever.
+pub(crate) type Timeout = Option<Duration>;
+
+/// The database of a data dir.
+pub(crate) enum Database {
+    /// etcd's: a bbolt file.
+    File(PathBuf),
+    /// Ours: a directory.
+    Store(PathBuf),
+}
+
+/// Finds the database of a data dir, with etcd's error when there is none.
+pub(crate) fn find(data_dir: &Path) -> Result<Database, Failure> {
+    let snap = data_dir.join("member/snap");
+    // A store of ours was made from the file beside it, if there is one.
+    let store = snap.join(STORE_NAME);
+    if store.is_dir() {
+        return Ok(Database::Store(store));
+    }
+    let file = snap.join(DB_NAME);
+    exists(&file)?;
+    Ok(Database::File(file))
+}
+
+/// Fails when there is no such file.
+pub(crate) fn exists(path: &Path) -> Result<(), Failure> {
+    fs::metadata(path).map(drop).map_err(|error| io("stat", path, &error))
+}
+
+/// Opens a file that should be a database, without a look at the database.
+pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
+    let file = DbFile::open(path).map_err(|error| match error {
+        backend::Error::Io { source, .. } => io("open", path, &source),
+        error => Failure::error(error),
+    })?;
+    if path.is_dir() {
+        return Err(io("read", path, &std::io::ErrorKind::IsADirectory.into()));
+    }
+    let name = path.display();
+    // A pipe has no length, and cannot be read from where one likes.
+    if !fs::metadata(path).is_ok_and(|file| file.is_file()) {
+        return Err(Failure::error(format!(
+            "{name} is not a regular file: save the data to a file first"
+        )));
+    }
+    if file.is_empty() {
+        return Err(Failure::error(format!("{name} is empty")));
+    }
+    let mut start = [0; 8];
+    // What is shorter is refused for its size.
+    if file.read_at(0, &mut start).is_ok()
+        && let Some((_, what)) = WRAPPED.iter().find(|(magic, _)| start.starts_with(magic))
+    {
+        return Err(Failure::error(format!("{name} is {what}")));
+    }
+    Ok(file)
+}
+
+/// Opens a bbolt file, and waits for its lock as long as that.
+pub(crate) fn open_db(path: &Path, share: Share, timeout: Timeout) -> Result<Db<DbFile>, Failure> {
+    let file = file(path)?;
+    let until = timeout.map(|timeout| Instant::now() + timeout);
+    while !file.try_lock(share).map_err(|error| io("lock", path, &error))? {
+        if until.is_some_and(|until| until <= Instant::now()) {
+            return Err(Failure::error("timeout"));
+        }
+        std::thread::sleep(RETRY);
+    }
+    Db::open(file).map_err(Failure::error)
+}
