@@ -35,7 +35,7 @@ pub const INVALID_AUTHORITY: &str = "invalid";
 
 /// Bytes of an unfinished header block that are buffered at most. The library closes the connection at
 /// this size, because it takes more CONTINUATION frames than the limit on headers allows.
-const BLOCK_MAX_BYTES: usize = http_limits::HEADERS_MAX_BYTES as usize * 3 / 2;
+const BLOCK_MAX_BYTES: usize = http_base::limits::HEADERS_MAX_BYTES as usize * 3 / 2;
 /// Size of the stream dependency and weight in a HEADERS frame with the PRIORITY flag.
 const PRIORITY_BYTES: usize = 5;
 

@@ -3,7 +3,7 @@
 use std::{fmt, io, net::SocketAddr, time::Duration};
 
 use http::Extensions;
-use http_limits::SILENCE;
+use http_base::limits::SILENCE;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{

@@ -26,7 +26,7 @@ where
         async move { Ok::<_, Infallible>(application.route(request.map(Incoming::Http1)).await) }
     });
     let mut builder = http1::Builder::new();
-    http_limits::http1_server(&mut builder);
+    http_base::limits::http1_server(&mut builder);
     builder.timer(TokioTimer::new());
     let connection = builder.serve_connection(TokioIo::new(stream), service).with_upgrades();
     tokio::pin!(connection);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, task::Waker, time::Instant};
 
 use api::{ids::MemberId, raftpb::Message};
-use config::log::strings;
+use logging::strings;
 use parking_lot::RwLock;
 
 use crate::{

@@ -13,11 +13,11 @@ use std::collections::BTreeSet;
 use go_flags::go::{self, FlagSet, Mistake, Words};
 
 use crate::flags::{self, Flag};
-use crate::log::Notice;
 use crate::meant;
-use crate::redact;
 use crate::settings::Config;
 use crate::similar;
+use logging::Notice;
+use logging::redact;
 
 /// What the command line said, beside the values that went into the configuration.
 #[derive(Debug, Default)]

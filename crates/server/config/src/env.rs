@@ -10,11 +10,11 @@ use go_text::quote::quote;
 
 use crate::argv::Argv;
 use crate::flags::{self, Status};
-use crate::log::{Notice, Severity};
 use crate::meant;
-use crate::redact;
 use crate::settings::Config;
 use crate::similar;
+use logging::redact;
+use logging::{Notice, Severity};
 
 const PREFIX: &str = "ETCD_";
 const VERSION: &str = "ETCD_VERSION";

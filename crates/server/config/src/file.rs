@@ -20,12 +20,12 @@ mod unknown;
 use std::collections::BTreeSet;
 
 use crate::flags::Kind;
-use crate::log::Notice;
 use crate::meant;
 use crate::settings::Config;
 use crate::urls::{UrlList, parse_urls};
 use decode::{Decoder, Text};
 pub(crate) use fields::FIELDS;
+use logging::Notice;
 use node::{Entry, Node, Value};
 
 /// Why a file was not accepted.

@@ -13,9 +13,9 @@ use go_text::number::{int, uint};
 
 use crate::Url;
 use crate::flags::Kind;
-use crate::log::{Notice, Severity};
-use crate::redact;
 use crate::settings::Config;
+use logging::redact;
+use logging::{Notice, Severity};
 
 /// Flags whose text counts to the letter: ids are made of the token, and a password may have quotes.
 const VERBATIM: [&str; 6] = [

@@ -17,10 +17,10 @@ use crate::env::{self, Env, EnvError};
 use crate::file::{self, FileError};
 use crate::flags::{self, Kind, Status};
 use crate::help;
-use crate::log::{self, Logger, Notice, PATIENCE, Severity};
 use crate::meant;
 use crate::settings::{Config, LogConfig};
 use crate::validate::{self, ADVERTISE_MISSING, LogError};
+use logging::{Logger, Notice, PATIENCE, Severity};
 
 /// A configuration that passed every check.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,7 +61,7 @@ impl Exit {
             if notice.early { &early } else { &late }.write(notice);
         }
         late.wait_written(Instant::now() + PATIENCE);
-        log::last_words(&self.stderr);
+        logging::last_words(&self.stderr);
         // There is nobody left to tell when this fails.
         let _lost = std::io::stdout().write_all(self.stdout.as_bytes());
         self.code

@@ -8,7 +8,9 @@ mod sections;
 
 use go_text::duration::GoDuration;
 
-pub use self::sections::{DiscoveryConfig, LogConfig, TlsConfig, TracingConfig};
+pub use logging::LogConfig;
+
+pub use self::sections::{DiscoveryConfig, TlsConfig, TracingConfig};
 use crate::Url;
 use crate::gates::FeatureGates;
 use crate::urls::UrlList;
@@ -19,9 +21,6 @@ pub const DEFAULT_QUOTA_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 pub const MAX_SUGGESTED_QUOTA_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 /// The name of a member that was given none.
 pub const DEFAULT_NAME: &str = "default";
-
-pub(crate) const DEFAULT_ROTATION: &str = "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \
-                                \"localtime\": false, \"compress\": false}";
 
 pub(crate) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 pub(crate) const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";

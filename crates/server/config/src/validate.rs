@@ -7,9 +7,8 @@ use go_text::duration::GoDuration;
 use go_text::quote::{quote, quote_list};
 
 use crate::Url;
-use crate::log::rotate_options::Options;
-use crate::log::{JOURNAL, Notice, Severity};
 use crate::settings::{Config, DEFAULT_NAME, LogConfig};
+use logging::{JOURNAL, Notice, Severity};
 
 /// The error after which etcd repeats its reason.
 pub(crate) const ADVERTISE_MISSING: &str =
@@ -101,7 +100,7 @@ pub(crate) fn check_log(log: &LogConfig) -> Result<(), LogError> {
                         defined";
             return invalid(text.to_string());
         }
-        Options::parse(&log.rotation_json).map_err(LogError::Invalid)?;
+        logging::check_rotation(&log.rotation_json).map_err(LogError::Invalid)?;
     }
     if several && log.outputs.iter().any(|output| output == JOURNAL) {
         let outputs = quote_list(&log.outputs);

@@ -142,7 +142,7 @@ impl Jwt {
         let unknown: Vec<_> =
             options.keys().filter(|name| !OPTIONS.contains(&name.as_str())).collect();
         if !unknown.is_empty() {
-            tracing::warn!(keys = %config::log::strings(&unknown), "unknown JWT options");
+            tracing::warn!(keys = %logging::strings(&unknown), "unknown JWT options");
         }
         let keys = load_keys(method, name, &public, &private)?;
         Ok(Jwt { method, name, keys, ttl, random: SystemRandom::new() })

@@ -4,6 +4,6 @@
 /// code 1 and no core, as in etcd.
 pub fn fatal(what: &str, error: &dyn std::fmt::Display) -> ! {
     tracing::error!(%error, "{what}");
-    config::log::last_words(&format!("oxetcd: {what}: {error}\n"));
+    logging::last_words(&format!("oxetcd: {what}: {error}\n"));
     std::process::exit(1)
 }

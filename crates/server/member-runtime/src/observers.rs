@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use config::Config;
-use diagnostics::Tracer;
+use diagnostics::trace::Tracer;
 use prometheus::IntCounter;
 
 use crate::{metrics::Metrics, v2_stats::V2Stats};

@@ -242,7 +242,7 @@ impl Proposer {
         let pending =
             Pending::new(&self.observers.metrics().proposals_pending, request_name::of(&data));
         slow::asks(|| slow::Asked::Proposal(data.clone()));
-        diagnostics::event("Send raft proposal");
+        diagnostics::trace::event("Send raft proposal");
         Ok(Sent { pending: Some(pending), ..self.send_entry(id, data, as_leader_of)? })
     }
 
@@ -271,14 +271,14 @@ impl Proposer {
         }
         match ended {
             Ended::Answered(outcome) => {
-                diagnostics::event("Receive raft result");
+                diagnostics::trace::event("Receive raft result");
                 outcome
             }
             Ended::Dropped => Err(Error::Stopped.into()),
             Ended::Expired => {
                 self.observers.metrics().proposals_failed.inc();
                 let failure = self.timed_out(sent.began_ms, sent.had_leader);
-                diagnostics::failed(failure.message());
+                diagnostics::trace::failed(failure.message());
                 Err(failure)
             }
         }

@@ -129,7 +129,7 @@ fn log_call(call: &Call, path: &str, ends: Ends) {
         None if counted => (0, 0),
         _ => (-1, -1),
     };
-    let start = config::log::timestamp(SystemTime::now() - took);
+    let start = logging::timestamp(SystemTime::now() - took);
     let remote = ends.remote.map_or("No remote client info.".to_owned(), |end| end.to_string());
     macro_rules! line {
         ($level:ident) => {

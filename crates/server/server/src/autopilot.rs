@@ -72,7 +72,7 @@ async fn take(handle: Handle, step: Step, standing: Standing, seen: raft_node::S
             tracing::info!(
                 "member-id" = %step.member(),
                 "member-name" = standing.member.name,
-                "peer-urls" = %config::log::strings(&standing.member.peer_urls),
+                "peer-urls" = %logging::strings(&standing.member.peer_urls),
                 "silent-for" = %duration(standing.silent_ms),
                 "autopilot {done}"
             );

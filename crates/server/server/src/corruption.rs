@@ -13,7 +13,8 @@ use api::{
     etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest, alarm_request::AlarmAction},
     ids::MemberId,
 };
-use config::{GoDuration, log::strings};
+use config::GoDuration;
+use logging::strings;
 use membership::Member;
 use mvcc::{HashKv, ReadError};
 use tokio::{

@@ -12,6 +12,7 @@ mod compactor;
 mod config_warnings;
 mod corruption;
 mod damage;
+mod discovery;
 mod http;
 mod listen;
 mod member;
@@ -54,7 +55,7 @@ pub struct Allocator {
 
 /// Runs `etcd` with these arguments (the program's name first) until it is told to stop.
 pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
-    profile::Memory::count_by(allocator.in_use);
+    diagnostics::profile::Memory::count_by(allocator.in_use);
     let config = match config::start(args) {
         Ok((config, _logger)) => config,
         Err(status) => return ExitCode::from(u8::try_from(status).unwrap_or(1)),
@@ -63,13 +64,13 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
     let result = runtime
         .context("failed to start the runtime")
         .and_then(|runtime| runtime.block_on(run(&config, allocator.give_back)));
-    config::log::written();
+    logging::written();
     match result {
         Ok(0) => ExitCode::SUCCESS,
         Ok(signal) => exit_by_signal(signal),
         Err(error) => {
             // etcd's words for whatever keeps it from starting.
-            config::fatal!(error = %format!("{error:#}"), "discovery failed")
+            logging::fatal!(error = %format!("{error:#}"), "discovery failed")
         }
     }
 }
@@ -112,8 +113,8 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     tracing::info!(
         name = %settings.name,
         "data-dir" = config.data_dir(),
-        "advertise-peer-urls" = %config::log::strings(&settings.peer_urls),
-        "advertise-client-urls" = %config::log::strings(&settings.client_urls),
+        "advertise-peer-urls" = %logging::strings(&settings.peer_urls),
+        "advertise-client-urls" = %logging::strings(&settings.client_urls),
         "closed etcd server"
     );
     Ok(received)
@@ -126,7 +127,7 @@ fn check_data_dir(config: &Config) {
         && error.kind() != std::io::ErrorKind::NotFound
     {
         let error = format!("open {dir}: {}", go_text::error::system(&error));
-        config::fatal!(dir = %dir, error, "failed to list data directory")
+        logging::fatal!(dir = %dir, error, "failed to list data directory")
     }
 }
 
@@ -152,7 +153,7 @@ async fn signalled(terminate: &mut Signal, interrupt: &mut Signal) -> i32 {
 
 /// Ends the process at once, whatever its threads wait for: a name may be looked up for half a minute.
 fn leave(signal: i32) -> ! {
-    config::log::written();
+    logging::written();
     exit_by_signal(signal);
     std::process::exit(0)
 }

@@ -1,7 +1,8 @@
 //! The log of a member's start: the lines that tell an operator, and the scripts of
 //! operators, what it runs with. Messages and fields are etcd's.
 
-use config::{Config, GoDuration, Retention, UrlsMap, log::strings};
+use config::{Config, GoDuration, Retention, UrlsMap};
+use logging::strings;
 
 use member_runtime::member_status::MemberStatus;
 
@@ -78,7 +79,7 @@ pub(crate) fn announce(config: &Config, initialized: bool) {
         "discovery-cert" = discovery.cert,
         "discovery-key" = discovery.key,
         "discovery-cacert" = discovery.cacert,
-        "discovery-user" = config::redact::value("discovery-user", &discovery.user),
+        "discovery-user" = logging::redact::value("discovery-user", &discovery.user),
         "downgrade-check-interval" = %config.downgrade_check_time(),
         "max-learners" = config.max_learners(),
         "v2-deprecation" = "write-only",

@@ -12,8 +12,9 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use config::{Config, TlsConfig, Url, log::strings};
+use config::{Config, TlsConfig, Url};
 use go_text::quote::quote_list;
+use logging::strings;
 use tls::{
     Acceptor, Allowed, CertificateNames, ClientOptions, Connector, Policy, Rejected, ServerOptions,
     expiry::{Expiry, Kind},
@@ -135,7 +136,7 @@ fn local_address(config: &Config) -> Option<IpAddr> {
         return None;
     }
     let urls = config.initial_advertise_peer_urls();
-    let listed = config::log::strings(&urls.texts());
+    let listed = logging::strings(&urls.texts());
     tracing::info!(
         "advertise-peer-urls" = %listed,
         "searching for a suitable member local address in AdvertisePeerURLs"

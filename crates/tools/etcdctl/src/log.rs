@@ -30,7 +30,7 @@ pub(crate) fn line(level: &str, message: &str, fields: &[(&str, &str)]) {
         }
     });
     text.push('\n');
-    config::log::to_stderr(&text);
+    logging::to_stderr(&text);
 }
 
 /// Sends what the client library logs to standard error: `ETCD_CLIENT_DEBUG` names the level, else
@@ -69,7 +69,7 @@ impl Subscriber for Lines {
             fields.others.iter().for_each(|(name, value)| value.write(o, name));
         });
         text.push('\n');
-        config::log::to_stderr(&text);
+        logging::to_stderr(&text);
     }
 
     fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {

@@ -69,7 +69,7 @@ pub(crate) async fn discover(discovery: &Discovery) -> Result<Vec<Found>, Failur
 
 fn listed(found: &[Found]) -> impl std::fmt::Display + use<> {
     let endpoints: Vec<&str> = found.iter().map(|member| member.endpoint.as_str()).collect();
-    config::log::strings(&endpoints).to_string()
+    logging::strings(&endpoints).to_string()
 }
 
 /// Whether the endpoint is one with TLS that accepts connections.

@@ -4,11 +4,12 @@
 //! Values that etcd refuses are taken as what they can only mean, by the rules of the server's flags
 //! ([`config::meant`]).
 
-use config::{GoDuration, log::Notice, log::Severity, meant};
+use config::{GoDuration, meant};
 use go_flags::{
     flag::{Flag, Flags, Kind},
     usage::flag_usages,
 };
+use logging::{Notice, Severity};
 
 /// What `--help` says of itself.
 const HELP: Flag = Flag::new("help", Kind::Bool, "show this help").short('h');

@@ -55,10 +55,10 @@ pub(crate) const FLAGS: &[Flag] = &[
 
 /// Runs the gateway; returns why it cannot.
 pub(crate) fn start(values: &Values) -> Failure {
-    config::log::Logger::stderr().install();
+    logging::Logger::stderr().install();
     let args: Vec<String> =
         std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()).collect();
-    tracing::info!(args = %config::log::strings(&args), "Running: ");
+    tracing::info!(args = %logging::strings(&args), "Running: ");
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return Failure::of(error),
@@ -91,7 +91,7 @@ async fn run(values: &Values) -> Result<std::convert::Infallible, Failure> {
     let addresses: Vec<&str> = remotes.iter().map(|remote| remote.address.as_str()).collect();
     tell_ready();
     tracing::info!(
-        endpoints = %config::log::strings(&addresses),
+        endpoints = %logging::strings(&addresses),
         "ready to proxy client requests"
     );
     let retry = match values.duration("retry-delay") {

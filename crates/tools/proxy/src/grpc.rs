@@ -50,7 +50,7 @@ pub(crate) fn start(values: &Values) -> Failure {
         Ok(options) => options,
         Err(failure) => return failure,
     };
-    match config::log::Logger::open(&options.log()) {
+    match logging::Logger::open(&options.log()) {
         Ok(logger) => logger.install(),
         Err(error) => return Failure::of(error),
     }

@@ -61,14 +61,14 @@ pub(crate) fn run(args: &[OsString]) -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(Asked::Run(values)) => {
-            let log = config::log::Logger::stderr();
+            let log = logging::Logger::stderr();
             values.notices.iter().for_each(|notice| log.write(notice));
             match (program.start)(&values) {
                 Failure::Out(text) => {
-                    config::log::written();
+                    logging::written();
                     print!("{text}");
                 }
-                Failure::Err(text) => config::log::last_words(&text),
+                Failure::Err(text) => logging::last_words(&text),
             }
             ExitCode::FAILURE
         }

@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use h2::{Reason, RecvStream, SendStream, server::SendResponse};
 use http::{HeaderMap, Response, header};
-use http_limits::{REST_MAX_BYTES, REST_PATIENCE};
+use http_base::limits::{REST_MAX_BYTES, REST_PATIENCE};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use parking_lot::Mutex;
 use tonic::body::Body;

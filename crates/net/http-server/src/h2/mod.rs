@@ -122,7 +122,7 @@ where
 
 fn builder(settings: &Settings) -> h2::server::Builder {
     let mut builder = h2::server::Builder::new();
-    http_limits::http2_server(&mut builder);
+    http_base::limits::http2_server(&mut builder);
     builder.max_concurrent_streams(settings.concurrent_streams_max);
     builder
 }

@@ -25,7 +25,7 @@ use std::{
 };
 
 use bytes::{Buf as _, BytesMut};
-use http_limits::TURN_BYTES;
+use http_base::limits::TURN_BYTES;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},

@@ -64,7 +64,7 @@ async fn each_rejection_is_logged_once_with_its_client_and_cause() {
     tracing::subscriber::set_global_default(subscriber).unwrap();
 
     let http2 = |frames: &[Vec<u8>]| [greeting(), frames.concat()].concat();
-    let large = "v".repeat(http_limits::HEADERS_MAX_BYTES as usize);
+    let large = "v".repeat(http_base::limits::HEADERS_MAX_BYTES as usize);
     let malformed = |stream| post(stream, 0, "/", "connection", "close");
     let unread = |stream| post(stream, 0, "/unread", "a", "b");
     let get = |header: &str| format!("GET / HTTP/1.1\r\na: {header}\r\n\r\n").into_bytes();

@@ -6,10 +6,10 @@ use super::fields::{FIELDS, Field, flat};
 use super::node::{Entry, Node, Value};
 use super::unknown;
 use crate::flags::{self, Kind};
-use crate::log::{Notice, Severity};
 use crate::meant;
 use crate::settings::Config;
 use crate::urls::UrlList;
+use logging::{Notice, Severity};
 
 /// Durations below this were meant as seconds or milliseconds: no flag has a use for them.
 const SHORTEST_NANOS: i64 = 1_000_000;

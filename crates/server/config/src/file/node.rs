@@ -10,7 +10,7 @@ use std::rc::Rc;
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Span, Tag};
 
 use super::scalar::resolve;
-use crate::log::{Notice, Severity};
+use logging::{Notice, Severity};
 
 /// The most collections within each other. The file's keys need four; each takes a frame of the
 /// stack.

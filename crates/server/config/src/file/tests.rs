@@ -12,7 +12,7 @@ fn tell(file: &[u8]) -> Result<(Config, Vec<String>), FileError> {
     read(file, &mut config, &mut notices)?;
     let line = |notice: &Notice| {
         let fields = notice.fields.iter().map(|(name, value)| match value {
-            crate::log::Value::Text(text) => format!(" {name}={text}"),
+            logging::Value::Text(text) => format!(" {name}={text}"),
             other => format!(" {name}={other:?}").replace("Number(", "").replace(')', ""),
         });
         format!("{}{}", notice.message, fields.collect::<String>())

@@ -2,8 +2,8 @@
 
 use super::fields::{FIELDS, flat};
 use crate::flags::{self, Kind};
-use crate::log::{Notice, Severity};
 use crate::similar;
+use logging::{Notice, Severity};
 
 /// Returns the warning about an unknown key. It omits the value, which may be a credential.
 pub(super) fn notice(path: &str, line: u64) -> Notice {

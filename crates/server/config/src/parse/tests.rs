@@ -40,9 +40,9 @@ fn shown(notice: &Notice) -> String {
     let mut line = format!("{} {}", notice.severity.name(), notice.message);
     for (name, value) in &notice.fields {
         let value = match value {
-            crate::log::Value::Text(text) => format!("{text:?}"),
-            crate::log::Value::Texts(texts) => format!("{texts:?}"),
-            crate::log::Value::Number(number) => number.to_string(),
+            logging::Value::Text(text) => format!("{text:?}"),
+            logging::Value::Texts(texts) => format!("{texts:?}"),
+            logging::Value::Number(number) => number.to_string(),
         };
         line.push_str(&format!(" {name}={value}"));
     }

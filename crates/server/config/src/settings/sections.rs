@@ -2,8 +2,6 @@
 
 use go_text::duration::GoDuration;
 
-use super::DEFAULT_ROTATION;
-
 /// The `--discovery-*` flags and `discovery-config` of the file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DiscoveryConfig {
@@ -74,23 +72,6 @@ pub struct TlsConfig {
     pub skip_client_san_verification: bool,
 }
 
-/// The `--log-*` flags.
-#[derive(Clone, Debug, PartialEq)]
-pub struct LogConfig {
-    /// `--logger`: only `zap`.
-    pub logger: String,
-    /// `--log-level`.
-    pub level: String,
-    /// `--log-format`: `json` or `console`.
-    pub format: String,
-    /// `--log-outputs`.
-    pub outputs: Vec<String>,
-    /// `--enable-log-rotation`.
-    pub rotation: bool,
-    /// `--log-rotation-config-json`.
-    pub rotation_json: String,
-}
-
 /// The `--distributed-tracing-*` flags.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TracingConfig {
@@ -128,19 +109,6 @@ impl Default for DiscoveryConfig {
             max_recv_bytes: 0,
             server_name: String::new(),
             auth_token: String::new(),
-        }
-    }
-}
-
-impl Default for LogConfig {
-    fn default() -> LogConfig {
-        LogConfig {
-            logger: "zap".into(),
-            level: "info".into(),
-            format: "json".into(),
-            outputs: vec!["default".into()],
-            rotation: false,
-            rotation_json: DEFAULT_ROTATION.into(),
         }
     }
 }

@@ -21,7 +21,7 @@ use prometheus::{
 use tonic::{Status, body::Body};
 
 use super::{counter, register};
-use diagnostics::Span;
+use diagnostics::trace::Span;
 
 const CANCELED: usize = 1;
 const UNKNOWN: usize = 2;

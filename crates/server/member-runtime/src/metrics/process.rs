@@ -31,7 +31,7 @@ pub(super) fn text(tasks: &tokio::runtime::Handle) -> String {
         "oxetcd_log_lines_lost_total",
         "Log lines dropped because a log output was blocked or failed.",
     );
-    page.add(name, "counter", help, Some(config::log::lines_lost()));
+    page.add(name, "counter", help, Some(logging::lines_lost()));
     page.0
 }
 
@@ -148,7 +148,7 @@ fn runtime(page: &mut Page, tasks: &tokio::runtime::Handle) {
         "# HELP go_info {help}\n# TYPE go_info gauge\ngo_info{{version=\"{TOOLCHAIN}\"}} 1"
     )
     .expect("a string takes everything");
-    let memory = profile::Memory::now();
+    let memory = diagnostics::profile::Memory::now();
     let help = "Requested size of all live heap allocations.";
     for name in ["alloc", "heap_alloc", "heap_inuse"] {
         page.add(&format!("go_memstats_{name}_bytes"), "gauge", help, Some(memory.in_use));

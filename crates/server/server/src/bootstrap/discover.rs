@@ -12,7 +12,7 @@ pub(crate) async fn discover(settings: &mut Settings) -> Result<()> {
     if Wal::exists(&OsFs, &settings.wal_dir).context("failed to look for the WAL")? {
         return Ok(());
     }
-    let found = discovery::discover(&settings.config, &settings.peer_urls).await?;
+    let found = crate::discovery::discover(&settings.config, &settings.peer_urls).await?;
     let Some(found) = found else { return Ok(()) };
     settings.config.set("initial-cluster", &found.cluster).map_err(anyhow::Error::msg)?;
     settings.initial_cluster = found.cluster;

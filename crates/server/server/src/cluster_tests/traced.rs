@@ -1,7 +1,7 @@
 //! Tests of the spans that a member sends to a collector.
 
 use api::etcdserverpb::{LeaseGrantRequest, RangeRequest, TxnRequest};
-use diagnostics::collector::{Collector, Seen};
+use diagnostics::trace::collector::{Collector, Seen};
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
 use prost::Message;

@@ -4,7 +4,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use executor::Cores;
 use http::Extensions;
-use http_limits::SILENCE;
+use http_base::limits::SILENCE;
 use http_server::{Settings, Versions};
 use tls::{Acceptor, PeerIdentity};
 use tokio::sync::{Semaphore, mpsc, watch};

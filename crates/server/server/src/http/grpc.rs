@@ -172,9 +172,9 @@ impl Grpc {
         };
         async move {
             let served = if STREAMS.contains(&path) {
-                diagnostics::within(span, serving).await
+                diagnostics::trace::within(span, serving).await
             } else {
-                diagnostics::within(span, slow::watched(slow, path, ends, serving)).await
+                diagnostics::trace::within(span, slow::watched(slow, path, ends, serving)).await
             };
             (served, call)
         }

@@ -205,8 +205,8 @@ async fn probe(ports: &Probes, serializable: bool) -> Result<(), String> {
         Ok::<(), Failure>(())
     };
     let told = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
-    let span = ports.observers().tracer().own("range", diagnostics::range(&told));
-    let read = diagnostics::within(span, read).await;
+    let span = ports.observers().tracer().own("range", diagnostics::trace::range(&told));
+    let read = diagnostics::trace::within(span, read).await;
     read.map_err(|failure: Failure| failure.message().to_owned())
 }
 

@@ -190,8 +190,8 @@ pub(crate) fn has_restarted() -> bool {
 /// graceful stop would tell systemd that the service is exiting.
 fn restart(why: &str) -> ! {
     tracing::warn!("restarting {why}");
-    config::log::written();
-    profile::stop_before_exec();
+    logging::written();
+    diagnostics::profile::stop_before_exec();
     // LMDB leaves its file open across `exec`, which would keep its space after it is deleted. Kernels
     // before 5.11 refuse the call, and do keep it.
     // SAFETY: the call takes plain numbers, and closes nothing before the program is replaced.

@@ -60,8 +60,8 @@ impl KvService {
         self.observers().metrics().ranges.inc();
         validate::check_range(&request).map_err(Failure::from)?;
         slow::asks(|| Asked::Range(request.clone()));
-        let span = diagnostics::child("range", || diagnostics::range(&request));
-        let answer = diagnostics::within(span, read(&self, &caller, &request, began)).await;
+        let span = diagnostics::trace::child("range", || diagnostics::trace::range(&request));
+        let answer = diagnostics::trace::within(span, read(&self, &caller, &request, began)).await;
         let error = answer.as_ref().err().map(|failure| failure.message());
         slow::warn_of_apply(
             self.observers().slow_apply(),
@@ -97,9 +97,9 @@ impl KvService {
         let (caller, request) = Caller::split(request);
         self.store().check_quota(quota::put_cost(&request)).await?;
         validate::check_put(&request).map_err(Failure::from)?;
-        let span = diagnostics::child("put", || diagnostics::key_only(&request.key));
+        let span = diagnostics::trace::child("put", || diagnostics::trace::key_only(&request.key));
         let proposal = self.auth().propose_as(&caller, Proposal::Put(request));
-        match diagnostics::within(span, proposal).await? {
+        match diagnostics::trace::within(span, proposal).await? {
             Applied::Put(mut response) => {
                 self.complete(&mut response.header);
                 slow::answers(|| Answered {
@@ -120,9 +120,10 @@ impl KvService {
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let (caller, request) = Caller::split(request);
         validate::check_delete_range(&request).map_err(Failure::from)?;
-        let span = diagnostics::child("delete_range", || diagnostics::deletion(&request));
+        let span =
+            diagnostics::trace::child("delete_range", || diagnostics::trace::deletion(&request));
         let proposal = self.auth().propose_as(&caller, Proposal::DeleteRange(request));
-        match diagnostics::within(span, proposal).await? {
+        match diagnostics::trace::within(span, proposal).await? {
             Applied::DeleteRange(mut response) => {
                 self.complete(&mut response.header);
                 slow::answers(|| Answered {
@@ -145,12 +146,15 @@ impl KvService {
         self.store().check_quota(quota::txn_cost(&request)).await?;
         validate::check_txn(&request, self.limits().txn_ops_max).map_err(Failure::from)?;
         let read_only = txn::is_read_only(&request);
-        let span = diagnostics::child("txn", || diagnostics::transaction(&request, read_only));
+        let span = diagnostics::trace::child("txn", || {
+            diagnostics::trace::transaction(&request, read_only)
+        });
         let mut response = if read_only {
             let began = Instant::now();
             slow::asks(|| Asked::Reads(request.clone()));
             let asked = request.clone();
-            let read = diagnostics::within(span, read_only_txn(&self, &caller, request)).await;
+            let read =
+                diagnostics::trace::within(span, read_only_txn(&self, &caller, request)).await;
             self.observers().metrics().observe_request(
                 "ReadonlyTxn",
                 read.is_ok(),
@@ -167,7 +171,7 @@ impl KvService {
             read?
         } else {
             let proposal = self.auth().propose_as(&caller, Proposal::Txn(request));
-            match diagnostics::within(span, proposal).await? {
+            match diagnostics::trace::within(span, proposal).await? {
                 Applied::Txn(response) => response,
                 other => unreachable!("a transaction was answered by {other:?}"),
             }
@@ -201,7 +205,9 @@ impl Kv for KvService {
         self.observers().metrics().ranges.inc();
         validate::check_range(&request).map_err(Failure::from)?;
         validate::check_range_stream(&request).map_err(Failure::from)?;
-        let span = diagnostics::child("range_streaming", || diagnostics::range_stream(&request));
+        let span = diagnostics::trace::child("range_streaming", || {
+            diagnostics::trace::range_stream(&request)
+        });
         if !request.serializable {
             self.reader().linearizable().await?;
         }
@@ -231,12 +237,13 @@ impl Kv for KvService {
         let (caller, request) = Caller::split(request);
         self.auth().require_admin(&caller).await?;
         let (physical, revision) = (request.physical, request.revision);
-        let span = diagnostics::child("compact", || diagnostics::compaction(&request));
+        let span =
+            diagnostics::trace::child("compact", || diagnostics::trace::compaction(&request));
         let compaction = Some(request);
         let request = InternalRaftRequest { compaction, ..Default::default() };
         // The span goes on until the store is compacted, if the client waits for that.
         let proposal = self.auth().propose_as(&caller, request);
-        let outcome = diagnostics::within(span.clone(), proposal).await;
+        let outcome = diagnostics::trace::within(span.clone(), proposal).await;
         // A refused one waits too: for the compaction that made it superfluous.
         let compacted = |failure: &Failure| failure.is(Error::Compacted);
         if physical && outcome.as_ref().err().is_none_or(compacted) {

@@ -18,7 +18,7 @@ use api::{
     ids::LeaseId,
 };
 use apply::{Response as Applied, quota::LEASE_COST};
-use diagnostics::Span;
+use diagnostics::trace::Span;
 use futures_core::Stream;
 use tokio::time::{Sleep, sleep};
 use tonic::{Request, Response, Status, Streaming};
@@ -109,7 +109,7 @@ impl KeepAlives {
             }
         }
         let renewal = keep_alive(self.ports.clone(), self.caller.clone(), ids);
-        self.renewing = Some(Box::pin(diagnostics::within(self.span.clone(), renewal)));
+        self.renewing = Some(Box::pin(diagnostics::trace::within(self.span.clone(), renewal)));
         true
     }
 }
@@ -174,11 +174,11 @@ impl Lease for LeaseService {
             // A positive id: the sign bit is cleared.
             request.id = (self.proposer().next_id() & (u64::MAX >> 1)) as i64;
         }
-        let span = diagnostics::child("lease_grant", || diagnostics::grant(&request));
+        let span = diagnostics::trace::child("lease_grant", || diagnostics::trace::grant(&request));
         self.auth().require_user(&caller).await?;
         let lease_grant = Some(request);
         let request = InternalRaftRequest { lease_grant, ..Default::default() };
-        match diagnostics::within(span, self.auth().propose_as(&caller, request)).await? {
+        match diagnostics::trace::within(span, self.auth().propose_as(&caller, request)).await? {
             Applied::LeaseGrant(mut response) => {
                 self.complete(&mut response.header);
                 Ok(Response::new(response))
@@ -192,11 +192,12 @@ impl Lease for LeaseService {
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        let span = diagnostics::child("lease_revoke", || diagnostics::id_only(request.id));
+        let span =
+            diagnostics::trace::child("lease_revoke", || diagnostics::trace::id_only(request.id));
         self.auth().require_user(&caller).await?;
         let lease_revoke = Some(request);
         let request = InternalRaftRequest { lease_revoke, ..Default::default() };
-        match diagnostics::within(span, self.auth().propose_as(&caller, request)).await? {
+        match diagnostics::trace::within(span, self.auth().propose_as(&caller, request)).await? {
             Applied::LeaseRevoke(mut response) => {
                 self.complete(&mut response.header);
                 Ok(Response::new(response))
@@ -215,7 +216,7 @@ impl Lease for LeaseService {
         Ok(Response::new(KeepAlives {
             ports: self.clone(),
             caller: Arc::new(caller),
-            span: diagnostics::current(),
+            span: diagnostics::trace::current(),
             requests,
             end: None,
             queue: Queue::default(),
@@ -253,7 +254,9 @@ impl Lease for LeaseService {
 /// Renews leases, some of the first ones at least. The header is taken before the renewals, as in etcd.
 async fn keep_alive(ports: LeaseService, caller: Arc<Caller>, ids: Vec<LeaseId>) -> Renewal {
     let header = ports.header(0);
-    let begin = |id: &LeaseId| diagnostics::child("lease_renew", || diagnostics::id_only(id.0));
+    let begin = |id: &LeaseId| {
+        diagnostics::trace::child("lease_renew", || diagnostics::trace::id_only(id.0))
+    };
     let _spans: Vec<Span> = ids.iter().map_while(begin).collect();
     let who = ports.auth().identify(&caller).await?;
     let permit = |id| ports.auth().may_renew(who.as_ref(), id);

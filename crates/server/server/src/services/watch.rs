@@ -20,7 +20,7 @@ use api::{
     etcdserverpb::{WatchRequest, WatchResponse, watch_request::RequestUnion, watch_server::Watch},
     range::KeyRange,
 };
-use diagnostics::Span;
+use diagnostics::trace::Span;
 use futures_core::Stream;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
@@ -75,7 +75,7 @@ impl Watch for WatchService {
         let (caller, requests) = Caller::split(request);
         let input = Input { caller, requests };
         let work = serve(self.clone(), stream, input, outlet.clone(), end);
-        executor::spawn(diagnostics::within(diagnostics::current(), work));
+        executor::spawn(diagnostics::trace::within(diagnostics::trace::current(), work));
         Ok(Response::new(Responses {
             ports: self.clone(),
             stream,
@@ -181,7 +181,7 @@ impl Spans {
         let Some(RequestUnion::CreateRequest(create)) = &request.request_union else {
             return None;
         };
-        diagnostics::child("watch", || diagnostics::watcher(create))
+        diagnostics::trace::child("watch", || diagnostics::trace::watcher(create))
     }
 
     fn follow(&mut self, action: &Action, span: &Option<Span>) {

@@ -3,7 +3,7 @@
 use std::{io, time::Duration};
 
 use http::Extensions;
-use http_limits::SILENCE;
+use http_base::limits::SILENCE;
 use tls::{Acceptor, ListenOptions};
 use tokio::net::{TcpListener, TcpStream};
 

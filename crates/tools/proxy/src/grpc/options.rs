@@ -2,11 +2,11 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use config::log::Severity;
 use go_flags::flag::{
     Flag,
     Kind::{Bool, Duration as Time, Int, List, Text, Uint, Uint32},
 };
+use logging::Severity;
 
 use crate::{discover::Discovery, flags::Values, report::Failure};
 

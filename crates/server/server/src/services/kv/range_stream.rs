@@ -12,7 +12,7 @@ use std::{
 
 use api::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
 use auth::Identity;
-use diagnostics::Span;
+use diagnostics::trace::Span;
 use futures_core::Stream;
 use mvcc::{RangeAnswer, RangeQuery};
 use prost::Message;

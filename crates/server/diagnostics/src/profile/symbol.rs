@@ -2,7 +2,7 @@
 
 use std::{ffi::c_void, fs};
 
-use crate::format::{Mapping, Profile, Symbol};
+use crate::profile::format::{Mapping, Profile, Symbol};
 
 /// What is at an address, inlined functions first; nothing where the binary has no names.
 pub(crate) fn symbols(address: u64) -> Vec<Symbol> {

@@ -17,7 +17,7 @@ use super::line_file::LineFile;
 use super::queue::{Entry, Queue};
 use super::rotate::Rotating;
 use super::rotate_options::Options;
-use crate::Url;
+use go_text::url::Url;
 
 /// One place for lines.
 pub(crate) enum Output {
@@ -188,7 +188,7 @@ fn file_of_url(name: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::Severity;
+    use crate::Severity;
 
     fn write(outputs: Outputs, line: &str) {
         outputs.write(Entry::new(Severity::Info, None, line.to_owned()), Format::Json);

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 /// The text that replaces a credential.
-pub(crate) const REDACTED: &str = "[redacted]";
+pub const REDACTED: &str = "[redacted]";
 
 /// Returns the value of a setting as it may be logged. `name` is that of a flag, of an environment
 /// variable, or of a key in the configuration file.

@@ -68,7 +68,7 @@ impl Logger {
     }
 
     /// Waits until every line is written, but not beyond `deadline`.
-    pub(crate) fn wait_written(&self, deadline: Instant) {
+    pub fn wait_written(&self, deadline: Instant) {
         self.0.outputs.wait_written(deadline);
     }
 }

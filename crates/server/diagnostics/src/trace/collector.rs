@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::net::TcpListener;
 
-use crate::otlp::{self, KeyValue, SpanKind, Value};
+use crate::trace::otlp::{self, KeyValue, SpanKind, Value};
 
 /// A span as it arrived, in plain words.
 #[derive(Clone, Debug)]

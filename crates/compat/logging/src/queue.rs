@@ -29,7 +29,7 @@ const REST: Duration = Duration::from_millis(1);
 
 /// How long an end waits for the outputs: a disk that is busy takes the lines in that time, and no
 /// supervisor notices the delay.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
+pub const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Lines lost by all outputs of this process.
 static LOST: AtomicU64 = AtomicU64::new(0);

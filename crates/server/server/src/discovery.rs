@@ -11,17 +11,17 @@ use config::{Config, UrlsMap};
 
 /// A cluster that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub(crate) struct Found {
     /// What `--initial-cluster` would have said.
-    pub cluster: String,
+    pub(crate) cluster: String,
     /// What `--initial-cluster-token` would have said, where that is not its own value.
-    pub token: Option<String>,
+    pub(crate) token: Option<String>,
     /// The name that certificates of other members must have, where it is not that of their hosts.
-    pub server_name: Option<String>,
+    pub(crate) server_name: Option<String>,
 }
 
 /// Finds the cluster of a member with these URLs for its peers, if the flags ask for that.
-pub async fn discover(config: &Config, peer_urls: &[String]) -> Result<Option<Found>> {
+pub(crate) async fn discover(config: &Config, peer_urls: &[String]) -> Result<Option<Found>> {
     if !config.discovery().endpoints.is_empty() {
         if !config.is_new_cluster() {
             return Ok(None); // Refused by the check of joining.

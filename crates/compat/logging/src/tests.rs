@@ -5,7 +5,8 @@ use std::time::Duration;
 use tracing_subscriber::prelude::*;
 
 use super::*;
-use crate::{GoDuration, LogConfig};
+use crate::LogConfig;
+use go_text::duration::GoDuration;
 
 /// Runs `say` with a log of this level and format, and returns what it wrote without the times.
 fn logged(level: &str, format: &str, say: impl FnOnce()) -> Vec<String> {

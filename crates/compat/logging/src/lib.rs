@@ -4,8 +4,8 @@
 //! console form. What `tracing` has no word for:
 //! - a target that starts with [`LOGGER_PREFIX`] names the logger: `target: "logger:raft"`;
 //! - an error with the field `severity = "fatal"` (or `dpanic`, `panic`) has that level;
-//! - a list of texts is given as `%config::log::strings(&list)`;
-//! - a duration in Go's form is a [`crate::GoDuration`] given with `%`.
+//! - a list of texts is given as `%logging::strings(&list)`;
+//! - a duration in Go's form is a [`go_text::duration::GoDuration`] given with `%`.
 //!
 //! Of equal lines, the first hundred of a second are written and then every hundredth.
 //!
@@ -21,9 +21,11 @@ mod logger;
 mod notice;
 mod output;
 mod queue;
+pub mod redact;
 mod rotate;
-pub(crate) mod rotate_options;
+mod rotate_options;
 mod sample;
+mod settings;
 mod timestamp;
 
 use std::time::SystemTime;
@@ -33,8 +35,13 @@ pub use last_words::{last_words, to_stderr, written};
 pub use layer::{LOGGER_PREFIX, LogLayer};
 pub use logger::Logger;
 pub use notice::{Notice, Severity, Value};
-pub(crate) use queue::PATIENCE;
-pub use queue::lines_lost;
+pub use queue::{PATIENCE, lines_lost};
+pub use settings::LogConfig;
+
+/// Checks a value of `--log-rotation-config-json`. The error is etcd's.
+pub fn check_rotation(json: &str) -> Result<(), String> {
+    rotate_options::Options::parse(json).map(drop)
+}
 
 /// A time as the log writes it.
 pub fn timestamp(time: SystemTime) -> String {
@@ -72,7 +79,7 @@ pub fn strings<T: AsRef<str>>(texts: &[T]) -> impl std::fmt::Display + use<T> {
 macro_rules! fatal {
     ($($arg:tt)+) => {{
         ::tracing::error!(severity = "fatal", $($arg)+);
-        $crate::log::written();
+        $crate::written();
         ::std::process::exit(1)
     }};
 }

@@ -16,7 +16,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-use crate::{
+use crate::trace::{
     Scope, attributes,
     otlp::{Export, InstrumentationScope, Resource, ResourceSpans, ScopeSpans, Span},
     refusal::{Refused, judge},

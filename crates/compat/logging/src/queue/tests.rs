@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use std::sync::mpsc;
 
 use super::*;
-use crate::log::line_file::LineFile;
+use crate::line_file::LineFile;
 
 /// A queue before a pipe.
 fn pipe() -> (Queue, PipeReader) {

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use crate::{
+use crate::profile::{
     format::Profile,
     memory::{Memory, status_bytes},
 };

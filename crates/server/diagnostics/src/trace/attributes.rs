@@ -7,7 +7,7 @@ use api::etcdserverpb::{
     TxnRequest, WatchCreateRequest, request_op::Request as Op,
 };
 
-use crate::otlp::{AnyValue, KeyValue, Value};
+use crate::trace::otlp::{AnyValue, KeyValue, Value};
 
 /// The codes of gRPC by number, as attributes name them.
 const CODES: [&str; 17] = [

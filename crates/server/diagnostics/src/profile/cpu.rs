@@ -18,7 +18,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{
+use crate::profile::{
     format::{Profile, Sample},
     symbol,
 };
@@ -271,7 +271,7 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use crate::format::Encoded;
+    use crate::profile::format::Encoded;
 
     #[inline(never)]
     fn spin_for_the_profile(stop: &AtomicBool) -> u64 {

@@ -7,7 +7,7 @@ use std::{fmt::Write as _, os::unix::ffi::OsStrExt as _, time::Duration};
 
 use http::StatusCode;
 
-use crate::{
+use crate::profile::{
     cpu,
     format::Profile,
     heap::{HeapPart, heap},

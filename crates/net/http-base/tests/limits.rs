@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 fn serve(io: DuplexStream) {
     tokio::spawn(async move {
         let mut builder = h2::server::Builder::new();
-        http_limits::http2_server(&mut builder);
+        http_base::limits::http2_server(&mut builder);
         let mut connection = builder.handshake::<_, Bytes>(io).await.unwrap();
         let mut unread = Vec::new();
         while let Some(Ok((request, mut respond))) = connection.accept().await {
@@ -116,8 +116,12 @@ async fn calls_that_were_cancelled_before_a_server_looked_end_no_connection() {
 #[tokio::test]
 async fn a_flood_of_tiny_frames_closes_the_connection_at_the_memory_limit() {
     let (data, headers, settings, go_away) = (0, 1, 4, 7);
-    let allowed = http_limits::SMALL_FRAMES_MAX_BYTES / (http_limits::FRAME_BYTES as usize - 1);
-    assert!(allowed < http_limits::STREAM_WINDOW_BYTES as usize, "flow control would allow more");
+    let allowed =
+        http_base::limits::SMALL_FRAMES_MAX_BYTES / (http_base::limits::FRAME_BYTES as usize - 1);
+    assert!(
+        allowed < http_base::limits::STREAM_WINDOW_BYTES as usize,
+        "flow control would allow more"
+    );
     let (mut near, far) = duplex(16 << 20);
     serve(far);
     let mut next = async |bytes: &[u8], wanted: &[u8]| {
@@ -166,7 +170,7 @@ async fn answers_that_nobody_reads_hold_up_no_others_of_their_connection() {
         }
     });
     let mut builder = http2::Builder::new(TokioExecutor::new());
-    http_limits::http2_client(&mut builder);
+    http_base::limits::http2_client(&mut builder);
     let (mut sender, connection) = builder.handshake(TokioIo::new(near)).await.unwrap();
     tokio::spawn(connection);
     let mut ask = async |path: &str| {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _, fs};
 
-use crate::format::Profile;
+use crate::profile::format::Profile;
 
 /// A thread as `/proc` shows it.
 struct Thread {

@@ -1,0 +1,34 @@
+//! The settings of the log.
+
+pub(crate) const DEFAULT_ROTATION: &str = "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \
+                                \"localtime\": false, \"compress\": false}";
+
+/// The `--log-*` flags.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LogConfig {
+    /// `--logger`: only `zap`.
+    pub logger: String,
+    /// `--log-level`.
+    pub level: String,
+    /// `--log-format`: `json` or `console`.
+    pub format: String,
+    /// `--log-outputs`.
+    pub outputs: Vec<String>,
+    /// `--enable-log-rotation`.
+    pub rotation: bool,
+    /// `--log-rotation-config-json`.
+    pub rotation_json: String,
+}
+
+impl Default for LogConfig {
+    fn default() -> LogConfig {
+        LogConfig {
+            logger: "zap".into(),
+            level: "info".into(),
+            format: "json".into(),
+            outputs: vec!["default".into()],
+            rotation: false,
+            rotation_json: DEFAULT_ROTATION.into(),
+        }
+    }
+}
