@@ -13,7 +13,7 @@ use anyhow::{Context, Result};
 
 use crate::{
     peers::Peers,
-    shell::{command, root, run as sh},
+    shell::{command, root, run as sh, test_program},
 };
 use server::Server;
 
@@ -161,24 +161,22 @@ fn server_v2(peers: &Peers, oxetcd: &Path) -> Result<()> {
         "etcdctl 3.4, v2: {commands} invocations, same output from oxetcd and etcd 3.4, \
          {differing} listed differences"
     );
-    // The answers that are kept are those of this etcd, and ours.
-    for server in [&peers.etcd_34.join("etcd"), oxetcd] {
-        let mut requests = command("cargo");
-        requests.args(["test", "--quiet", "--package", "conformance", "--test", "v2"]);
-        requests.args(["transcript"]).env("OXETCD_BIN", server);
-        sh(&mut requests).context("requests of the v2 API")?;
-    }
-    let mut shared = command("cargo");
-    shared.args(["test", "--quiet", "--package", "cluster", "--test", "v2"]);
-    shared.env("OXETCD_BIN", oxetcd).env("OXETCD_REFERENCE_ETCD", peers.etcd_35.join("etcd"));
-    sh(&mut shared).context("v2 keys in clusters shared with etcd 3.5")
+    // The packages `conformance` and `cluster` each have a test named `v2`.
+    let tests = |server: &Path| {
+        let mut cargo = command("cargo");
+        cargo.args(["test", "--quiet", "--workspace", "--test", "v2"]).env("OXETCD_BIN", server);
+        cargo
+    };
+    sh(tests(&peers.etcd_34.join("etcd")).arg("transcript"))
+        .context("the recorded v2 responses, compared with etcd 3.4")?;
+    sh(tests(oxetcd).env("OXETCD_REFERENCE_ETCD", peers.etcd_35.join("etcd")))
+        .context("the v2 API, also in clusters shared with etcd 3.5")
 }
 
 /// The same random requests against oxetcd and etcd 3.5, every answer compared, by one of the programs
 /// of package `conformance`.
 fn compare_servers(peers: &Peers, oxetcd: &Path, program: &str, options: &[&str]) -> Result<()> {
-    let mut compare = command("cargo");
-    compare.args(["run", "--quiet", "--package", "conformance", "--bin", program, "--"]);
+    let mut compare = test_program(program)?;
     compare.args(options).args(["--seed", "1"]);
     compare.env("OXETCD_BIN", oxetcd);
     compare.env("OXETCD_REFERENCE_ETCD", peers.etcd_35.join("etcd"));

@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use serde_json::Value;
 
 /// The root of the project.
 pub(crate) fn root() -> PathBuf {
@@ -17,6 +18,20 @@ pub(crate) fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());
     command
+}
+
+/// Builds a program of the test packages, and returns a command that runs it.
+pub(crate) fn test_program(name: &str) -> Result<Command> {
+    // Selecting a test as well gives the dependencies the features that `cargo test --workspace`
+    // gives them, so that Cargo reuses that build.
+    let mut build = command("cargo");
+    build.args(["build", "--quiet", "--workspace", "--test", "v2", "--bin", name]);
+    let messages = capture(build.arg("--message-format=json-render-diagnostics"))?;
+    let artifacts = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let program = artifacts
+        .filter(|artifact| artifact["target"]["name"] == name)
+        .find_map(|artifact| artifact["executable"].as_str().map(command));
+    program.with_context(|| format!("Cargo did not build the program {name}"))
 }
 
 /// Prints and runs a command; an error unless it succeeds.

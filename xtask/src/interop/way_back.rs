@@ -4,7 +4,7 @@ use std::{env, path::Path};
 
 use anyhow::Result;
 
-use crate::shell::{command, run as sh};
+use crate::shell::{run as sh, test_program};
 
 /// Runs the journey with this etcd 3.5, and with the binaries that `LATER_ETCD` lists like `PATH`:
 /// Debian carries no later release.
@@ -15,7 +15,5 @@ pub(super) fn run(etcd_35: &Path, oxetcd: &Path) -> Result<()> {
 }
 
 fn journey(etcd: &Path, oxetcd: &Path) -> Result<()> {
-    let mut cargo = command("cargo");
-    cargo.args(["run", "--quiet", "--package", "cluster", "--bin", "way_back", "--"]);
-    sh(cargo.arg("--etcd").arg(etcd).arg("--oxetcd").arg(oxetcd))
+    sh(test_program("way_back")?.arg("--etcd").arg(etcd).arg("--oxetcd").arg(oxetcd))
 }
