@@ -3,6 +3,7 @@
 use anyhow::Result;
 
 use crate::{
+    bans,
     shell::{command, run as sh},
     tidy,
 };
@@ -11,6 +12,7 @@ use crate::{
 pub(crate) fn run() -> Result<()> {
     sh(command("cargo").args(["fmt", "--all", "--check"]))?;
     sh(command("cargo").args(["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]))?;
+    bans::test()?;
     tidy::run()?;
     codegen(true)
 }

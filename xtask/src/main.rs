@@ -1,12 +1,13 @@
 //! Project tasks: `cargo xtask ci | tidy | codegen | interop | upgrade | sim | mutants | bench | dist | peers`.
 
+mod bans;
 mod bench;
 mod ci;
 mod circles;
 mod compat;
 mod dist;
+mod folders;
 mod interop;
-mod layers;
 mod paths;
 mod peers;
 mod shell;
@@ -19,9 +20,10 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 cargo xtask TASK
   ci                format, lint, tidy, generated code: what a machine checks besides tests
-  tidy [--circles]  layers, circles of imports, module docs, words that must not land, paths in
+  tidy [--circles]  folders, circles of imports, module docs, words that must not land, paths in
                     documents and comments, rows of COMPAT.md; or only list the circles of three
                     files and more
+  bans              test that the bans on clocks, threads and I/O apply to each deterministic crate
   codegen [--check] write (or check) crates/api/src/generated
   interop [PART..]  tests with a real etcd, the real etcdctl and other languages' clients; parts:
                     clients, transcripts, ctl, ctl-v2, server-v2, way-back, differential,
@@ -50,6 +52,7 @@ fn main() -> ExitCode {
         "ci" => ci::run(),
         "tidy" if args.iter().any(|arg| arg == "--circles") => circles::print(),
         "tidy" => tidy::run(),
+        "bans" => bans::test(),
         "codegen" => ci::codegen(args.iter().any(|arg| arg == "--check")),
         "interop" => interop::run(&args[1..]),
         "upgrade" => upgrade::run(&args[1..]),

@@ -2,7 +2,7 @@
 //! client-visible errors.
 //!
 //! **Architecture invariant:** depends on no other crate of the workspace. Messages are always
-//! there; gRPC stubs only with the `server` and `client` features, which layers 0-3 never ask for.
+//! there; gRPC stubs only with the `server` and `client` features, which the deterministic crates never ask for.
 
 pub mod encode;
 pub mod error;

@@ -22,6 +22,8 @@
 //! - Whatever comes out of a bucket may be wrong: it is checked, and what is wrong is an error that says
 //!   so, never a panic.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may use threads and files"))]
+
 pub mod catalog;
 pub mod info;
 pub mod merge;

@@ -5,6 +5,8 @@
 //! Keys have 32 bytes and come at random, or in order if `IN_ORDER` is set. `STARTS_ONLY` leaves out
 //! the long measurements that are not about opening.
 
+#![allow(clippy::disallowed_methods, reason = "a benchmark uses the clock, threads and files")]
+
 use std::{
     error::Error,
     path::PathBuf,

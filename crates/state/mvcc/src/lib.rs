@@ -13,6 +13,8 @@
 //! - Revisions below the compact revision cannot be read; of each key the newest revision at or
 //!   below it stays, without deletes, but for a delete at exactly the compact revision.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may use threads and files"))]
+
 mod checkpoint;
 mod error;
 mod index;

@@ -1,5 +1,7 @@
 //! A store replaced in place by a later state of the same history, with readers beside it.
 
+#![allow(clippy::disallowed_methods, reason = "tests may use threads")]
+
 mod common;
 
 use std::{ops::ControlFlow, sync::Arc};

@@ -11,6 +11,7 @@
 mod backend;
 mod bucket;
 mod damage;
+#[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "LMDB maps a real file")]
 pub mod engine;
 mod error;
 mod hash;

@@ -11,6 +11,7 @@
 pub mod fault;
 mod fs;
 pub mod mem;
+#[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "the real file system")]
 pub mod os;
 
 pub use fs::{File, Fs, OpenMode};

@@ -25,6 +25,8 @@
 //! No clock and no thread here: [`Preparation`] is work that the owner may do on another thread.
 //! Answers to etcd's `server/storage/wal` and `server/etcdserver/api/snap`.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may use threads and files"))]
+
 mod error;
 mod follow;
 mod prepare;

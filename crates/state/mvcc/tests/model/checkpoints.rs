@@ -1,5 +1,7 @@
 //! A store opened from a checkpoint against one opened from all rows.
 
+#![allow(clippy::disallowed_methods, reason = "tests may use threads")]
+
 use std::{ops::ControlFlow, path::Path, sync::Arc};
 
 use api::ids::{LeaseId, RaftIndex, Term};
