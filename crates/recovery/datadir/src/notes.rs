@@ -22,12 +22,8 @@ impl Note for Roster {
     const PATH: &str = "member/oxetcd.members";
 }
 
-/// The mark of a member whose cluster was recovered without it. It does not start again.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Superseded {
-    /// The cluster that has taken the place of its own.
-    pub by: u64,
-}
+/// The marker of a member whose cluster was recovered without it. The member does not start on this data again.
+pub use repair::fence::Fence as Superseded;
 
 impl Note for Superseded {
     const PATH: &str = "member/oxetcd.superseded";

@@ -1,14 +1,15 @@
-//! The steps by which a leader puts a new member in the place of a damaged one.
+//! The steps by which a leader replaces a corrupt member.
 //!
-//! A damaged member may have lost votes and entries that it has promised, so it comes back under a new id:
+//! A corrupt member may have lost votes and entries that it has acknowledged, so it returns under a new ID:
 //!
-//! 1. Its *heir* is added as a learner, at an address that leads nowhere. That takes the turn.
-//! 2. The damaged member is removed.
-//! 3. The heir gets its addresses, starts with an empty data dir, and is sent the store as any learner is.
-//! 4. The heir of a voter is promoted.
+//! 1. Its replacement is added as a learner with a placeholder address, which makes other members wait.
+//! 2. The corrupt member is removed.
+//! 3. The replacement gets its addresses, starts with an empty data dir, and receives a snapshot.
+//! 4. The replacement of a voter is promoted.
 //!
-//! An heir's id is a hash of the damaged member's. So the list of members alone says how far a healing is:
-//! any leader goes on with it, and a member that an operator has removed has no heir and stays removed.
+//! A replacement's ID is a hash of the corrupt member's, so the membership alone shows how far healing has
+//! come. Any leader can continue it, and a member that an operator has removed has no replacement and stays
+//! removed. IDs, placeholder addresses and JSON fields call a replacement "heir", as earlier releases expect.
 
 use api::{
     ids::MemberId,
@@ -20,40 +21,42 @@ use serde::{Deserialize, Serialize};
 
 use crate::standing::Peer;
 
-/// Heirs that one member may have in turn: an id is spent when somebody removes its heir.
-const HEIRS_MAX: u8 = 4;
+/// The number of replacements that a member can have. An ID is used up when the replacement is removed.
+const REPLACEMENTS_MAX: u8 = 4;
 /// Entries by which a member may be behind the commit index and count as caught up: what a busy follower
 /// has in flight.
 const LAG_MAX: u64 = 1_000;
+/// The beginning of a placeholder address.
+const PLACEHOLDER: &str = "unix://heir-of-";
 
-/// A damaged member's request, repeated until it is healed.
+/// The request of a corrupt, fenced or empty member, which repeats it until it is a member again.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Request {
-    /// Its cluster.
+    /// The cluster that it asks.
     pub cluster: u64,
-    /// The id that it had when it was damaged.
+    /// The ID that it had before; 0 for an empty member.
     pub member: u64,
     /// Its peer URLs.
     pub urls: Vec<String>,
-    /// Asks only whether it may stop serving in order to heal.
+    /// Only asks whether the next step is possible.
     pub dry_run: bool,
 }
 
-/// The answer to a request.
+/// The response to a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// It is still a member, and cannot be spared now for this reason.
+    /// Nothing has changed, and the member must wait for this reason.
     Wait(String),
-    /// The healing may begin, or goes on.
+    /// The next step is possible, or was taken.
     GoOn,
     /// It is to start with an empty data dir.
     Join {
-        /// Its new id.
+        /// Its new ID.
         heir: u64,
         /// The members.
         members: Vec<Peer>,
     },
-    /// This id has no place in the cluster any more: its heir has it, or it was removed without one.
+    /// The member has no place in the cluster: it was already replaced, or removed without a replacement.
     Gone,
 }
 
@@ -74,9 +77,9 @@ pub struct View<'a> {
     pub members: &'a Membership,
     /// The commit index.
     pub commit: u64,
-    /// The members that have just answered and told of no damage, each with the last entry on its disk.
+    /// The members that have just responded and reported no corruption, each with the last entry on its disk.
     pub sound: Vec<(MemberId, u64)>,
-    /// Whether a process has just answered as the member that the request names.
+    /// Whether a process has just responded as the member that the request names.
     pub is_running: bool,
 }
 
@@ -87,64 +90,70 @@ impl View<'_> {
     }
 }
 
-/// Returns the ids that heirs of a member may have. They tell whether the heir is to vote.
-fn heir_ids(old: MemberId, votes: bool) -> impl Iterator<Item = MemberId> {
+/// Returns the IDs that a member's replacements can have. They encode whether it is to vote.
+pub(crate) fn replacement_ids(old: MemberId, votes: bool) -> impl Iterator<Item = MemberId> {
     let id = move |turn| membership::member_id(&[], &format!("heir-{old}-{votes}-{turn}"), None);
-    (0..HEIRS_MAX).map(id)
+    (0..REPLACEMENTS_MAX).map(id)
 }
 
-/// Returns the heir of `old` among the members, and whether it is to vote.
-pub fn heir(members: &Membership, old: MemberId) -> Option<(&Member, bool)> {
-    let find = |votes| Some((heir_ids(old, votes).find_map(|id| members.member(id))?, votes));
+/// Returns the replacement of `old` among the members, and whether it is to vote.
+pub fn replacement(members: &Membership, old: MemberId) -> Option<(&Member, bool)> {
+    let find =
+        |votes| Some((replacement_ids(old, votes).find_map(|id| members.member(id))?, votes));
     find(true).or_else(|| find(false))
 }
 
 /// Returns the removed voter whose place the learner `own` is to take.
 pub fn awaited_vote(members: &Membership, own: MemberId) -> Option<MemberId> {
     members.member(own).filter(|own| own.is_learner)?;
-    members.removed().find(|old| heir_ids(*old, true).any(|id| id == own))
+    members.removed().find(|old| replacement_ids(*old, true).any(|id| id == own))
 }
 
-/// Returns the address of an heir that waits for its own: no two members may have the same.
-fn nowhere(old: MemberId) -> Vec<String> {
-    vec![format!("unix://heir-of-{old}:0")]
+/// Returns the address of a replacement that waits for its own, because members cannot share one.
+fn placeholder(old: MemberId) -> Vec<String> {
+    vec![format!("{PLACEHOLDER}{old}:0")]
+}
+
+/// Returns whether a member is a replacement that has no address of its own yet.
+pub(crate) fn is_placeholder(member: &Member) -> bool {
+    member.peer_urls.iter().any(|url| url.starts_with(PLACEHOLDER))
 }
 
 /// Decides the next step of a healing.
 pub fn next_step(view: &View, request: &Request) -> Step {
     let old = MemberId(request.member);
-    match (view.members.member(old), heir(view.members, old)) {
-        // A member that heals has stopped, so this request comes from a damaged copy of its data.
+    match (view.members.member(old), replacement(view.members, old)) {
+        // A member that heals has stopped, so this request comes from a corrupt copy of its data.
         (Some(_), _) if view.is_running && !request.dry_run => {
             Step::Answer(Answer::Wait("a member with this ID is still running".to_owned()))
         }
-        (Some(damaged), heir) => {
-            let step = may_leave(view, old, heir.is_some()).and_then(|()| match heir {
+        (Some(corrupt), new) => {
+            let step = may_leave(view, old, new.is_some()).and_then(|()| match new {
                 Some(_) => Ok(propose(ConfChangeType::ConfChangeRemoveNode, old, Vec::new())),
-                None => add_heir(view.members, damaged),
+                None => add_replacement(view.members, corrupt),
             });
             step.unwrap_or_else(|why| Step::Answer(Answer::Wait(why)))
         }
-        (None, Some((heir, _))) if heir.peer_urls == nowhere(old) => {
-            let moved = Member { peer_urls: request.urls.clone(), ..heir.clone() };
+        (None, Some((new, _))) if new.peer_urls == placeholder(old) => {
+            let moved = Member { peer_urls: request.urls.clone(), ..new.clone() };
             let context = membership::member_to_json(&moved);
-            propose(ConfChangeType::ConfChangeUpdateNode, heir.id, context)
+            propose(ConfChangeType::ConfChangeUpdateNode, new.id, context)
         }
-        (None, Some((heir, true))) if heir.is_learner && view.is_fit(heir.id) => {
-            let context = membership::change_context(heir, true);
-            propose(ConfChangeType::ConfChangeAddNode, heir.id, context)
+        (None, Some((new, true))) if new.is_learner && view.is_fit(new.id) => {
+            let context = membership::change_context(new, true);
+            propose(ConfChangeType::ConfChangeAddNode, new.id, context)
         }
         // Only a learner may begin with an empty log: it has promised nothing that a quorum rests on.
-        (None, Some((heir, _))) if heir.is_learner => {
+        (None, Some((new, _))) if new.is_learner => {
             let members = view.members.members().map(Peer::from).collect();
-            Step::Answer(Answer::Join { heir: heir.id.0, members })
+            Step::Answer(Answer::Join { heir: new.id.0, members })
         }
         (None, _) => Step::Answer(Answer::Gone),
     }
 }
 
 /// Says why the cluster cannot spare a member now.
-fn may_leave(view: &View, old: MemberId, has_heir: bool) -> Result<(), String> {
+fn may_leave(view: &View, old: MemberId, has_replacement: bool) -> Result<(), String> {
     let members = view.members;
     let voters = members.voters().count();
     let fit = members.voters().filter(|voter| voter.id != old && view.is_fit(voter.id)).count();
@@ -158,35 +167,37 @@ fn may_leave(view: &View, old: MemberId, has_heir: bool) -> Result<(), String> {
         return Err("the leader, which would send the snapshot, has corrupt data".to_owned());
     }
     let is_unfinished = |id: &MemberId| {
-        heir(members, *id).is_some_and(|(heir, votes)| {
-            heir.id != old && heir.is_learner && (votes || !heir.is_started())
+        replacement(members, *id).is_some_and(|(new, votes)| {
+            new.id != old && new.is_learner && (votes || !new.is_started())
         })
     };
-    // Two leaders may have added an heir each: the lower id goes first.
-    let rivals = members.members().map(|member| member.id).filter(|id| !has_heir || *id < old);
+    // Two leaders may have added a replacement each, in which case the lower ID goes first.
+    let rivals =
+        members.members().map(|member| member.id).filter(|id| !has_replacement || *id < old);
     match members.removed().chain(rivals).find(is_unfinished) {
         Some(other) => Err(format!("member {other} must finish healing first")),
         None => Ok(()),
     }
 }
 
-fn add_heir(members: &Membership, damaged: &Member) -> Result<Step, String> {
+fn add_replacement(members: &Membership, corrupt: &Member) -> Result<Step, String> {
     if members.learners().count() >= members.max_learners() {
         return Err(
             "the --max-learners limit does not allow adding the replacement member as a learner"
                 .to_owned(),
         );
     }
-    // An heir that is damaged before its promotion passes the vote on.
-    let votes = !damaged.is_learner || awaited_vote(members, damaged.id).is_some();
-    let id = heir_ids(damaged.id, votes).find(|id| !members.is_removed(*id));
+    // If a replacement becomes corrupt before its promotion, its own replacement is promoted.
+    let votes = !corrupt.is_learner || awaited_vote(members, corrupt.id).is_some();
+    let id = replacement_ids(corrupt.id, votes).find(|id| !members.is_removed(*id));
     let id = id.ok_or_else(|| {
-        format!("healing of this member has already been aborted {HEIRS_MAX} times")
+        format!("healing of this member has already been aborted {REPLACEMENTS_MAX} times")
     })?;
-    let heir = Member { id, peer_urls: nowhere(damaged.id), is_learner: true, ..Member::default() };
-    Ok(propose(ConfChangeType::ConfChangeAddLearnerNode, id, membership::member_to_json(&heir)))
+    let new =
+        Member { id, peer_urls: placeholder(corrupt.id), is_learner: true, ..Member::default() };
+    Ok(propose(ConfChangeType::ConfChangeAddLearnerNode, id, membership::member_to_json(&new)))
 }
 
-fn propose(kind: ConfChangeType, id: MemberId, context: Vec<u8>) -> Step {
+pub(crate) fn propose(kind: ConfChangeType, id: MemberId, context: Vec<u8>) -> Step {
     Step::Propose(ConfChange { r#type: kind as i32, node_id: id.0, context: context.into(), id: 0 })
 }

@@ -1,16 +1,25 @@
-//! The rules by which a cluster gets its quorum back and a damaged member heals (`docs/operate/recovery.md`).
+//! The rules by which a cluster recovers from quorum loss, its other members rejoin it, and a corrupt
+//! member is replaced (`docs/operate/recovery.md`, `docs/operate/self-healing.md`).
 //!
-//! Disks and random numbers are arguments: `etcdutl recover`, the server and the simulator run the same code.
+//! Disks, time and random numbers are arguments, so `etcdutl`, the server and the simulator run the same code.
 //!
 //! **Invariants**
-//! - A recovered cluster has a new id, and records the old one where every later member has it.
-//! - A recovery loses no acknowledged write that its plan has not named as lost or at risk.
-//! - A damaged member is removed only while sound voters make a quorum without it, and one at a time.
+//! - A recovered cluster has a new ID, and a record of the recovery that every later member receives.
+//! - A recovery loses no acknowledged write that its plan has not reported as lost or at risk.
+//! - A decision depends only on the facts, not on who collected them or in which order.
+//! - Of two clusters with a common origin that reach each other, exactly one continues.
+//! - A member that holds writes that the recovered cluster lacks never rejoins automatically.
+//! - A corrupt member is removed only while intact voters form a quorum without it, and one at a time.
 
+pub mod fence;
 pub mod healing;
+pub mod loss;
 pub mod plan;
+pub mod record;
 pub mod refound;
+pub mod rejoin;
 pub mod standing;
+mod types;
 
 #[cfg(test)]
 mod tests;

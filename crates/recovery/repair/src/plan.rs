@@ -1,6 +1,6 @@
-//! The plan of a recovery: the member that goes on, and what that loses.
+//! The plan of a recovery: the member that continues, and what that loses.
 //!
-//! The survivor is the sound member that would win an election, with or without a vote. It keeps its whole
+//! The survivor is the intact member that would win an election, voter or learner. It keeps its entire Raft
 //! log: a follower learns of a commit after the client does, so its last entries may be acknowledged
 //! although it does not know them to be committed.
 
@@ -10,7 +10,7 @@ use api::ids::MemberId;
 use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
-use crate::standing::{Fault, Peer, Position, Standing, State};
+use crate::standing::{Activity, Fault, Peer, Position, Standing, State};
 
 /// The time in which a running member must have taken an [`Order`].
 pub const ORDER_VALID: std::time::Duration = std::time::Duration::from_secs(30);
@@ -24,6 +24,12 @@ pub struct Wishes {
     pub force: bool,
     /// Raises the revision by so much, and marks all before it as compacted.
     pub bump_revision: u32,
+    /// Accepts a survivor with corrupt rows, which are dropped. `force` implies it.
+    pub salvage: bool,
+    /// The current time in Unix milliseconds. Of two recoveries of one cluster, the earlier one wins.
+    pub now_ms: u64,
+    /// A cluster that has fenced the survivor, and that the recovered cluster is to fence instead.
+    pub overrule: Option<u64>,
 }
 
 /// The work on the survivor's data dir.
@@ -33,14 +39,20 @@ pub struct Order {
     pub cluster: u64,
     /// The survivor, as it was.
     pub survivor: Peer,
-    /// The end of its log. A log that has moved since has had a leader, and voids the order.
+    /// The end of its Raft log. If that has advanced since, the cluster has had a leader and the order is void.
     pub last: Position,
-    /// The id of the cluster that it founds.
+    /// The ID of the new cluster.
     pub new_cluster: u64,
-    /// Its id there.
+    /// The survivor's ID in the new cluster.
     pub new_member: u64,
     /// See [`Wishes::bump_revision`].
     pub bump_revision: u32,
+    /// See [`Wishes::now_ms`].
+    #[serde(default)]
+    pub decided_ms: u64,
+    /// See [`Wishes::overrule`].
+    #[serde(default)]
+    pub overrule: Option<u64>,
 }
 
 /// A recovery, and what it costs.
@@ -54,12 +66,16 @@ pub struct Plan {
     pub ahead: Vec<(u64, u64)>,
     /// Members whose logs nobody has read. Writes that they acknowledged without the survivor are lost.
     pub unheard: Vec<u64>,
+    /// Whether the survivor has corrupt rows, which are lost.
+    pub salvages: bool,
+    /// Members that were started without their data and have formed another cluster under the same ID.
+    pub impostors: Vec<u64>,
 }
 
 impl Plan {
-    /// Tells whether every acknowledged write is known to be kept.
+    /// Returns whether every acknowledged write is known to be kept.
     pub fn loses_nothing(&self) -> bool {
-        self.ahead.is_empty() && self.unheard.is_empty()
+        self.ahead.is_empty() && self.unheard.is_empty() && !self.salvages
     }
 }
 
@@ -75,18 +91,34 @@ pub enum Refusal {
          restore the network between them to avoid data loss, or use --force to recover anyway"
     )]
     QuorumFound {
-        /// The sound voters.
+        /// The intact voters.
         found: usize,
         /// All voters.
         voters: usize,
     },
-    /// All that were found are damaged or removed.
+    /// Another recovery has begun.
+    #[error("member {0} is already recovering the cluster: wait until it has finished")]
+    InProgress(MemberId),
+    /// A cluster with the same ID and other data is serving.
+    #[error(
+        "member {0} belongs to a running cluster that has the same ID but different data, because \
+         its members were started empty or from a snapshot: use --force to recover anyway, which \
+         stops that cluster and keeps its data directories"
+    )]
+    OtherHistory(MemberId),
+    /// The only candidates have corrupt rows.
+    #[error(
+        "member {0} has corrupt rows, and is the only candidate: use --drop-corrupt-rows to \
+         recover all other data, or restore a backup"
+    )]
+    CorruptRows(MemberId),
+    /// All members that were found are corrupt or removed.
     #[error(
         "no member with usable data was found: fix any problem reported above, specify more \
          data directories, or restore a backup (etcdutl restore, etcdutl snapshot restore)"
     )]
     NoSurvivor,
-    /// The operator's choice is none.
+    /// The member that the operator chose is not usable.
     #[error("cannot recover from member {0}: it has corrupt data, was removed, or was not found")]
     Unfit(MemberId),
 }
@@ -94,32 +126,76 @@ pub enum Refusal {
 /// Returns every member that any of these knows and none knows to be removed, as the latest knows it.
 pub fn members(found: &[Standing]) -> Vec<Peer> {
     let mut oldest_first: Vec<&Standing> = found.iter().collect();
-    oldest_first.sort_by_key(|one| one.applied);
+    oldest_first.sort_by_key(|one| (one.applied, one.member));
     let known = oldest_first.into_iter().flat_map(|one| &one.members);
     let known: BTreeMap<u64, &Peer> = known.map(|peer| (peer.id, peer)).collect();
     let stays = |peer: &&Peer| !found.iter().any(|one| one.removed.contains(&peer.id));
     known.into_values().filter(stays).cloned().collect()
 }
 
-/// Plans from the standings of members of one cluster. Of equals the first is chosen. `salt` is random:
-/// two recoveries never make one id, not even from copies of one data dir.
+/// Returns the members that have another history than the rest, under the same cluster ID.
+///
+/// Members that lose their data and are started with their original flags can form a quorum of their own. A
+/// serving member has applied everything that its cluster has committed, so if it has never seen the start of
+/// a member whose own data shows that start, the two have different histories.
+fn impostors(found: &[Standing]) -> Vec<u64> {
+    let missed = |one: &Standing, id: u64| {
+        one.members.iter().any(|peer| peer.id == id) && !one.client_urls.contains_key(&id)
+    };
+    // A member of an earlier release reports no client URLs at all.
+    let reporting = || found.iter().filter(|one| !one.client_urls.is_empty());
+    let started = found
+        .iter()
+        .filter(|one| one.state != State::Serving && one.client_urls.contains_key(&one.member));
+    let unseen: Vec<u64> = started
+        .map(|one| one.member)
+        .filter(|id| reporting().any(|one| one.state == State::Serving && missed(one, *id)))
+        .collect();
+    let others = reporting().filter(|one| unseen.iter().any(|id| missed(one, *id)));
+    others.map(|one| one.member).collect()
+}
+
+/// Plans from the reports of members of one cluster, in any order. Of equally good members, the one with the
+/// lowest ID is chosen. `salt` is random, so that no two recoveries create the same cluster ID, not even from
+/// copies of one data dir.
 pub fn plan(found: &[Standing], wishes: Wishes, salt: u64) -> Result<Plan, Refusal> {
+    let mut found = found.to_vec();
+    found.sort_by_key(|one| one.member);
+    let impostors = impostors(&found);
+    let has_keys = |one: &&Standing| impostors.contains(&one.member) && one.revision > 1;
+    if let Some(other) = found.iter().find(has_keys).filter(|_| !wishes.force) {
+        return Err(Refusal::OtherHistory(MemberId(other.member)));
+    }
+    found.retain(|one| !impostors.contains(&one.member));
+    let is_busy =
+        |one: &&Standing| matches!(one.activity, Activity::Claiming | Activity::Recovering);
+    if let Some(busy) = found.iter().find(is_busy) {
+        return Err(Refusal::InProgress(MemberId(busy.member)));
+    }
     if found.iter().any(|one| one.state == State::Serving) {
         return Err(Refusal::HasQuorum);
     }
-    let members = members(found);
-    let sound = || found.iter().filter(|one| one.fault.is_none());
+    let members = members(&found);
     let voters = || members.iter().filter(|peer| !peer.is_learner);
     let startable = || found.iter().filter(|one| matches!(one.fault, None | Some(Fault::Unopened)));
     let present = voters().filter(|peer| startable().any(|one| one.member == peer.id)).count();
     if present > voters().count() / 2 && !wishes.force {
         return Err(Refusal::QuorumFound { found: present, voters: voters().count() });
     }
-    let (survivor, own, last) = sound()
+    let (survivor, own, last) = found
+        .iter()
+        .filter(|one| matches!(one.fault, None | Some(Fault::Rows(_))))
         .filter(|one| wishes.from.is_none_or(|id| id == one.member))
         .filter_map(|one| Some((one, one.own()?, one.last?)))
-        .min_by_key(|(.., last)| Reverse(*last))
+        .min_by_key(|(one, _, last)| match wishes.salvage {
+            true => (false, Reverse(*last), one.fault.is_some()),
+            false => (one.fault.is_some(), Reverse(*last), false),
+        })
         .ok_or(wishes.from.map_or(Refusal::NoSurvivor, |id| Refusal::Unfit(MemberId(id))))?;
+    let salvages = survivor.fault.is_some();
+    if salvages && !(wishes.salvage || wishes.force) {
+        return Err(Refusal::CorruptRows(MemberId(survivor.member)));
+    }
 
     let ahead = found.iter().filter(|one| one.last > Some(last) || one.commit > last.index);
     let ahead = ahead.map(|one| (one.member, one.last.map_or(one.commit, |last| last.index)));
@@ -140,6 +216,15 @@ pub fn plan(found: &[Standing], wishes: Wishes, salt: u64) -> Result<Plan, Refus
         new_cluster,
         new_member: new_member.0,
         bump_revision: wishes.bump_revision,
+        decided_ms: wishes.now_ms,
+        overrule: wishes.overrule,
     };
-    Ok(Plan { order, certain: survivor.commit, ahead: ahead.collect(), unheard: unheard.collect() })
+    Ok(Plan {
+        order,
+        certain: survivor.commit,
+        ahead: ahead.collect(),
+        unheard: unheard.collect(),
+        salvages,
+        impostors,
+    })
 }

@@ -1,8 +1,8 @@
-//! Founds a new cluster of one member on a copy of the survivor's store.
+//! Creates a new cluster of one member from a copy of the survivor's backend.
 //!
-//! The rest of the old log is applied, the members are replaced, and a new log begins with a snapshot of
-//! that. The id of the old cluster is recorded among the removed members: that list reaches every later
-//! member with the store, also one that runs etcd, and a restored snapshot drops it.
+//! The rest of the old Raft log is applied, the members are replaced, the recovery is recorded, and a new WAL
+//! begins with a snapshot of the result. The old cluster's ID is also added to the removed members, because
+//! etcd maintains that list too, and restoring a snapshot clears it.
 
 use std::{path::Path, sync::Arc};
 
@@ -21,29 +21,31 @@ use wal::Wal;
 
 use crate::{
     plan::Order,
+    record::{self, Recovery},
+    rejoin,
     standing::{Log, Position},
 };
 
 /// Changes are committed when so many bytes of them wait, which bounds the memory.
 const BATCH_BYTES: usize = 16 << 20;
 
-/// The reason why no cluster was founded.
+/// The reason why no cluster was created.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The plan is out of date.
     #[error("the Raft log has advanced to entry {} since the plan was made, so the cluster has had \
          a leader in the meantime", .0.index)]
     Moved(Position),
-    /// An entry is none that a member writes.
+    /// An entry is not valid.
     #[error("entry {0} cannot be applied: {1}")]
     Entry(u64, String),
-    /// The store cannot be opened.
+    /// The backend cannot be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The store failed.
+    /// The backend failed.
     #[error(transparent)]
     Store(#[from] backend::Error),
-    /// The new log failed.
+    /// The new WAL failed.
     #[error(transparent)]
     Log(#[from] wal::Error),
     /// The file of a snapshot was not written.
@@ -51,19 +53,19 @@ pub enum Error {
     Snapshot(#[from] wal::snap::Error),
 }
 
-/// The place of the new member's log.
+/// The location of the new member's WAL.
 pub struct NewLog<'a> {
     /// The file system.
     pub fs: Arc<dyn Fs>,
-    /// The folder of the log, which is made.
+    /// The WAL directory, which is created.
     pub wal_dir: &'a Path,
-    /// The folder of `.snap` files, which exists.
+    /// The directory of `.snap` files, which exists.
     pub snap_dir: &'a Path,
-    /// How the log is written.
+    /// How the WAL is written.
     pub options: wal::Options,
 }
 
-/// Carries out an order on `copy`, a copy of the sound store that belongs to `old`.
+/// Carries out an order on `copy`, a copy of the intact backend that belongs to `old`.
 pub fn refound(order: &Order, old: &Log, copy: Arc<dyn Backend>, new: NewLog) -> Result<(), Error> {
     if old.last != order.last {
         return Err(Error::Moved(old.last));
@@ -86,8 +88,12 @@ pub fn refound(order: &Order, old: &Log, copy: Arc<dyn Backend>, new: NewLog) ->
     parts.flush()?;
 
     let at = (RaftIndex(old.last.index + 1), Term(old.term + 1));
+    let mut recoveries = record::load(&*copy.read()?, order.cluster)?;
+    let recovery = describe(order, old, old.commit.max(applied.0), &shared, &recoveries);
     let mut ops = replace_members(order, &shared);
-    // Alarms name members, and none of those is left. A store that is still full raises its alarm again.
+    recoveries.push(Recovery { removed: shared.membership().removed().count(), ..recovery });
+    ops.push(record::store(&recoveries));
+    // Alarms name members, and none of those is left. A backend that is still full raises its alarm again.
     ops.extend(schema::alarm::all(&*copy.read()?)?.iter().map(schema::alarm::delete));
     if order.bump_revision > 0 {
         let revision = shared.store().revision().saturating_add(order.bump_revision.into());
@@ -103,7 +109,7 @@ pub fn refound(order: &Order, old: &Log, copy: Arc<dyn Backend>, new: NewLog) ->
     Ok(log.close()?)
 }
 
-/// Makes a snapshot count in a stopped member's log: its file, its record, and a state that covers it.
+/// Makes a snapshot count in a stopped member's WAL: writes its file, its record, and a state that covers it.
 pub fn record(
     log: &mut Wal,
     fs: &dyn Fs,
@@ -122,14 +128,49 @@ pub fn record(
     Ok(log.sync()?)
 }
 
+/// Describes the recovery point. `shared` has applied the entire old Raft log.
+fn describe(
+    order: &Order,
+    old: &Log,
+    committed: u64,
+    shared: &Shared,
+    earlier: &[Recovery],
+) -> Recovery {
+    let members = shared.membership();
+    let survivor = members.member(MemberId(order.survivor.id));
+    let ends = old.entries.chunk_by(|one, next| one.term == next.term).filter_map(<[_]>::last);
+    let ends = ends.filter(|end| end.index > committed);
+    Recovery {
+        from: order.cluster,
+        to: order.new_cluster,
+        survivor: order.survivor.id,
+        had_published: survivor.is_some_and(|member| !member.client_urls.is_empty()),
+        decided_ms: order.decided_ms,
+        point: old.last,
+        committed,
+        term_ends: ends.map(|end| Position { term: end.term, index: end.index }).collect(),
+        revision: shared.store().revision(),
+        expected: rejoin::reserve(&members, &order.survivor, earlier),
+        removed: 0,
+    }
+}
+
 fn replace_members(order: &Order, shared: &Shared) -> Vec<Op> {
     let (mut members, mut ops) = (shared.membership_mut(), Vec::new());
     let old: Vec<MemberId> = members.members().map(|member| member.id).collect();
-    for id in old.into_iter().chain([MemberId(order.cluster)]) {
+    let client_urls =
+        members.member(MemberId(order.survivor.id)).map(|own| own.client_urls.clone());
+    let clusters = [order.cluster].into_iter().chain(order.overrule).map(MemberId);
+    for id in old.into_iter().chain(clusters) {
         members.apply(&Change::Remove(id), &mut ops);
     }
     let id = MemberId(order.new_member);
-    let own = Member { id, is_learner: false, ..Member::from(&order.survivor) };
+    let own = Member {
+        id,
+        is_learner: false,
+        client_urls: client_urls.unwrap_or_default(),
+        ..Member::from(&order.survivor)
+    };
     members.apply(&Change::Add(own), &mut ops);
     ops
 }

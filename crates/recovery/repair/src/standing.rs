@@ -1,96 +1,87 @@
-//! The standing of a member: how far its log and store reach, which members it knows, what is damaged.
+//! A member's report about itself: its Raft state, the members that it knows, and any corruption.
 
-use std::{path::Path, sync::Arc};
+use std::{collections::BTreeMap, fmt, path::Path, sync::Arc};
 
 use api::{
     etcdserverpb::AlarmType,
     ids::{ClusterId, MemberId},
     raftpb::Entry,
+    range::KeyRange,
 };
 use apply::{OpenError, Shared, StateMachine};
 use backend::{Backend, scrub};
-use membership::Member;
+use mvcc::RangeQuery;
 use serde::{Deserialize, Serialize};
 use vfs::Fs;
 use wal::Wal;
 
-/// The path on the peer port at which a member answers with its [`Standing`].
+use crate::record::{self, Recovery};
+pub use crate::types::{Peer, Position};
+
+/// The path on the peer port at which a member responds with its [`Standing`].
 pub const PATH: &str = "/oxetcd/standing";
-/// The query that has it find out first whether it reaches a quorum.
+/// The query that makes the member check first whether it reaches a quorum.
 pub const QUORUM_QUERY: &str = "quorum";
-/// The longest answer that is read: room for 100,000 removed members.
+/// The longest response that is read, which is enough for 100,000 removed members.
 pub const ANSWER_BYTES_MAX: usize = 4 << 20;
-/// Bytes of a store that are compared with their checksums before their memory is given back.
+/// The number of backend bytes that are verified before their memory is released.
 const SCRUB_BYTES: u64 = 16 << 20;
-
-/// The last entry of a log. The order is that of raft's elections: the term counts first.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Position {
-    /// Its term.
-    pub term: u64,
-    /// Its index.
-    pub index: u64,
-}
-
-/// A member as others know it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Peer {
-    /// Its id.
-    pub id: u64,
-    /// Its name; empty until it has started.
-    pub name: String,
-    /// Its peer URLs.
-    pub urls: Vec<String>,
-    /// Whether it has no vote.
-    pub is_learner: bool,
-}
-
-impl Peer {
-    /// Returns its name, or its id while it has none.
-    pub fn label(&self) -> String {
-        if self.name.is_empty() { MemberId(self.id).to_string() } else { self.name.clone() }
-    }
-}
-
-impl From<&Member> for Peer {
-    fn from(member: &Member) -> Peer {
-        let Member { id, name, peer_urls, is_learner, .. } = member.clone();
-        Peer { id: id.0, name, urls: peer_urls, is_learner }
-    }
-}
-
-impl From<&Peer> for Member {
-    fn from(peer: &Peer) -> Member {
-        let Peer { id, name, urls, is_learner } = peer.clone();
-        Member { id: MemberId(id), name, peer_urls: urls, is_learner, ..Member::default() }
-    }
-}
 
 /// The state of a member's process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum State {
-    /// Its data dir was read.
+    /// It does not take part in Raft. Its data dir was read, by a tool or by its own process.
     #[default]
     Stopped,
-    /// It has answered.
+    /// It takes part in Raft.
     Running,
-    /// It has answered, and a quorum has just confirmed a read of it.
+    /// A quorum has just confirmed one of its reads.
     Serving,
 }
 
-/// The reason why a member's data cannot found a cluster.
+/// What a member's process is doing instead of, or in addition to, serving.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Activity {
+    /// It is about to recover the cluster, unless it finds that another member does.
+    Claiming,
+    /// It is recovering the cluster.
+    Recovering,
+    /// It is corrupt and has asked to be replaced.
+    Healing,
+    /// Another cluster has replaced its own.
+    Fenced,
+    /// It has no data, and knows that its cluster already exists.
+    Empty,
+    /// Nothing, or something that only a later release knows.
+    #[default]
+    #[serde(other)]
+    None,
+}
+
+impl fmt::Display for Activity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Activity::Claiming | Activity::Recovering => "recovering the cluster",
+            Activity::Healing => "waiting to be replaced",
+            Activity::Fenced | Activity::Empty => "waiting to rejoin",
+            Activity::None => "starting",
+        })
+    }
+}
+
+/// The reason why a member's data cannot be used as it is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Fault {
-    /// Some rows of the store are lost. The member runs without them.
+    /// Some rows of the backend are corrupt. The member runs without them.
     #[error("{0}")]
     Rows(String),
-    /// The log or the store is damaged so that the member cannot start.
+    /// The WAL or the backend is so corrupt that the member cannot start.
     #[error("{0}")]
     Files(String),
     /// Its hash has differed from that of other members.
     #[error("it has the CORRUPT alarm")]
     Alarm,
-    /// A database lies there that the next start makes the store.
+    /// It has a database that the next start converts into its backend.
     #[error(
         "its etcd database has not been converted yet: start oxetcd on it once, which does not \
          require quorum"
@@ -98,7 +89,7 @@ pub enum Fault {
     Unopened,
 }
 
-/// The standing of one member.
+/// The report of one member. The cluster and member IDs of a member without data are 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
     /// Its cluster.
@@ -107,13 +98,13 @@ pub struct Standing {
     pub member: u64,
     /// Whether it runs.
     pub state: State,
-    /// The end of its log; `None` when that cannot be read.
+    /// The end of its Raft log; `None` if the WAL cannot be read.
     pub last: Option<Position>,
     /// The last entry that it knows to be committed.
     pub commit: u64,
-    /// The last entry in its store. The fields below are as of that entry.
+    /// The last entry in its backend. The fields below are as of that entry.
     pub applied: u64,
-    /// The revision of its store; 0 when that cannot be read.
+    /// The revision of its backend; 0 when that cannot be read.
     pub revision: i64,
     /// The members.
     pub members: Vec<Peer>,
@@ -121,12 +112,34 @@ pub struct Standing {
     pub removed: Vec<u64>,
     /// The first fault that was found.
     pub fault: Option<Fault>,
+    /// The client URLs of the members that have started in this cluster's history.
+    #[serde(default)]
+    pub client_urls: BTreeMap<u64, Vec<String>>,
+    /// The recoveries that led to its cluster, oldest first.
+    #[serde(default)]
+    pub recoveries: Vec<Recovery>,
+    /// The former members that have not finished rejoining its cluster.
+    #[serde(default)]
+    pub expected: Vec<Peer>,
+    /// Whether it has keys below `/registry/`, where Kubernetes keeps its objects.
+    #[serde(default)]
+    pub kubernetes: bool,
+    /// Whether its process runs with `--self-heal`.
+    #[serde(default)]
+    pub self_heal: bool,
+    /// What its process is doing.
+    #[serde(default)]
+    pub activity: Activity,
+    /// Why that activity makes no progress; empty if it does.
+    #[serde(default)]
+    pub waiting_for: String,
 }
 
-/// A log, read without a change.
+/// The contents of a WAL, read without modifying it.
 pub struct Log {
     /// The index of its newest snapshot.
     pub first: u64,
+    pub(crate) first_term: u64,
     /// The entries after that.
     pub entries: Vec<Entry>,
     /// Its end.
@@ -144,13 +157,14 @@ impl Log {
         let wal::Recovered { entries, hard_state, .. } = Wal::read_only(fs, dir, &at)?;
         let (term, index) = entries.last().map_or((at.term, at.index), |e| (e.term, e.index));
         let (last, term) = (Position { term, index }, term.max(hard_state.term));
-        Ok(Log { first: at.index, entries, last, term, commit: hard_state.commit })
+        let commit = hard_state.commit;
+        Ok(Log { first: at.index, first_term: at.term, entries, last, term, commit })
     }
 }
 
 impl Standing {
-    /// Begins with a stopped member's log. Fails when the system refuses, or no segment names its owner.
-    /// Also returns the index that the store must have reached.
+    /// Reads a stopped member's WAL. Fails on an I/O error, or if no segment names its owner.
+    /// Also returns the index that the backend must have reached.
     pub fn of_log(fs: &dyn Fs, dir: &Path) -> Result<(Standing, u64), wal::Error> {
         let owner = Wal::owner(fs, dir)?;
         let own =
@@ -167,8 +181,8 @@ impl Standing {
         }
     }
 
-    /// Adds a stopped member's store, of which every row is read; its log begins after `first`. Fails for
-    /// what is no damage, such as a store of a later release.
+    /// Reads every row of a stopped member's backend, whose WAL begins after `first`. Fails for errors
+    /// other than corruption, such as a backend of a later release.
     pub fn read_store(&mut self, backend: Arc<dyn Backend>, first: u64) -> Result<(), OpenError> {
         let config = apply::Config::new(MemberId(self.member), ClusterId(self.cluster));
         let machine = match StateMachine::open(backend.clone(), config) {
@@ -203,6 +217,21 @@ impl Standing {
             self.note(Fault::Rows(format!("{rows} backend rows are corrupt")));
         }
         self.read_state(&machine.shared(), applied);
+        match self.read_recoveries(&*backend, &machine.shared()) {
+            Err(error) if !error.is_damage() => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Adds the recoveries that the backend has recorded, and the members that they still expect.
+    pub fn read_recoveries(
+        &mut self,
+        backend: &dyn Backend,
+        shared: &Shared,
+    ) -> Result<(), backend::Error> {
+        self.recoveries = record::load(&*backend.read()?, self.cluster)?;
+        let last = self.recoveries.last();
+        self.expected = last.map(|last| last.missing(&shared.membership())).unwrap_or_default();
         Ok(())
     }
 
@@ -214,7 +243,11 @@ impl Standing {
         if shared.alarms().list(AlarmType::Corrupt as i32).any(|alarm| alarm.member_id == own) {
             self.note(Fault::Alarm);
         }
+        self.kubernetes = has_kubernetes_keys(shared);
         let members = shared.membership();
+        let started = members.members().filter(|member| !member.client_urls.is_empty());
+        self.client_urls =
+            started.map(|member| (member.id.0, member.client_urls.clone())).collect();
         self.members = members.members().map(Peer::from).collect();
         self.removed = members.removed().map(|id| id.0).collect();
     }
@@ -229,8 +262,14 @@ impl Standing {
         self.members.iter().find(|peer| peer.id == self.member)
     }
 
-    /// Tells whether its cluster has taken the place of `cluster`, by one recovery or several.
+    /// Returns whether its cluster has replaced `cluster`, by one recovery or several.
     pub fn supersedes(&self, cluster: u64) -> bool {
         self.cluster != cluster && self.removed.contains(&cluster)
     }
+}
+
+fn has_kubernetes_keys(shared: &Shared) -> bool {
+    let range = KeyRange::new("/registry/".into(), "/registry0".into());
+    let query = RangeQuery { limit: 1, uncounted: true, keys_only: true, ..RangeQuery::new(range) };
+    shared.store().range(&query).is_ok_and(|found| !found.kvs.is_empty())
 }

@@ -1,12 +1,14 @@
 //! The rules on made-up clusters. The simulator runs them on real logs and stores.
 
+mod rejoining;
+
 use api::ids::{ClusterId, MemberId};
 use membership::{Change, Member, Membership};
 
 use crate::{
     healing::{self, Answer, Request, Step, View},
     plan::{Refusal, Wishes, plan},
-    standing::{Fault, Peer, Position, Standing, State},
+    standing::{Activity, Fault, Peer, Position, Standing, State},
 };
 
 /// Members 1 to 5 vote, and 6 is a learner.
@@ -130,4 +132,43 @@ fn an_heir_that_is_damaged_before_its_promotion_passes_the_vote_on() {
     };
     assert_eq!(heal(&mut members, first, &[1, 2, 3, heir]), Answer::Gone);
     assert_eq!(members.voters().count(), 5);
+}
+
+#[test]
+fn equal_survivors_get_the_same_plan_whoever_asks() {
+    let (one, two) = (at(1, 2, 9), at(2, 2, 9));
+    let from_one = plan(&[one.clone(), two.clone()], Wishes::default(), 1).unwrap();
+    assert_eq!(plan(&[two.clone(), one.clone()], Wishes::default(), 1), Ok(from_one));
+    let busy = Standing { activity: Activity::Recovering, ..one };
+    let insists = Wishes { from: Some(2), force: true, ..Wishes::default() };
+    assert_eq!(plan(&[two, busy], insists, 1), Err(Refusal::InProgress(MemberId(1))));
+}
+
+#[test]
+fn corrupt_rows_are_dropped_only_on_request() {
+    let corrupt = Standing { fault: Some(Fault::Rows("one row".to_owned())), ..at(1, 2, 9) };
+    let survivor = |found: &[Standing], salvage| {
+        let made = plan(found, Wishes { salvage, ..Wishes::default() }, 1);
+        made.map(|made| (made.order.survivor.id, made.salvages))
+    };
+    let found = [corrupt.clone(), at(2, 2, 8)];
+    assert_eq!(survivor(&found[..1], false), Err(Refusal::CorruptRows(MemberId(1))));
+    assert_eq!(survivor(&found, false), Ok((2, false)));
+    assert_eq!(survivor(&found, true), Ok((1, true)));
+    assert_eq!(survivor(&[corrupt, at(2, 2, 9)], true), Ok((2, false)));
+}
+
+#[test]
+fn a_quorum_of_members_that_were_started_empty_does_not_hide_the_survivor() {
+    let knows = |one: Standing, started: &[u64]| Standing {
+        client_urls: started.iter().map(|id| (*id, vec![format!("http://m{id}:2")])).collect(),
+        revision: 1,
+        ..one
+    };
+    let empty = |id| Standing { state: State::Serving, ..knows(at(id, 7, 9), &[2, 3, 4]) };
+    let mut found = [knows(at(1, 2, 90), &[1, 2, 3, 4, 5]), empty(2), empty(3), empty(4)];
+    let made = plan(&found, Wishes::default(), 1).unwrap();
+    assert_eq!((made.order.survivor.id, made.impostors), (1, vec![2, 3, 4]));
+    found[1].revision = 2;
+    assert_eq!(plan(&found, Wishes::default(), 1), Err(Refusal::OtherHistory(MemberId(2))));
 }

@@ -138,6 +138,10 @@ mutants! {
         "a recovered cluster keeps the ID of the cluster that lost quorum";
     RecoveryDropsTail = "recovery-drops-tail", "etcd, --force-new-cluster", "repair::refound",
         "a surviving member drops the entries that it does not know to be committed";
+    TwinsIgnored = "twins-ignored", "oxetcd", "repair::fence",
+        "two clusters that were recovered from the same one both continue after they meet";
+    RejoinsAsVoter = "rejoins-as-voter", "oxetcd", "repair::rejoin",
+        "a former member is added to the recovered cluster as a voter before it has any data";
     HealingCostsQuorum = "healing-costs-quorum", "oxetcd", "repair::healing",
         "a corrupt member is removed while the other members have no quorum";
     PromotedUnready = "promoted-unready", "oxetcd", "member_core::autopilot",

@@ -112,7 +112,7 @@ fn nothing_to_do(found: &Found) -> Option<String> {
 }
 
 fn mark<'a>(mut dirs: impl Iterator<Item = &'a DataDir>, by: u64) -> Result<()> {
-    let marked = dirs.try_for_each(|dir| dir.write(&Superseded { by }));
+    let marked = dirs.try_for_each(|dir| dir.write(&Superseded { by, ..Superseded::default() }));
     marked.context(
         "the cluster was recovered, but an old member's data directory could not be marked as \
          superseded",

@@ -67,7 +67,8 @@ impl Warden {
     pub(crate) fn removed(&self) {
         let handle = &self.handle;
         if self.heals && handle.damaged().reason().is_some() {
-            let has_heir = healing::heir(&handle.shared().membership(), handle.member()).is_some();
+            let has_heir =
+                healing::replacement(&handle.shared().membership(), handle.member()).is_some();
             if has_heir {
                 restart("to replace the corrupt member");
             }
@@ -107,7 +108,7 @@ impl Warden {
             if let Reply::Told(other) = reply
                 && other.supersedes(handle.cluster().0)
             {
-                let mark = Superseded { by: other.cluster };
+                let mark = Superseded::of(&other);
                 if let Err(error) = self.dir.write(&mark) {
                     tracing::warn!(error = %format!("{error:#}"), "failed to mark the data dir as superseded");
                 }

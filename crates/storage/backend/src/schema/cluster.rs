@@ -1,4 +1,5 @@
-//! Bucket `cluster`: the cluster's version, the downgrade under way, and settings of the autopilot.
+//! Bucket `cluster`: the cluster's version, the downgrade under way, the autopilot's settings, and
+//! the record of recoveries.
 
 use bytes::Bytes;
 
@@ -8,6 +9,7 @@ use crate::{Bucket, Error, Op, ReadTx, to_bytes};
 const VERSION: &str = "clusterVersion";
 const DOWNGRADE: &str = "downgrade";
 const AUTOPILOT: &str = "oxetcdAutopilot";
+const RECOVERIES: &str = "oxetcdRecoveries";
 
 /// Records the cluster version, such as `3.7.0`.
 pub fn put_version(version: &str) -> Op {
@@ -40,4 +42,14 @@ pub fn set_autopilot(encoded: Bytes) -> Op {
 /// The settings of the autopilot, as they were recorded.
 pub fn read_autopilot(tx: &dyn ReadTx) -> Result<Option<Bytes>, Error> {
     Ok(tx.get(Bucket::Cluster, AUTOPILOT.as_bytes())?.map(to_bytes))
+}
+
+/// Records the recoveries that led to this cluster, as JSON.
+pub fn put_recoveries(json: Bytes) -> Op {
+    put(Bucket::Cluster, RECOVERIES, json)
+}
+
+/// Returns the record of recoveries, as JSON.
+pub fn read_recoveries(tx: &dyn ReadTx) -> Result<Option<Bytes>, Error> {
+    Ok(tx.get(Bucket::Cluster, RECOVERIES.as_bytes())?.map(to_bytes))
 }

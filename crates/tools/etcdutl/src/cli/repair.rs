@@ -104,7 +104,7 @@ fn recover(invocation: &Invocation) -> Result<String, Ended> {
             ..tls::ClientOptions::default()
         },
         from: flags.text("from").to_owned(),
-        wishes: Wishes { from: None, force: flags.bool("force"), bump_revision },
+        wishes: Wishes { force: flags.bool("force"), bump_revision, ..Wishes::default() },
         dry_run: flags.bool("dry-run"),
         yes: flags.bool("yes"),
     };

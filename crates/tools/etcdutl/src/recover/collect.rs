@@ -116,7 +116,7 @@ pub(super) fn collect(config: &Recover, asker: &Asker) -> Result<Found> {
         }
         let (own, wanted) = (ClusterId(owner.cluster_id), ClusterId(cluster));
         ensure!(own == wanted, "{path} belongs to cluster {own}, not to {wanted}");
-        if let Some(Superseded { by }) = dir.read()?.filter(|_| !config.wishes.force) {
+        if let Some(Superseded { by, .. }) = dir.read()?.filter(|_| !config.wishes.force) {
             bail!(
                 "the cluster of {path} has already been recovered as cluster {}; use --force \
                  to recover it again",

@@ -59,7 +59,9 @@ impl World {
 
     fn has_heir(&self, member: u64) -> bool {
         let mut running = self.slots.values().filter_map(|slot| slot.live.as_ref());
-        running.any(|live| healing::heir(&live.shared().membership(), MemberId(member)).is_some())
+        running.any(|live| {
+            healing::replacement(&live.shared().membership(), MemberId(member)).is_some()
+        })
     }
 
     /// Returns the leader, its decision, and the voters that it knows.

@@ -55,7 +55,7 @@ impl World {
             let found: Vec<Standing> = found.map(|(standing, _)| standing.clone()).collect();
             let from =
                 found.choose(&mut rng).map(|one| one.member).filter(|_| rng.random_bool(0.3));
-            let wishes = Wishes { from, force: true, bump_revision: 0 };
+            let wishes = Wishes { from, force: true, ..Wishes::default() };
             let Ok(plan) = plan::plan(&found, wishes, rng.random()) else { continue };
             let survivor = left.iter().find(|(one, _)| one.member == plan.order.survivor.id);
             let (_, disk) = survivor.expect("the survivor was found");

@@ -1,0 +1,119 @@
+//! Decides which of two clusters with a common origin continues.
+//!
+//! A cluster yields to one that was recovered from it. **Twins** are clusters that were recovered from the
+//! same cluster independently; the one that was recovered first continues, because clients may have been
+//! using it for a long time. Both sides decide from records that never change, so they agree even if their
+//! clocks do not.
+
+use mutants::{Mutant, is_on};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    plan::Order,
+    record::Recovery,
+    standing::{Activity, Standing},
+};
+
+/// What a fenced member knows about the cluster that has replaced its own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fence {
+    /// That cluster.
+    pub by: u64,
+    /// The recoveries that led to it. Members of etcd and of earlier releases do not report any.
+    #[serde(default)]
+    pub recoveries: Vec<Recovery>,
+    /// The peer URLs of its members.
+    #[serde(default)]
+    pub peer_urls: Vec<String>,
+    /// The client URLs of its voters.
+    #[serde(default)]
+    pub client_urls: Vec<String>,
+}
+
+impl Fence {
+    /// Describes the cluster of this member.
+    pub fn of(winner: &Standing) -> Fence {
+        let voters = winner.members.iter().filter(|peer| !peer.is_learner);
+        let client_urls = voters.filter_map(|peer| winner.client_urls.get(&peer.id)).flatten();
+        Fence {
+            by: winner.cluster,
+            recoveries: winner.recoveries.clone(),
+            peer_urls: winner.members.iter().flat_map(|peer| peer.urls.clone()).collect(),
+            client_urls: client_urls.cloned().collect(),
+        }
+    }
+}
+
+/// Returns the two different recoveries of one cluster at which these histories diverge.
+pub(crate) fn fork<'a>(
+    one: &'a [Recovery],
+    other: &'a [Recovery],
+) -> Option<(&'a Recovery, &'a Recovery)> {
+    one.iter().find_map(|ours| {
+        let theirs =
+            other.iter().find(|theirs| theirs.from == ours.from && theirs.to != ours.to)?;
+        Some((ours, theirs))
+    })
+}
+
+/// Returns whether the members belong to clusters that were recovered from the same one independently.
+pub fn are_twins(one: &Standing, other: &Standing) -> bool {
+    fork(&one.recoveries, &other.recoveries).is_some()
+        && !one.supersedes(other.cluster)
+        && !other.supersedes(one.cluster)
+}
+
+/// Returns whether `own` must stop because of the cluster that `other` belongs to.
+pub fn yields_to(own: &Standing, other: &Standing) -> bool {
+    // A fenced member's cluster has lost already, and must not take another one with it.
+    if other.activity == Activity::Fenced {
+        return false;
+    }
+    // A recovery that overrules a cluster also overrules those that were recovered from that cluster.
+    let overrules = |one: &Standing, other: &Standing| {
+        let is_foreign = |id: u64| one.recoveries.iter().all(|ours| ours.to != id);
+        other.recoveries.iter().any(|theirs| is_foreign(theirs.to) && one.supersedes(theirs.to))
+            || one.supersedes(other.cluster)
+    };
+    // If each has overruled the other, the operator's latest decision counts.
+    let latest = |one: &Standing| (one.recoveries.last().map(|last| last.decided_ms), one.cluster);
+    match (overrules(other, own), overrules(own, other)) {
+        (true, true) => latest(other) > latest(own),
+        (true, false) => true,
+        (false, true) => false,
+        (false, false) => fork(&own.recoveries, &other.recoveries).is_some_and(|(ours, theirs)| {
+            (theirs.decided_ms, theirs.to) < (ours.decided_ms, ours.to)
+                && !is_on(Mutant::TwinsIgnored)
+        }),
+    }
+}
+
+/// Whether a running survivor may carry out its order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Claim {
+    /// No member that responded is recovering the cluster.
+    Granted,
+    /// Another member has an order too, and will either withdraw or has not seen this one. Ask again.
+    Undecided,
+    /// This member recovers the cluster, or has recovered it.
+    LostTo(u64),
+}
+
+/// Decides a claim. The survivor must report [`Activity::Claiming`] before it collects `others`, so that of
+/// two survivors that reach each other at least one sees the other.
+pub fn claim(order: &Order, others: &[Standing]) -> Claim {
+    let own = order.survivor.id;
+    let is_rival = |other: &&Standing| other.cluster == order.cluster && other.member != own;
+    let is_ahead = |other: &&Standing| match other.activity {
+        Activity::Recovering => is_rival(other),
+        Activity::Claiming => is_rival(other) && other.member < own,
+        Activity::Fenced => false,
+        _ => other.supersedes(order.cluster) && order.overrule != Some(other.cluster),
+    };
+    let is_contested = others.iter().filter(is_rival).any(|one| one.activity == Activity::Claiming);
+    match others.iter().find(is_ahead) {
+        Some(other) => Claim::LostTo(other.member),
+        None if is_contested => Claim::Undecided,
+        None => Claim::Granted,
+    }
+}

@@ -1,0 +1,186 @@
+//! Finds the writes that a fenced member has and the recovered cluster lacks.
+
+use std::fmt;
+
+use api::{
+    etcdserverpb::InternalRaftRequest,
+    ids::{ClusterId, MemberId},
+    raftpb::{Entry, EntryType},
+};
+use apply::V2Request;
+use membership::{Member, Membership};
+use prost::Message;
+
+use crate::{
+    fence::fork,
+    record::Recovery,
+    standing::{Log, Position, Standing},
+};
+
+/// What would be lost with a fenced member's data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Loss {
+    /// The number of committed writes that the recovered cluster lacks.
+    pub writes: u64,
+    /// The number of further writes that the member does not know to be committed. A member learns of a
+    /// commit after the client does, so these may have been acknowledged too.
+    pub unconfirmed: u64,
+    /// Whether there may be more, because the WAL does not reach back to the recovery point or that point
+    /// is unknown.
+    pub is_partial: bool,
+}
+
+impl Loss {
+    /// Returns whether the member is known to have no write that the recovered cluster lacks.
+    pub fn is_none(&self) -> bool {
+        *self == Loss::default()
+    }
+}
+
+impl fmt::Display for Loss {
+    /// Completes a sentence whose subject is the member.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Loss { writes, unconfirmed, is_partial } = *self;
+        let noun = |count| if count == 1 { "write" } else { "writes" };
+        let least = if is_partial { "at least " } else { "" };
+        match (writes, unconfirmed) {
+            (0, 0) if is_partial => f.write_str("may hold writes")?,
+            (0, 0) => f.write_str("holds no writes")?,
+            (_, 0) => write!(f, "holds {least}{writes} committed {}", noun(writes))?,
+            (0, count) => write!(f, "holds {least}{count} possibly acknowledged {}", noun(count))?,
+            (_, count) => write!(
+                f,
+                "holds {least}{writes} committed {} and {count} possibly acknowledged {}",
+                noun(writes),
+                noun(count)
+            )?,
+        }
+        f.write_str(" that the recovered cluster lacks")
+    }
+}
+
+/// The part of a member's history that the recovered cluster shares.
+enum Shared<'a> {
+    /// The entries that this recovery of the member's cluster has kept.
+    Kept(&'a Recovery),
+    /// None of the entries in the member's Raft log, which has an origin of its own.
+    Nothing {
+        /// The index after which that Raft log began.
+        start: u64,
+        /// The number of revisions before `start` that are lost too, unless nothing before it is lost.
+        inherited: Option<u64>,
+    },
+    /// There is no record that relates the two.
+    Unknown,
+}
+
+impl<'a> Shared<'a> {
+    fn of(own: &Standing, log: Option<&Log>, winner: &'a [Recovery]) -> Shared<'a> {
+        if let Some(recovery) = winner.iter().find(|recovery| recovery.from == own.cluster) {
+            return match recovery.had_published && never_saw_start(own, log, recovery.survivor) {
+                true => Shared::Nothing { start: 0, inherited: None },
+                false => Shared::Kept(recovery),
+            };
+        }
+        match (fork(&own.recoveries, winner), own.recoveries.last()) {
+            (Some((ours, theirs)), Some(last)) => {
+                let is_covered = ours == last && theirs.keeps(ours.point);
+                let ahead = ours.revision.saturating_sub(theirs.revision).max(0).unsigned_abs();
+                Shared::Nothing {
+                    start: last.point.index + 1,
+                    inherited: (!is_covered).then_some(ahead),
+                }
+            }
+            _ => Shared::Unknown,
+        }
+    }
+
+    fn lost<'l>(&self, log: &'l Log) -> Vec<&'l Entry> {
+        let is_lost = |entry: &&Entry| match self {
+            Shared::Kept(recovery) => {
+                !recovery.keeps(Position { term: entry.term, index: entry.index })
+            }
+            Shared::Nothing { .. } => true,
+            Shared::Unknown => false,
+        };
+        log.entries.iter().filter(is_lost).filter(|entry| is_write(entry)).collect()
+    }
+}
+
+/// Returns whether `survivor` is a member that has never started in the history of `own`. Members that lost
+/// their data and were started with their original flags form such a history under the old cluster ID.
+fn never_saw_start(own: &Standing, log: Option<&Log>, survivor: u64) -> bool {
+    let Some(log) = log.filter(|_| !own.client_urls.contains_key(&survivor)) else { return false };
+    let known = own.members.iter().map(Member::from);
+    let mut members = Membership::from_members(ClusterId(own.cluster), usize::MAX, known);
+    log.entries.iter().for_each(|entry| members.replay(entry, |_| true));
+    members.member(MemberId(survivor)).is_some_and(|member| member.client_urls.is_empty())
+}
+
+/// Compares a fenced member with the cluster that the recoveries `winner` led to. `log` is `None` if the
+/// member's WAL cannot be read, in which case only its backend is considered.
+pub fn assess(own: &Standing, log: Option<&Log>, winner: &[Recovery]) -> Loss {
+    if own.applied == 0 && log.is_some_and(|log| log.first == 0 && log.entries.is_empty()) {
+        return Loss::default();
+    }
+    let shared = Shared::of(own, log, winner);
+    let lost = log.map(|log| shared.lost(log)).unwrap_or_default();
+    let committed = lost.iter().filter(|entry| entry.index <= own.commit).count();
+    let (writes, unconfirmed) = (committed as u64, (lost.len() - committed) as u64);
+    // Whatever precedes the entries that were read exists only in the backend.
+    let unread = log.map_or(own.applied, |log| log.first);
+    match shared {
+        Shared::Kept(recovery) => {
+            let is_complete = match log {
+                Some(log) => recovery.keeps(Position { term: log.first_term, index: unread }),
+                None => unread <= recovery.point.index && own.revision <= recovery.revision,
+            };
+            let revisions = own.revision.saturating_sub(recovery.revision).max(0).unsigned_abs();
+            let writes = if is_complete { writes } else { writes.max(revisions) };
+            Loss { writes, unconfirmed, is_partial: !is_complete }
+        }
+        Shared::Nothing { start, inherited } => Loss {
+            writes: writes + inherited.unwrap_or(0),
+            unconfirmed,
+            is_partial: unread > start || inherited.is_some(),
+        },
+        Shared::Unknown => Loss { is_partial: true, ..Loss::default() },
+    }
+}
+
+/// Returns the entries of `log` that [`assess`] counts. Those up to `own.commit` are committed.
+pub fn lost_writes<'a>(own: &Standing, log: &'a Log, winner: &[Recovery]) -> Vec<&'a Entry> {
+    Shared::of(own, Some(log), winner).lost(log)
+}
+
+/// Returns whether an entry can change keys, leases, users or roles. Members add other entries on their own.
+pub fn is_write(entry: &Entry) -> bool {
+    if entry.r#type != EntryType::EntryNormal as i32 || entry.data.is_empty() {
+        return false;
+    }
+    match InternalRaftRequest::decode(entry.data.clone()) {
+        Ok(request) => [
+            request.put.is_some(),
+            request.delete_range.is_some(),
+            request.txn.is_some(),
+            request.lease_grant.is_some(),
+            request.lease_revoke.is_some(),
+            request.auth_enable.is_some(),
+            request.auth_disable.is_some(),
+            request.auth_user_add.is_some(),
+            request.auth_user_delete.is_some(),
+            request.auth_user_change_password.is_some(),
+            request.auth_user_grant_role.is_some(),
+            request.auth_user_revoke_role.is_some(),
+            request.auth_role_add.is_some(),
+            request.auth_role_delete.is_some(),
+            request.auth_role_grant_permission.is_some(),
+            request.auth_role_revoke_permission.is_some(),
+        ]
+        .contains(&true),
+        // In the v2 store, the paths below `/0` describe the cluster itself.
+        Err(_) => V2Request::decode(entry.data.clone()).map_or(true, |v2| {
+            matches!(&v2.method[..], b"PUT" | b"POST" | b"DELETE") && !v2.path.starts_with(b"/0/")
+        }),
+    }
+}

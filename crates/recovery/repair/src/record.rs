@@ -1,0 +1,97 @@
+//! The record of the recoveries that led to a cluster.
+//!
+//! It is one row of the backend. The survivor writes it before the new cluster starts and nobody changes it,
+//! so every member of the cluster receives it with its first snapshot and reports the same facts.
+
+use api::ids::MemberId;
+use backend::{Op, ReadTx, schema};
+use membership::Membership;
+use serde::{Deserialize, Serialize};
+
+use crate::types::{Peer, Position};
+
+/// The number of recoveries that are remembered.
+const KEPT_MAX: usize = 16;
+
+/// One recovery.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Recovery {
+    /// The cluster that lost quorum.
+    pub from: u64,
+    /// The cluster that replaced it.
+    pub to: u64,
+    /// The survivor's ID in the old cluster.
+    pub survivor: u64,
+    /// Whether the survivor had published its client URLs in the old cluster.
+    pub had_published: bool,
+    /// When the recovery was planned, in Unix milliseconds.
+    pub decided_ms: u64,
+    /// The recovery point: the last entry of the old cluster that the new one has.
+    pub point: Position,
+    /// The last entry that the survivor knew to be committed.
+    pub committed: u64,
+    /// The last entry of each term among the entries after `committed`.
+    pub term_ends: Vec<Position>,
+    /// The revision at the recovery point, before any bump.
+    pub revision: i64,
+    /// The members that may rejoin.
+    pub expected: Vec<Expected>,
+    /// The number of removed IDs immediately after the recovery.
+    pub removed: usize,
+}
+
+/// A former member that may rejoin.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Expected {
+    /// The member as it was. `is_learner` says whether it is to remain a learner.
+    pub peer: Peer,
+    /// The ID under which it rejoins.
+    pub successor: u64,
+}
+
+impl Recovery {
+    /// Returns whether the new cluster has this entry of the old one, provided that it was committed.
+    pub fn keeps(&self, entry: Position) -> bool {
+        let end = self.term_ends.iter().find(|end| entry.index <= end.index);
+        entry.index <= self.committed || end.is_some_and(|end| end.term == entry.term)
+    }
+
+    /// Returns the former members that have not finished rejoining.
+    ///
+    /// A member that has not begun is no longer expected once the operator has taken over: by giving its
+    /// address to another member, by restoring the cluster's size, or by removing a member.
+    pub fn pending<'a>(&'a self, members: &'a Membership) -> impl Iterator<Item = &'a Expected> {
+        let is_removed = |one: &Expected| members.is_removed(MemberId(one.successor));
+        let abandoned = self.expected.iter().filter(|one| is_removed(one)).count();
+        let is_open = members.removed().count() <= self.removed + abandoned
+            && members.members().count() <= self.expected.len();
+        self.expected.iter().filter(move |one| match members.member(MemberId(one.successor)) {
+            Some(new) => new.is_learner && !(one.peer.is_learner && new.is_started()),
+            None => {
+                let is_taken = members.members().any(|member| one.peer.is_at(&member.peer_urls));
+                is_open && !is_taken && !is_removed(one)
+            }
+        })
+    }
+
+    /// Returns the members of [`Recovery::pending`] as they were in the old cluster.
+    pub fn missing(&self, members: &Membership) -> Vec<Peer> {
+        self.pending(members).map(|one| one.peer.clone()).collect()
+    }
+}
+
+/// Returns the recoveries that led to `cluster`, oldest first. A cluster that was restored from a snapshot
+/// has the row of another cluster, which does not apply to it.
+pub fn load(tx: &dyn ReadTx, cluster: u64) -> Result<Vec<Recovery>, backend::Error> {
+    let json = schema::cluster::read_recoveries(tx)?;
+    let all = json.and_then(|json| serde_json::from_slice::<Vec<Recovery>>(&json).ok());
+    Ok(all.filter(|all| all.last().is_some_and(|last| last.to == cluster)).unwrap_or_default())
+}
+
+/// Returns the write that stores the most recent of these recoveries.
+pub(crate) fn store(all: &[Recovery]) -> Op {
+    let kept = &all[all.len().saturating_sub(KEPT_MAX)..];
+    let json = serde_json::to_vec(kept).expect("numbers and strings are valid JSON");
+    schema::cluster::put_recoveries(json.into())
+}

@@ -1,0 +1,137 @@
+//! The steps by which former members rejoin a recovered cluster.
+//!
+//! A fenced or empty member is identified by its peer URLs. The leader adds it as a learner, under the ID that
+//! the recovery has reserved for it. From then on it is a replacement member like that of a corrupt member,
+//! and [`healing`] promotes it. The membership alone shows how far a member is, so any leader can continue.
+
+use api::{ids::MemberId, raftpb::ConfChangeType};
+use membership::{Member, Membership};
+use mutants::{Mutant, is_on};
+
+use crate::{
+    healing::{self, Answer, Step},
+    record::{Expected, Recovery},
+    standing::{Activity, Peer, Standing, State},
+};
+
+/// Returns the former members that have not finished rejoining.
+pub fn expected(recoveries: &[Recovery], members: &Membership) -> Vec<Peer> {
+    recoveries.last().map(|last| last.missing(members)).unwrap_or_default()
+}
+
+/// Lists the members that may rejoin after `survivor` recovers a cluster with these members. That includes
+/// members that the cluster was still expecting after an earlier recovery.
+pub(crate) fn reserve(
+    members: &Membership,
+    survivor: &Peer,
+    earlier: &[Recovery],
+) -> Vec<Expected> {
+    let current =
+        members.members().filter(|member| !healing::is_placeholder(member)).map(|member| {
+            let is_learner =
+                member.is_learner && healing::awaited_vote(members, member.id).is_none();
+            Peer { is_learner, ..Peer::from(member) }
+        });
+    let mut all: Vec<Expected> = Vec::new();
+    for peer in current.chain(expected(earlier, members)) {
+        let is_listed = all.iter().any(|one| one.peer.is_at(&peer.urls));
+        let is_unused = |id: &MemberId| !members.is_removed(*id) && members.member(*id).is_none();
+        if let Some(id) =
+            healing::replacement_ids(MemberId(peer.id), !peer.is_learner).find(is_unused)
+            && !(is_listed || peer.id == survivor.id || peer.is_at(&survivor.urls))
+        {
+            all.push(Expected { peer, successor: id.0 });
+        }
+    }
+    all
+}
+
+/// Decides, on the leader, the next step for the fenced or empty member at `urls`.
+pub fn next_step(recoveries: &[Recovery], members: &Membership, urls: &[String]) -> Step {
+    let pending: Vec<&Expected> =
+        recoveries.last().iter().flat_map(|last| last.pending(members)).collect();
+    let Some(own) = pending.iter().find(|one| one.peer.is_at(urls)) else {
+        return Step::Answer(Answer::Gone);
+    };
+    let id = MemberId(own.successor);
+    match members.member(id) {
+        // It has acknowledged entries under this ID, and must not begin again with an empty WAL.
+        Some(new) if new.is_started() => return Step::Answer(Answer::Gone),
+        Some(_) => {
+            let members = members.members().map(Peer::from).collect();
+            return Step::Answer(Answer::Join { heir: id.0, members });
+        }
+        None => {}
+    }
+    let wait = |why: String| Step::Answer(Answer::Wait(why));
+    if let Some(other) =
+        pending.iter().find(|one| members.member(MemberId(one.successor)).is_some())
+    {
+        let (name, id) = (other.peer.label(), MemberId(other.successor));
+        return wait(format!("{name} must finish rejoining first, as member {id}"));
+    }
+    let free = members.max_learners().saturating_sub(members.learners().count());
+    if free == 0 {
+        return wait("the --max-learners limit does not allow another learner".to_owned());
+    }
+    if own.peer.is_learner && free == 1 && pending.iter().any(|one| !one.peer.is_learner) {
+        return wait(
+            "the voters rejoin first, because --max-learners allows only one more learner"
+                .to_owned(),
+        );
+    }
+    let is_learner = !is_on(Mutant::RejoinsAsVoter);
+    let new = Member { id, peer_urls: own.peer.urls.clone(), is_learner, ..Member::default() };
+    let kind = match is_learner {
+        true => ConfChangeType::ConfChangeAddLearnerNode,
+        false => ConfChangeType::ConfChangeAddNode,
+    };
+    healing::propose(kind, id, membership::member_to_json(&new))
+}
+
+/// What a member with `--self-heal` and no data does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EmptyStart {
+    /// It starts as it would without `--self-heal`, which includes refusing a member that has lost its data.
+    Ordinary,
+    /// It asks this recovered cluster to add it.
+    Rejoin(u64),
+    /// It waits, because its cluster exists and has no quorum, and may be about to be recovered.
+    Wait,
+    /// It exits, because its flags would create a cluster that this one has replaced.
+    Refuse(u64),
+}
+
+/// Decides for the empty member at `urls` from the reports of its peers. `founds` is the cluster that its
+/// flags would create, if any. `has_waited` says whether an earlier decision was [`EmptyStart::Wait`] or
+/// [`EmptyStart::Rejoin`]: a cluster that was seen once still exists when its members are unreachable.
+pub fn empty_start(
+    urls: &[String],
+    founds: Option<u64>,
+    has_waited: bool,
+    others: &[Standing],
+) -> EmptyStart {
+    let running = || others.iter().filter(|other| other.state != State::Stopped);
+    let expects = |other: &&Standing| other.expected.iter().any(|peer| peer.is_at(urls));
+    if let Some(other) = running().find(expects) {
+        return EmptyStart::Rejoin(other.cluster);
+    }
+    if let Some(other) = running().find(|other| founds.is_some_and(|id| other.supersedes(id))) {
+        return EmptyStart::Refuse(other.cluster);
+    }
+    let has_run = |other: &Standing| {
+        other
+            .members
+            .iter()
+            .any(|peer| peer.is_at(urls) && other.client_urls.contains_key(&peer.id))
+    };
+    let knows_cluster = |other: &Standing| other.cluster != 0 || other.activity == Activity::Empty;
+    let exists = match running().next() {
+        Some(_) => running().any(has_run),
+        None => has_waited || founds.is_some() && others.iter().any(knows_cluster),
+    };
+    match exists && running().all(|other| other.state != State::Serving) {
+        true => EmptyStart::Wait,
+        false => EmptyStart::Ordinary,
+    }
+}

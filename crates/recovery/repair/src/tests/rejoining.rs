@@ -1,0 +1,205 @@
+//! What happens after a recovery: twins, lost writes, and the return of the other members.
+
+use api::{
+    etcdserverpb::{InternalRaftRequest, PutRequest},
+    ids::MemberId,
+    raftpb::Entry,
+};
+use membership::{Change, Member, Membership};
+use prost::Message;
+
+use super::{at, cluster, peer, waits};
+use crate::{
+    fence::{Claim, are_twins, claim, yields_to},
+    healing::{self, Answer, Step},
+    loss::{Loss, assess},
+    plan::{Wishes, plan},
+    record::Recovery,
+    rejoin::{self, EmptyStart, empty_start},
+    standing::{Activity, Log, Position, Standing, State},
+};
+
+/// Returns a member of the cluster that results from these recoveries of cluster 9: (new ID, time).
+fn recovered(steps: &[(u64, u64)]) -> Standing {
+    let mut one = at(1, 2, 9);
+    for &(to, decided_ms) in steps {
+        one.recoveries.push(Recovery { from: one.cluster, to, decided_ms, ..Recovery::default() });
+        one.removed.push(one.cluster);
+        one.cluster = to;
+    }
+    one
+}
+
+#[test]
+fn of_two_clusters_with_a_common_origin_exactly_one_yields() {
+    let overruling = |steps, loser| {
+        let mut one = recovered(steps);
+        one.removed.push(loser);
+        one
+    };
+    let all = [
+        recovered(&[]),
+        recovered(&[(20, 5)]),
+        recovered(&[(21, 5)]),
+        recovered(&[(10, 6)]),
+        recovered(&[(20, 5), (30, 9)]),
+        overruling(&[(10, 6), (40, 7)], 20),
+        overruling(&[(20, 5), (50, 8)], 40),
+    ];
+    for one in &all {
+        for other in &all {
+            let yielding = u8::from(yields_to(one, other)) + u8::from(yields_to(other, one));
+            assert_eq!(yielding, u8::from(one != other), "{one:?} and {other:?}");
+        }
+    }
+    assert!(are_twins(&all[1], &all[3]) && yields_to(&all[3], &all[1]), "the earlier one wins");
+    assert!(yields_to(&all[1], &all[5]) && yields_to(&all[4], &all[5]), "unless it is overruled");
+    let unrelated = Standing { cluster: 77, ..at(1, 2, 9) };
+    assert!(all.iter().all(|one| !yields_to(one, &unrelated) && !yields_to(&unrelated, one)));
+}
+
+#[test]
+fn of_two_survivors_with_an_order_only_one_proceeds() {
+    let order = |id| plan(&[at(id, 2, 9)], Wishes::default(), 1).unwrap().order;
+    let doing = |id, activity| [Standing { activity, ..at(id, 2, 9) }];
+    assert_eq!(claim(&order(2), &doing(1, Activity::Claiming)), Claim::LostTo(1));
+    assert_eq!(claim(&order(1), &doing(2, Activity::Claiming)), Claim::Undecided);
+    assert_eq!(claim(&order(1), &doing(2, Activity::Recovering)), Claim::LostTo(2));
+    assert_eq!(claim(&order(1), &doing(2, Activity::None)), Claim::Granted);
+    assert_eq!(claim(&order(2), &[recovered(&[(20, 5)])]), Claim::LostTo(1));
+}
+
+/// Returns a Raft log that begins after `first`, with one entry for each (term, is a write).
+fn log(first: u64, entries: &[(u64, bool)]) -> Log {
+    let put = InternalRaftRequest { put: Some(PutRequest::default()), ..Default::default() };
+    let entry = |(index, &(term, is_write))| {
+        let data = if is_write { put.encode_to_vec() } else { Vec::new() };
+        Entry { index, term, data: data.into(), ..Entry::default() }
+    };
+    let entries = (first + 1..).zip(entries).map(entry).collect();
+    Log { first, first_term: 1, entries, last: Position::default(), term: 0, commit: 0 }
+}
+
+#[test]
+fn writes_beyond_or_beside_the_recovery_point_are_counted() {
+    // The survivor knew that entry 2 was committed, and had entries 3 and 4 of term 2.
+    let point = Position { term: 2, index: 4 };
+    let recovery = Recovery {
+        from: 9,
+        point,
+        committed: 2,
+        term_ends: vec![point],
+        revision: 5,
+        ..Recovery::default()
+    };
+    let lost = |log: Option<Log>, commit, winner: &[Recovery]| {
+        let own = Standing { commit, applied: commit, revision: commit as i64 + 1, ..at(2, 0, 0) };
+        let Loss { writes, unconfirmed, is_partial } = assess(&own, log.as_ref(), winner);
+        (writes, unconfirmed, is_partial)
+    };
+    let winner = &[recovery.clone()];
+    let shared = [(1, true), (1, true), (2, true), (2, true)];
+    let longer = |more: &[(u64, bool)]| Some(log(0, &[&shared, more].concat()));
+    assert_eq!(lost(longer(&[(3, false)]), 5, winner), (0, 0, false));
+    assert_eq!(lost(longer(&[(2, true), (2, true), (2, true)]), 6, winner), (2, 1, false));
+    let overwritten = log(0, &[(1, true), (1, true), (3, false), (3, true)]);
+    assert_eq!(lost(Some(overwritten), 4, winner), (1, 0, false));
+    assert_eq!(lost(Some(log(50, &[(1, true)])), 51, winner), (47, 0, true));
+    assert_eq!(lost(None, 4, winner), (0, 0, false));
+    assert_eq!(lost(None, 6, winner), (2, 0, true));
+    assert_eq!(lost(longer(&[]), 4, &[]), (0, 0, true));
+    // The member was started empty, and has never seen the survivor start.
+    let published = &[Recovery { survivor: 1, had_published: true, ..recovery }];
+    assert_eq!(lost(longer(&[]), 4, published), (4, 0, false));
+}
+
+/// Recovers a cluster from member 1, which becomes member 100.
+fn recover(mut members: Membership) -> (Vec<Recovery>, Membership) {
+    let expected = rejoin::reserve(&members, &peer(1), &[]);
+    for id in members.members().map(|member| member.id).collect::<Vec<_>>() {
+        members.apply(&Change::Remove(id), &mut Vec::new());
+    }
+    let own = Member { id: MemberId(100), ..Member::from(&peer(1)) };
+    members.apply(&Change::Add(own), &mut Vec::new());
+    let removed = members.removed().count();
+    (vec![Recovery { expected, removed, ..Recovery::default() }], members)
+}
+
+fn ask(record: &[Recovery], members: &mut Membership, old: u64) -> Answer {
+    loop {
+        match rejoin::next_step(record, members, &peer(old).urls) {
+            Step::Answer(answer) => return answer,
+            Step::Propose(change) => {
+                members.apply(&members.validate(&change).unwrap(), &mut vec![])
+            }
+        }
+    }
+}
+
+fn join(record: &[Recovery], members: &mut Membership, old: u64) -> MemberId {
+    let Answer::Join { heir, .. } = ask(record, members, old) else { panic!("m{old} waits") };
+    members.set_attributes(MemberId(heir), "started", &[], &mut Vec::new());
+    MemberId(heir)
+}
+
+#[test]
+fn members_rejoin_one_at_a_time_as_learners_and_only_once() {
+    let (record, mut members) = recover(cluster(6, 1));
+    assert!(waits(ask(&record, &mut members, 6), "the voters rejoin first"));
+    for old in 2..=5 {
+        let new = join(&record, &mut members, old);
+        assert_eq!(healing::awaited_vote(&members, new), Some(MemberId(old)));
+        assert!(waits(ask(&record, &mut members, old + 1), "must finish rejoining first"));
+        assert_eq!(ask(&record, &mut members, old), Answer::Gone, "it has lost its data again");
+        members.apply(&Change::Promote(new), &mut Vec::new());
+    }
+    let learner = join(&record, &mut members, 6);
+    assert_eq!(healing::awaited_vote(&members, learner), None);
+    assert_eq!(rejoin::expected(&record, &members), []);
+    assert_eq!(ask(&record, &mut members, 7), Answer::Gone);
+}
+
+#[test]
+fn a_member_is_no_longer_expected_once_the_operator_has_taken_over() {
+    let (record, members) = recover(cluster(3, 1));
+    let after = |changes: &[Change]| {
+        let mut members = members.clone();
+        changes.iter().for_each(|change| members.apply(change, &mut Vec::new()));
+        rejoin::expected(&record, &members).iter().map(|peer| peer.id).collect::<Vec<_>>()
+    };
+    let add = |id, at| Change::Add(Member { id: MemberId(id), ..Member::from(&peer(at)) });
+    let remove = |id| Change::Remove(MemberId(id));
+    assert_eq!(after(&[add(50, 2)]), [3]);
+    assert_eq!(after(&[add(50, 7), add(51, 8)]), [0; 0]);
+    assert_eq!(after(&[add(50, 7), remove(50)]), [0; 0]);
+    let stuck = record[0].expected[0].successor;
+    assert_eq!(after(&[add(stuck, 2), remove(stuck)]), [3]);
+}
+
+#[test]
+fn an_empty_member_rejoins_only_a_recovered_cluster_that_expects_it() {
+    let decide =
+        |has_waited, others: &[Standing]| empty_start(&peer(2).urls, Some(9), has_waited, others);
+    let fresh = Standing { state: State::Running, ..at(1, 2, 9) };
+    let client_urls = [(2, vec!["http://m2:2".to_owned()])].into();
+    let old = Standing { client_urls, ..fresh.clone() };
+    let new = Standing { state: State::Running, ..recovered(&[(20, 5)]) };
+    assert_eq!(decide(false, &[]), EmptyStart::Ordinary);
+    assert_eq!(decide(false, &[fresh]), EmptyStart::Ordinary);
+    assert_eq!(
+        decide(true, &[Standing { state: State::Serving, ..old.clone() }]),
+        EmptyStart::Ordinary
+    );
+    assert_eq!(decide(false, &[old]), EmptyStart::Wait);
+    // While the survivor restarts, two empty members must not form a cluster.
+    assert_eq!(decide(true, &[]), EmptyStart::Wait);
+    assert_eq!(
+        decide(false, &[Standing { activity: Activity::Empty, ..Standing::default() }]),
+        EmptyStart::Wait
+    );
+    assert_eq!(
+        decide(false, &[Standing { expected: vec![peer(2)], ..new.clone() }]),
+        EmptyStart::Rejoin(20)
+    );
+    assert_eq!(decide(true, &[new]), EmptyStart::Refuse(20));
+}
