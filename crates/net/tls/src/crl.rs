@@ -22,7 +22,7 @@ pub(crate) struct RevocationList {
 impl RevocationList {
     /// Reads a list in DER, which is all that etcd takes, or in PEM.
     pub(crate) fn parse(file: &[u8]) -> Result<RevocationList, Malformed> {
-        if file.first() == Some(&Tag::Sequence.into()) {
+        if Reader::new(file)?.next_tag() == Some(Tag::Sequence) {
             return parse_der(file);
         }
         let der = CertificateRevocationListDer::from_pem_slice(file).map_err(|_| Malformed)?;

@@ -1,18 +1,18 @@
-//! Elements of DER (X.690) one after another, as the crate `der` reads them: nothing is copied.
+//! Reads consecutive DER elements (X.690) with the `der` crate, without copying them.
 
-use ::der::{
-    Decode, Reader as _, SliceReader, Tagged as _,
+use x509_cert::der::{
+    self, Decode, Reader as _, SliceReader, Tagged as _,
     asn1::{AnyRef, BitStringRef},
 };
 
-pub use ::der::{Tag, TagNumber};
+pub use x509_cert::der::{Tag, TagNumber};
 
 /// The bytes are not DER, or not what was expected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
-impl From<::der::Error> for Malformed {
-    fn from(_: ::der::Error) -> Malformed {
+impl From<der::Error> for Malformed {
+    fn from(_: der::Error) -> Malformed {
         Malformed
     }
 }
@@ -39,12 +39,17 @@ impl<'a> Reader<'a> {
 
     /// Fails unless everything is read.
     pub fn end(self) -> Result<(), Malformed> {
-        Ok(self.0.finish(())?)
+        Ok(self.0.finish()?)
     }
 
     /// The tag of the next element.
     pub fn next_tag(&self) -> Option<Tag> {
-        self.0.peek_tag().ok()
+        Tag::peek(&self.0).ok()
+    }
+
+    /// Decodes the next element as one of the library's types.
+    pub(crate) fn decode<T: Decode<'a, Error = der::Error>>(&mut self) -> Result<T, Malformed> {
+        Ok(T::decode(&mut self.0)?)
     }
 
     /// Tag and contents of the next element.
@@ -83,6 +88,6 @@ impl<'a> Reader<'a> {
 
     /// A BOOLEAN that is `false` when absent.
     pub fn optional_bool(&mut self) -> Result<bool, Malformed> {
-        Ok(Option::<bool>::decode(&mut self.0)?.unwrap_or(false))
+        Ok(self.decode::<Option<bool>>()?.unwrap_or(false))
     }
 }

@@ -24,7 +24,7 @@ fn examine(der: &[u8]) -> Result<Option<String>, Malformed> {
     let version = key.expect(Tag::Integer)?;
     match key.element()? {
         (Tag::Integer, modulus) => Ok(rsa(version, modulus)),
-        (Tag::OctetString, _) => curve(Reader::new(key.expect(context(TagNumber::N0, true))?)?),
+        (Tag::OctetString, _) => curve(Reader::new(key.expect(context(TagNumber(0), true))?)?),
         (Tag::Sequence, algorithm) => pkcs8(Reader::new(algorithm)?, key.expect(Tag::OctetString)?),
         _ => Err(Malformed),
     }

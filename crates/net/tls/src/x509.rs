@@ -1,23 +1,36 @@
-//! What is read of an X.509 certificate (RFC 5280): names, dates, the extensions that decide what
-//! it may be used for, and the parts over which its signature goes.
+//! The fields of an X.509 certificate (RFC 5280) that oxetcd uses: names, dates, the extensions that
+//! restrict its use, and the signed bytes. Parsing decides nothing about trust; `chain` does that.
 //!
-//! Invariant: reading decides nothing. Whether a certificate is trusted is for `chain` to say.
+//! `x509_cert::Certificate` cannot parse the certificate as a whole, because it rejects some that
+//! oxetcd has always accepted. The version, the dates and the alternative names are decoded
+//! with its types. The following are read as plain DER on purpose, and each has a test:
+//!
+//! | field | what the library rejects |
+//! |---|---|
+//! | serial number | more than 21 bytes, or padding with zeros |
+//! | subject and issuer | a UniversalString, and `*`, `_` or `@` in a PrintableString |
+//! | extensions and purposes | identifiers of more than 39 bytes, or with a part above 32 bits |
+//! | basic constraints | a path length above 255 |
+//! | key usage | more than 16 bits |
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use go_text::moment;
 use rustls::pki_types::SignatureVerificationAlgorithm;
+use x509_cert::{
+    Version,
+    der::{Decode as _, asn1::ObjectIdentifier, oid::db::rfc5280},
+    ext::pkix::name::GeneralName,
+    time::Time,
+};
 
 use crate::der::{Malformed, Reader, Tag, TagNumber, context};
 
 /// 2.5.4.3, the common name of a subject.
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
-/// 2.5.29, the certificate extensions.
-const EXTENSIONS: &[u8] = &[0x55, 0x1d];
 /// 2.5.29.37.0, any purpose.
 pub(crate) const ANY_PURPOSE: &[u8] = &[0x55, 0x1d, 0x25, 0x00];
 
-/// What a certificate is shown for.
+/// What a certificate is presented for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// By a client to a server.
@@ -62,9 +75,9 @@ pub(crate) struct Certificate<'a> {
     pub(crate) dns_names: Vec<String>,
     /// The addresses of its subject.
     pub(crate) ip_addresses: Vec<IpAddr>,
-    /// Whether its extensions restrict the names that it may sign.
+    /// Whether it has name constraints.
     pub(crate) constrains_names: bool,
-    /// Whether an extension that must be understood is not.
+    /// Whether it has a critical extension that is not understood.
     pub(crate) has_unknown_critical: bool,
     is_ca: Option<bool>,
     path_length: Option<usize>,
@@ -84,7 +97,8 @@ impl<'a> Certificate<'a> {
         certificate.end()?;
 
         let mut fields = Reader::new(signed)?.inside(Tag::Sequence)?;
-        let is_v3 = read_version(&mut fields)?;
+        let version = fields.optional(context(TagNumber(0), true))?.map(Version::from_der);
+        let is_v3 = version.transpose()? == Some(Version::V3);
         let serial = significant(fields.expect(Tag::Integer)?);
         if fields.expect(Tag::Sequence)? != signature_algorithm {
             return Err(Malformed);
@@ -120,9 +134,9 @@ impl<'a> Certificate<'a> {
             purposes: Vec::new(),
         };
         // Unique identifiers of version 2 have no meaning today.
-        fields.optional(context(TagNumber::N1, false))?;
-        fields.optional(context(TagNumber::N2, false))?;
-        if let Some(extensions) = fields.optional(context(TagNumber::N3, true))? {
+        fields.optional(context(TagNumber(1), false))?;
+        fields.optional(context(TagNumber(2), false))?;
+        if let Some(extensions) = fields.optional(context(TagNumber(3), true))? {
             read.read_extensions(extensions)?;
         }
         fields.end()?;
@@ -146,7 +160,7 @@ impl<'a> Certificate<'a> {
         Ok(common_name)
     }
 
-    /// Whether `now`, in seconds since 1970, lies in the time for which it was made.
+    /// Whether `now`, in seconds since 1970, is within its validity period.
     pub(crate) fn is_valid_at(&self, now: i64) -> bool {
         (self.not_before..=self.not_after).contains(&now)
     }
@@ -157,12 +171,12 @@ impl<'a> Certificate<'a> {
             || self.purposes.iter().any(|stated| *stated == ANY_PURPOSE || *stated == purpose.oid())
     }
 
-    /// Whether so many authorities may stand between it and a leaf.
+    /// Whether its path length allows this many intermediate CAs below it.
     pub(crate) fn allows_below(&self, authorities: usize) -> bool {
         self.path_length.is_none_or(|most| authorities <= most)
     }
 
-    /// Whether it may sign other certificates: it says so, or it is older than the way to say so.
+    /// Whether it may sign other certificates. Before version 3, every certificate may.
     pub(crate) fn may_issue(&self) -> bool {
         self.is_ca.unwrap_or(!self.is_v3) && self.may_sign.unwrap_or(true)
     }
@@ -203,54 +217,66 @@ impl<'a> Certificate<'a> {
             let critical = extension.optional_bool()?;
             let value = extension.expect(Tag::OctetString)?;
             extension.end()?;
-            let known = match kind.strip_prefix(EXTENSIONS) {
-                Some([number]) => self.read_extension(*number, value)?,
-                _ => false,
+            let known = match ObjectIdentifier::from_bytes(kind) {
+                Ok(kind) => self.read_extension(kind, value)?,
+                Err(_) => false,
             };
             self.has_unknown_critical |= critical && !known;
         }
         Ok(())
     }
 
-    /// Reads extension 2.5.29.`number`; whether it is one that verification understands.
-    fn read_extension(&mut self, number: u8, value: &'a [u8]) -> Result<bool, Malformed> {
+    /// Reads an extension, and returns whether verification understands it.
+    fn read_extension(
+        &mut self,
+        kind: ObjectIdentifier,
+        value: &'a [u8],
+    ) -> Result<bool, Malformed> {
         const CERT_SIGN_BIT: u8 = 0x04;
-        match number {
-            15 => {
+        match kind {
+            rfc5280::ID_CE_KEY_USAGE => {
                 let mut outer = Reader::new(value)?;
                 let bits = outer.expect(Tag::BitString)?;
                 outer.end()?;
                 self.may_sign = Some(bits.get(1).is_some_and(|bits| bits & CERT_SIGN_BIT != 0));
             }
-            17 => self.read_names(value)?,
-            19 => {
+            rfc5280::ID_CE_SUBJECT_ALT_NAME => self.read_names(value)?,
+            rfc5280::ID_CE_BASIC_CONSTRAINTS => {
                 let mut fields = Reader::new(value)?.inside(Tag::Sequence)?;
                 self.is_ca = Some(fields.optional_bool()?);
                 self.path_length = fields.optional(Tag::Integer)?.map(small);
                 fields.end()?;
             }
-            30 => self.constrains_names = true,
-            37 => {
+            rfc5280::ID_CE_NAME_CONSTRAINTS => self.constrains_names = true,
+            rfc5280::ID_CE_EXT_KEY_USAGE => {
                 let mut list = Reader::new(value)?.inside(Tag::Sequence)?;
                 while !list.is_empty() {
                     self.purposes.push(list.expect(Tag::ObjectIdentifier)?);
                 }
             }
-            // Key identifiers, policies, CRL distribution points: nothing that restricts.
-            14 | 31 | 32 | 35 => {}
+            // These restrict nothing.
+            rfc5280::ID_CE_SUBJECT_KEY_IDENTIFIER
+            | rfc5280::ID_CE_AUTHORITY_KEY_IDENTIFIER
+            | rfc5280::ID_CE_CRL_DISTRIBUTION_POINTS
+            | rfc5280::ID_CE_CERTIFICATE_POLICIES => {}
             _ => return Ok(false),
         }
         Ok(true)
     }
 
     fn read_names(&mut self, value: &[u8]) -> Result<(), Malformed> {
-        const DNS_NAME: Tag = context(TagNumber::N2, false);
-        const IP_ADDRESS: Tag = context(TagNumber::N7, false);
+        const DNS_NAME: Tag = context(TagNumber(2), false);
+        const IP_ADDRESS: Tag = context(TagNumber(7), false);
         let mut names = Reader::new(value)?.inside(Tag::Sequence)?;
         while !names.is_empty() {
-            match names.element()? {
-                (DNS_NAME, name) => self.dns_names.push(read_ascii(name)?),
-                (IP_ADDRESS, address) => self.ip_addresses.push(read_ip(address)?),
+            // Other kinds of names are skipped without being decoded, as in Go.
+            if !matches!(names.next_tag(), Some(DNS_NAME | IP_ADDRESS)) {
+                names.element()?;
+                continue;
+            }
+            match names.decode()? {
+                GeneralName::DnsName(name) => self.dns_names.push(name.to_string()),
+                GeneralName::IpAddress(ip) => self.ip_addresses.push(read_ip(ip.as_bytes())?),
                 _ => {}
             }
         }
@@ -264,25 +290,12 @@ pub(crate) fn significant(integer: &[u8]) -> &[u8] {
     &integer[zeros..]
 }
 
-/// An INTEGER as a length, as large as can be if it is larger.
+/// An INTEGER as a path length. Values above 255 are treated as unlimited.
 fn small(integer: &[u8]) -> usize {
     match significant(integer) {
         [] => 0,
         [length] => usize::from(*length),
         _ => usize::MAX,
-    }
-}
-
-/// Whether the version, which is absent for version 1, is 3.
-fn read_version(fields: &mut Reader<'_>) -> Result<bool, Malformed> {
-    let Some(version) = fields.optional(context(TagNumber::N0, true))? else { return Ok(false) };
-    let mut inside = Reader::new(version)?;
-    let number = inside.expect(Tag::Integer)?;
-    inside.end()?;
-    match number {
-        [0 | 1] => Ok(false),
-        [2] => Ok(true),
-        _ => Err(Malformed),
     }
 }
 
@@ -299,7 +312,7 @@ fn read_ip(bytes: &[u8]) -> Result<IpAddr, Malformed> {
     Ok(Ipv6Addr::from(sixteen).to_canonical())
 }
 
-/// A text of any of the kinds that names are written in.
+/// Decodes any of the string types that names use.
 fn read_text(tag: Tag, bytes: &[u8]) -> Result<String, Malformed> {
     match tag {
         Tag::Utf8String => String::from_utf8(bytes.to_vec()).map_err(|_| Malformed),
@@ -313,20 +326,20 @@ fn read_text(tag: Tag, bytes: &[u8]) -> Result<String, Malformed> {
     }
 }
 
-/// A UTCTime or GeneralizedTime in the forms that RFC 5280 allows, in seconds since 1970.
+/// Reads a time in seconds since 1970. The library has no earlier times, but they occur: Go writes
+/// the year 1 if `NotBefore` is not set. They are read as 0, which is just as much in the past.
 fn read_time(fields: &mut Reader<'_>) -> Result<i64, Malformed> {
-    let (tag, text) = fields.element()?;
-    let text = read_ascii(text)?;
-    let (century, text) = match (tag, text.len()) {
-        (Tag::UtcTime, 13) => (if &text[..2] < "50" { "20" } else { "19" }, &text[..]),
-        (Tag::GeneralizedTime, 15) => text.split_at(2),
-        _ => return Err(Malformed),
+    let (tag, text) = fields.clone().element()?;
+    let is_early = match (tag, text.strip_suffix(b"Z")) {
+        (_, Some(digits)) if !digits.iter().all(u8::is_ascii_digit) => false,
+        (Tag::UtcTime, Some([b'5' | b'6', ..])) => text.len() == 13,
+        (Tag::GeneralizedTime, Some(digits)) => text.len() == 15 && digits < b"1970".as_slice(),
+        _ => false,
     };
-    let part = |at: usize| &text[2 * at..2 * at + 2];
-    let (year, month, day, hour, minute) = (part(0), part(1), part(2), part(3), part(4));
-    let rfc3339 = format!("{century}{year}-{month}-{day}T{hour}:{minute}:{}", &text[10..]);
-    let ns = moment::parse(&rfc3339).ok_or(Malformed)?;
-    i64::try_from(ns / 1_000_000_000).map_err(|_| Malformed)
+    if is_early {
+        return fields.element().map(|_| 0);
+    }
+    i64::try_from(fields.decode::<Time>()?.to_unix_duration().as_secs()).map_err(|_| Malformed)
 }
 
 #[cfg(test)]

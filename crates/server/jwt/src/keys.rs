@@ -125,7 +125,7 @@ fn parameters<'a>(info: &mut Reader<'a>, algorithm: &[u8]) -> Result<Reader<'a>,
 /// The SubjectPublicKeyInfo within a certificate (RFC 5280, section 4.1).
 fn certified(der: &[u8]) -> Result<Reader<'_>, Malformed> {
     let mut certificate = Reader::new(der)?.inside(Tag::Sequence)?.inside(Tag::Sequence)?;
-    certificate.optional(context(TagNumber::N0, true))?; // version
+    certificate.optional(context(TagNumber(0), true))?; // version
     certificate.expect(Tag::Integer)?; // serial number
     for _ in ["algorithm", "issuer", "validity", "subject"] {
         certificate.expect(Tag::Sequence)?;

@@ -2,12 +2,175 @@
 
 use proptest::prelude::*;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
+use x509_cert::{
+    der::{Encode as _, asn1::AnyRef},
+    ext::pkix,
+};
 
 use super::*;
 use crate::tests::authority::testdata;
 
 fn der(name: &str) -> CertificateDer<'static> {
     CertificateDer::from_pem_file(testdata(name)).unwrap()
+}
+
+fn element(tag: Tag, contents: &[&[u8]]) -> Vec<u8> {
+    AnyRef::new(tag, &contents.concat()).unwrap().to_der().unwrap()
+}
+
+fn sequence(contents: &[&[u8]]) -> Vec<u8> {
+    element(Tag::Sequence, contents)
+}
+
+/// The parts of an unsigned certificate that a test varies.
+#[derive(Clone)]
+struct Parts {
+    version: Option<u8>,
+    serial: Vec<u8>,
+    not_before: &'static str,
+    /// The encoded value of the common name, after that of an organization.
+    names: [&'static [u8]; 2],
+    /// The last byte of an identifier below 2.5.29, or a whole identifier, and the value.
+    extension: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+impl Parts {
+    fn usual() -> Parts {
+        let names = [&b"\x0c\x01o"[..], b"\x0c\x01n"];
+        Parts {
+            version: Some(2),
+            serial: vec![1],
+            not_before: "20200101000000Z",
+            names,
+            extension: None,
+        }
+    }
+
+    fn with_extension(number: u8, value: Vec<u8>) -> Parts {
+        Parts { extension: Some((vec![0x55, 0x1d, number], value)), ..Parts::usual() }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let oid = |bytes: &[u8]| element(Tag::ObjectIdentifier, &[bytes]);
+        let explicit =
+            |number, inner: Vec<u8>| element(context(TagNumber(number), true), &[&inner]);
+        let time = |text: &str| element(Tag::GeneralizedTime, &[text.as_bytes()]);
+        let attribute =
+            |kind, value| element(Tag::Set, &[&sequence(&[&oid(&[0x55, 4, kind]), value])]);
+        let name = sequence(&[&attribute(10, self.names[0]), &attribute(3, self.names[1])]);
+        let algorithm = sequence(&[&oid(b"\x2b\x65\x70")]);
+        let bits = element(Tag::BitString, &[&[0; 33]]);
+        let version = self.version.map(|number| explicit(0, element(Tag::Integer, &[&[number]])));
+        let extensions = self.extension.as_ref().map(|(kind, value)| {
+            explicit(3, sequence(&[&sequence(&[&oid(kind), &element(Tag::OctetString, &[value])])]))
+        });
+        let signed = sequence(&[
+            &version.unwrap_or_default(),
+            &element(Tag::Integer, &[&self.serial]),
+            &algorithm,
+            &name,
+            &sequence(&[&time(self.not_before), &time("21200101000000Z")]),
+            &name,
+            &sequence(&[&algorithm, &bits]),
+            &extensions.unwrap_or_default(),
+        ]);
+        sequence(&[&signed, &algorithm, &bits])
+    }
+}
+
+/// Whether the library alone could read all the fields that are needed.
+fn library_accepts(der: &[u8]) -> bool {
+    let read = || {
+        let certificate = x509_cert::Certificate::from_der(der)?;
+        let fields = certificate.tbs_certificate();
+        fields.subject().common_name()?;
+        fields.get_extension::<pkix::BasicConstraints>()?;
+        fields.get_extension::<pkix::KeyUsage>()?;
+        fields.get_extension::<pkix::ExtendedKeyUsage>()?;
+        fields.get_extension::<pkix::SubjectAltName>()
+    };
+    read().is_ok()
+}
+
+#[test]
+fn certificates_that_the_library_rejects_are_accepted() {
+    let check = |what: &str, parts: Parts, is_right: fn(&Certificate<'_>) -> bool| {
+        let der = parts.encode();
+        assert!(Certificate::parse(&der).is_ok_and(|read| is_right(&read)), "{what}");
+        assert!(!library_accepts(&der), "the library can now read {what}");
+    };
+    let usual = Parts::usual;
+    assert!(library_accepts(&usual().encode()));
+    check("a long serial", Parts { serial: vec![1; 32], ..usual() }, |read| read.serial == [1; 32]);
+    check("a padded serial", Parts { serial: vec![0, 0, 5], ..usual() }, |read| read.serial == [5]);
+    let year_one = Parts { not_before: "00010101000000Z", ..usual() };
+    check("the year 1", year_one, |read| read.is_valid_at(0));
+    let names = |names| Parts { names, ..usual() };
+    check("a UniversalString", names([b"\x1c\x04\0\0\0o", b"\x0c\x01n"]), |read| {
+        read.common_name().unwrap() == "n"
+    });
+    check("a wildcard in a PrintableString", names([b"\x0c\x01o", b"\x13\x04*._@"]), |read| {
+        read.common_name().unwrap() == "*._@"
+    });
+    check("Latin-1 in a TeletexString", names([b"\x0c\x01o", b"\x14\x03zo\xeb"]), |read| {
+        read.common_name().unwrap() == "zoë"
+    });
+    let long = Parts { extension: Some((vec![0x2b; 45], vec![])), ..usual() };
+    check("a long extension identifier", long, |read| !read.has_unknown_critical);
+    let oids =
+        [&[0x2b; 45], Purpose::Client.oid()].map(|oid| element(Tag::ObjectIdentifier, &[oid]));
+    check("a long purpose", Parts::with_extension(37, sequence(&[&oids.concat()])), |read| {
+        read.serves(Purpose::Client) && !read.serves(Purpose::Server)
+    });
+    let constraints = sequence(&[b"\x01\x01\xff\x02\x04\x7f\xff\xff\xff"]);
+    check("a large path length", Parts::with_extension(19, constraints), |read| {
+        read.may_issue() && read.allows_below(1000)
+    });
+    let usage = element(Tag::BitString, &[&[0, 0x04, 0, 0]]);
+    check("a padded key usage", Parts::with_extension(15, usage), |read| {
+        read.may_sign == Some(true)
+    });
+    // An e-mail address that is not ASCII, an X.400 address, and a DNS name.
+    let others = sequence(&[b"\x81\x02\xc3\xab\xa3\x00\x82\x03a_b"]);
+    check("unusual alternative names", Parts::with_extension(17, others), |read| {
+        read.dns_names == ["a_b"]
+    });
+}
+
+#[test]
+fn every_version_and_any_serial_number_is_accepted() {
+    for (version, is_v3) in [(None, false), (Some(0), false), (Some(1), false), (Some(2), true)] {
+        let der = Parts { version, ..Parts::usual() }.encode();
+        assert_eq!(Certificate::parse(&der).unwrap().is_v3, is_v3);
+    }
+    assert!(Certificate::parse(&Parts { version: Some(3), ..Parts::usual() }.encode()).is_err());
+    for (serial, read) in [(&[0][..], &[][..]), (&[0x80, 1], &[0x80, 1]), (&[0, 0x80], &[0x80])] {
+        let der = Parts { serial: serial.to_vec(), ..Parts::usual() }.encode();
+        assert_eq!(Certificate::parse(&der).unwrap().serial, read);
+    }
+}
+
+#[test]
+fn the_library_reads_the_same_fields_from_ordinary_certificates() {
+    let files = std::fs::read_dir(testdata("")).unwrap().map(|file| file.unwrap().path());
+    let files = files.filter(|file| file.extension().is_some_and(|extension| extension == "crt"));
+    let mut compared = 0;
+    for der in files.flat_map(|file| CertificateDer::pem_file_iter(file).unwrap()) {
+        let der = der.unwrap();
+        let ours = Certificate::parse(&der).unwrap();
+        let theirs = x509_cert::Certificate::from_der(&der).unwrap();
+        let theirs = theirs.tbs_certificate();
+        assert_eq!(ours.serial, significant(theirs.serial_number().as_bytes()));
+        assert_eq!(ours.key_info, theirs.subject_public_key_info().to_der().unwrap());
+        let name = theirs.subject().common_name().unwrap().map(String::from);
+        assert_eq!(ours.common_name().unwrap(), name.unwrap_or_default());
+        let constraints = theirs.get_extension::<pkix::BasicConstraints>().unwrap();
+        assert_eq!(ours.is_ca, constraints.map(|(_, constraints)| constraints.ca));
+        let usage = theirs.get_extension::<pkix::KeyUsage>().unwrap();
+        assert_eq!(ours.may_sign, usage.map(|(_, usage)| usage.key_cert_sign()));
+        compared += 1;
+    }
+    assert!(compared >= 15, "{compared}");
 }
 
 #[test]
@@ -68,14 +231,16 @@ fn a_changed_byte_breaks_the_signature() {
 #[test]
 fn dates_are_those_of_the_calendar() {
     let time = |tag: Tag, text: &str| {
-        let mut bytes = vec![tag.into(), u8::try_from(text.len()).unwrap()];
-        bytes.extend(text.bytes());
+        let bytes = element(tag, &[text.as_bytes()]);
         read_time(&mut Reader::new(&bytes).unwrap())
     };
     for (tag, text, seconds) in [
         (Tag::UtcTime, "700101000000Z", 0),
         (Tag::UtcTime, "491231235959Z", 2_524_607_999),
-        (Tag::UtcTime, "500101000000Z", -631_152_000),
+        (Tag::UtcTime, "500101000000Z", 0),
+        (Tag::UtcTime, "691231235959Z", 0),
+        (Tag::GeneralizedTime, "00010101000000Z", 0),
+        (Tag::GeneralizedTime, "19700101000001Z", 1),
         (Tag::GeneralizedTime, "20000229120000Z", 951_825_600),
         (Tag::GeneralizedTime, "99991231235959Z", 253_402_300_799),
     ] {
