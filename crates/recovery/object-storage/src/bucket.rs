@@ -1,41 +1,48 @@
-//! A bucket and what is done with it.
+//! The operations on a bucket.
 
 use std::{
     fmt,
     future::Future,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, path::Path};
+use object_store::{
+    ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, PutMultipartOptions,
+    local::LocalFileSystem, path::Path,
+};
 
 use crate::{
+    directory,
     error::{Attempt, Error, Kind, refusal},
     options::Options,
     place::{Place, Provider},
     reader::Reader,
+    requests::Refusal,
     store::{self, Store},
-    writer::Writer,
+    writer::{Parts, Writer},
 };
 
-/// The largest object that is read into memory: what is larger is for [`Bucket::read`].
+/// The largest object that is read into memory. Larger ones need [`Bucket::read`].
 const GET_MAX_BYTES: u64 = 512 << 20;
-/// The slowest connection that is waited for.
+/// The lowest transfer rate that time limits allow for.
 const SLOWEST_BYTES_PER_S: u64 = 256 << 10;
-/// Names that are deleted at the same time.
+/// The number of concurrent deletions.
 const DELETES_AT_ONCE: usize = 8;
-/// How often an object is written again after the provider said that somebody else was writing it, and
-/// nobody's is there.
+/// How often a write is tried when it conflicts with another one that never completes.
 const TURNS: u32 = 4;
-/// The largest object that is written twice to find out about the provider.
+/// The largest object that is written twice to test for conditional writes.
 const PROBE_MAX_BYTES: usize = 1 << 20;
 
 /// An object in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
-    /// Its name, without what the URL puts before all names.
+    /// Its name, without the URL's prefix.
     pub name: String,
     /// Its size.
     pub bytes: u64,
@@ -43,16 +50,16 @@ pub struct Object {
     pub modified_ms: u64,
 }
 
-/// How writing an object ended.
+/// The result of writing an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Put {
-    /// It is there.
+    /// The object was stored.
     Created,
     /// Another object with this name was there, and nothing was written.
     Exists,
 }
 
-/// How deleting ended.
+/// The result of deleting objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Deleted {
     /// Names that are gone, those that were not there included.
@@ -61,7 +68,8 @@ pub struct Deleted {
     pub locked: Vec<String>,
 }
 
-/// A place for objects; cheap to clone. It is shown as its URL, without settings and secrets.
+/// A bucket or directory, with a prefix. It is cheap to clone, and is displayed as its URL without
+/// the parameters.
 #[derive(Clone)]
 pub struct Bucket {
     inner: Arc<Inner>,
@@ -70,9 +78,11 @@ pub struct Bucket {
 struct Inner {
     place: Place,
     store: Store,
-    /// Whether the provider writes objects only where there is none, if it is asked to. Some servers that
-    /// speak S3 refuse the condition, and some take no notice of it.
+    /// Whether the server supports conditional writes. Some S3-compatible servers reject the condition,
+    /// and some ignore it.
     keeps_conditions: OnceLock<bool>,
+    /// Whether the server has demanded checksums on uploads.
+    needs_checksums: AtomicBool,
 }
 
 impl fmt::Display for Bucket {
@@ -88,8 +98,8 @@ impl fmt::Debug for Bucket {
 }
 
 impl Bucket {
-    /// Understands the URL, reads the files that it names, and finds out where keys come from. Asks
-    /// nobody: whether the bucket is there and the keys are right, the first operation finds out.
+    /// Parses the URL, reads the files that it names, and selects the source of credentials. It sends
+    /// no request, so a missing bucket or invalid credentials make the first operation fail.
     pub fn open(url: &str, options: &Options) -> Result<Bucket, Error> {
         let place = Place::parse(url)?;
         let store = store::open(&place, options)?;
@@ -97,27 +107,53 @@ impl Bucket {
             Provider::S3 => OnceLock::new(),
             _ => OnceLock::from(true),
         };
-        Ok(Bucket { inner: Arc::new(Inner { place, store, keeps_conditions }) })
+        let needs_checksums = AtomicBool::new(false);
+        Ok(Bucket { inner: Arc::new(Inner { place, store, keeps_conditions, needs_checksums }) })
     }
 
-    /// All objects whose names begin with `prefix`, sorted by name. The provider is asked for everything
-    /// up to the last slash of the prefix.
+    /// This machine's time minus the server's at its latest response, to about a second. There is none
+    /// before the first response, or for a directory.
+    pub fn clock_ahead_ms(&self) -> Option<i64> {
+        Some(self.inner.store.client.as_ref()?.clock()?.ahead_ms)
+    }
+
+    /// The server's current time in milliseconds since 1970, to about a second. It is counted from the
+    /// latest response, so changes to this machine's clock do not affect it. There is none before the
+    /// first response, or for a directory.
+    pub fn server_time_ms(&self) -> Option<u64> {
+        Some(self.inner.store.client.as_ref()?.clock()?.now_ms())
+    }
+
+    /// All objects whose names begin with `prefix`, sorted by name. The server is asked for everything
+    /// up to the last slash of the prefix. The time limit applies to each page.
     pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, Error> {
+        self.list_after(prefix, "").await
+    }
+
+    /// Like [`Bucket::list`], but only the names that sort after the complete name `after`. On S3 and
+    /// Google Cloud Storage, the earlier names cost no requests.
+    pub async fn list_after(&self, prefix: &str, after: &str) -> Result<Vec<Object>, Error> {
         let attempt = self.attempt("list", prefix);
         let folder = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
         let folder = self.path(&attempt, folder)?;
         let limit = self.limit(0);
-        let mut listing = self.objects().list(Some(&folder));
+        let mut listing = match self.inner.place.provider {
+            Provider::S3 | Provider::Google if after > prefix => {
+                self.objects().list_with_offset(Some(&folder), &self.path(&attempt, after)?)
+            }
+            _ => self.objects().list(Some(&folder)),
+        };
+        let is_wanted = |object: &Object| object.name.starts_with(prefix) && *object.name > *after;
         let mut found = Vec::new();
         while let Some(object) = within(&attempt, limit, listing.try_next()).await? {
-            found.extend(self.object(&object).filter(|object| object.name.starts_with(prefix)));
+            found.extend(self.object(&object).filter(is_wanted));
         }
         found.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         Ok(found)
     }
 
-    /// The names of the folders right below a folder, sorted and without what stands before them:
-    /// `["2024", "2025"]` below `years`. Costs one request for a thousand of them, however full they are.
+    /// The sorted names of the directories directly below one, such as `["2024", "2025"]` below `years`.
+    /// It takes one request for a thousand of them, regardless of their contents.
     pub async fn folders(&self, folder: &str) -> Result<Vec<String>, Error> {
         let attempt = self.attempt("list", folder);
         let path = self.path(&attempt, folder.trim_end_matches('/'))?;
@@ -125,8 +161,9 @@ impl Bucket {
         let listing =
             within(&attempt, limit, self.objects().list_with_delimiter(Some(&path))).await;
         let listing = match listing {
-            // A folder on a disk that is not there.
-            Err(error) if error.kind() == Kind::NotFound => return Ok(Vec::new()),
+            Err(error) if self.is_folder() && error.kind() == Kind::NotFound => {
+                return Ok(Vec::new());
+            }
             listing => listing?,
         };
         let names = listing.common_prefixes.iter().filter_map(|path| path.filename());
@@ -135,7 +172,7 @@ impl Bucket {
         Ok(names)
     }
 
-    /// An object, if it has no more than 512 MiB.
+    /// Reads an object of at most 512 MiB.
     pub async fn get(&self, name: &str) -> Result<Bytes, Error> {
         let mut reader = self.read(name).await?;
         let bytes = reader.bytes();
@@ -148,7 +185,7 @@ impl Bucket {
         if first.len() as u64 == bytes {
             return Ok(first);
         }
-        // No more than has come is reserved: the size is what the server says.
+        // The size comes from the server, so memory is reserved only for data that has arrived.
         let mut all = Vec::from(first);
         while let Some(chunk) = reader.chunk().await? {
             all.extend_from_slice(&chunk);
@@ -156,7 +193,7 @@ impl Bucket {
         Ok(Bytes::from(all))
     }
 
-    /// An object as it comes. A connection that is cut is taken up where it ended.
+    /// Streams an object. An interrupted download is resumed.
     pub async fn read(&self, name: &str) -> Result<Reader, Error> {
         let attempt = self.attempt("read", name);
         let path = self.path(&attempt, name)?;
@@ -165,11 +202,10 @@ impl Bucket {
         Ok(Reader::new(self.clone(), name.to_owned(), limit, result))
     }
 
-    /// Writes an object where there is none. If there is one with the same bytes, this counts as
-    /// [`Put::Created`]: an earlier try may have written it, and its answer have been lost.
+    /// Writes an object unless its name exists. An object with the same contents counts as
+    /// [`Put::Created`], because the response to an earlier attempt may have been lost.
     ///
-    /// Where a server of S3 knows no conditions, two who write at the same moment both succeed, and the
-    /// last one's bytes stay.
+    /// On a server without conditional writes, two concurrent writers both succeed, and the last wins.
     pub async fn put(&self, name: &str, body: Bytes) -> Result<Put, Error> {
         let attempt = self.attempt("write", name);
         let path = self.path(&attempt, name)?;
@@ -183,7 +219,7 @@ impl Bucket {
                     return Ok(if same { Put::Created } else { Put::Exists });
                 }
             }
-            let written = self.objects().put_opts(&path, body.clone().into(), mode.into());
+            let written = self.put_once(&path, &body, mode);
             let Ok(written) = tokio::time::timeout(limit, written).await else {
                 return Err(attempt.timed_out(limit));
             };
@@ -209,16 +245,87 @@ impl Bucket {
         Err(attempt.failed(Kind::Busy, why))
     }
 
-    /// Finds out once whether the provider keeps conditions: an object that has just been written is
-    /// written again, which has to fail, and does no harm if it does not.
+    async fn put_once(&self, path: &Path, body: &Bytes, mode: PutMode) -> object_store::Result<()> {
+        if self.is_folder() {
+            let mut file =
+                self.start_upload(path, PutMultipartOptions::default(), body.clone()).await?;
+            return file.complete().await;
+        }
+        let put = |store: Arc<dyn ObjectStore>| {
+            let (path, body, mode) = (path.clone(), body.clone(), mode.clone());
+            async move { store.put_opts(&path, body.into(), mode.into()).await.map(drop) }
+        };
+        self.upload(put).await
+    }
+
+    /// Starts a multipart upload and sends its first part, to which the server responds with any
+    /// demand for checksums.
+    pub(crate) async fn start_upload(
+        &self,
+        path: &Path,
+        options: PutMultipartOptions,
+        first: Bytes,
+    ) -> object_store::Result<Parts> {
+        if self.is_folder() {
+            let mut parts = Parts::new(Box::new(self.start_file(path).await?), self.limit(0));
+            return parts.send(first).await.map(|()| parts);
+        }
+        let limit = self.limit(0);
+        let start = |store: Arc<dyn ObjectStore>| {
+            let (path, options, first) = (path.clone(), options.clone(), first.clone());
+            async move {
+                let mut parts = Parts::new(store.put_multipart_opts(&path, options).await?, limit);
+                parts.send(first).await.map(|()| parts)
+            }
+        };
+        self.upload(start).await
+    }
+
+    async fn start_file(&self, path: &Path) -> object_store::Result<directory::Upload> {
+        let root = std::path::Path::new("/").join(&self.inner.place.prefix);
+        directory::Upload::start(root, LocalFileSystem::new().path_to_filesystem(path)?).await
+    }
+
+    /// Runs an upload, with checksums if the server needs them. Amazon S3 demands them where Object
+    /// Lock applies, while some compatible servers reject them, so they are sent only on demand. The
+    /// request's signature covers the contents either way.
+    async fn upload<T, F>(
+        &self,
+        send: impl Fn(Arc<dyn ObjectStore>) -> F,
+    ) -> object_store::Result<T>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        let Inner { store, needs_checksums, .. } = &*self.inner;
+        let Some(checksummed) = &store.checksummed else {
+            return send(store.objects.clone()).await;
+        };
+        if needs_checksums.load(Ordering::Relaxed) {
+            return send(checksummed.clone()).await;
+        }
+        let first = match send(store.objects.clone()).await {
+            Err(error) if refusal(&error).is_some_and(Refusal::may_need_checksum) => error,
+            result => return result,
+        };
+        let second = send(checksummed.clone()).await;
+        let is_demand = refusal(&first).is_some_and(Refusal::names_checksum);
+        if !is_demand && second.as_ref().is_err_and(|error| !is_taken(error)) {
+            return Err(first);
+        }
+        needs_checksums.store(true, Ordering::Relaxed);
+        second
+    }
+
+    /// Tests once whether the server supports conditional writes, by writing a new object again. That
+    /// should fail, and is harmless if it does not.
     async fn learn_conditions(&self, path: &Path, body: Bytes) {
         let keeps_conditions = &self.inner.keeps_conditions;
         if keeps_conditions.get().is_some() || body.len() > PROBE_MAX_BYTES {
             return;
         }
-        let again = self.objects().put_opts(path, body.into(), PutMode::Create.into());
+        let again = self.put_once(path, &body, PutMode::Create);
         let learned = match tokio::time::timeout(self.limit(0), again).await {
-            Ok(Ok(_)) => false,
+            Ok(Ok(())) => false,
             Ok(Err(error)) if is_taken(&error) => true,
             // The next object will tell.
             _ => return,
@@ -226,7 +333,7 @@ impl Bucket {
         keeps_conditions.get_or_init(|| learned);
     }
 
-    /// Whether the object of this name has these bytes; nothing if there is none.
+    /// Whether the object has these contents, or `None` if it does not exist.
     async fn is_same(&self, name: &str, body: &Bytes) -> Result<Option<bool>, Error> {
         let mut reader = match self.read(name).await {
             Err(error) if error.kind() == Kind::NotFound => return Ok(None),
@@ -245,13 +352,13 @@ impl Bucket {
         Ok(Some(left.is_empty()))
     }
 
-    /// Begins a large object, which is there once [`Writer::finish`] says so.
+    /// Starts a large object, which exists once [`Writer::finish`] succeeds.
     pub async fn write(&self, name: &str) -> Writer {
         Writer::new(self.clone(), name.to_owned())
     }
 
-    /// Deletes objects. What is gone already is no error; what is locked is told apart. All are tried
-    /// before the first other error is returned.
+    /// Deletes objects. Missing and locked objects are not errors. All are tried before the first error
+    /// is returned.
     pub async fn delete(&self, names: &[String]) -> Result<Deleted, Error> {
         let delete = async |name: String| {
             let end = self.delete_one(&name).await;
@@ -313,7 +420,7 @@ impl Bucket {
     }
 }
 
-/// Waits for the end of an operation, but no longer than it may take.
+/// Runs an operation with a time limit.
 pub(crate) async fn within<T>(
     attempt: &Attempt<'_>,
     limit: Duration,

@@ -1,4 +1,4 @@
-//! What went wrong with a bucket, in one sentence: what was tried, where, why it failed, what to do.
+//! Errors that say what failed, why, and what to do.
 
 use std::{error::Error as _, time::Duration};
 
@@ -9,35 +9,35 @@ use crate::{
     requests::{Failure, Refusal},
 };
 
-/// A difference of clocks that signatures stand, at Amazon and most others.
+/// The clock difference that Amazon and most other servers tolerate in signatures.
 const SKEW_MAX_S: i64 = 15 * 60;
 
-/// What kind of thing went wrong; what to do about it stands in the text.
+/// The category of an [`Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The URL, a file that it names, or a name of an object does not do.
+    /// The URL, a file that it names, or an object name is not valid.
     Settings,
     /// There is no such object.
     NotFound,
     /// There is no such bucket.
     NoBucket,
-    /// There are no keys, or the provider does not know them.
+    /// The credentials or the decryption key are missing or wrong.
     Keys,
-    /// The keys are known and may not do this.
+    /// The credentials lack a permission.
     Denied,
     /// Object lock, a hold or a retention policy keeps the object.
     Locked,
     /// The clocks of this machine and of the provider differ too much.
     Clock,
-    /// The server cannot be reached, or cannot show who it is.
+    /// The server cannot be reached, or the TLS handshake failed.
     Unreachable,
-    /// There was no answer in time.
+    /// There was no response in time.
     Timeout,
     /// The provider cannot serve the request now.
     Busy,
-    /// There is no room left.
+    /// There is no free space.
     Full,
-    /// An object is cut off, or was altered.
+    /// An object is corrupt or truncated.
     Damaged,
     /// An object has more bytes than it may have.
     TooLarge,
@@ -45,7 +45,7 @@ pub enum Kind {
     Other,
 }
 
-/// What went wrong; the text is one sentence for operators, without secrets.
+/// A failed operation. Its text is meant for operators and contains no secrets.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
 pub struct Error {
@@ -54,7 +54,7 @@ pub struct Error {
 }
 
 impl Error {
-    /// What kind of thing went wrong.
+    /// The category of this error.
     pub fn kind(&self) -> Kind {
         self.kind
     }
@@ -64,14 +64,14 @@ impl Error {
     }
 }
 
-/// What was tried, for the beginning of the sentence.
+/// The operation that an error is about.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Attempt<'a> {
     /// Such as `read`.
     pub(crate) verb: &'static str,
-    /// The name of the object, or what stands before names.
+    /// The name of the object, or a prefix.
     pub(crate) name: &'a str,
-    /// Where.
+    /// The bucket.
     pub(crate) place: &'a Place,
 }
 
@@ -90,7 +90,7 @@ impl Attempt<'_> {
         self.failed(Kind::Timeout, why)
     }
 
-    /// Finds the words for what the library reports.
+    /// Explains an error of the library.
     pub(crate) fn of(&self, error: &object_store::Error) -> Error {
         let (kind, why) = match failure(error) {
             Some(failure) => self.explain(failure),
@@ -162,6 +162,17 @@ impl Attempt<'_> {
             ),
             _ => match refusal.status {
                 status if status.is_redirection() => (Kind::Settings, self.elsewhere(refusal)),
+                // A listing of an empty prefix succeeds, so the server does not know the bucket.
+                StatusCode::NOT_FOUND if self.verb == "list" => {
+                    let why = format!(
+                        "the server does not know bucket {bucket}; check its name, and that \
+                         endpoint= does not include it ({said})"
+                    );
+                    (Kind::NoBucket, why)
+                }
+                StatusCode::NOT_FOUND if self.verb == "write" => {
+                    (Kind::Other, format!("the server does not know the bucket or upload ({said})"))
+                }
                 StatusCode::NOT_FOUND => (Kind::NotFound, "the object does not exist".to_owned()),
                 StatusCode::UNAUTHORIZED => {
                     (Kind::Keys, format!("the credentials are invalid; check {keys} ({said})"))
@@ -214,7 +225,7 @@ fn clock(refusal: &Refusal) -> String {
     format!("this machine's clock {by}; correct it, and keep it synchronized with NTP")
 }
 
-/// What this crate's connections reported, below the library's errors.
+/// Finds this crate's failure among the sources of an error.
 pub(crate) fn failure(error: &object_store::Error) -> Option<&Failure> {
     let mut error: &(dyn std::error::Error + 'static) = error.source()?;
     loop {
@@ -225,7 +236,7 @@ pub(crate) fn failure(error: &object_store::Error) -> Option<&Failure> {
     }
 }
 
-/// The answer at the bottom of an error, if the server gave one.
+/// Finds the server's error response among the sources of an error.
 pub(crate) fn refusal(error: &object_store::Error) -> Option<&Refusal> {
     match failure(error)? {
         Failure::Refused(refusal) => Some(refusal),
@@ -233,7 +244,7 @@ pub(crate) fn refusal(error: &object_store::Error) -> Option<&Refusal> {
     }
 }
 
-/// Errors of folders, and answers that make no sense.
+/// Explains file system errors and malformed responses.
 fn of_library(error: &object_store::Error) -> (Kind, String) {
     let mut inner: &(dyn std::error::Error + 'static) = error;
     while let Some(source) = inner.source() {

@@ -1,10 +1,10 @@
-//! From a URL to the library's store. Nothing here asks anybody.
+//! Builds the library's store for a URL, without sending a request.
 
 use std::{path::Path as File, sync::Arc, time::Duration};
 
 use object_store::{
     BackoffConfig, ClientOptions, ObjectStore, RetryConfig, StaticCredentialProvider,
-    aws::{AmazonS3Builder, AwsCredential},
+    aws::{AmazonS3Builder, AwsCredential, Checksum},
     azure::{AzureCredential, MicrosoftAzureBuilder},
     gcp::{GcpCredential, GoogleCloudStorageBuilder},
     local::LocalFileSystem,
@@ -16,19 +16,23 @@ use crate::{
     error::{Error, Kind},
     options::Options,
     place::{Given, Place, Provider},
-    requests::{Client, Trust},
+    requests::Client,
 };
 
-/// Pause before a request is sent again, at first and at last.
+/// The shortest and the longest pause before a retry.
 const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
-/// How often it is sent again. Who uses a bucket tries again on a larger scale.
+/// The number of retries of a request. Callers retry whole operations as well.
 const RETRIES: usize = 4;
 
-/// What operations are made with.
+/// The library's handles for one bucket.
 pub(crate) struct Store {
     /// The library's store.
     pub(crate) objects: Arc<dyn ObjectStore>,
-    /// What stands before every name in it.
+    /// For S3, the same store with a checksum on each upload.
+    pub(crate) checksummed: Option<Arc<dyn ObjectStore>>,
+    /// The connections to the server. A directory has none.
+    pub(crate) client: Option<Client>,
+    /// The prefix of every name.
     pub(crate) root: Path,
 }
 
@@ -40,22 +44,18 @@ pub(crate) fn open(place: &Place, options: &Options) -> Result<Store, Error> {
         _ => Path::parse(&place.prefix),
     };
     let root = root.map_err(|error| bad(error.to_string()))?;
-    let objects: Arc<dyn ObjectStore> = match place.provider {
-        Provider::Folder => Arc::new(LocalFileSystem::new().with_fsync(true)),
-        Provider::S3 => Arc::new(amazon(place, options).map_err(bad)?),
-        Provider::Google => Arc::new(google(place, options).map_err(bad)?),
-        Provider::Azure => Arc::new(azure(place, options).map_err(bad)?),
-    };
-    Ok(Store { objects, root })
+    match place.provider {
+        Provider::Folder => Ok(Store::new(LocalFileSystem::new().with_fsync(true), None, root)),
+        Provider::S3 => amazon(place, options, root).map_err(bad),
+        Provider::Google => google(place, options, root).map_err(bad),
+        Provider::Azure => azure(place, options, root).map_err(bad),
+    }
 }
 
-fn client(place: &Place, endpoint: &str, options: &Options) -> Result<Client, String> {
-    let trust = Trust {
-        ca: place.ca.clone(),
-        skip_verify: place.insecure_skip_verify,
-        options: options.clone(),
-    };
-    Client::new(&trust, endpoint.starts_with("https:")).map_err(|error| error.to_string())
+impl Store {
+    fn new(objects: impl ObjectStore, client: Option<Client>, root: Path) -> Store {
+        Store { objects: Arc::new(objects), checksummed: None, client, root }
+    }
 }
 
 fn retry(place: &Place) -> RetryConfig {
@@ -67,8 +67,8 @@ fn retry(place: &Place) -> RetryConfig {
     }
 }
 
-/// For requests that are not signed. Where nobody gives keys, the library makes somebody who asks the
-/// machine's metadata.
+/// Empty credentials for unsigned requests. Without any, the library would query the instance
+/// metadata service.
 fn never_asked<T>(none: T) -> Arc<StaticCredentialProvider<T>> {
     Arc::new(StaticCredentialProvider::new(none))
 }
@@ -77,7 +77,7 @@ fn http_allowed() -> ClientOptions {
     ClientOptions::new().with_allow_http(true)
 }
 
-fn amazon(place: &Place, options: &Options) -> Result<impl ObjectStore, String> {
+fn amazon(place: &Place, options: &Options, root: Path) -> Result<Store, String> {
     let region = place.region.as_deref().or(options.variable("AWS_REGION"));
     let region = region.or(options.variable("AWS_DEFAULT_REGION")).unwrap_or("us-east-1");
     let given = place.endpoint.as_deref().or(options.variable("AWS_ENDPOINT_URL_S3"));
@@ -97,7 +97,7 @@ fn amazon(place: &Place, options: &Options) -> Result<impl ObjectStore, String> 
             return Err("AWS_ENDPOINT_URL must be http://HOST:PORT or https://HOST:PORT".to_owned());
         }
     };
-    let client = client(place, &endpoint, options)?;
+    let client = Client::of(place, &endpoint, options)?;
     client.guard_completion();
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(&place.bucket)
@@ -107,10 +107,9 @@ fn amazon(place: &Place, options: &Options) -> Result<impl ObjectStore, String> 
         .with_client_options(http_allowed())
         .with_retry(retry(place))
         .with_disable_tagging(true)
-        // The library ends the process if a server's answer to many deletions at once names a strange
-        // object; one by one it cannot.
+        // The library panics if the response to a bulk deletion names an unknown object.
         .with_disable_bulk_delete(true)
-        .with_http_connector(client);
+        .with_http_connector(client.clone());
     builder = match place.credentials {
         Some(Given::Anonymous) => {
             let (key_id, secret_key) = Default::default();
@@ -128,12 +127,15 @@ fn amazon(place: &Place, options: &Options) -> Result<impl ObjectStore, String> 
             builder = builder.with_config(name, value);
         }
     }
-    builder.build().map_err(|error| error.to_string())
+    let checksummed = builder.clone().with_checksum_algorithm(Checksum::SHA256).build();
+    let checksummed = Arc::new(checksummed.map_err(|error| error.to_string())?);
+    let objects = builder.build().map_err(|error| error.to_string())?;
+    Ok(Store { checksummed: Some(checksummed), ..Store::new(objects, Some(client), root) })
 }
 
-fn google(place: &Place, options: &Options) -> Result<impl ObjectStore, String> {
+fn google(place: &Place, options: &Options, root: Path) -> Result<Store, String> {
     let endpoint = place.endpoint.as_deref().unwrap_or("https://storage.googleapis.com");
-    let client = client(place, endpoint, options)?;
+    let client = Client::of(place, endpoint, options)?;
     let mut builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(&place.bucket)
         .with_base_url(endpoint)
@@ -147,19 +149,25 @@ fn google(place: &Place, options: &Options) -> Result<impl ObjectStore, String> 
         }
         _ => builder.with_credentials(Arc::new(GoogleKeys::find(place, options, &client)?)),
     };
-    builder.build().map_err(|error| error.to_string())
+    Ok(Store::new(builder.build().map_err(|error| error.to_string())?, Some(client), root))
 }
 
-fn azure(place: &Place, options: &Options) -> Result<impl ObjectStore, String> {
-    let account = place.account.as_deref().or(options.variable("AZURE_STORAGE_ACCOUNT"));
+fn azure(place: &Place, options: &Options, root: Path) -> Result<Store, String> {
+    let keys = match place.credentials {
+        Some(Given::Anonymous) => None,
+        _ => Some(AzureKeys::find(place, options)?),
+    };
+    let (named, its_endpoint) = keys.as_ref().map(AzureKeys::location).unwrap_or_default();
+    let account = place.account.as_deref().or(named.as_deref());
+    let account = account.or(options.variable("AZURE_STORAGE_ACCOUNT"));
     let account = account.or(options.variable("AZURE_STORAGE_ACCOUNT_NAME")).ok_or(
         "no storage account is configured; set account=NAME in the URL, or AZURE_STORAGE_ACCOUNT",
     )?;
-    let endpoint = match &place.endpoint {
-        Some(endpoint) => endpoint.clone(),
+    let endpoint = match place.endpoint.clone().or(its_endpoint) {
+        Some(endpoint) => endpoint.trim_end_matches('/').to_owned(),
         None => format!("https://{account}.blob.core.windows.net"),
     };
-    let client = client(place, &endpoint, options)?;
+    let client = Client::of(place, &endpoint, options)?;
     let mut builder = MicrosoftAzureBuilder::new()
         .with_account(account)
         .with_container_name(&place.bucket)
@@ -168,12 +176,12 @@ fn azure(place: &Place, options: &Options) -> Result<impl ObjectStore, String> {
         .with_retry(retry(place))
         .with_disable_tagging(true)
         .with_http_connector(client.clone());
-    builder = match place.credentials {
-        Some(Given::Anonymous) => {
+    builder = match keys {
+        None => {
             let none = AzureCredential::BearerToken(String::new());
             builder.with_skip_signature(true).with_credentials(never_asked(none))
         }
-        _ => builder.with_credentials(Arc::new(AzureKeys::find(place, options, &client)?)),
+        Some(keys) => builder.with_credentials(Arc::new(keys)),
     };
-    builder.build().map_err(|error| error.to_string())
+    Ok(Store::new(builder.build().map_err(|error| error.to_string())?, Some(client), root))
 }

@@ -1,10 +1,12 @@
-//! A large object on its way into a bucket, in parts.
+//! Multipart uploads of large objects.
 
 use std::time::Duration;
 
 use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
-use bytes::BytesMut;
-use object_store::{Attribute, Attributes, GetOptions, MultipartUpload, PutMultipartOptions};
+use bytes::{Bytes, BytesMut};
+use object_store::{
+    Attribute, Attributes, GetOptions, MultipartUpload, PutMultipartOptions, UploadPart,
+};
 use tokio::{runtime::Handle, task::JoinSet};
 
 use crate::{
@@ -12,54 +14,90 @@ use crate::{
     error::{Error, Kind},
 };
 
-/// Bytes of every part but the last: the least that S3 takes. Some providers want them all equal.
+/// The size of every part but the last, which is the minimum for S3. Some servers need equal parts.
 const PART_BYTES: usize = 5 << 20;
-/// An object with more bytes gets the room of a whole part.
+/// Above this size, memory for a whole part is reserved.
 const LARGE_BYTES: usize = 1 << 20;
-/// Parts that are sent at the same time. With the one that fills up, that is 15 MiB.
+/// The number of parts that are sent concurrently. With the one being filled, they take 15 MiB.
 const PARTS_AT_ONCE: usize = 2;
-/// Parts that S3 takes.
+/// The most parts that S3 accepts.
 const PARTS_MAX: usize = 10_000;
-/// What a provider may need beyond an operation's time to put parts together.
+/// The additional time that a server gets to join the parts.
 const JOINING: Duration = Duration::from_secs(240);
-/// The attribute of an object that says whose upload it was. Azure takes no other letters.
+/// The metadata key that identifies the upload of an object. Azure allows only letters here.
 const MARK: &str = "oxetcdupload";
 
-/// A large object on its way. It is there, whole, once [`Writer::finish`] says so; if the writer is
-/// dropped before, what was sent is deleted. Of an upload that a crash ended, the provider keeps the parts
-/// until a lifecycle rule deletes them. An object can have 48 GiB.
+/// The upload of an object of up to 48 GiB, which exists once [`Writer::finish`] succeeds. Dropping
+/// the writer earlier aborts the upload. After a crash, the server keeps the parts until a lifecycle
+/// rule deletes them.
 #[must_use = "without `finish` there will be no object"]
 pub struct Writer {
     bucket: Bucket,
     name: String,
-    /// The part that fills up.
+    /// The part that is being filled.
     part: BytesMut,
     upload: Option<Upload>,
+    /// Whether a part could not be sent, so that the object would have a gap.
+    failed: bool,
 }
 
 struct Upload {
-    parts: Box<dyn MultipartUpload>,
-    count: usize,
     sending: JoinSet<Result<(), Error>>,
+    parts: Parts,
+    count: usize,
     /// The value of [`MARK`].
     mark: String,
-    /// Where the parts are deleted if there will be no object.
+}
+
+/// The library's multipart upload, which is aborted if this is dropped before it is complete.
+pub(crate) struct Parts {
+    upload: Option<Box<dyn MultipartUpload>>,
+    abort_limit: Duration,
     runtime: Handle,
+}
+
+impl Parts {
+    pub(crate) fn new(upload: Box<dyn MultipartUpload>, abort_limit: Duration) -> Parts {
+        Parts { upload: Some(upload), abort_limit, runtime: Handle::current() }
+    }
+
+    pub(crate) fn send(&mut self, part: Bytes) -> UploadPart {
+        self.upload().put_part(part.into())
+    }
+
+    fn upload(&mut self) -> &mut dyn MultipartUpload {
+        self.upload.as_deref_mut().expect("an upload is not used after it is complete")
+    }
+
+    pub(crate) async fn complete(&mut self) -> object_store::Result<()> {
+        self.upload().complete().await?;
+        self.upload = None;
+        Ok(())
+    }
+}
+
+impl Drop for Parts {
+    fn drop(&mut self) {
+        let Some(mut upload) = self.upload.take() else { return };
+        let limit = self.abort_limit;
+        // If this fails, a lifecycle rule has to delete the parts.
+        self.runtime.spawn(async move { drop(tokio::time::timeout(limit, upload.abort()).await) });
+    }
 }
 
 impl Writer {
     pub(crate) fn new(bucket: Bucket, name: String) -> Writer {
-        Writer { bucket, name, part: BytesMut::new(), upload: None }
+        Writer { bucket, name, part: BytesMut::new(), upload: None, failed: false }
     }
 
-    /// Takes the next bytes. Waits while as many parts are under way as may be.
+    /// Appends data. It waits while the maximum number of parts is in flight.
     pub async fn write(&mut self, mut data: &[u8]) -> Result<(), Error> {
         while !data.is_empty() {
             if self.part.len() == PART_BYTES {
                 self.send_part().await?;
             }
             if self.upload.is_some() || self.part.len() + data.len() > LARGE_BYTES {
-                // Exactly, where growing by itself would take up to twice as much.
+                // Automatic growth could take twice as much memory.
                 self.part.reserve(PART_BYTES - self.part.len());
             }
             let (now, later) = data.split_at(data.len().min(PART_BYTES - self.part.len()));
@@ -69,9 +107,9 @@ impl Writer {
         Ok(())
     }
 
-    /// Sends what is left, and makes the object of it where there is none of its name.
+    /// Sends the rest and completes the object, unless its name exists.
     pub async fn finish(mut self) -> Result<Put, Error> {
-        if self.upload.is_none() {
+        if self.upload.is_none() && !self.failed {
             let body = std::mem::take(&mut self.part).freeze();
             return self.bucket.put(&self.name, body).await;
         }
@@ -80,24 +118,21 @@ impl Writer {
         while let Some(sent) = upload.sending.join_next().await {
             joined(sent)?;
         }
-        // Some providers know no conditions, or none for parts.
+        // Some servers do not support conditions on multipart uploads.
         if self.bucket.mark(&self.name).await?.is_some() {
             return Ok(Put::Exists);
         }
         let attempt = self.bucket.attempt("write", &self.name);
         let limit = self.bucket.limit(0) + JOINING;
         let error = match tokio::time::timeout(limit, upload.parts.complete()).await {
-            Ok(Ok(_)) => {
-                self.upload = None;
-                return Ok(Put::Created);
-            }
+            Ok(Ok(())) => return Ok(Put::Created),
             Ok(Err(error)) => error,
             Err(_) => return Err(attempt.timed_out(limit)),
         };
-        // An earlier try may have made the object, and its answer have been lost.
+        // An earlier attempt may have completed the object, although its response was lost.
         match self.bucket.mark(&self.name).await? {
             Some(mark) if mark == upload.mark => {
-                self.upload = None;
+                upload.parts.upload = None;
                 Ok(Put::Created)
             }
             Some(_) if is_taken(&error) => Ok(Put::Exists),
@@ -106,10 +141,21 @@ impl Writer {
     }
 
     async fn send_part(&mut self) -> Result<(), Error> {
+        if std::mem::replace(&mut self.failed, true) {
+            let attempt = self.bucket.attempt("write", &self.name);
+            return Err(attempt.failed(Kind::Other, "an earlier part of the upload failed"));
+        }
+        self.start_part().await?;
+        self.failed = false;
+        Ok(())
+    }
+
+    async fn start_part(&mut self) -> Result<(), Error> {
         let attempt = self.bucket.attempt("write", &self.name);
-        let upload = match &mut self.upload {
-            Some(upload) => upload,
-            None => self.upload.insert(Upload::begin(&self.bucket, &self.name).await?),
+        let part = std::mem::take(&mut self.part).freeze();
+        let Some(upload) = &mut self.upload else {
+            self.upload = Some(Upload::begin(&self.bucket, &self.name, part).await?);
+            return Ok(());
         };
         if upload.count == PARTS_MAX {
             let why = format!(
@@ -122,9 +168,8 @@ impl Writer {
                 joined(sent)?;
             }
         }
-        let part = std::mem::take(&mut self.part).freeze();
         let limit = self.bucket.limit(part.len() as u64);
-        let sending = upload.parts.put_part(part.into());
+        let sending = upload.parts.send(part);
         let (bucket, name) = (self.bucket.clone(), self.name.clone());
         upload.count += 1;
         upload
@@ -141,7 +186,7 @@ fn joined(sent: Result<Result<(), Error>, tokio::task::JoinError>) -> Result<(),
 }
 
 impl Upload {
-    async fn begin(bucket: &Bucket, name: &str) -> Result<Upload, Error> {
+    async fn begin(bucket: &Bucket, name: &str, first: Bytes) -> Result<Upload, Error> {
         let attempt = bucket.attempt("write", name);
         let mut mark = [0; 16];
         SystemRandom::new().fill(&mut mark).map_err(|_| {
@@ -154,15 +199,14 @@ impl Upload {
         }
         let path = bucket.path(&attempt, name)?;
         let options = PutMultipartOptions { attributes, ..PutMultipartOptions::default() };
-        let begun = bucket.objects().put_multipart_opts(&path, options);
-        let parts = within(&attempt, bucket.limit(0), begun).await?;
-        let (sending, runtime) = (JoinSet::new(), Handle::current());
-        Ok(Upload { parts, count: 0, sending, mark, runtime })
+        let limit = bucket.limit(0) + bucket.limit(first.len() as u64);
+        let parts = within(&attempt, limit, bucket.start_upload(&path, options, first)).await?;
+        Ok(Upload { sending: JoinSet::new(), parts, count: 1, mark })
     }
 }
 
 impl Bucket {
-    /// Whose upload the object of this name was; nothing if there is none.
+    /// Returns the [`MARK`] of an object, or `None` if the object does not exist.
     async fn mark(&self, name: &str) -> Result<Option<String>, Error> {
         let attempt = self.attempt("look up", name);
         let path = self.path(&attempt, name)?;
@@ -176,18 +220,5 @@ impl Bucket {
                 Ok(Some(mark.map(|mark| mark.to_string()).unwrap_or_default()))
             }
         }
-    }
-}
-
-impl Drop for Writer {
-    fn drop(&mut self) {
-        let Some(upload) = self.upload.take() else { return };
-        let Upload { mut parts, mut sending, runtime, .. } = upload;
-        let limit = self.bucket.limit(0);
-        runtime.spawn(async move {
-            sending.shutdown().await;
-            // What is left then is for the provider's lifecycle rule.
-            drop(tokio::time::timeout(limit, parts.abort()).await);
-        });
     }
 }

@@ -1,5 +1,6 @@
-//! Against a real server of S3: the bucket whose URL `S3_SERVER` has, with keys in `AWS_ACCESS_KEY_ID` and
-//! `AWS_SECRET_ACCESS_KEY`; or else `moto_server`, if it is installed (`pip install 'moto[server]'`).
+//! Runs against a real S3 server: the bucket whose URL is in `S3_SERVER`, with the credentials in
+//! `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, or else `moto_server` (`pip install 'moto[server]'`).
+//! Everything under the URL's prefix is deleted.
 
 use std::{
     io::{Read as _, Write as _},
@@ -22,14 +23,14 @@ impl Drop for Moto {
 }
 
 /// A running `moto_server` with a bucket, and the address of it.
-fn moto() -> Option<(Moto, String)> {
+fn moto() -> (Moto, String) {
     let address = test_ports::reserve().expect("a port");
     let child = Command::new("moto_server")
         .args(["-H", "127.0.0.1", "-p", &address.port().to_string()])
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn();
-    let moto = Moto(child.ok()?);
+    let moto = Moto(child.expect("S3_SERVER is set, or moto_server is installed"));
     let request = format!(
         "PUT /test HTTP/1.1\r\nhost: {address}\r\nauthorization: AWS4-HMAC-SHA256 Credential=\
          test/20260101/us-east-1/s3/aws4_request\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
@@ -41,27 +42,24 @@ fn moto() -> Option<(Moto, String)> {
         let mut answer = String::new();
         socket.read_to_string(&mut answer).expect("it answers");
         assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-        return Some((moto, format!("s3://test/of/oxetcd?endpoint=http://{address}")));
+        return (moto, format!("s3://test/of/oxetcd?endpoint=http://{address}"));
     }
     panic!("moto_server does not listen at {address}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_real_server_does() {
+#[ignore = "needs an S3 server in S3_SERVER, or moto_server"]
+async fn objects_are_stored_on_a_real_server() {
     // Keys are always given: nothing is ever asked for them.
     let variable = |name: &str, other: &str| std::env::var(name).unwrap_or(other.to_owned());
     let options = Options::default()
         .with("AWS_ACCESS_KEY_ID", &variable("AWS_ACCESS_KEY_ID", "test"))
         .with("AWS_SECRET_ACCESS_KEY", &variable("AWS_SECRET_ACCESS_KEY", "testtest"));
     let given = std::env::var("S3_SERVER").ok().filter(|url| !url.is_empty());
-    let (_server, url) = match (given, moto()) {
-        (Some(url), _) => (None, url),
-        (None, Some((server, url))) => (Some(server), url),
-        (None, None) => {
-            eprintln!("skipped: S3_SERVER is not set, and there is no moto_server");
-            return;
-        }
-    };
+    let (_server, url) = given.map(|url| (None, url)).unwrap_or_else(|| {
+        let (server, url) = moto();
+        (Some(server), url)
+    });
     let bucket = Bucket::open(&url, &options).expect("the URL does");
     let old = bucket.list("").await.expect("it lists");
     let old: Vec<String> = old.into_iter().map(|object| object.name).collect();

@@ -1,34 +1,40 @@
-//! Keys for S3, found where Amazon's own tools find them, in their order.
+//! Credentials for S3, from the sources that Amazon's tools use, in their order.
+//!
+//! This file selects the source. Temporary credentials are fetched and cached by the library's
+//! providers. The library must never select one itself, because its last resort is the instance
+//! metadata address.
 
 use std::{path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
-use http::Method;
-use object_store::{CredentialProvider, aws::AwsCredential};
+use http::{HeaderValue, header::AUTHORIZATION};
+use object_store::{
+    ClientOptions, CredentialProvider, RetryConfig,
+    aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, AwsCredentialProvider},
+    client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService},
+};
+use parking_lot::Mutex;
 
-use super::{Fresh, Giver, Renewed, field, for_header, json, no_keys, profile, read_file, until};
+use super::{Fresh, Issuer, Renewed, for_header, no_keys, profile, read_file, reason};
 use crate::{
     options::Options,
     place::{Given, Place},
     requests::Failure,
 };
 
-/// Where the metadata of Amazon's machines are.
+/// The instance metadata service of EC2.
 const METADATA: &str = "http://169.254.169.254";
-/// Where ECS gives a container its keys.
+/// The credentials endpoint of ECS.
 const CONTAINERS: &str = "http://169.254.170.2";
 
 const ADVICE: &str = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or credentials-file=FILE in the \
                       URL";
 
-/// Where keys come from.
 #[derive(Debug)]
 enum Source {
     Variables,
     File(File),
-    WebIdentity(WebIdentity),
-    Container { url: String, token: Option<String>, token_file: Option<PathBuf> },
-    Instance { url: String },
+    Service(Service),
 }
 
 #[derive(Debug)]
@@ -37,40 +43,41 @@ struct File {
     profile: String,
 }
 
-#[derive(Clone, Debug)]
-struct WebIdentity {
-    token_file: PathBuf,
-    role: String,
-    session: String,
-    /// Where tokens are exchanged for keys.
-    url: String,
+/// A service that issues temporary credentials.
+#[derive(Clone, Debug, PartialEq)]
+enum Service {
+    WebIdentity { url: String, token_file: String, role: String, session: String },
+    Container { url: String },
+    Instance { url: String },
 }
 
-/// Gives keys to requests.
+/// Provides the credentials that requests are signed with.
 #[derive(Debug)]
 pub(crate) struct AmazonKeys {
     source: Source,
     options: Options,
-    /// Of the service that exchanges tokens.
-    service: String,
+    /// The URL of the Security Token Service.
+    sts: String,
+    /// The library's provider for the service that was used last. A profile can change the service.
+    provider: Mutex<Option<(Service, AwsCredentialProvider)>>,
     kept: Renewed<AwsCredential>,
 }
 
 impl AmazonKeys {
-    /// Finds out where keys come from; looks at variables and at whether files are there, and asks
-    /// nobody. The error says what can be set.
+    /// Selects the source without sending a request. The error says what can be set.
     pub(crate) fn find(
         place: &Place,
         region: &str,
         options: &Options,
     ) -> Result<AmazonKeys, String> {
         let tail = if region.starts_with("cn-") { ".cn" } else { "" };
-        let service = match options.variable("AWS_ENDPOINT_URL_STS") {
+        let sts = match options.variable("AWS_ENDPOINT_URL_STS") {
             Some(url) => url.trim_end_matches('/').to_owned(),
             None => format!("https://sts.{region}.amazonaws.com{tail}"),
         };
-        let source = source(place, options, &service)?;
-        Ok(AmazonKeys { source, options: options.clone(), service, kept: Renewed::default() })
+        let source = source(place, options, &sts)?;
+        let (provider, kept) = Default::default();
+        Ok(AmazonKeys { source, options: options.clone(), sts, provider, kept })
     }
 
     async fn fetch(&self) -> Result<Fresh<AwsCredential>, Failure> {
@@ -85,36 +92,7 @@ impl AmazonKeys {
                 Ok(Fresh::of_file(keys))
             }
             Source::File(file) => self.read(file).await,
-            Source::WebIdentity(identity) => identity.exchange(&self.options).await,
-            Source::Container { url, token, token_file } => {
-                let token = match token_file {
-                    Some(file) => {
-                        Some(for_header(&read_file(file)?, "the container authorization token")?)
-                    }
-                    None => token.clone(),
-                };
-                let headers = token.as_deref().map(|token| ("authorization", token));
-                let giver = if url.starts_with("https:") {
-                    Giver::far(url, &self.options)
-                } else {
-                    Giver::near()
-                };
-                let giver = giver.map_err(|error| Failure::Keys(error.to_string()))?;
-                let answer = giver.ask(Method::GET, url, headers.as_slice()).await;
-                let failed = |failure| {
-                    let why = format!(
-                        "failed to get credentials from the container endpoint {url}: {failure}"
-                    );
-                    Failure::Keys(why)
-                };
-                of_machine(&answer.map_err(failed)?)
-            }
-            Source::Instance { url } => of_instance(url).await.map_err(|failure| {
-                Failure::Keys(format!(
-                    "no credentials are configured, and the instance metadata service at {url} \
-                     provided none ({failure}); {ADVICE}"
-                ))
-            }),
+            Source::Service(service) => self.request(service).await,
         }
     }
 
@@ -129,17 +107,29 @@ impl AmazonKeys {
         {
             return Ok(Fresh::of_file(credential(id, secret, value("aws_session_token"))?));
         }
-        if let (Some(role), Some(token)) = (value("role_arn"), value("web_identity_token_file")) {
-            let session = value("role_session_name").unwrap_or("oxetcd").to_owned();
-            let (role, url) = (role.to_owned(), self.service.clone());
-            let identity = WebIdentity { token_file: PathBuf::from(token), role, session, url };
-            return identity.exchange(&self.options).await;
+        let names = ["web_identity_token_file", "role_arn", "role_session_name"];
+        if let Some(service) = web_identity(&self.sts, names.map(value)) {
+            return self.request(&service).await;
         }
         let text = format!(
             "profile {name} in {shown} must set aws_access_key_id and aws_secret_access_key; \
              other methods, such as sso and credential_process, are not supported"
         );
         Err(Failure::Keys(text))
+    }
+
+    async fn request(&self, service: &Service) -> Result<Fresh<AwsCredential>, Failure> {
+        let keys = self.provider(service)?.get_credential().await;
+        let keys = keys.map_err(|error| service.failed(&reason(&error)))?;
+        Ok(Fresh::of_library(credential(&keys.key_id, &keys.secret_key, keys.token.as_deref())?))
+    }
+
+    fn provider(&self, service: &Service) -> Result<AwsCredentialProvider, Failure> {
+        let mut kept = self.provider.lock();
+        match &*kept {
+            Some((last, provider)) if last == service => Ok(provider.clone()),
+            _ => Ok(kept.insert((service.clone(), service.provider(&self.options)?)).1.clone()),
+        }
     }
 }
 
@@ -152,13 +142,116 @@ impl CredentialProvider for AmazonKeys {
     }
 }
 
-fn source(place: &Place, options: &Options, service: &str) -> Result<Source, String> {
+impl Service {
+    fn provider(&self, options: &Options) -> Result<AwsCredentialProvider, Failure> {
+        // With the URL as its metadata endpoint, the library cannot fall back to any other address.
+        let (Service::WebIdentity { url, .. }
+        | Service::Container { url }
+        | Service::Instance { url }) = self;
+        let builder = AmazonS3Builder::new().with_bucket_name("none").with_metadata_endpoint(url);
+        let ca = options.variable("AWS_CA_BUNDLE").map(PathBuf::from);
+        let (builder, issuer) = match self {
+            Service::WebIdentity { url, token_file, role, session } => {
+                let builder = builder
+                    .with_config(Key::StsEndpoint, url)
+                    .with_config(Key::WebIdentityTokenFile, token_file)
+                    .with_config(Key::RoleArn, role)
+                    .with_config(Key::RoleSessionName, session);
+                (builder, Issuer::remote(url, ca, options)?)
+            }
+            Service::Container { url } => {
+                // The library demands a token file for a full URL, but the token may also be in a
+                // variable or absent. The transport adds it.
+                let builder = builder
+                    .with_config(Key::ContainerCredentialsFullUri, url)
+                    .with_config(Key::ContainerAuthorizationTokenFile, "/dev/null");
+                match url.starts_with("https:") {
+                    true => (builder, Issuer::remote(url, ca, options)?),
+                    false => (builder, Issuer::local()?),
+                }
+            }
+            Service::Instance { .. } => (builder, Issuer::local()?),
+        };
+        let store = builder
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+            .with_http_connector(Transport { issuer, options: options.clone() })
+            .build();
+        Ok(store.map_err(|error| self.failed(&reason(&error)))?.credentials().clone())
+    }
+
+    fn failed(&self, why: &str) -> Failure {
+        Failure::Keys(match self {
+            Service::WebIdentity { url, .. } => format!(
+                "failed to exchange the web identity token for credentials at {url}: {why}; check \
+                 AWS_ROLE_ARN and the role's trust policy"
+            ),
+            Service::Container { url } => {
+                format!("failed to get credentials from the container endpoint {url}: {why}")
+            }
+            Service::Instance { url } => format!(
+                "no credentials are configured, and the instance metadata service at {url} \
+                 provided none ({why}); {ADVICE}"
+            ),
+        })
+    }
+}
+
+/// Carries the requests of the library's providers, with limits on time and size.
+#[derive(Clone, Debug)]
+struct Transport {
+    issuer: Issuer,
+    options: Options,
+}
+
+impl Transport {
+    async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, Failure> {
+        // Only the container provider sets this header.
+        if request.headers_mut().remove(AUTHORIZATION).is_some()
+            && let Some(token) = self.container_token()?
+        {
+            request.headers_mut().insert(AUTHORIZATION, token);
+        }
+        // A web identity token ends the query, and the library keeps the line break of its file.
+        let uri = request.uri().to_string();
+        if let Ok(uri) = uri.trim_end_matches("%0A").trim_end_matches("%0D").parse() {
+            *request.uri_mut() = uri;
+        }
+        let body = self.issuer.send(request).await?;
+        Ok(HttpResponse::new(body.trim_ascii().to_vec().into()))
+    }
+
+    fn container_token(&self) -> Result<Option<HeaderValue>, Failure> {
+        let token = match self.options.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
+            Some(file) => Some(read_file(file.as_ref())?),
+            None => self.options.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(str::to_owned),
+        };
+        let token = token.map(|token| for_header(&token, "the container authorization token"));
+        Ok(token.transpose()?.and_then(|token| token.try_into().ok()))
+    }
+}
+
+#[async_trait]
+impl HttpService for Transport {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        self.send(request).await.map_err(HttpError::from)
+    }
+}
+
+impl HttpConnector for Transport {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+fn source(place: &Place, options: &Options, sts: &str) -> Result<Source, String> {
     let has = |name| options.variable(name).is_some();
     let variables = has("AWS_ACCESS_KEY_ID") && has("AWS_SECRET_ACCESS_KEY");
     let file = file(place, options);
     let named = place.credentials_file.is_some() || place.profile.is_some();
-    let identity = web_identity(options, service);
-    let container = container(options);
+    let names = ["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN", "AWS_ROLE_SESSION_NAME"];
+    let identity = web_identity(sts, names.map(|name| options.variable(name))).map(Source::Service);
+    let container = container(options).map(Source::Service);
+    let instance = instance(place, options).map(Source::Service);
     let missing = |what: &str| format!("the URL requests credentials from {what}");
     match place.credentials {
         Some(Given::Environment) if variables => Ok(Source::Variables),
@@ -169,22 +262,20 @@ fn source(place: &Place, options: &Options, service: &str) -> Result<Source, Str
         Some(Given::File) => file.map(Source::File).ok_or_else(|| {
             missing("a file, but neither credentials-file= nor AWS_SHARED_CREDENTIALS_FILE is set")
         }),
-        Some(Given::WebIdentity) => identity.map(Source::WebIdentity).ok_or_else(|| {
+        Some(Given::WebIdentity) => identity.ok_or_else(|| {
             missing("a web identity, but AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN are not set")
         }),
         Some(Given::Container) => container.ok_or_else(|| {
             missing("the container, but AWS_CONTAINER_CREDENTIALS_FULL_URI is not set")
         }),
-        Some(Given::Instance) => instance(place, options)
+        Some(Given::Instance) => instance
             .ok_or_else(|| missing("the instance metadata service, but access to it is disabled")),
         Some(Given::Anonymous) => Err("anonymous requests do not use credentials".to_owned()),
         None if named => file.map(Source::File).ok_or_else(|| ADVICE.to_owned()),
         None if variables => Ok(Source::Variables),
         None => {
-            let of_file = file.filter(|file| file.path.exists()).map(Source::File);
-            let found = identity.map(Source::WebIdentity).or(of_file).or(container);
-            let found = found.or_else(|| instance(place, options));
-            found.ok_or_else(|| {
+            let file = file.filter(|file| file.path.exists()).map(Source::File);
+            identity.or(file).or(container).or(instance).ok_or_else(|| {
                 format!("no credentials are configured; {ADVICE}; {}", super::OF_MACHINE)
             })
         }
@@ -200,96 +291,33 @@ fn file(place: &Place, options: &Options) -> Option<File> {
     Some(File { path: path?, profile: profile.to_owned() })
 }
 
-fn web_identity(options: &Options, service: &str) -> Option<WebIdentity> {
-    let session = options.variable("AWS_ROLE_SESSION_NAME").unwrap_or("oxetcd");
-    Some(WebIdentity {
-        token_file: PathBuf::from(options.variable("AWS_WEB_IDENTITY_TOKEN_FILE")?),
-        role: options.variable("AWS_ROLE_ARN")?.to_owned(),
-        session: session.to_owned(),
-        url: service.to_owned(),
+fn web_identity(sts: &str, [token_file, role, session]: [Option<&str>; 3]) -> Option<Service> {
+    Some(Service::WebIdentity {
+        url: sts.to_owned(),
+        token_file: token_file?.to_owned(),
+        role: role?.to_owned(),
+        session: session.unwrap_or("oxetcd").to_owned(),
     })
 }
 
-fn container(options: &Options) -> Option<Source> {
+fn container(options: &Options) -> Option<Service> {
     let relative = options.variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
     let url = match relative.filter(|_| options.asks_machine) {
         Some(path) => format!("{CONTAINERS}{path}"),
         None => options.variable("AWS_CONTAINER_CREDENTIALS_FULL_URI")?.to_owned(),
     };
-    let token = options.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(str::to_owned);
-    let token_file = options.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE").map(PathBuf::from);
-    Some(Source::Container { url, token, token_file })
+    Some(Service::Container { url })
 }
 
-/// The machine's metadata, if they may be asked: at the address that a variable gives, or, if the URL
-/// says so, at the usual one.
-fn instance(place: &Place, options: &Options) -> Option<Source> {
+/// The instance metadata service, if a variable gives its address or the URL allows the usual one.
+fn instance(place: &Place, options: &Options) -> Option<Service> {
     let disabled = options.variable("AWS_EC2_METADATA_DISABLED");
     if disabled.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
         return None;
     }
     let given = options.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
     let url = given.or(super::asks_metadata(place, options).then_some(METADATA))?;
-    Some(Source::Instance { url: url.trim_end_matches('/').to_owned() })
-}
-
-impl WebIdentity {
-    async fn exchange(&self, options: &Options) -> Result<Fresh<AwsCredential>, Failure> {
-        let token = for_header(&read_file(&self.token_file)?, "the web identity token")?;
-        let WebIdentity { url, role, session, .. } = self;
-        let escape = |text: &str| go_text::escape::escape(text, go_text::escape::Part::Query);
-        let (role, session, token) = (escape(role), escape(session), escape(&token));
-        let query = format!(
-            "{url}/?Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn={role}\
-             &RoleSessionName={session}&WebIdentityToken={token}"
-        );
-        let giver = Giver::far(url, options).map_err(|error| Failure::Keys(error.to_string()))?;
-        let answer = giver.ask(Method::GET, &query, &[]).await;
-        let failed = |failure| {
-            let why = format!(
-                "failed to exchange the web identity token for credentials at {url}: {failure}"
-            );
-            Failure::Keys(format!("{why}; check AWS_ROLE_ARN and the role's trust policy"))
-        };
-        let answer = answer.map_err(failed)?;
-        let answer = String::from_utf8_lossy(&answer);
-        let part = |name: &str| {
-            let (_, rest) = answer.split_once(&format!("<{name}>"))?;
-            Some(rest.split_once('<')?.0)
-        };
-        let keys = credential(
-            part("AccessKeyId").unwrap_or_default(),
-            part("SecretAccessKey").unwrap_or_default(),
-            part("SessionToken"),
-        )?;
-        Ok(Fresh::lasting(keys, until(part("Expiration").unwrap_or_default())))
-    }
-}
-
-/// Asks the metadata of a machine, by version 2 of their protocol.
-async fn of_instance(url: &str) -> Result<Fresh<AwsCredential>, Failure> {
-    let giver = Giver::near().map_err(|error| Failure::Keys(error.to_string()))?;
-    let ttl = ("x-aws-ec2-metadata-token-ttl-seconds", "600");
-    let token = giver.ask(Method::PUT, &format!("{url}/latest/api/token"), &[ttl]).await?;
-    let token = for_header(&String::from_utf8_lossy(&token), "the instance metadata token")?;
-    let token = [("x-aws-ec2-metadata-token", token.as_str())];
-    let roles = format!("{url}/latest/meta-data/iam/security-credentials/");
-    let role = giver.ask(Method::GET, &roles, &token).await?;
-    let role = String::from_utf8_lossy(&role);
-    let role = role.lines().next().unwrap_or_default().trim();
-    of_machine(&giver.ask(Method::GET, &format!("{roles}{role}"), &token).await?)
-}
-
-/// Keys as machines and containers get them.
-fn of_machine(answer: &[u8]) -> Result<Fresh<AwsCredential>, Failure> {
-    let answer = json(answer)?;
-    let token = field(&answer, "Token")?;
-    let keys = credential(
-        field(&answer, "AccessKeyId")?,
-        field(&answer, "SecretAccessKey")?,
-        Some(token),
-    )?;
-    Ok(Fresh::lasting(keys, until(field(&answer, "Expiration")?)))
+    Some(Service::Instance { url: url.trim_end_matches('/').to_owned() })
 }
 
 fn credential(id: &str, secret: &str, token: Option<&str>) -> Result<AwsCredential, Failure> {

@@ -1,10 +1,10 @@
-//! Keys for Azure: the account's key, a shared access signature, workload identity, an application's
-//! secret, or the machine's metadata.
+//! Credentials for Azure: an account key, a SAS token, a connection string, workload identity, an
+//! application's secret, or the instance metadata service.
 
 use std::{path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
-use http::Method;
+use http::Request;
 use object_store::{
     CredentialProvider,
     azure::{
@@ -12,33 +12,35 @@ use object_store::{
     },
 };
 
-use super::{Fresh, Giver, Renewed, for_header, no_keys, read_file, token};
+use super::{Fresh, Issuer, Renewed, for_header, no_keys, read_file, reason, token};
 use crate::{
     options::Options,
     place::{Given, Place},
     requests::{Client, Failure},
 };
 
-/// Where the metadata of Azure's machines are.
+/// Azure's instance metadata service.
 const METADATA: &str = "http://169.254.169.254";
+
+const CONNECTION: &str = "AZURE_STORAGE_CONNECTION_STRING";
 
 const ADVICE: &str = "set AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN, or add credentials-file=FILE to the \
      URL, where FILE contains the account key or SAS token";
 
 #[derive(Debug)]
 enum Source {
-    /// A key or a signature.
+    /// A variable that holds a key, a SAS token or a connection string.
     Variable(&'static str),
-    /// A file that holds a key or a signature.
+    /// A file that holds one of the same.
     File(PathBuf),
-    /// Azure's directory gives tokens to who shows another one, or a secret.
+    /// Microsoft Entra ID, which issues tokens in exchange for another token or a secret.
     Directory(AzureCredentialProvider),
     Instance {
         url: String,
     },
 }
 
-/// Gives keys to requests.
+/// Provides the credentials that requests carry.
 #[derive(Debug)]
 pub(crate) struct AzureKeys {
     source: Source,
@@ -47,12 +49,8 @@ pub(crate) struct AzureKeys {
 }
 
 impl AzureKeys {
-    /// Finds out where keys come from, and asks nobody. The error says what can be set.
-    pub(crate) fn find(
-        place: &Place,
-        options: &Options,
-        client: &Client,
-    ) -> Result<AzureKeys, String> {
+    /// Selects the source without sending a request. The error says what can be set.
+    pub(crate) fn find(place: &Place, options: &Options) -> Result<AzureKeys, String> {
         const VARIABLES: [&str; 4] = [
             "AZURE_STORAGE_KEY",
             "AZURE_STORAGE_ACCOUNT_KEY",
@@ -61,11 +59,12 @@ impl AzureKeys {
         ];
         let variable = VARIABLES.into_iter().find(|name| options.variable(name).is_some());
         let variable = variable.map(Source::Variable);
+        let connection = options.variable(CONNECTION).map(|_| Source::Variable(CONNECTION));
         let file = place.credentials_file.clone().map(Source::File);
         let source = match place.credentials {
-            Some(Given::Environment) => variable,
+            Some(Given::Environment) => variable.or(connection),
             Some(Given::File) => file,
-            Some(Given::WebIdentity) => directory(options, client)?,
+            Some(Given::WebIdentity) => directory(place, options)?,
             Some(Given::Instance) => instance(place, options),
             Some(Given::Container | Given::Anonymous) => {
                 let all = "environment, file, web-identity, instance or anonymous";
@@ -73,13 +72,34 @@ impl AzureKeys {
             }
             None => match file.or(variable) {
                 Some(source) => Some(source),
-                None => directory(options, client)?.or_else(|| instance(place, options)),
+                None => {
+                    directory(place, options)?.or_else(|| instance(place, options)).or(connection)
+                }
             },
         };
         let source = source.ok_or_else(|| {
             format!("no credentials are configured; {ADVICE}; {}", super::OF_MACHINE)
         })?;
         Ok(AzureKeys { source, options: options.clone(), kept: Renewed::default() })
+    }
+
+    /// Returns the account and the endpoint that the source names, if it is a connection string.
+    pub(crate) fn location(&self) -> (Option<String>, Option<String>) {
+        let text = match &self.source {
+            Source::Variable(name) => self.options.variable(name).map(str::to_owned),
+            Source::File(path) => read_file(path).ok(),
+            Source::Directory(_) | Source::Instance { .. } => None,
+        };
+        let text = text.unwrap_or_default();
+        let account = setting(&text, "AccountName");
+        let endpoint = setting(&text, "BlobEndpoint").map(str::to_owned).or_else(|| {
+            let scheme = setting(&text, "DefaultEndpointsProtocol").unwrap_or("https");
+            let suffix = setting(&text, "EndpointSuffix").unwrap_or("core.windows.net");
+            Some(format!("{scheme}://{}.blob.{suffix}", account?))
+        });
+        // A connection string with a SAS token names the account only in its endpoint.
+        let of_endpoint = || endpoint.as_deref()?.split_once("://")?.1.split('.').next();
+        (account.or_else(of_endpoint).map(str::to_owned), endpoint)
     }
 
     async fn fetch(&self) -> Result<Fresh<AzureCredential>, Failure> {
@@ -94,8 +114,7 @@ impl AzureKeys {
             }
             Source::Directory(provider) => {
                 let failed = |error: object_store::Error| {
-                    let why = crate::error::failure(&error)
-                        .map_or(error.to_string(), |failure| failure.to_string());
+                    let why = reason(&error);
                     let advice = "check AZURE_CLIENT_ID, AZURE_TENANT_ID and the credentials that the \
                          application trusts";
                     Failure::Keys(format!(
@@ -109,22 +128,25 @@ impl AzureKeys {
                     ));
                 };
                 let token = for_header(token, "the token")?;
-                Ok(Fresh::of_file(AzureCredential::BearerToken(token)))
+                Ok(Fresh::of_library(AzureCredential::BearerToken(token)))
             }
             Source::Instance { url } => {
-                let giver = Giver::near().map_err(|error| Failure::Keys(error.to_string()))?;
-                let query = "api-version=2018-02-01&resource=https%3A%2F%2Fstorage.azure.com";
+                let mut query =
+                    "api-version=2018-02-01&resource=https%3A%2F%2Fstorage.azure.com".to_owned();
+                // A machine with several identities must say which one it wants.
+                if let Some(id) = self.options.variable("AZURE_CLIENT_ID") {
+                    query += "&client_id=";
+                    query.extend(url::form_urlencoded::byte_serialize(id.as_bytes()));
+                }
                 let url = format!("{url}/metadata/identity/oauth2/token");
-                let answer = giver
-                    .ask(Method::GET, &format!("{url}?{query}"), &[("metadata", "true")])
-                    .await;
-                let (token, time) =
-                    answer.and_then(|answer| token(&answer)).map_err(|failure| {
-                        Failure::Keys(format!(
-                            "no credentials are configured, and the instance metadata service \
+                let request = Request::get(format!("{url}?{query}")).header("metadata", "true");
+                let response = Issuer::local()?.request(request, String::new()).await;
+                let (token, time) = response.and_then(|body| token(&body)).map_err(|failure| {
+                    Failure::Keys(format!(
+                        "no credentials are configured, and the instance metadata service \
                              at {url} provided none ({failure}); {ADVICE}"
-                        ))
-                    })?;
+                    ))
+                })?;
                 Ok(Fresh::lasting(AzureCredential::BearerToken(token), time))
             }
         }
@@ -140,7 +162,7 @@ impl CredentialProvider for AzureKeys {
     }
 }
 
-fn directory(options: &Options, client: &Client) -> Result<Option<Source>, String> {
+fn directory(place: &Place, options: &Options) -> Result<Option<Source>, String> {
     let (Some(id), Some(tenant)) =
         (options.variable("AZURE_CLIENT_ID"), options.variable("AZURE_TENANT_ID"))
     else {
@@ -150,15 +172,17 @@ fn directory(options: &Options, client: &Client) -> Result<Option<Source>, Strin
         .with_account("none")
         .with_container_name("none")
         .with_client_id(id)
-        .with_tenant_id(tenant)
-        .with_http_connector(client.clone());
+        .with_tenant_id(tenant);
     let file = options.variable("AZURE_FEDERATED_TOKEN_FILE");
     let builder = match (file, options.variable("AZURE_CLIENT_SECRET")) {
         (Some(file), _) => builder.with_federated_token_file(file),
         (None, Some(secret)) => builder.with_client_secret(secret),
         (None, None) => return Ok(None),
     };
-    let builder = match options.variable("AZURE_AUTHORITY_HOST") {
+    let host = options.variable("AZURE_AUTHORITY_HOST");
+    let client = Client::of(place, host.unwrap_or("https://"), options)?;
+    let builder = builder.with_http_connector(client);
+    let builder = match host {
         Some(host) => builder.with_authority_host(host.trim_end_matches('/')),
         None => builder,
     };
@@ -175,10 +199,21 @@ fn instance(place: &Place, options: &Options) -> Option<Source> {
     Some(Source::Instance { url: url.trim_end_matches('/').to_owned() })
 }
 
-/// An account's key, which is base 64, or a signature, which is the query of a URL.
+/// Returns one value from a connection string, which has the form `Name=value;Name=value`.
+fn setting<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    let mut pairs = text.split(';').filter_map(|pair| pair.trim().split_once('='));
+    pairs.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+}
+
+/// Parses an account key in Base64, a SAS token, or a connection string that contains either.
 fn credential(text: &str, what: &str) -> Result<AzureCredential, Failure> {
-    let text = for_header(text, what)?;
-    let bad = || Failure::Keys(format!("{what} is neither a storage account key nor a SAS token"));
+    let secret = setting(text, "AccountKey").or(setting(text, "SharedAccessSignature"));
+    let text = for_header(secret.unwrap_or(text), what)?;
+    let bad = || {
+        Failure::Keys(format!(
+            "{what} is not a valid storage account key, SAS token or connection string"
+        ))
+    };
     if text.contains("sig=") {
         let pairs = split_sas(&text).map_err(|_| bad())?;
         return Ok(AzureCredential::SASToken(pairs));

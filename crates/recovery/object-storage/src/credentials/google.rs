@@ -1,5 +1,5 @@
-//! Keys for Google Cloud Storage: the file of a service account, or the machine's metadata, which is also
-//! where GKE's workload identity gives them.
+//! Credentials for Google Cloud Storage: a service account key, an external account, or the instance
+//! metadata service, which also serves GKE's workload identity.
 
 use std::{
     path::{Path, PathBuf},
@@ -7,14 +7,16 @@ use std::{
 };
 
 use async_trait::async_trait;
-use http::Method;
+use http::Request;
 use object_store::{
     CredentialProvider,
     gcp::{GcpCredential, GcpCredentialProvider, GoogleCloudStorageBuilder},
 };
 use parking_lot::Mutex;
 
-use super::{Fresh, Giver, Renewed, for_header, no_keys, read_file, token};
+use super::{
+    Fresh, Issuer, Renewed, external_account, for_header, json, no_keys, read_file, token,
+};
 use crate::{
     options::Options,
     place::{Given, Place},
@@ -30,47 +32,56 @@ enum Source {
     Instance { url: String },
 }
 
-/// Gives tokens to requests.
+/// Provides the tokens that requests carry.
 #[derive(Debug)]
 pub(crate) struct GoogleKeys {
     source: Source,
     client: Client,
+    options: Options,
     kept: Renewed<GcpCredential>,
-    /// The file as it was last, and what signs with it.
+    /// The last contents of the key file, and the provider that signs with them.
     signer: Mutex<Option<(String, GcpCredentialProvider)>>,
 }
 
 impl GoogleKeys {
-    /// Finds out where keys come from, and asks nobody. The error says what can be set.
+    /// Selects the source without sending a request. The error says what can be set.
     pub(crate) fn find(
         place: &Place,
         options: &Options,
         client: &Client,
     ) -> Result<GoogleKeys, String> {
-        let named = place.credentials_file.clone();
-        let named =
-            named.or_else(|| options.variable("GOOGLE_APPLICATION_CREDENTIALS").map(PathBuf::from));
-        let source = match (place.credentials, named) {
+        let variable = options.variable("GOOGLE_APPLICATION_CREDENTIALS").map(PathBuf::from);
+        let source = match (place.credentials, place.credentials_file.clone().or(variable.clone()))
+        {
             (Some(Given::Instance), _) | (None, None) => instance(place, options),
-            (Some(Given::File) | None, Some(file)) => Some(Source::File(file)),
-            (Some(Given::File), None) => None,
-            (Some(_), _) => {
-                return Err(
-                    "for gs://, credentials= must be file, instance or anonymous".to_owned()
-                );
+            (Some(Given::Environment), _) => variable.map(Source::File),
+            (Some(Given::File | Given::WebIdentity) | None, file) => file.map(Source::File),
+            (Some(Given::Container | Given::Anonymous), _) => {
+                let all = "environment, file, web-identity, instance or anonymous";
+                return Err(format!("for gs://, credentials= must be {all}"));
             }
         };
         let source = source.ok_or_else(|| {
             format!("no credentials are configured; {ADVICE}; {}", super::OF_MACHINE)
         })?;
         let (client, kept) = (client.clone(), Renewed::default());
-        Ok(GoogleKeys { source, client, kept, signer: Mutex::default() })
+        Ok(GoogleKeys { source, client, options: options.clone(), kept, signer: Mutex::default() })
     }
 
     async fn fetch(&self) -> Result<Fresh<GcpCredential>, Failure> {
         match &self.source {
             Source::File(path) => {
-                let signer = self.signer(path)?;
+                let text = read_file(path)?;
+                let account = json(text.as_bytes()).unwrap_or_default();
+                if account["type"] == "external_account" {
+                    let token = external_account::access_token(&account, &self.options).await;
+                    let (bearer, time) = token.map_err(|failure| {
+                        let path = path.display();
+                        Failure::Keys(format!("cannot use the external account {path}: {failure}"))
+                    })?;
+                    return Ok(Fresh::lasting(GcpCredential { bearer }, time));
+                }
+                let signer = self.signer(path, text)?;
                 let token = signer.get_credential().await;
                 let failed = |error| {
                     Failure::Keys(format!("cannot sign requests with {}: {error}", path.display()))
@@ -79,25 +90,23 @@ impl GoogleKeys {
                 Ok(Fresh::of_file(GcpCredential { bearer }))
             }
             Source::Instance { url } => {
-                let giver = Giver::near().map_err(|error| Failure::Keys(error.to_string()))?;
                 let path = "computeMetadata/v1/instance/service-accounts/default/token";
-                let header = [("metadata-flavor", "Google")];
-                let answer = giver.ask(Method::GET, &format!("{url}/{path}"), &header).await;
-                let (bearer, time) =
-                    answer.and_then(|answer| token(&answer)).map_err(|failure| {
-                        Failure::Keys(format!(
-                            "no credentials are configured, and the instance metadata service \
+                let request =
+                    Request::get(format!("{url}/{path}")).header("metadata-flavor", "Google");
+                let response = Issuer::local()?.request(request, String::new()).await;
+                let (bearer, time) = response.and_then(|body| token(&body)).map_err(|failure| {
+                    Failure::Keys(format!(
+                        "no credentials are configured, and the instance metadata service \
                              at {url} provided none ({failure}); {ADVICE}"
-                        ))
-                    })?;
+                    ))
+                })?;
                 Ok(Fresh::lasting(GcpCredential { bearer }, time))
             }
         }
     }
 
-    /// What signs with a service account's key: the one from before, if the file is the same.
-    fn signer(&self, path: &Path) -> Result<GcpCredentialProvider, Failure> {
-        let text = read_file(path)?;
+    /// Returns the provider for a service account key, which is reused while the file is unchanged.
+    fn signer(&self, path: &Path, text: String) -> Result<GcpCredentialProvider, Failure> {
         let mut kept = self.signer.lock();
         if let Some((_, signer)) = kept.as_ref().filter(|(old, _)| *old == text) {
             return Ok(signer.clone());

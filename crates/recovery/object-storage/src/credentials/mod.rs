@@ -1,72 +1,83 @@
-//! Keys for requests: found when a bucket is opened, fetched when the first request needs them, and
-//! renewed while the process runs.
+//! Credentials for requests. Their source is selected when a bucket is opened. They are fetched for
+//! the first request, and renewed while the process runs.
 //!
-//! Opening never asks anybody. The cloud's metadata address is asked in one case only: the URL says
-//! `credentials=instance`, **and** an operation runs.
+//! Opening a bucket sends no request. A cloud's well-known metadata address is queried only if the URL
+//! has `credentials=instance`.
 
 mod amazon;
 mod azure;
+mod external_account;
 mod google;
 mod profile;
 
-use std::{fmt, future::Future, path::Path, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    future::Future,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
-use chrono::{DateTime, Utc};
-use http::{Method, Request};
-use http_body_util::BodyExt as _;
+use object_store::client::HttpRequest;
 use serde_json::Value;
 use tokio::{sync::Mutex, time::Instant};
 
 use crate::{
     options::Options,
     place::{Given, Place},
-    requests::{Client, Failure, Trust},
+    requests::{Client, Failure, Trust, collect},
 };
 
 pub(crate) use amazon::AmazonKeys;
 pub(crate) use azure::AzureKeys;
 pub(crate) use google::GoogleKeys;
 
-/// How long the machine's metadata may take: it is next door, or not there at all.
+/// The time limit for a service on this machine or its host, which responds quickly or not at all.
 const METADATA_LIMIT: Duration = Duration::from_secs(2);
-/// How long others who give keys may take.
+/// The time limit for other services that issue credentials.
 const FETCH_LIMIT: Duration = Duration::from_secs(10);
-/// How often files with keys are read again.
+/// How often credentials files are read again.
 const FILE_INTERVAL: Duration = Duration::from_secs(5);
-/// How long before their end keys are renewed.
+/// How long before their expiry credentials are renewed. The library uses the same value.
 const RENEW_BEFORE: Duration = Duration::from_secs(5 * 60);
-/// How long to wait after keys could not be renewed, as long as the old ones last.
+/// How long to wait after a failed renewal, while the old credentials are still valid.
 const PAUSE: Duration = Duration::from_secs(5);
-/// The longest answer or file with keys.
+/// The size limit for a response or a file with credentials.
 const KEYS_MAX_BYTES: usize = 256 << 10;
 
-/// The advice for operators who give no keys because their machine has some.
+/// The advice for operators who expect the instance's identity to be used.
 const OF_MACHINE: &str =
     "to use the identity of a cloud instance, set credentials=instance in the URL";
 
-/// Whether the cloud's usual metadata address may be asked. Never by default: outside of a cloud, anybody
-/// may have that address.
+/// Whether the cloud's usual metadata address may be queried. That is never the default, because
+/// outside a cloud anyone may have that address.
 fn asks_metadata(place: &Place, options: &Options) -> bool {
     options.asks_machine && matches!(place.credentials, Some(Given::Instance))
 }
 
-/// Keys as they were fetched.
+/// Credentials with their lifetime.
 struct Fresh<T> {
     keys: Arc<T>,
     /// When to fetch them again.
     renew: Instant,
-    /// When they are of no use any more.
+    /// When they expire.
     end: Option<Instant>,
 }
 
 impl<T> Fresh<T> {
-    /// Keys that last as long as their file says the same.
+    /// Credentials that do not expire, but whose file may change.
     fn of_file(keys: T) -> Fresh<T> {
         Fresh { keys: Arc::new(keys), renew: Instant::now() + FILE_INTERVAL, end: None }
     }
 
-    /// Keys that last for some time.
+    /// Credentials from one of the library's providers, which renews them [`RENEW_BEFORE`] their
+    /// expiry. It fails if the renewal does, although they can be used for that much longer.
+    fn of_library(keys: T) -> Fresh<T> {
+        Fresh { end: Some(Instant::now() + RENEW_BEFORE - FILE_INTERVAL), ..Fresh::of_file(keys) }
+    }
+
+    /// Credentials that expire after `time`.
     fn lasting(keys: T, time: Duration) -> Fresh<T> {
         // Longer than any provider gives; a wrong number must not overflow.
         let time = time.min(Duration::from_secs(24 * 3600));
@@ -76,7 +87,7 @@ impl<T> Fresh<T> {
     }
 }
 
-/// The keys that are used now, and their renewal.
+/// The current credentials.
 struct Renewed<T> {
     kept: Mutex<Option<Fresh<T>>>,
 }
@@ -94,8 +105,8 @@ impl<T> fmt::Debug for Renewed<T> {
 }
 
 impl<T> Renewed<T> {
-    /// The keys; fetched if there are none, or if it is time. When that fails, those that have not
-    /// ended yet do for a while.
+    /// Returns the credentials, and renews them when that is due. If the renewal fails, the old ones
+    /// are used until they expire.
     async fn get<F>(&self, fetch: F) -> Result<Arc<T>, Failure>
     where
         F: Future<Output = Result<Fresh<T>, Failure>>,
@@ -117,7 +128,7 @@ impl<T> Renewed<T> {
     }
 }
 
-/// An error of keys, as the library passes it on.
+/// Wraps a failure to get credentials for the library.
 fn no_keys(failure: Failure) -> object_store::Error {
     let failure = match failure {
         Failure::Keys(text) => Failure::Keys(text),
@@ -126,8 +137,7 @@ fn no_keys(failure: Failure) -> object_store::Error {
     object_store::Error::Generic { store: "keys", source: Box::new(failure) }
 }
 
-/// A text that can stand in a header, without what files have at their end. The library ends the process
-/// for others.
+/// Trims a text and checks that it is a valid header value. The library panics on one that is not.
 fn for_header(text: &str, what: &str) -> Result<String, Failure> {
     let text = text.trim();
     match !text.is_empty() && text.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
@@ -136,7 +146,7 @@ fn for_header(text: &str, what: &str) -> Result<String, Failure> {
     }
 }
 
-/// Reads a small file. Its name may stand in errors, its text never.
+/// Reads a small file, without its byte order mark. Errors never quote its contents.
 fn read_file(path: &Path) -> Result<String, Failure> {
     let failed = |why: String| Failure::Keys(format!("failed to read credentials: {why}"));
     let about = std::fs::metadata(path);
@@ -147,97 +157,75 @@ fn read_file(path: &Path) -> Result<String, Failure> {
             path.display()
         )));
     }
-    std::fs::read_to_string(path)
-        .map_err(|error| failed(go_text::error::file("read", path, &error)))
+    let text = std::fs::read_to_string(path);
+    let text = text.map_err(|error| failed(go_text::error::file("read", path, &error)))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
-/// Who gives keys.
-#[derive(Debug)]
-struct Giver {
+/// Explains an error from one of the library's providers.
+fn reason(error: &object_store::Error) -> String {
+    match (crate::error::failure(error), error) {
+        (Some(failure), _) => failure.to_string(),
+        (None, object_store::Error::Generic { source, .. }) => source.to_string(),
+        (None, error) => error.to_string(),
+    }
+}
+
+/// A client of a service that issues credentials.
+#[derive(Clone, Debug)]
+struct Issuer {
     client: Client,
     limit: Duration,
 }
 
-impl Giver {
-    /// For an address of the machine's metadata, or of the container's agent.
-    fn near() -> Result<Giver, tls::Error> {
-        Ok(Giver { client: Client::new(&Trust::default(), false)?, limit: METADATA_LIMIT })
+impl Issuer {
+    /// For an instance metadata service or a container's agent.
+    fn local() -> Result<Issuer, Failure> {
+        Issuer::new(&Trust::default(), false, METADATA_LIMIT)
     }
 
-    /// For a service of the provider. The bucket's own authority is not that of this service.
-    fn far(url: &str, options: &Options) -> Result<Giver, tls::Error> {
-        let encrypted = url.starts_with("https:");
-        let trust = Trust { options: options.clone(), ..Trust::default() };
-        Ok(Giver { client: Client::new(&trust, encrypted)?, limit: FETCH_LIMIT })
+    /// For a service of the cloud. The `ca=` of the bucket's URL does not apply to it.
+    fn remote(url: &str, ca: Option<PathBuf>, options: &Options) -> Result<Issuer, Failure> {
+        let trust = Trust { ca, options: options.clone(), ..Trust::default() };
+        Issuer::new(&trust, url.starts_with("https:"), FETCH_LIMIT)
     }
 
-    async fn ask(
-        &self,
-        method: Method,
-        url: &str,
-        headers: &[(&str, &str)],
-    ) -> Result<Bytes, Failure> {
-        let mut request = Request::builder().method(method).uri(url);
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        let request = request.body(Bytes::new().into());
-        // The address may have a token in it.
-        let request = request.map_err(|_| {
-            Failure::Keys("failed to get credentials: invalid URL or header".to_owned())
-        })?;
-        let answer = async {
-            let mut body = self.client.send(request).await?.into_body();
-            let mut text = Vec::new();
-            while let Some(frame) = body.frame().await {
-                let frame = frame.map_err(|error| Failure::Cut(error.to_string()))?;
-                text.extend_from_slice(frame.data_ref().map_or(&b""[..], |data| &data[..]));
-                if text.len() > KEYS_MAX_BYTES {
-                    return Err(Failure::Cut("the response is too large".to_owned()));
-                }
-            }
-            Ok(Bytes::from(text))
-        };
-        match tokio::time::timeout(self.limit, answer).await {
-            Ok(answer) => answer,
-            Err(_) => {
-                let limit = go_text::duration::format(self.limit);
-                Err(Failure::Cut(format!("no response within {limit}")))
-            }
-        }
+    fn new(trust: &Trust, encrypted: bool, limit: Duration) -> Result<Issuer, Failure> {
+        let client = Client::new(trust, encrypted);
+        Ok(Issuer { client: client.map_err(|error| Failure::Keys(error.to_string()))?, limit })
     }
-}
 
-/// A field of an answer in JSON.
-fn field<'a>(answer: &'a Value, name: &str) -> Result<&'a str, Failure> {
-    let field = answer.get(name).and_then(Value::as_str);
-    field.ok_or_else(|| {
-        Failure::Keys(format!("failed to get credentials: the response has no {name}"))
-    })
+    async fn request(&self, head: http::request::Builder, body: String) -> Result<Bytes, Failure> {
+        // The URL and the headers may contain a token, so the error does not show them.
+        let invalid = |_| Failure::Keys("invalid URL or header".to_owned());
+        self.send(head.body(body.into()).map_err(invalid)?).await
+    }
+
+    async fn send(&self, request: HttpRequest) -> Result<Bytes, Failure> {
+        let response =
+            async { collect(self.client.send(request).await?.into_body(), KEYS_MAX_BYTES).await };
+        tokio::time::timeout(self.limit, response).await.unwrap_or_else(|_| {
+            let limit = go_text::duration::format(self.limit);
+            Err(Failure::Cut(format!("no response within {limit}")))
+        })
+    }
 }
 
 fn json(text: &[u8]) -> Result<Value, Failure> {
-    serde_json::from_slice(text).map_err(|_| {
-        Failure::Keys("failed to get credentials: the response is not valid JSON".to_owned())
-    })
+    serde_json::from_slice(text)
+        .map_err(|_| Failure::Keys("the response is not valid JSON".to_owned()))
 }
 
-/// The time until a moment such as `2026-12-23T12:00:00Z`; none is over.
-fn until(moment: &str) -> Duration {
-    let moment = DateTime::parse_from_rfc3339(moment.trim());
-    moment.ok().and_then(|end| (end.to_utc() - Utc::now()).to_std().ok()).unwrap_or_default()
-}
-
-/// A token of OAuth: `{"access_token": "...", "expires_in": 3599}`, where Azure writes the number as a
-/// text.
-fn token(answer: &[u8]) -> Result<(String, Duration), Failure> {
-    let answer = json(answer)?;
-    let token = for_header(field(&answer, "access_token")?, "the token")?;
-    let seconds = answer.get("expires_in").and_then(|seconds| match seconds {
+/// Parses an OAuth response such as `{"access_token": "...", "expires_in": 3599}`. Azure sends the
+/// number as a string.
+fn token(response: &[u8]) -> Result<(String, Duration), Failure> {
+    let response = json(response)?;
+    let token = response["access_token"].as_str().unwrap_or_default();
+    let seconds = match &response["expires_in"] {
         Value::String(text) => text.parse().ok(),
         other => other.as_u64(),
-    });
-    Ok((token, Duration::from_secs(seconds.unwrap_or(60))))
+    };
+    Ok((for_header(token, "the access token")?, Duration::from_secs(seconds.unwrap_or(60))))
 }
 
 #[cfg(test)]

@@ -34,6 +34,11 @@ fn three(id: &str, secret: &str, token: Option<&str>) -> (String, String, Option
 const OF_MACHINE: &str = "{\"AccessKeyId\":\"id\",\"SecretAccessKey\":\"secret\",\"Token\":\"t\",\
                           \"Expiration\":\"2100-01-01T00:00:00Z\"}";
 
+const OF_STS: &str = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult>\
+    <Credentials><AccessKeyId>id</AccessKeyId><SecretAccessKey>secret</SecretAccessKey>\
+    <SessionToken>t</SessionToken><Expiration>2100-01-01T00:00:00Z</Expiration></Credentials>\
+    </AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>";
+
 #[tokio::test]
 async fn variables_come_before_files() {
     let folder = tempfile::tempdir().unwrap();
@@ -79,13 +84,57 @@ async fn a_web_identity_is_exchanged() {
         .with("AWS_ENDPOINT_URL_STS", &format!("http://{}", server.address()));
     let refusal = keys("", &options).await.unwrap_err();
     assert!(refusal.contains("check AWS_ROLE_ARN") && !refusal.contains("a.b-c"), "{refusal}");
-    let answer = "<R><Credentials><AccessKeyId>id</AccessKeyId><SecretAccessKey>secret\
-                  </SecretAccessKey><SessionToken>t</SessionToken><Expiration>2100-01-01T00:00:00Z\
-                  </Expiration></Credentials></R>";
-    let asked = "GET /?Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn=arn%3Aaws%3Aiam%3A%3A1\
-                 %3Arole%2Fr&RoleSessionName=oxetcd&WebIdentityToken=a.b-c";
-    server.page(asked, answer);
+    server.page("POST /?Action=AssumeRoleWithWebIdentity", OF_STS);
     assert_eq!(keys("", &options).await, Ok(three("id", "secret", Some("t"))));
+    let request = server.seen().0.pop().unwrap();
+    let role = "RoleArn=arn%3Aaws%3Aiam%3A%3A1%3Arole%2Fr&RoleSessionName=oxetcd&";
+    assert!(request.contains(role) && request.ends_with("WebIdentityToken=a.b-c"), "{request}");
+}
+
+#[tokio::test]
+async fn a_profile_with_a_byte_order_mark_can_name_a_web_identity() {
+    let server = Server::start().await;
+    server.page("POST /?Action=AssumeRoleWithWebIdentity", OF_STS);
+    let folder = tempfile::tempdir().unwrap();
+    let token = file(&folder, "token", "a.b-c");
+    let text = format!("\u{feff}[default]\nrole_arn=r\nweb_identity_token_file={token}\n");
+    let options = Options::default()
+        .with("AWS_SHARED_CREDENTIALS_FILE", &file(&folder, "credentials", &text))
+        .with("AWS_ENDPOINT_URL_STS", &format!("http://{}", server.address()));
+    let keys = amazon("", &options).unwrap();
+    for _ in 0..2 {
+        assert_eq!(keys.get_credential().await.unwrap().key_id, "id");
+        skip(FILE_INTERVAL).await;
+    }
+    // The file was read twice, but the credentials were still valid.
+    assert_eq!(server.seen().0.len(), 1);
+}
+
+/// Advances the clock, which otherwise has to run while requests are in flight.
+async fn skip(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}
+
+#[tokio::test]
+async fn temporary_credentials_are_renewed_and_outlast_a_failed_renewal() {
+    let server = Server::start().await;
+    let url = format!("http://{}/v1/keys", server.address());
+    let keys = amazon("", &Options::default().with("AWS_CONTAINER_CREDENTIALS_FULL_URI", &url));
+    let keys = keys.unwrap();
+    // The library asks again each time for credentials that have expired.
+    let expired = OF_MACHINE.replace("2100", "2000");
+    for id in ["one", "two"] {
+        server.page("GET /v1/keys", &expired.replace("\"id\"", &format!("\"{id}\"")));
+        assert_eq!(keys.get_credential().await.unwrap().key_id, id);
+        assert_eq!(server.last_header("authorization"), None);
+        skip(FILE_INTERVAL).await;
+    }
+    server.page("GET /v1/keys", "down");
+    assert_eq!(keys.get_credential().await.unwrap().key_id, "two");
+    skip(RENEW_BEFORE).await;
+    assert!(keys.get_credential().await.is_err());
 }
 
 #[tokio::test]
@@ -97,9 +146,14 @@ async fn containers_are_told_whom_to_ask() {
         .with("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &file(&folder, "token", "hush\n"));
     server.page("GET /v1/keys", OF_MACHINE);
     assert_eq!(keys("", &options).await, Ok(three("id", "secret", Some("t"))));
+    assert_eq!(server.last_header("authorization").unwrap(), "hush");
+    let options = options
+        .with("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "")
+        .with("AWS_CONTAINER_AUTHORIZATION_TOKEN", "Basic x");
     server.page("GET /v1/keys", "{}");
     let refusal = keys("", &options).await.unwrap_err();
-    assert_eq!(refusal, "failed to get credentials: the response has no Token");
+    assert_eq!(server.last_header("authorization").unwrap(), "Basic x");
+    assert!(refusal.starts_with("failed to get credentials from the container"), "{refusal}");
 }
 
 #[tokio::test]
@@ -120,7 +174,7 @@ async fn metadata_are_asked_when_an_operation_runs_and_there_is_nothing_else() {
     let roles = "GET /latest/meta-data/iam/security-credentials/";
     server.page("PUT /latest/api/token", "session");
     server.page(&format!("{roles}role"), OF_MACHINE);
-    server.fail(roles, crate::tests::server::Fault::Text("role"));
+    server.fail(roles, crate::tests::server::Fault::Text("role\n"));
     assert_eq!(keys("", &options).await, Ok(three("id", "secret", Some("t"))));
 }
 
@@ -163,9 +217,75 @@ async fn google_and_azure_give_tokens_to_machines() {
     let google = GoogleKeys::find(&place, &options, &client).unwrap();
     assert_eq!(google.get_credential().await.unwrap().bearer, "t");
     let place = Place::parse("az://b").unwrap();
-    let azure = AzureKeys::find(&place, &options, &client).unwrap();
+    let azure = AzureKeys::find(&place, &options.with("AZURE_CLIENT_ID", "second")).unwrap();
     let token = object_store::azure::AzureCredential::BearerToken("t".to_owned());
     assert_eq!(*azure.get_credential().await.unwrap(), token);
+    assert!(server.seen().0.pop().unwrap().ends_with("&client_id=second"));
+}
+
+#[tokio::test]
+async fn azure_connection_strings_name_the_account_and_its_secret() {
+    use object_store::azure::AzureCredential;
+    let find = |text| {
+        let options = Options::default().with("AZURE_STORAGE_CONNECTION_STRING", text);
+        AzureKeys::find(&Place::parse("az://b").unwrap(), &options).unwrap()
+    };
+    let location = |endpoint: &str| (Some("a".to_owned()), Some(endpoint.to_owned()));
+    let key =
+        find("DefaultEndpointsProtocol=https;AccountName=a;AccountKey=aw==;EndpointSuffix=test");
+    assert_eq!(key.location(), location("https://a.blob.test"));
+    assert!(matches!(*key.get_credential().await.unwrap(), AzureCredential::AccessKey(_)));
+    let sas = find("BlobEndpoint=https://a.blob.test/;SharedAccessSignature=sv=1&sig=x%3D");
+    assert_eq!(sas.location(), location("https://a.blob.test/"));
+    let pairs = [("sv", "1"), ("sig", "x=")].map(|(name, value)| (name.into(), value.into()));
+    assert_eq!(*sas.get_credential().await.unwrap(), AzureCredential::SASToken(pairs.into()));
+}
+
+#[tokio::test]
+async fn a_google_external_account_is_exchanged_for_a_token() {
+    let server = Server::start().await;
+    let url = format!("http://{}", server.address());
+    server.page("GET /subject", r#"{"value":"a.b-c"}"#);
+    server.page("POST /token", r#"{"access_token":"federated","expires_in":3600}"#);
+    server.page("POST /sa", r#"{"accessToken":"sa","expireTime":"2100-01-01T00:00:00Z"}"#);
+    let folder = tempfile::tempdir().unwrap();
+    let bearer = async |account: &Value| {
+        let path = file(&folder, "account.json", &account.to_string());
+        let options = Options::default().with("GOOGLE_APPLICATION_CREDENTIALS", &path);
+        let place = Place::parse("gs://b?credentials=environment").unwrap();
+        let client = Client::new(&Trust::default(), false).unwrap();
+        let keys = GoogleKeys::find(&place, &options, &client).unwrap().get_credential().await;
+        keys.map(|keys| keys.bearer.clone()).map_err(|error| reason(&error))
+    };
+    let mut account = serde_json::json!({
+        "type": "external_account",
+        "audience": "//pool",
+        "subject_token_type": "jwt",
+        "token_url": format!("{url}/token"),
+    });
+    let format = serde_json::json!({"type": "json", "subject_token_field_name": "value"});
+    for source in [
+        serde_json::json!({"file": file(&folder, "token", "a.b-c\n")}),
+        serde_json::json!({"url": format!("{url}/subject"), "format": format}),
+    ] {
+        account["credential_source"] = source;
+        assert_eq!(bearer(&account).await.unwrap(), "federated");
+        let form = "&audience=%2F%2Fpool&subject_token_type=jwt&subject_token=a.b-c";
+        assert!(server.last_body().ends_with(form), "{}", server.last_body());
+    }
+    account["service_account_impersonation_url"] = format!("{url}/sa").into();
+    assert_eq!(bearer(&account).await.unwrap(), "sa");
+    assert_eq!(server.last_header("authorization").unwrap(), "Bearer federated");
+    account["credential_source"] = serde_json::json!({"executable": {"command": "true"}});
+    assert!(bearer(&account).await.unwrap_err().ends_with("sources are not supported"));
+}
+
+#[test]
+fn aws_ca_bundle_is_the_default_ca_of_s3() {
+    let options = crate::tests::options().with("AWS_CA_BUNDLE", "/nowhere/bundle.pem");
+    let error = |url| crate::Bucket::open(url, &options).unwrap_err().to_string();
+    assert!(error("s3://b?endpoint=https://127.0.0.1:1").contains("/nowhere/bundle.pem"));
+    assert!(error("s3://b?endpoint=https://127.0.0.1:1&ca=/nowhere/ca.pem").contains("/ca.pem"));
 }
 
 #[test]

@@ -2,17 +2,10 @@
 //! `age -d -i KEY FILE | zstd -d` opens one envelope. An object under `log/` holds several envelopes,
 //! each behind a label, and must be split first: see docs/internals/backup-format.md.
 //!
-//! [`seal`] and [`open`] are for objects in memory, [`Sealer`] and [`Opener`] for large ones; all four
-//! read and write the same. What is read may be anything: it has a limit, is checked to its last byte, and
-//! never takes more memory than asked for.
-//!
-//! The crate `age` would bring about 90 others, most of them for passphrases, SSH keys and translated
-//! messages. The part of the format that is needed here (recipients of X25519) is small: it stands in
-//! `envelope/age.rs` and `envelope/payload.rs`, on the ciphers that TLS uses too.
+//! [`seal`] and [`open`] work in memory, and [`Sealer`] and [`Opener`] on streams, all with the same
+//! format. Input is not trusted: it is checked to its last byte, and its size is limited.
 
-mod age;
 mod keys;
-mod payload;
 mod stream;
 
 use std::io::{Read as _, Write as _};
@@ -22,8 +15,8 @@ pub use stream::{Opener, Sealer};
 
 use crate::error::{Error, Kind};
 
-/// The level of compression of [`seal`]. 4 MiB of changes as a cluster of Kubernetes makes them (renewed
-/// leases, events, pods; one core of 2026):
+/// The compression level of [`seal`], measured on one core with 4 MiB of typical Kubernetes writes
+/// (lease renewals, events and pods):
 ///
 /// | level | size | MB/s |
 /// |---|---|---|
@@ -34,8 +27,8 @@ pub const LEVEL: i32 = 1;
 
 /// Compresses data, and encrypts it if there are keys.
 pub fn seal(keys: &Keys, data: impl AsRef<[u8]>) -> Vec<u8> {
-    const FITS: &str = "memory takes everything that is written to it";
-    // Room for data that does not shrink, with headers and tags: growing would copy it several times.
+    const FITS: &str = "writing to memory cannot fail";
+    // Reserve enough for incompressible data, because growing would copy it several times.
     let data = data.as_ref();
     let sealed = Vec::with_capacity(data.len() + data.len() / 256 + 1024);
     let mut sealer = Sealer::new(keys, LEVEL, sealed).expect(FITS);
@@ -43,7 +36,7 @@ pub fn seal(keys: &Keys, data: impl AsRef<[u8]>) -> Vec<u8> {
     sealer.finish().expect(FITS)
 }
 
-/// Undoes [`seal`]. The result may have `limit` bytes at most.
+/// Reverses [`seal`], and fails if the result exceeds `limit` bytes.
 pub fn open(keys: &Keys, data: impl AsRef<[u8]>, limit: u64) -> Result<Vec<u8>, Error> {
     let mut opened = Vec::new();
     let mut opener = Opener::new(keys, data.as_ref(), limit)?;
@@ -51,7 +44,7 @@ pub fn open(keys: &Keys, data: impl AsRef<[u8]>, limit: u64) -> Result<Vec<u8>, 
     Ok(opened)
 }
 
-fn damaged(why: &str) -> Error {
+fn corrupt(why: &str) -> Error {
     Error::new(Kind::Damaged, format!("the object is corrupt: {why}"))
 }
 

@@ -1,30 +1,34 @@
-//! Sealing and opening of what is too large for memory.
+//! Streaming compression and encryption, for objects that are too large for memory.
 
-use std::io::{self, BufRead as _, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Chain, Cursor, Read, Write};
 
-use super::{
-    Keys,
-    age::VERSION,
-    damaged,
-    payload::{Decrypter, Encrypter},
+use age::{
+    DecryptError, Decryptor, Encryptor,
+    stream::{StreamReader, StreamWriter},
 };
+
+use super::{Keys, corrupt};
 use crate::error::{Error, Kind};
 
-/// How far back compressed data may refer, as a power of two: 8 MiB, which every level up to 19 stays
-/// below. This much memory a reader needs.
+/// The largest zstd window, as a power of two. Every level up to 19 stays within these 8 MiB, which a
+/// reader must allocate.
 const WINDOW_LOG_MAX: u32 = 23;
-/// Bytes that are read of the source at once.
+/// The number of bytes that are read from the source at once.
 const BUFFER: usize = 128 << 10;
+/// Limits of an age header, which allow several hundred recipients. `age` has none of its own, and
+/// parses the whole header again for each line.
+const HEADER_MAX_BYTES: u64 = 64 << 10;
+const HEADER_MAX_LINES: usize = 1500;
 
-/// Compresses and encrypts what is written to it. [`Sealer::finish`] writes the end; without it the
-/// object counts as cut off.
+/// Compresses and encrypts what is written to it. Unless [`Sealer::finish`] is called, readers
+/// report the object as truncated.
 pub struct Sealer<W: Write> {
     encoder: zstd::stream::write::Encoder<'static, Target<W>>,
 }
 
 enum Target<W: Write> {
     Plain(W),
-    Encrypted(Box<Encrypter<W>>),
+    Encrypted(Box<StreamWriter<W>>),
 }
 
 impl<W: Write> Write for Target<W> {
@@ -44,30 +48,25 @@ impl<W: Write> Write for Target<W> {
 }
 
 impl<W: Write> Sealer<W> {
-    /// Writes to `target`. The level is one of zstd's, 1 to 19.
+    /// Writes to `target` with a zstd level from 1 to 19.
     pub fn new(keys: &Keys, level: i32, target: W) -> io::Result<Sealer<W>> {
-        let target = match keys.encrypt() {
-            true => Target::Encrypted(Box::new(Encrypter::new(keys, target)?)),
-            false => Target::Plain(target),
+        let target = if keys.encrypt() {
+            let recipients = keys.recipients.iter().map(|key| key as &dyn age::Recipient);
+            let encryptor = Encryptor::with_recipients(recipients).map_err(io::Error::other)?;
+            Target::Encrypted(Box::new(encryptor.wrap_output(target)?))
+        } else {
+            Target::Plain(target)
         };
         let mut encoder = zstd::stream::write::Encoder::new(target, level.clamp(1, 19))?;
         encoder.include_checksum(true)?;
         Ok(Sealer { encoder })
     }
 
-    /// Where the result goes, for those who take it out while it grows.
-    pub fn target(&mut self) -> &mut W {
-        match self.encoder.get_mut() {
-            Target::Plain(target) => target,
-            Target::Encrypted(encrypter) => encrypter.target(),
-        }
-    }
-
-    /// Writes what is left, and the end.
+    /// Writes the remaining data and the end of the object.
     pub fn finish(self) -> io::Result<W> {
         match self.encoder.finish()? {
             Target::Plain(target) => Ok(target),
-            Target::Encrypted(encrypter) => encrypter.finish(),
+            Target::Encrypted(writer) => writer.finish(),
         }
     }
 }
@@ -82,18 +81,21 @@ impl<W: Write> Write for Sealer<W> {
     }
 }
 
-/// Decrypts and decompresses what it reads. An error in [`io::Error`] is one of this crate's, which
-/// [`io::Error::downcast`] has back. Only the end of the data says that all of it was right.
+/// Decrypts and decompresses what it reads. Each [`io::Error`] wraps an [`Error`], which
+/// [`io::Error::downcast`] returns. The data is known to be intact only when its end has been read.
 pub struct Opener<R: Read> {
     decoder: zstd::stream::read::Decoder<'static, BufReader<Source<R>>>,
-    /// What may still come.
+    /// The number of bytes that may still be returned.
     left: u64,
     limit: u64,
 }
 
+/// Decrypts a header that is in memory, followed by the rest of the source.
+type Decrypted<R> = StreamReader<Chain<Cursor<Vec<u8>>, R>>;
+
 enum Source<R: Read> {
     Plain(BufReader<R>),
-    Encrypted(Box<Decrypter<BufReader<R>>>),
+    Encrypted(Box<Decrypted<BufReader<R>>>),
 }
 
 impl<R: Read> Read for Source<R> {
@@ -106,16 +108,14 @@ impl<R: Read> Read for Source<R> {
 }
 
 impl<R: Read> Opener<R> {
-    /// Reads `source`, and finds out whether it is encrypted. `limit` is how many bytes may come out.
+    /// Reads `source`, which may be encrypted or not. At most `limit` bytes are returned.
     pub fn new(keys: &Keys, source: R, limit: u64) -> Result<Opener<R>, Error> {
         let mut source = BufReader::with_capacity(BUFFER, source);
-        let begin = source.fill_buf().map_err(error)?;
-        if begin.is_empty() {
-            return Err(damaged("it is empty"));
-        }
-        let source = match begin.first() == VERSION.as_bytes().first() {
-            true => Source::Encrypted(Box::new(Decrypter::new(keys, source).map_err(error)?)),
-            false => Source::Plain(source),
+        let source = match source.fill_buf().map_err(error)?.first() {
+            None => return Err(corrupt("it is empty")),
+            // The first letter of `age-encryption.org`, with which no zstd frame starts.
+            Some(b'a') => Source::Encrypted(Box::new(decrypt(keys, source)?)),
+            Some(_) => Source::Plain(source),
         };
         let source = BufReader::with_capacity(BUFFER, source);
         let mut decoder = zstd::stream::read::Decoder::with_buffer(source).map_err(error)?;
@@ -141,17 +141,63 @@ impl<R: Read> Read for Opener<R> {
     }
 }
 
-/// The error of this crate in another one, or what zstd's means.
+fn decrypt<R: BufRead>(keys: &Keys, mut source: R) -> Result<Decrypted<R>, Error> {
+    let header = read_header(&mut source)?;
+    let lines = header.split(|byte| *byte == b'\n');
+    let recipients = lines.filter(|line| line.starts_with(b"-> X25519 ")).count();
+    let identities = keys.identities.iter().map(|key| key as &dyn age::Identity);
+    let decryptor = Decryptor::new_buffered(Cursor::new(header).chain(source));
+    decryptor.and_then(|decryptor| decryptor.decrypt(identities)).map_err(|failure| match failure {
+        DecryptError::Io(failure) => error(failure),
+        DecryptError::NoMatchingKeys => no_matching_key(keys, recipients),
+        DecryptError::InvalidMac => corrupt("the age header failed authentication"),
+        _ => corrupt("the age header is malformed"),
+    })
+}
+
+/// Reads up to the end of the header's last line, within the limits.
+fn read_header(source: &mut impl BufRead) -> Result<Vec<u8>, Error> {
+    let mut source = source.take(HEADER_MAX_BYTES);
+    let mut header = Vec::new();
+    for _ in 0..HEADER_MAX_LINES {
+        let start = header.len();
+        source.read_until(b'\n', &mut header).map_err(error)?;
+        match &header[start..] {
+            [b'-', b'-', b'-', .., b'\n'] => return Ok(header),
+            [.., b'\n'] => {}
+            _ if source.limit() == 0 => break,
+            _ => return Err(corrupt("it is truncated")),
+        }
+    }
+    Err(corrupt("the age header is too long"))
+}
+
+fn no_matching_key(keys: &Keys, recipients: usize) -> Error {
+    let text = match keys.decrypt() {
+        true => format!(
+            "the object is encrypted for {recipients} other public keys; provide the secret \
+             key for one of them"
+        ),
+        false => "the object is encrypted; provide the file that contains its secret key \
+             (AGE-SECRET-KEY-1...)"
+            .to_owned(),
+    };
+    Error::new(Kind::Keys, text)
+}
+
+/// Unwraps an error of this crate, or explains one from `age` or zstd.
 pub(super) fn error(error: io::Error) -> Error {
     let error = match error.downcast::<Error>() {
         Ok(error) => return error,
         Err(error) => error,
     };
     match error.kind() {
-        io::ErrorKind::UnexpectedEof => damaged("it is truncated"),
-        // What zstd finds has no number of the system.
+        io::ErrorKind::UnexpectedEof => corrupt("it is truncated"),
+        // A chunk failed authentication.
+        io::ErrorKind::InvalidData => corrupt("it was modified or is truncated"),
+        // The errors of zstd have no system error number.
         io::ErrorKind::Other if error.raw_os_error().is_none() => {
-            damaged(&format!("it cannot be decompressed ({error})"))
+            corrupt(&format!("it cannot be decompressed ({error})"))
         }
         _ => Error::new(Kind::Other, format!("cannot read the object: {error}")),
     }

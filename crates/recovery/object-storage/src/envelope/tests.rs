@@ -1,4 +1,4 @@
-//! Sealing and opening, and what is said of damaged objects.
+//! Round trips, and the errors for corrupt objects.
 
 use std::io::{Read as _, Write as _};
 
@@ -90,19 +90,62 @@ fn pieces_that_are_missing_at_the_end_are_found() {
 }
 
 #[test]
-fn streams_are_the_same() {
+fn a_stream_opens_only_if_it_was_finished() {
     let data = data(300_000);
-    let mut sealer = Sealer::new(&keys(), 3, Vec::new()).unwrap();
-    let mut sealed = Vec::new();
-    for chunk in data.chunks(10_000) {
-        sealer.write_all(chunk).unwrap();
-        sealed.append(sealer.target());
+    for (keys, finish) in [(keys(), true), (keys(), false), (Keys::default(), false)] {
+        let mut sealed = Vec::new();
+        let mut sealer = Sealer::new(&keys, 3, &mut sealed).unwrap();
+        data.chunks(10_000).for_each(|chunk| sealer.write_all(chunk).unwrap());
+        sealer.flush().unwrap();
+        if finish {
+            sealer.finish().unwrap();
+        } else {
+            drop(sealer);
+        }
+        let mut opened = Vec::new();
+        let result = Opener::new(&keys, &sealed[..], u64::MAX).unwrap().read_to_end(&mut opened);
+        match result {
+            Ok(_) => assert!(finish && opened == data),
+            Err(error) => assert!(!finish && error.to_string().ends_with("it is truncated")),
+        }
     }
-    sealed.extend(sealer.finish().unwrap());
-    let mut opened = Vec::new();
-    let mut opener = Opener::new(&keys(), &sealed[..], u64::MAX).unwrap();
-    opener.read_to_end(&mut opened).unwrap();
-    assert!(opened == data);
+}
+
+/// The last chunk may be full, so `age` has to try both readings of it.
+#[test]
+fn payloads_around_a_chunk_boundary_open_and_take_no_trailing_data() {
+    let overhead = seal(&Keys::default(), data(65_000)).len() - 65_000;
+    for bytes in 65_535 - overhead..=65_537 - overhead {
+        let mut sealed = seal(&keys(), data(bytes));
+        assert!(open(&keys(), &sealed, u64::MAX).unwrap() == data(bytes));
+        sealed.push(0);
+        assert_eq!(open(&keys(), &sealed, u64::MAX).unwrap_err().kind(), Kind::Damaged);
+    }
+}
+
+#[test]
+fn an_endless_header_is_rejected() {
+    for byte in [b'x', b'\n'] {
+        let source = b"age-encryption.org/v1\n-> ".chain(std::io::repeat(byte));
+        let error = Opener::new(&keys(), source, u64::MAX).err().unwrap();
+        assert_eq!(error.to_string(), "the object is corrupt: the age header is too long");
+    }
+}
+
+#[test]
+fn an_error_of_the_source_is_not_taken_for_corruption() {
+    struct Failing;
+    impl std::io::Read for Failing {
+        fn read(&mut self, _: &mut [u8]) -> std::io::Result<usize> {
+            Err(std::io::Error::other(Error::new(Kind::Timeout, String::new())))
+        }
+    }
+    let (keys, sealed) = (keys(), seal(&keys(), data(100_000)));
+    for end in [30, 70_000] {
+        let result = Opener::new(&keys, sealed[..end].chain(Failing), u64::MAX)
+            .and_then(|mut opener| opener.read_to_end(&mut Vec::new()).map_err(stream::error));
+        assert_eq!(result.unwrap_err().kind(), Kind::Timeout);
+    }
 }
 
 proptest! {

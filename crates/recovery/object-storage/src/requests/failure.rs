@@ -1,34 +1,33 @@
-//! Why a request got no good answer.
+//! The ways in which a request can fail.
 
 use std::{borrow::Cow, error::Error as _};
 
-use chrono::{DateTime, Utc};
 use http::{HeaderMap, StatusCode, response::Parts};
 use http_body_util::BodyExt as _;
 use hyper::body::Body;
-use object_store::client::HttpErrorKind;
+use object_store::client::{HttpError, HttpErrorKind};
 
-use super::passes;
+use super::{ServerClock, passes};
 
-/// What is read of an error's text.
+/// How much of an error response is read.
 const TEXT_MAX_BYTES: usize = 64 << 10;
 
-/// Why a request got no good answer. It stands at the bottom of the library's error.
+/// Why a request failed. It is the innermost source of the library's error.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    /// The server said no.
+    /// The server responded with an error.
     #[error("{0}")]
     Refused(Refusal),
     /// There was no connection.
     #[error("{0}")]
     Unreached(String),
-    /// The server could not show who it is, or speaks no TLS.
+    /// The TLS handshake failed.
     #[error("{0}")]
     Certificate(String),
     /// The connection ended too early.
     #[error("{0}")]
     Cut(String),
-    /// There are no keys to sign requests with; the text says what to do.
+    /// There are no credentials. The text says what to do.
     #[error("{0}")]
     Keys(String),
 }
@@ -41,31 +40,34 @@ impl Failure {
         };
         Failure::Cut(format!("the connection was interrupted: {reason}"))
     }
+}
 
-    /// What the library makes of it. It tries again what may pass. Every request of this crate may be
-    /// sent twice: whoever writes looks afterwards whose object is there.
-    pub(super) fn http_kind(&self) -> HttpErrorKind {
-        match self {
+/// The kind decides whether the library retries. Every request of this crate may be sent twice,
+/// because a writer checks afterwards whose object is there.
+impl From<Failure> for HttpError {
+    fn from(failure: Failure) -> HttpError {
+        let kind = match &failure {
             Failure::Refused(refusal) if passes(refusal.status) => HttpErrorKind::Request,
             Failure::Cut(_) | Failure::Unreached(_) => HttpErrorKind::Request,
             Failure::Refused(_) | Failure::Certificate(_) | Failure::Keys(_) => {
                 HttpErrorKind::Unknown
             }
-        }
+        };
+        HttpError::new(kind, failure)
     }
 }
 
-/// An answer that is no success.
+/// An error response.
 #[derive(Debug, thiserror::Error)]
 #[error("{status}{}{code}{}{message}", if code.is_empty() { "" } else { ", " }, if message.is_empty() { "" } else { ": " })]
 pub(crate) struct Refusal {
     /// The status.
     pub(crate) status: StatusCode,
-    /// The provider's word for the reason, such as `NoSuchBucket`; may be empty.
+    /// The error code, such as `NoSuchBucket`; may be empty.
     pub(crate) code: String,
-    /// The provider's sentence about it; may be empty.
+    /// The error message; may be empty.
     pub(crate) message: String,
-    /// Where the bucket is, if the answer says so.
+    /// Where the bucket is, if the response says so.
     pub(crate) region: Option<String>,
     /// By how many seconds this machine's clock is ahead of the server's.
     pub(crate) ahead_s: Option<i64>,
@@ -88,26 +90,50 @@ impl Refusal {
         Refusal::new(head.status, &head.headers, &String::from_utf8_lossy(&text))
     }
 
-    /// From the parts of an answer.
+    /// Parses the parts of a response.
     pub(crate) fn new(status: StatusCode, headers: &HeaderMap, text: &str) -> Refusal {
         let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         let code = element(text, "Code").or_else(|| header("x-ms-error-code").map(Cow::from));
         let region = header("x-amz-bucket-region").map(Cow::from);
         let region = region.or_else(|| element(text, "Region"));
-        // Proxies and the like have no elements, and pages for people say little.
+        // Proxies send plain text. HTML pages are not worth showing.
         let plain = || Some(Cow::from(text)).filter(|text| !text.trim_start().starts_with('<'));
         let message = element(text, "Message").or_else(plain);
-        let server = header("date").and_then(|date| DateTime::parse_from_rfc2822(date).ok());
         Refusal {
             status,
             code: printable(&code.unwrap_or_default()),
             message: printable(&message.unwrap_or_default()),
             region: region.map(|region| printable(&region)).filter(|region| !region.is_empty()),
-            ahead_s: server.map(|server| (Utc::now() - server.to_utc()).num_seconds()),
+            ahead_s: ServerClock::of(headers).map(|clock| clock.ahead_ms / 1000),
         }
     }
 
-    /// Whether the provider has no objects that are only written where nothing is.
+    /// Returns the error inside Azure's response to a batch of one request, if there is one.
+    pub(super) fn in_batch(body: &str) -> Option<Refusal> {
+        let (_, response) = body.split_once("HTTP/1.1 ")?;
+        let status: StatusCode = response.get(..3)?.parse().ok()?;
+        let (head, text) = response.split_once("\r\n\r\n").unwrap_or((response, ""));
+        let headers = head.lines().filter_map(|line| {
+            let (name, value) = line.split_once(':')?;
+            Some((name.parse::<http::HeaderName>().ok()?, value.trim().parse().ok()?))
+        });
+        let text = text.split("--batchresponse").next().unwrap_or_default();
+        (!status.is_success()).then(|| Refusal::new(status, &headers.collect(), text))
+    }
+
+    /// Whether this may be how S3 rejects an upload without a checksum where Object Lock applies.
+    pub(crate) fn may_need_checksum(&self) -> bool {
+        self.status == StatusCode::BAD_REQUEST
+            && (self.code == "InvalidRequest" || self.names_checksum())
+    }
+
+    /// Whether the server mentions a checksum.
+    pub(crate) fn names_checksum(&self) -> bool {
+        let text = format!("{} {}", self.code, self.message).to_lowercase();
+        text.contains("md5") || text.contains("checksum")
+    }
+
+    /// Whether the server does not support conditional writes.
     pub(crate) fn lacks_conditions(&self) -> bool {
         self.status == StatusCode::NOT_IMPLEMENTED || self.code == "NotImplemented"
     }
@@ -129,7 +155,9 @@ impl Refusal {
         ];
         let message = self.message.to_lowercase();
         let words = ["object lock", "worm protected", "retention policy", "legal hold"];
-        CODES.contains(&self.code.as_str()) || words.iter().any(|word| message.contains(word))
+        // The demand for a checksum mentions Object Lock too.
+        let is_named = words.iter().any(|word| message.contains(word)) && !self.names_checksum();
+        is_named || CODES.contains(&self.code.as_str())
     }
 }
 
@@ -144,7 +172,7 @@ fn element<'a>(text: &'a str, name: &str) -> Option<Cow<'a, str>> {
     Some(Cow::from(plain.iter().fold(inner.to_owned(), |text, (from, to)| text.replace(from, to))))
 }
 
-/// One line of a few hundred letters, whatever the server sent.
+/// Reduces whatever the server sent to one short line.
 fn printable(text: &str) -> String {
     const LETTERS_MAX: usize = 300;
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");

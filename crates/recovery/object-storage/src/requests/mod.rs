@@ -1,10 +1,11 @@
-//! HTTP for object stores: `object_store` makes and signs the requests, this carries them, over the
-//! connections of `tls`. A few connections are kept for the next request.
+//! HTTP for object storage. `object_store` builds and signs the requests, and this module sends them
+//! over pooled connections from the `tls` crate.
 //!
-//! An answer that is no success becomes a [`Failure`] here, so that the words for it are found at one
-//! place, and everything that a server sends beside objects has a limit.
+//! Every error response becomes a [`Failure`] here, so that errors are explained in one place. All
+//! responses other than objects have a size limit.
 
 mod answer;
+mod clock;
 mod failure;
 mod pool;
 #[cfg(test)]
@@ -19,10 +20,12 @@ use std::{
 };
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use http::{
     HeaderValue, Method, StatusCode, Uri,
     header::{HOST, IF_NONE_MATCH, USER_AGENT},
 };
+use http_body_util::{BodyExt as _, Limited};
 use object_store::{
     ClientOptions,
     client::{
@@ -30,22 +33,30 @@ use object_store::{
         HttpResponseBody, HttpService,
     },
 };
+use parking_lot::Mutex;
 
+use crate::{
+    options::Options,
+    place::{Place, Provider},
+};
+pub(crate) use clock::ServerClock;
 pub(crate) use failure::{Failure, Refusal};
 use pool::{Origin, Pool};
 
-/// How long opening a connection may take, and its handshake again.
+/// The time limit for connecting, and again for the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The size limit for the response to a batch of one deletion.
+const BATCH_MAX_BYTES: usize = 64 << 10;
 
-/// What connections to a bucket are opened with.
+/// The settings of connections.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trust {
-    /// The authorities that sign the server's certificate; the system's if there is no file.
+    /// The CA bundle that verifies the server. The default is the system's.
     pub(crate) ca: Option<PathBuf>,
-    /// Whether any certificate will do.
+    /// Whether any certificate is accepted.
     pub(crate) skip_verify: bool,
     /// The variables that may name a proxy.
-    pub(crate) options: crate::options::Options,
+    pub(crate) options: Options,
 }
 
 /// Sends requests; cheap to clone, and clones share their connections.
@@ -56,8 +67,9 @@ pub(crate) struct Client {
 
 struct Inner {
     pool: Pool,
-    /// Whether a large object may be completed only where nothing has its name yet.
+    /// Whether a multipart upload is completed only if its name is free.
     guards_completion: AtomicBool,
+    clock: Mutex<Option<ServerClock>>,
 }
 
 impl fmt::Debug for Client {
@@ -67,7 +79,18 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    /// Opens no connection yet, but reads the authorities, unless no request will be encrypted.
+    /// Returns a client for `endpoint` with the TLS settings of a bucket's URL.
+    pub(crate) fn of(place: &Place, endpoint: &str, options: &Options) -> Result<Client, String> {
+        let bundle = options.variable("AWS_CA_BUNDLE").filter(|_| place.provider == Provider::S3);
+        let trust = Trust {
+            ca: place.ca.clone().or(bundle.map(PathBuf::from)),
+            skip_verify: place.insecure_skip_verify,
+            options: options.clone(),
+        };
+        Client::new(&trust, endpoint.starts_with("https:")).map_err(|error| error.to_string())
+    }
+
+    /// Reads the CA bundle if requests will be encrypted. It opens no connection yet.
     pub(crate) fn new(trust: &Trust, encrypted: bool) -> Result<Client, tls::Error> {
         let options = tls::ClientOptions {
             trusted_ca_file: trust.ca.clone(),
@@ -86,7 +109,12 @@ impl Client {
         proxy.iter().try_for_each(tls::Proxy::check).map_err(tls::Error::Options)?;
         let pool = Pool::new(connector, proxy);
         let guards_completion = AtomicBool::new(false);
-        Ok(Client { inner: Arc::new(Inner { pool, guards_completion }) })
+        Ok(Client { inner: Arc::new(Inner { pool, guards_completion, clock: Mutex::default() }) })
+    }
+
+    /// The server's clock at its latest response.
+    pub(crate) fn clock(&self) -> Option<ServerClock> {
+        *self.inner.clock.lock()
     }
 
     /// From now on, an upload in parts to S3 is completed on the condition that its name is free.
@@ -94,7 +122,7 @@ impl Client {
         self.inner.guards_completion.store(true, Ordering::Relaxed);
     }
 
-    /// Sends a request. An answer that is no success is an error.
+    /// Sends a request. An error response is a failure.
     pub(crate) async fn send(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
         let guarded =
             self.inner.guards_completion.load(Ordering::Relaxed) && completes_upload(&request);
@@ -116,20 +144,39 @@ impl Client {
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
         let (origin, request) = address(request)?;
         let is_list = is_list(request.uri());
+        let is_batch = request.uri().query().is_some_and(|query| query.contains("comp=batch"));
         let (response, connection) = self.inner.pool.send(&origin, request).await?;
         let (head, body) = response.into_parts();
-        let body = answer::Answer::new(body, connection, is_list);
-        if head.status.is_success() {
-            return Ok(http::Response::from_parts(head, HttpResponseBody::new(body)));
+        if let Some(clock) = ServerClock::of(&head.headers) {
+            *self.inner.clock.lock() = Some(clock);
         }
-        Err(Failure::Refused(Refusal::read(&head, body).await))
+        let body = answer::Answer::new(body, connection, is_list);
+        if !head.status.is_success() {
+            return Err(Failure::Refused(Refusal::read(&head, body).await));
+        }
+        let mut body = HttpResponseBody::new(body);
+        if is_batch {
+            // The library sends each Azure deletion as a batch, and drops the error code inside.
+            let batch = collect(body, BATCH_MAX_BYTES).await?;
+            if let Some(refusal) = Refusal::in_batch(&String::from_utf8_lossy(&batch)) {
+                return Err(Failure::Refused(refusal));
+            }
+            body = batch.into();
+        }
+        Ok(http::Response::from_parts(head, body))
     }
+}
+
+/// Reads a response body of at most `limit` bytes.
+pub(crate) async fn collect(body: HttpResponseBody, limit: usize) -> Result<Bytes, Failure> {
+    let body = Limited::new(body, limit).collect().await;
+    Ok(body.map_err(|error| Failure::Cut(format!("cannot read the response: {error}")))?.to_bytes())
 }
 
 #[async_trait]
 impl HttpService for Client {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        self.send(request).await.map_err(|failure| HttpError::new(failure.http_kind(), failure))
+        self.send(request).await.map_err(HttpError::from)
     }
 }
 
@@ -139,7 +186,7 @@ impl HttpConnector for Client {
     }
 }
 
-/// Where a request goes, and the request as it stands on a connection.
+/// Splits a request into its destination and its form on the wire.
 fn address(mut request: HttpRequest) -> Result<(Origin, http::Request<HttpRequestBody>), Failure> {
     let (origin, host) = Origin::of(request.uri())?;
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
@@ -152,19 +199,19 @@ fn address(mut request: HttpRequest) -> Result<(Origin, http::Request<HttpReques
     Ok((origin, request))
 }
 
-/// Whether the answer is a page of names, rather than an object.
+/// Whether the response is a page of a listing.
 fn is_list(uri: &Uri) -> bool {
     let query = uri.query().unwrap_or_default();
     query.contains("list-type=") || query.contains("comp=list")
 }
 
-/// Whether this makes one object of parts (S3's `CompleteMultipartUpload`).
+/// Whether this is S3's `CompleteMultipartUpload`.
 fn completes_upload(request: &HttpRequest) -> bool {
     let query = request.uri().query().unwrap_or_default();
     request.method() == Method::POST && query.contains("uploadId=")
 }
 
-/// Whether a request that was answered so may succeed if it is sent again.
+/// Whether a request that failed with this status may succeed if it is sent again.
 fn passes(status: StatusCode) -> bool {
     let busy = [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT];
     let never = [StatusCode::NOT_IMPLEMENTED, StatusCode::INSUFFICIENT_STORAGE];

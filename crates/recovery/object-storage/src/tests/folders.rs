@@ -1,6 +1,10 @@
 //! Buckets that are folders.
 
-use std::io::{Read as _, Write as _};
+use std::{
+    fs,
+    io::{Read as _, Write as _},
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _},
+};
 
 use tempfile::TempDir;
 
@@ -26,6 +30,7 @@ async fn objects_are_written_once_and_read_listed_deleted() {
     assert_eq!(names(&bucket.list("v1/b").await.unwrap()), ["v1/b-other/3", "v1/b/1", "v1/b/2"]);
     assert_eq!(bucket.list("v1/").await.unwrap().len(), 4);
     assert_eq!(bucket.folders("v1").await.unwrap(), ["b", "b-other"]);
+    assert_eq!(names(&bucket.list_after("v1/", "v1/b/1").await.unwrap()), ["v1/b/2"]);
     let objects = bucket.list("v1/a").await.unwrap();
     assert_eq!(objects[0].bytes, 4);
     assert!(objects[0].modified_ms > 1_600_000_000_000);
@@ -102,4 +107,40 @@ async fn strange_names_and_folders_without_rights_are_errors() {
     std::fs::write(folder.path().join("in"), "a file").unwrap();
     let error = bucket.put("x", Bytes::new()).await.unwrap_err();
     assert!(error.to_string().ends_with("not a directory"), "{error}");
+}
+
+#[tokio::test]
+async fn files_and_directories_are_private_to_their_owner() {
+    let (folder, bucket) = folder();
+    bucket.put("v1/small", Bytes::from("a")).await.unwrap();
+    let mut writer = bucket.write("v1/base/large").await;
+    writer.write(&pattern(6 << 20)).await.unwrap();
+    writer.finish().await.unwrap();
+    let mode =
+        |name| fs::metadata(folder.path().join("in/side").join(name)).unwrap().mode() & 0o777;
+    assert_eq!(["", "v1", "v1/base"].map(mode), [0o700; 3]);
+    assert_eq!(["v1/small", "v1/base/large"].map(mode), [0o600; 2]);
+}
+
+#[tokio::test]
+async fn a_directory_with_the_setgid_bit_is_shared_with_its_group() {
+    let (folder, bucket) = folder();
+    let root = folder.path().join("in/side");
+    fs::create_dir_all(&root).unwrap();
+    let mode = |name| fs::metadata(root.join(name)).unwrap().mode() & 0o777;
+    let allowed_by_umask = mode("");
+    fs::set_permissions(&root, fs::Permissions::from_mode(0o2755)).unwrap();
+    bucket.put("v1/a", Bytes::from("a")).await.unwrap();
+    assert_eq!(["v1", "v1/a"].map(mode), [0o750, 0o640].map(|mode| mode & allowed_by_umask));
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn what_root_writes_belongs_to_the_owner_of_the_backup() {
+    let (folder, bucket) = folder();
+    let root = folder.path().join("in/side");
+    fs::create_dir_all(&root).unwrap();
+    std::os::unix::fs::chown(&root, Some(12345), None).unwrap();
+    bucket.put("v1/a", Bytes::from("a")).await.unwrap();
+    assert_eq!(["v1", "v1/a"].map(|name| fs::metadata(root.join(name)).unwrap().uid()), [12345; 2]);
 }

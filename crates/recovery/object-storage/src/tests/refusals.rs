@@ -114,3 +114,37 @@ async fn answers_that_make_no_sense_are_errors() {
         assert!(bucket.list("").await.is_err(), "{page}");
     }
 }
+
+#[tokio::test]
+async fn a_listing_that_is_not_found_is_not_empty() {
+    let server = Server::start().await;
+    let bucket = bucket(&server, "");
+    for _ in 0..2 {
+        server.fail("GET", Fault::Answer(404, "NoSuchKey", "none"));
+    }
+    for error in [bucket.folders("v1").await.unwrap_err(), bucket.list("").await.unwrap_err()] {
+        assert_eq!(error.kind(), Kind::NoBucket);
+        assert!(error.to_string().contains("endpoint= does not include it"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn errors_inside_an_azure_batch_are_recognized() {
+    let server = Server::start().await;
+    let connection =
+        format!("AccountName=a;AccountKey=a2V5;BlobEndpoint=http://{}/a", server.address());
+    let options = Options::default().with("AZURE_STORAGE_CONNECTION_STRING", &connection);
+    let bucket = Bucket::open("az://b", &options).unwrap();
+    let delete = async |status: &str, code: &str| {
+        let batch = format!(
+            "--batchresponse_1\r\nContent-Type: application/http\r\nContent-ID: 0\r\n\r\n\
+             HTTP/1.1 {status}\r\nx-ms-error-code: {code}\r\n\r\n--batchresponse_1--"
+        );
+        server.page("POST /a/b", &batch);
+        bucket.delete(&["x".to_owned()]).await
+    };
+    assert_eq!(delete("409 Conflict", "BlobImmutableDueToPolicy").await.unwrap().locked, ["x"]);
+    assert_eq!(delete("404 Not Found", "BlobNotFound").await.unwrap().gone, ["x"]);
+    let denied = delete("403 Forbidden", "AuthorizationPermissionMismatch").await;
+    assert_eq!(denied.unwrap_err().kind(), Kind::Denied);
+}

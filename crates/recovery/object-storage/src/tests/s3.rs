@@ -118,3 +118,77 @@ async fn locked_objects_are_told_apart() {
     server.fail("DELETE /b/etcd/a", Fault::Answer(403, "AccessDenied", "Access Denied"));
     assert_eq!(bucket.delete(&names).await.unwrap_err().kind(), Kind::Denied);
 }
+
+#[tokio::test]
+async fn uploads_carry_checksums_once_object_lock_demands_them() {
+    let server = Server::start().await;
+    let bucket = bucket(&server, "");
+    // Until now, the server rejects checksums.
+    assert_eq!(bucket.put("a", Bytes::from("a")).await.unwrap(), Put::Created);
+    server.require_checksums();
+    assert_eq!(bucket.put("b", Bytes::from("b")).await.unwrap(), Put::Created);
+    assert_eq!(bucket.put("b", Bytes::from("other")).await.unwrap(), Put::Exists);
+    let before = server.seen().0.len();
+    assert_eq!(bucket.put("c", Bytes::from("c")).await.unwrap(), Put::Created);
+    assert_eq!(server.seen().0.len(), before + 1);
+}
+
+#[tokio::test]
+async fn a_first_upload_in_parts_starts_again_with_checksums() {
+    let server = Server::start().await;
+    server.require_checksums();
+    let bucket = bucket(&server, "");
+    let data = pattern(6 << 20);
+    let mut writer = bucket.write("db").await;
+    writer.write(&data).await.unwrap();
+    assert_eq!(writer.finish().await.unwrap(), Put::Created);
+    assert!(bucket.get("db").await.unwrap() == data);
+    // The upload without checksums is aborted.
+    while server.seen().1 > 0 {
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn an_unrelated_rejection_does_not_turn_checksums_on() {
+    let server = Server::start().await;
+    let bucket = bucket(&server, "");
+    server.fail("PUT", Fault::Answer(400, "InvalidRequest", "the real reason"));
+    let error = bucket.put("a", Bytes::from("a")).await.unwrap_err();
+    assert!(error.to_string().contains("the real reason"), "{error}");
+    assert_eq!(bucket.put("a", Bytes::from("a")).await.unwrap(), Put::Created);
+}
+
+#[tokio::test]
+async fn an_upload_with_a_failed_part_cannot_be_finished() {
+    let server = Server::start().await;
+    let bucket = bucket(&server, "");
+    server.fail("PUT", Fault::Answer(403, "AccessDenied", "no"));
+    let mut writer = bucket.write("db").await;
+    assert_eq!(writer.write(&pattern(6 << 20)).await.unwrap_err().kind(), Kind::Denied);
+    assert!(writer.finish().await.is_err());
+    assert_eq!(bucket.list("").await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn the_servers_clock_is_read_from_its_responses() {
+    const DATE_MS: u64 = 1_000_000_000_000;
+    let server = Server::start().await;
+    let bucket = bucket(&server, "");
+    assert_eq!((bucket.server_time_ms(), bucket.clock_ahead_ms()), (None, None));
+    server.fail("GET", Fault::Date("Sun, 09 Sep 2001 01:46:40 GMT"));
+    let local = || chrono::Utc::now().timestamp_millis() - DATE_MS as i64 - 500;
+    let before = local();
+    bucket.get("missing").await.unwrap_err();
+    assert!((before..=local()).contains(&bucket.clock_ahead_ms().unwrap()));
+    assert!((DATE_MS..DATE_MS + 86_400_000).contains(&bucket.server_time_ms().unwrap()));
+}
+
+#[tokio::test]
+async fn a_listing_after_a_name_skips_the_earlier_pages() {
+    let server = Server::start().await;
+    (0..9).for_each(|number| server.put(&format!("etcd/v1/{number}"), Bytes::new()));
+    let objects = bucket(&server, "").list_after("v1/", "v1/6").await.unwrap();
+    assert_eq!(names(&objects), ["v1/7", "v1/8"]);
+    assert_eq!(server.seen().0.len(), 1);
+}

@@ -7,6 +7,8 @@ use std::{
     sync::Arc,
 };
 
+use aws_lc_rs::digest::{SHA256, digest};
+use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
@@ -22,6 +24,8 @@ pub(crate) enum Fault {
     Answer(u16, &'static str, &'static str),
     /// It is answered with this text.
     Text(&'static str),
+    /// It is answered by a server whose clock shows this date.
+    Date(&'static str),
     /// It is never answered.
     Hang,
     /// The connection is cut before anything is done.
@@ -40,8 +44,21 @@ struct State {
     requests: Vec<String>,
     knows_no_conditions: bool,
     ignores_conditions: bool,
+    checksums: Checksums,
+    /// The last request with its body.
+    last: Option<(http::request::Parts, Bytes)>,
     /// Answers to requests that are none of S3.
     pages: HashMap<String, String>,
+}
+
+/// How the server treats checksums on uploads.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) enum Checksums {
+    /// It does not support them, like some S3-compatible servers.
+    #[default]
+    Rejected,
+    /// It demands them, like Amazon S3 with a default Object Lock retention.
+    Required,
 }
 
 #[derive(Clone, Default)]
@@ -54,6 +71,7 @@ struct Stored {
 struct Upload {
     name: String,
     mark: String,
+    has_checksums: bool,
     parts: BTreeMap<usize, Bytes>,
 }
 
@@ -104,6 +122,22 @@ impl Server {
         self.state.lock().ignores_conditions = true;
     }
 
+    /// From now on, the bucket has a default Object Lock retention.
+    pub(crate) fn require_checksums(&self) {
+        self.state.lock().checksums = Checksums::Required;
+    }
+
+    /// A header of the last request.
+    pub(crate) fn last_header(&self, name: &str) -> Option<String> {
+        let value = self.state.lock().last.as_ref()?.0.headers.get(name)?.clone();
+        Some(value.to_str().ok()?.to_owned())
+    }
+
+    /// The body of the last request.
+    pub(crate) fn last_body(&self) -> String {
+        String::from_utf8_lossy(&self.state.lock().last.as_ref().expect("a request").1).into_owned()
+    }
+
     /// What a request that begins so is answered with.
     pub(crate) fn page(&self, begin: &str, text: &str) {
         self.state.lock().pages.insert(begin.to_owned(), text.to_owned());
@@ -129,6 +163,7 @@ async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Answer 
     let fault = {
         let mut state = state.lock();
         state.requests.push(line.clone());
+        state.last = Some((head.clone(), body.clone()));
         let at = state.faults.iter().position(|(begin, _)| line.starts_with(begin));
         at.and_then(|at| state.faults.remove(at)).map(|(_, fault)| fault)
     };
@@ -143,6 +178,11 @@ async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Answer 
     let answer = state.lock().serve(&line, &head, body);
     match fault {
         Some(Fault::CutAfter) => Err(cut()),
+        Some(Fault::Date(date)) => {
+            let (mut head, body) = answer.into_parts();
+            head.headers.insert("date", http::HeaderValue::from_static(date));
+            Ok(Response::from_parts(head, body))
+        }
         Some(Fault::CutBody(bytes)) => {
             let (mut head, body) = answer.into_parts();
             let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
@@ -192,6 +232,20 @@ impl State {
         if only_new && self.knows_no_conditions {
             return refuse(501, "NotImplemented", "A header you provided is not implemented");
         }
+        let checksum = header("x-amz-checksum-sha256");
+        let has_checksums = checksum.or(header("x-amz-checksum-algorithm")).is_some();
+        match self.checksums {
+            Checksums::Rejected if has_checksums => return refuse(400, "InvalidArgument", "no"),
+            Checksums::Required if head.method == Method::PUT && !has_checksums => {
+                let text = "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object \
+                            requests with Object Lock parameters";
+                return refuse(400, "InvalidRequest", text);
+            }
+            _ => {}
+        }
+        if checksum.is_some_and(|checksum| checksum != BASE64.encode(digest(&SHA256, &body))) {
+            return refuse(400, "BadDigest", "wrong");
+        }
         let taken = only_new && !self.ignores_conditions && self.objects.contains_key(name);
         let mark = header("x-amz-meta-oxetcdupload").or(header("x-goog-meta-oxetcdupload"));
         let mark = mark.unwrap_or_default().to_owned();
@@ -203,7 +257,8 @@ impl State {
             },
             (&Method::POST, None) => {
                 let id = self.requests.len().to_string();
-                let upload = Upload { name: name.to_owned(), mark, parts: BTreeMap::new() };
+                let upload =
+                    Upload { name: name.to_owned(), mark, has_checksums, parts: BTreeMap::new() };
                 self.uploads.insert(id.clone(), upload);
                 let text = format!(
                     "<InitiateMultipartUploadResult><UploadId>{id}</UploadId>\
@@ -212,6 +267,9 @@ impl State {
                 reply(200, text)
             }
             (_, Some(id)) if !self.uploads.contains_key(*id) => refuse(404, "NoSuchUpload", "none"),
+            (&Method::PUT, Some(id)) if self.uploads[*id].has_checksums != has_checksums => {
+                refuse(400, "InvalidRequest", "Checksum Type mismatch occurred")
+            }
             (&Method::PUT, Some(id)) => {
                 let number = query["partNumber"].parse().expect("a number");
                 self.uploads.get_mut(*id).expect("it is there").parts.insert(number, body);
@@ -246,8 +304,8 @@ impl State {
     /// Two names a page.
     fn list(&self, query: &HashMap<&str, &str>) -> Response<Full<Bytes>> {
         let prefix = query.get("prefix").copied().unwrap_or_default().replace("%2F", "/");
-        let after =
-            query.get("continuation-token").copied().unwrap_or_default().replace("%2F", "/");
+        let after = query.get("continuation-token").or(query.get("start-after"));
+        let after = after.copied().unwrap_or_default().replace("%2F", "/");
         let all =
             self.objects.iter().filter(|(name, _)| name.starts_with(&prefix) && **name > after);
         let mut text = String::from("<ListBucketResult>");
