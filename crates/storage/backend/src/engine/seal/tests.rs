@@ -140,22 +140,40 @@ fn a_row_under_another_key_does_not_pass() {
     }
 }
 
-/// A store as releases before format 2 wrote it.
+/// A backend of format 1 after an earlier version upgraded it to format 2.
 fn plain_store(dir: &Path) {
     let backend = open(dir);
     let mut txn = backend.env().write_txn().unwrap();
+    let mut lease = Vec::new();
+    Seals::new().seal(Bucket::Lease, b"a", b"lease a", &mut lease);
+    backend.buckets(0)[Bucket::Lease as usize].put(&mut txn, b"a", &lease).unwrap();
     for number in 1..20 {
         let buckets = backend.buckets(0);
         buckets[Bucket::Key as usize].put(&mut txn, &revision(number), &value(number)).unwrap();
         buckets[Bucket::Revision as usize].put(&mut txn, &revision(number), b"r").unwrap();
     }
-    backend.buckets(0)[Bucket::Lease as usize].put(&mut txn, b"a", b"lease a").unwrap();
-    backend.state().delete(&mut txn, FORMAT_KEY).unwrap();
+    backend.state().put(&mut txn, PLAIN_KEYS[0], &revision(19)).unwrap();
     txn.commit().unwrap();
 }
 
 #[test]
-fn a_store_without_checksums_is_read_and_gets_them() {
+fn a_backend_of_format_1_is_refused_and_keeps_its_format() {
+    let dir = tempfile::tempdir().unwrap();
+    plain_store(dir.path());
+    let backend = open(dir.path());
+    let mut txn = backend.env().write_txn().unwrap();
+    backend.state().delete(&mut txn, FORMAT_KEY).unwrap();
+    txn.commit().unwrap();
+    drop(backend);
+    for _again in 0..2 {
+        let options = LmdbOptions { map_size: 1 << 20, max_readers: 16, compress: false };
+        let error = DataFile::open(dir.path(), options).err().unwrap().to_string();
+        assert!(error.contains("the backend has format 1"), "{error}");
+    }
+}
+
+#[test]
+fn old_rows_without_checksums_are_read_and_new_rows_get_them() {
     let dir = tempfile::tempdir().unwrap();
     plain_store(dir.path());
     for round in 0..3 {

@@ -60,7 +60,7 @@ impl DataFile {
         file.env.force_sync().map_err(engine)?;
         sync_directories(dir)?;
         file.clear_unfinished()?;
-        format::upgrade(&file)?;
+        format::check(&file)?;
         file.recount_if_stale()?;
         Ok(file)
     }

@@ -1,21 +1,14 @@
-//! The format of a store, which the engine's own records say.
+//! The format number of a backend, which is kept among the engine's own records.
 //!
-//! Format 1 had no checksums. The first open by a release that knows format 2 seals the small buckets,
-//! and notes the last revision that the two buckets by revision hold: rows up to that one stay without a
-//! checksum until they are compacted or the store is replaced. Revisions only grow, so the note alone
-//! says which rows are which. Format 3 adds values in pieces and format 4 compressed ones. A store gets
-//! these numbers with its first such value.
+//! Format 1 had no checksums and no format number, and is refused. Earlier versions upgraded it to
+//! format 2 by recording the last revision without a checksum. Such rows are still read, until they
+//! are compacted. Format 3 adds values in pieces and format 4 compressed values. A backend gets these
+//! numbers with its first such value.
 
-use heed::{Database, PutFlags, RwTxn, types::Bytes};
+use heed::{Database, RwTxn, types::Bytes};
 
 use super::DataFile;
-use crate::{
-    Bucket, Error,
-    engine::{
-        error::engine,
-        seal::{PLAIN_KEYS, Seals},
-    },
-};
+use crate::{Error, engine::error::engine};
 
 /// The format of a new store.
 pub(super) const FORMAT: u8 = 2;
@@ -38,60 +31,29 @@ pub(super) fn raise(
     Ok(())
 }
 
-/// Brings a store to the format of this release, or refuses one of a later release.
-pub(super) fn upgrade(backend: &DataFile) -> Result<(), Error> {
-    let format = {
-        let txn = backend.env.read_txn().map_err(engine)?;
-        backend.state.get(&txn, FORMAT_KEY).map_err(engine)?.map(<[u8]>::to_vec)
-    };
-    match format.as_deref() {
+/// Gives a new backend its format number, and refuses a format that this version cannot read.
+pub(super) fn check(backend: &DataFile) -> Result<(), Error> {
+    let txn = backend.env.read_txn().map_err(engine)?;
+    match backend.state.get(&txn, FORMAT_KEY).map_err(engine)? {
         Some([FORMAT..=FORMAT_COMPRESSED]) => return Ok(()),
-        None => {}
         Some(other) => {
-            let text = format!(
+            return Err(Error::Engine(format!(
                 "the backend has format {other:?}, but this release supports only formats up to \
                  {FORMAT_COMPRESSED}; run the release that wrote it, or remove the member and \
                  add it again with an empty data directory"
-            );
-            return Err(Error::Engine(text));
+            )));
+        }
+        None => {}
+    }
+    for bucket in backend.generations.iter().flatten() {
+        if !bucket.is_empty(&txn).map_err(engine)? {
+            let text = "the backend has format 1, which has no checksums and is no longer \
+                        supported; start the member once with a build of commit 60551bf, which \
+                        upgrades it, or remove the member and add it again with an empty data \
+                        directory";
+            return Err(Error::Engine(text.to_owned()));
         }
     }
-    backend.write(|txn| {
-        let mut row = Vec::new();
-        for (generation, buckets) in backend.generations.iter().enumerate() {
-            let mut last: Option<Vec<u8>> = None;
-            for (bucket, database) in Bucket::ALL.into_iter().zip(buckets) {
-                if bucket.is_append_only() {
-                    let newest = database.last(txn)?.map(|(key, _)| key.to_vec());
-                    last = last.max(newest);
-                } else {
-                    seal_all(&backend.seals, bucket, *database, txn, &mut row)?;
-                }
-            }
-            if let Some(last) = last {
-                backend.state.put(txn, PLAIN_KEYS[generation], &last)?;
-            }
-        }
-        backend.state.put(txn, FORMAT_KEY, &[FORMAT])
-    })
-}
-
-/// Gives each row of a small bucket its checksum.
-fn seal_all(
-    seals: &Seals,
-    bucket: Bucket,
-    database: Database<Bytes, Bytes>,
-    txn: &mut RwTxn<'_>,
-    row: &mut Vec<u8>,
-) -> Result<(), heed::Error> {
-    let mut rows = Vec::new();
-    for entry in database.iter(txn)? {
-        let (key, value) = entry?;
-        seals.seal(bucket, key, value, row);
-        rows.push((key.to_vec(), row.clone()));
-    }
-    for (key, sealed) in rows {
-        database.put_with_flags(txn, PutFlags::empty(), &key, &sealed)?;
-    }
-    Ok(())
+    drop(txn);
+    backend.write(|txn| backend.state.put(txn, FORMAT_KEY, &[FORMAT]))
 }
