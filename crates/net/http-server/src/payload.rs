@@ -11,10 +11,6 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 /// Parts shorter than this are put together: looking at one takes as long as copying so much.
 pub const SHARED_MIN_BYTES: usize = 512;
 
-/// Size of a cache line, which the processor fetches at once.
-#[cfg(target_arch = "x86_64")]
-const LINE_BYTES: usize = 64;
-
 /// See the module.
 pub enum Payload {
     /// One run of bytes.
@@ -60,8 +56,6 @@ impl Buf for Payload {
                 for (slice, part) in slices.iter_mut().zip(parts) {
                     *slice = IoSlice::new(part);
                 }
-                // Prefetches the following parts: they are asked for as soon as these are copied.
-                parts.iter().skip(count).take(count).for_each(|part| fetch(part));
                 count
             }
         }
@@ -86,21 +80,6 @@ impl Buf for Payload {
         }
     }
 }
-
-/// Has the processor fetch bytes that will be copied soon. They lie about in memory, and one after the
-/// other they would be waited for.
-#[cfg(target_arch = "x86_64")]
-fn fetch(bytes: &[u8]) {
-    use std::arch::x86_64::{_MM_HINT_T1, _mm_prefetch};
-
-    for line in bytes.chunks(LINE_BYTES) {
-        // SAFETY: it is a hint, which reads nothing and cannot fail.
-        unsafe { _mm_prefetch(line.as_ptr().cast(), _MM_HINT_T1) }
-    }
-}
-
-#[cfg(not(target_arch = "x86_64"))]
-fn fetch(_: &[u8]) {}
 
 /// A payload in the making.
 pub struct Builder {
