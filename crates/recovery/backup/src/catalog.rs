@@ -4,13 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::ids::{ClusterId, RaftIndex};
 
-use crate::names::{self, Base, History, Object, Proof};
+use crate::{
+    lineage::Marker,
+    names::{self, Base, History, Object, Proof},
+};
 
 /// Everything in a bucket that is part of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
     /// The histories, oldest first.
     pub histories: BTreeMap<History, Contents>,
+    /// The markers of all timelines; see [`crate::lineage`].
+    pub markers: BTreeSet<Marker>,
 }
 
 /// What there is of one history.
@@ -33,7 +38,10 @@ impl Catalog {
         let mut catalog = Catalog::default();
         let mut infos = Vec::new();
         for (name, bytes) in listing {
-            let Some(object) = Object::parse(name.as_ref()) else { continue };
+            let Some(object) = Object::parse(name.as_ref()) else {
+                catalog.markers.extend(Marker::parse(name.as_ref()));
+                continue;
+            };
             let contents = catalog.histories.entry(object.history()).or_default();
             match object {
                 Object::Image(_, base) => {

@@ -44,6 +44,10 @@ pub struct Info {
     /// The members then.
     #[serde(default)]
     pub members: Vec<Member>,
+    /// The age public keys that the timeline is encrypted for; empty if it is not encrypted, or if an
+    /// earlier release wrote it.
+    #[serde(default)]
+    pub recipients: Vec<String>,
 }
 
 /// A member of the cluster.

@@ -10,6 +10,7 @@
 //! - [`pack`]: segments as they are stored, checked and merged without a key.
 //! - [`info`]: what is known of a base.
 //! - [`catalog`]: what a listing of a bucket says.
+//! - [`lineage`]: which timeline continues which.
 //! - [`plan`]: from that and a moment or a revision to the objects that a restore needs.
 //! - [`replay`]: from those to the store as it was.
 //! - [`shipper`]: who brings what into the bucket when, on every member.
@@ -26,6 +27,7 @@
 
 pub mod catalog;
 pub mod info;
+pub mod lineage;
 pub mod merge;
 pub mod names;
 pub mod pack;

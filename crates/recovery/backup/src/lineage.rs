@@ -1,0 +1,312 @@
+//! How the timelines under one prefix are related, and which key each is encrypted for.
+//!
+//! Both are stored in the names of empty marker objects, so a listing shows them without any key:
+//!
+//! ```text
+//! v1/<timeline>/origin-first
+//! v1/<timeline>/origin-<kind>-<predecessor>
+//! v1/<timeline>/key-<fingerprint>
+//! ```
+//!
+//! A timeline *supersedes* a predecessor only if it is known to carry the same data forward. Timelines that
+//! nothing supersedes are *heads*. With several heads, "the latest state" is ambiguous, and retention leaves
+//! the heads of other lineages alone.
+//!
+//! A predecessor always sorts before its successor, so there are no cycles.
+
+use std::{collections::BTreeSet, fmt};
+
+use api::ids::RaftIndex;
+
+use crate::{
+    catalog::{Catalog, Contents},
+    names::{History, ROOT},
+};
+
+/// The relation of a timeline to an older one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// There was no older timeline.
+    First,
+    /// The same Raft log continues, after a gap, a key change, a clock change or an upgrade.
+    Continued,
+    /// The cluster was recovered from the predecessor's cluster by `etcdutl recover`.
+    Recovered,
+    /// An operator has confirmed that this timeline replaces the predecessor.
+    Accepted,
+    /// The same cluster ID at a lower revision: a member restarted empty or from an older snapshot.
+    Reset,
+    /// The same cluster ID, but not demonstrably the same Raft log: a twin, a clone or a restored snapshot.
+    Diverged,
+    /// Another cluster ID: a restored cluster, or a second cluster with the same URL.
+    Unrelated,
+}
+
+/// The kinds as they appear in object names.
+const KINDS: [(Kind, &str); 7] = [
+    (Kind::First, "first"),
+    (Kind::Continued, "continued"),
+    (Kind::Recovered, "recovered"),
+    (Kind::Accepted, "accepted"),
+    (Kind::Reset, "reset"),
+    (Kind::Diverged, "diverged"),
+    (Kind::Unrelated, "unrelated"),
+];
+
+impl Kind {
+    /// Whether the timeline takes the place of its predecessor.
+    pub fn supersedes(self) -> bool {
+        matches!(self, Kind::Continued | Kind::Recovered | Kind::Accepted)
+    }
+
+    /// The word in object names.
+    pub fn name(self) -> &'static str {
+        KINDS.iter().find(|(kind, _)| *kind == self).map_or("", |(_, name)| name)
+    }
+
+    /// Explains how a timeline began, as a clause.
+    pub fn describe(self) -> &'static str {
+        match self {
+            Kind::First => "it is the first timeline of its cluster",
+            Kind::Continued => "it continues the previous timeline",
+            Kind::Recovered => "the cluster was recovered with etcdutl recover",
+            Kind::Accepted => "an operator accepted it in place of the previous timeline",
+            Kind::Reset => {
+                "the cluster started at a lower revision, with an empty data directory or from a \
+                 snapshot"
+            }
+            Kind::Diverged => "a cluster with the same ID but a different Raft log started it",
+            Kind::Unrelated => "a cluster with a different ID started it",
+        }
+    }
+}
+
+/// One statement about how a timeline began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Origin {
+    /// The relation to the predecessor.
+    pub kind: Kind,
+    /// The older timeline; `None` only for [`Kind::First`].
+    pub predecessor: Option<History>,
+}
+
+impl Origin {
+    /// The origin of a timeline without a predecessor.
+    pub const FIRST: Origin = Origin { kind: Kind::First, predecessor: None };
+
+    /// The origin of a timeline with a predecessor.
+    pub fn of(kind: Kind, predecessor: History) -> Origin {
+        Origin { kind, predecessor: Some(predecessor) }
+    }
+}
+
+/// What a marker states.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fact {
+    /// The fingerprint of the keys that the timeline is encrypted for; 0 if it is not encrypted.
+    Key(u64),
+    /// How the timeline began.
+    Origin(Origin),
+}
+
+/// An empty object whose name states a fact about a timeline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Marker {
+    /// The timeline.
+    pub timeline: History,
+    /// The fact.
+    pub fact: Fact,
+}
+
+impl Marker {
+    /// Parses an object name; `None` if it is not a marker's.
+    pub fn parse(name: &str) -> Option<Marker> {
+        let (timeline, file) = name.strip_prefix(ROOT)?.split_once('/')?;
+        let timeline = History::parse(timeline)?;
+        let fact = match file.split_once('-')? {
+            ("key", digits) => Fact::Key(u64::from_str_radix(digits, 16).ok()?),
+            ("origin", "first") => Fact::Origin(Origin::FIRST),
+            ("origin", rest) => {
+                let (word, predecessor) = rest.split_once('-')?;
+                let (kind, _) = KINDS[1..].iter().find(|(_, name)| *name == word)?;
+                let predecessor = History::parse(predecessor).filter(|older| *older < timeline)?;
+                Fact::Origin(Origin::of(*kind, predecessor))
+            }
+            _ => return None,
+        };
+        Some(Marker { timeline, fact }).filter(|marker| marker.to_string() == name)
+    }
+}
+
+impl fmt::Display for Marker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.timeline.prefix())?;
+        match self.fact {
+            Fact::Key(fingerprint) => write!(f, "key-{fingerprint:016x}"),
+            Fact::Origin(Origin { kind, predecessor }) => {
+                write!(f, "origin-{}", kind.name())?;
+                predecessor.map_or(Ok(()), |predecessor| write!(f, "-{predecessor}"))
+            }
+        }
+    }
+}
+
+impl Catalog {
+    /// The markers of a timeline.
+    pub fn markers_of(&self, timeline: History) -> impl Iterator<Item = Marker> {
+        let from = Marker { timeline, fact: Fact::Key(0) };
+        self.markers.range(from..).take_while(move |marker| marker.timeline == timeline).copied()
+    }
+
+    /// How a timeline began. For one without markers, as earlier releases wrote them, it is inferred.
+    pub fn origins(&self, timeline: History) -> Vec<Origin> {
+        let stated = self.markers_of(timeline).filter_map(|marker| match marker.fact {
+            Fact::Origin(origin) => Some(origin),
+            Fact::Key(_) => None,
+        });
+        let stated: Vec<Origin> = stated.collect();
+        if stated.is_empty() { self.infer(timeline).into_iter().collect() } else { stated }
+    }
+
+    /// A timeline continues the previous one of its cluster if it starts where that ends, or later.
+    fn infer(&self, timeline: History) -> Option<Origin> {
+        let (index, revision) = positions(self.histories.get(&timeline)?).next()?;
+        let older = self.histories.range(..timeline).rev();
+        let mut older = older.filter(|(older, _)| older.cluster == timeline.cluster);
+        let Some((predecessor, contents)) = older.find(|(_, contents)| has_data(contents)) else {
+            return Some(Origin::FIRST);
+        };
+        let follows = positions(contents).all(|end| end.0 <= index && end.1 <= revision);
+        Some(Origin::of(if follows { Kind::Continued } else { Kind::Reset }, *predecessor))
+    }
+
+    /// A timeline and all that it supersedes, directly or through others.
+    pub fn lineage(&self, timeline: History) -> BTreeSet<History> {
+        let mut lineage = self.superseded_by(vec![timeline]);
+        lineage.insert(timeline);
+        lineage
+    }
+
+    /// The timelines with a full backup that no other such timeline supersedes, oldest first.
+    pub fn heads(&self) -> Vec<History> {
+        self.not_superseded(|contents| !contents.bases.is_empty())
+    }
+
+    /// As [`Catalog::heads`], but including timelines that have only segments so far.
+    pub fn tips(&self) -> Vec<History> {
+        self.not_superseded(has_data)
+    }
+
+    /// The highest revision that the names in a timeline show.
+    pub fn last_revision(&self, timeline: History) -> i64 {
+        let positions = self.histories.get(&timeline).into_iter().flat_map(positions);
+        positions.map(|(_, revision)| revision).max().unwrap_or(0)
+    }
+
+    fn not_superseded(&self, counts: impl Fn(&Contents) -> bool) -> Vec<History> {
+        let counted = self.histories.iter().filter(|(_, contents)| counts(contents));
+        let mut timelines: Vec<History> = counted.map(|(timeline, _)| *timeline).collect();
+        let superseded = self.superseded_by(timelines.clone());
+        timelines.retain(|timeline| !superseded.contains(timeline));
+        timelines
+    }
+
+    fn superseded_by(&self, mut successors: Vec<History>) -> BTreeSet<History> {
+        let mut superseded = BTreeSet::new();
+        while let Some(successor) = successors.pop() {
+            let origins = self.origins(successor).into_iter();
+            let older = origins.filter(|origin| origin.kind.supersedes());
+            let older = older.filter_map(|origin| origin.predecessor);
+            successors.extend(older.filter(|older| superseded.insert(*older)));
+        }
+        superseded
+    }
+}
+
+/// Whether a timeline has a full backup or a segment.
+pub(crate) fn has_data(contents: &Contents) -> bool {
+    !(contents.bases.is_empty() && contents.segments.is_empty())
+}
+
+/// The index and revision of each full backup, oldest first, and then of the end of each segment.
+fn positions(contents: &Contents) -> impl Iterator<Item = (RaftIndex, i64)> {
+    let bases = contents.bases.keys().map(|base| (base.index, base.revision));
+    bases.chain(contents.segments.keys().map(|segment| (segment.last, segment.revision)))
+}
+
+#[cfg(test)]
+mod tests {
+    use api::ids::{ClusterId, Term};
+
+    use super::*;
+    use crate::names::{Base, Object};
+
+    fn timeline(start_ms: u64, cluster: u64) -> History {
+        History { start_ms, cluster: ClusterId(cluster) }
+    }
+
+    fn base(timeline: History, at: u64) -> Vec<String> {
+        let base = Base { index: RaftIndex(at), term: Term(2), revision: at as i64, time_ms: 1 };
+        vec![Object::Image(timeline, base).to_string(), Object::Info(timeline, base).to_string()]
+    }
+
+    fn origin(timeline: History, kind: Kind, predecessor: History) -> Vec<String> {
+        vec![Marker { timeline, fact: Fact::Origin(Origin::of(kind, predecessor)) }.to_string()]
+    }
+
+    fn catalog(names: &[Vec<String>]) -> Catalog {
+        Catalog::read(names.concat().into_iter().map(|name| (name, 1)))
+    }
+
+    #[test]
+    fn marker_names_are_stable_and_invisible_to_earlier_releases() {
+        let prefix = "v1/000000000002-0000000000000007/";
+        for file in
+            ["origin-first", "origin-reset-000000000001-0000000000000007", "key-00000000000000ab"]
+        {
+            let name = format!("{prefix}{file}");
+            assert_eq!(Marker::parse(&name).unwrap().to_string(), name);
+            assert_eq!(Object::parse(&name), None);
+        }
+        for file in [
+            "origin-continued",
+            "origin-continued-000000000002-0000000000000007",
+            "origin-first-000000000001-0000000000000007",
+            "origin-other-000000000001-0000000000000007",
+            "key-ab",
+        ] {
+            assert_eq!(Marker::parse(&format!("{prefix}{file}")), None, "{file}");
+        }
+    }
+
+    #[test]
+    fn only_a_known_continuation_supersedes() {
+        let (old, new) = (timeline(1, 7), timeline(2, 8));
+        for (kind, _) in &KINDS[1..] {
+            let catalog = catalog(&[base(old, 5), base(new, 9), origin(new, *kind, old)]);
+            let heads = if kind.supersedes() { vec![new] } else { vec![old, new] };
+            assert_eq!(catalog.heads(), heads, "{kind:?}");
+            assert_eq!(catalog.lineage(new).contains(&old), kind.supersedes());
+        }
+    }
+
+    #[test]
+    fn a_timeline_without_a_full_backup_links_others_but_supersedes_nothing() {
+        let [a, b, c] = [1, 2, 3].map(|start_ms| timeline(start_ms, 7));
+        let mut names =
+            vec![base(a, 5), origin(b, Kind::Continued, a), origin(c, Kind::Continued, b)];
+        assert_eq!(catalog(&names).heads(), [a]);
+        names.push(base(c, 9));
+        assert_eq!(catalog(&names).heads(), [c]);
+    }
+
+    #[test]
+    fn origins_of_earlier_releases_are_inferred() {
+        let [a, b, c] = [1, 2, 3].map(|start_ms| timeline(start_ms, 7));
+        let other = timeline(4, 8);
+        let catalog = catalog(&[base(a, 5), base(b, 9), base(c, 1), base(other, 20)]);
+        assert_eq!(catalog.origins(b), [Origin::of(Kind::Continued, a)]);
+        assert_eq!(catalog.origins(c), [Origin::of(Kind::Reset, b)]);
+        assert_eq!(catalog.heads(), [b, c, other]);
+    }
+}
