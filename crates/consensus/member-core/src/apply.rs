@@ -1,11 +1,13 @@
-//! From committed entries to everything that comes of them, in the one order that others may rely on.
+//! Applies committed entries and publishes their results in a fixed order.
 //!
-//! Of a batch: its changes enter the window of the store as one; then its effects are carried out, the
-//! applied index moves, watchers are told, clients are answered, and a snapshot of the log is cut.
-//! So a client that has its answer can read what it wrote, here and by an index that it was told.
+//! [`Applier::run`] passes each entry of a batch through the state machine. It then buffers the backend
+//! operations of the whole batch, runs the effects, advances the applied index, notifies watchers,
+//! responds to clients and, if one is due, creates a Raft snapshot. Because of this order, a client
+//! that has its response can read its own write. Each of these steps is a method of [`ApplyHooks`],
+//! which the server implements with `MemberHooks` in `member-runtime/src/threads/apply_loop.rs`.
 //!
-//! Of a snapshot of the leader: the store is replaced, then everything that is read from it, then the
-//! applied index moves, and watchers are told last, for they read on from the new history.
+//! [`Applier::restore`] replaces the backend, reloads the state from it, and advances the applied
+//! index. Watchers are notified last, because they continue from the new history.
 
 use std::mem;
 
@@ -14,108 +16,113 @@ use api::{
     ids::{LeaseId, RaftIndex, Term},
     raftpb::Entry,
 };
-use apply::{Applied, ApplyError, Context, Effect, OpenError, Response, StateMachine};
+use apply::{
+    Applied, ApplyError, Context, Effect, OpenError, Payload, RequestKind, Response, StateMachine,
+};
 use backend::{Backend, Op};
 use bytes::Bytes;
 
 use crate::snapshots::Cuts;
 
-/// The last entry of something, and its term.
+/// The index and term of an entry.
 pub type At = (RaftIndex, Term);
 
-/// The rest of the member, as the state machine needs it. Calls come in the order of these methods.
-pub trait Around {
-    /// Clocks, sizes and waiters for the next entry.
-    fn context(&mut self, entry: &Entry) -> Context;
-    /// Looks at what came of an entry, to count it or to write it down.
-    fn look(&mut self, entry: &Entry, applied: &Applied);
-    /// Gives changes to the window of the store.
-    fn store(&mut self, ops: Vec<Op>, at: At);
-    /// Carries out an effect.
-    fn carry_out(&mut self, effect: Effect);
-    /// The members are those of a snapshot of the leader now.
+/// Connects the [`Applier`] to the rest of the member. The methods are called in the order of this
+/// list.
+pub trait ApplyHooks {
+    /// Returns the local circumstances for the next entry: the time, the backend size and whether a
+    /// client waits.
+    fn context(&mut self, payload: &Payload) -> Context;
+    /// Records metrics and logs for an applied entry. `kind` is `None` if the entry is not a request.
+    fn observe(&mut self, entry: &Entry, kind: Option<RequestKind>, applied: &Applied);
+    /// Appends the batch's backend operations to the write-behind window.
+    fn buffer_ops(&mut self, ops: Vec<Op>, at: At);
+    /// Runs a side effect of an entry.
+    fn run_effect(&mut self, effect: Effect);
+    /// Reports that a snapshot from the leader has replaced the membership.
     fn members_replaced(&mut self);
-    /// Lets everybody know how far the member is.
-    fn applied(&mut self, index: RaftIndex);
-    /// Tells watchers of changes, oldest first.
-    fn notify(&mut self, changes: Vec<Changes>);
-    /// Answers clients, by the ids that they wait under.
-    fn answer(&mut self, answers: impl ExactSizeIterator<Item = Answer>);
-    /// Cuts a snapshot of the log ([`crate::snapshots::cut`]).
-    fn cut(&mut self, at: At);
-    /// Tells watchers that the store was replaced: they read on from history.
-    fn restored(&mut self);
+    /// Publishes the new applied index.
+    fn set_applied(&mut self, index: RaftIndex);
+    /// Passes the batch's changes to the watchers, oldest first.
+    fn notify_watchers(&mut self, changes: Vec<Changes>);
+    /// Delivers results to the clients that wait for them.
+    fn respond(&mut self, results: impl ExactSizeIterator<Item = RequestResult>);
+    /// Creates a Raft snapshot with [`crate::snapshots::cut`].
+    fn create_snapshot(&mut self, at: At);
+    /// Reports that the backend was replaced, so watchers must catch up from the new history.
+    fn history_replaced(&mut self);
 }
 
-/// The id that a client waits under, and what it is told.
-pub type Answer = (u64, Result<Response, ApplyError>);
+/// The ID of a request, and its result.
+pub type RequestResult = (u64, Result<Response, ApplyError>);
 
-/// The state machine, and where it is.
-pub struct Apply {
+/// The state machine, its position in the Raft log, and the schedule of Raft snapshots.
+pub struct Applier {
     machine: StateMachine,
     at: At,
     cuts: Cuts,
 }
 
-impl Apply {
-    /// A state machine that has applied everything up to `at`.
-    pub fn new(machine: StateMachine, at: At, cuts: Cuts) -> Apply {
-        Apply { machine, at, cuts }
+impl Applier {
+    /// Wraps a state machine that has applied every entry up to `at`.
+    pub fn new(machine: StateMachine, at: At, cuts: Cuts) -> Applier {
+        Applier { machine, at, cuts }
     }
 
-    /// The state machine.
+    /// Returns the state machine.
     pub fn machine(&self) -> &StateMachine {
         &self.machine
     }
 
-    /// The last entry that was applied.
+    /// Returns the last applied entry.
     pub fn at(&self) -> At {
         self.at
     }
 
     /// Applies entries that were committed together.
-    pub fn run(&mut self, entries: &[Entry], around: &mut impl Around) {
+    pub fn run(&mut self, entries: &[Entry], hooks: &mut impl ApplyHooks) {
         let Some(last) = entries.last() else { return };
         let mut results = Vec::with_capacity(entries.len());
         let mut ops = Vec::new();
         let mut changes = Vec::new();
         for entry in entries {
-            let context = around.context(entry);
-            let mut applied = self.machine.apply(entry, context);
-            around.look(entry, &applied);
+            let payload = self.machine.decode(entry);
+            let (kind, context) = (payload.request_kind(), hooks.context(&payload));
+            let mut applied = self.machine.apply_decoded(entry, payload, context);
+            hooks.observe(entry, kind, &applied);
             ops.append(&mut applied.ops);
             changes.extend(applied.changes.take());
             results.push(applied);
         }
         self.at = (RaftIndex(last.index), Term(last.term));
-        around.store(ops, self.at);
+        hooks.buffer_ops(ops, self.at);
         for effect in results.iter_mut().flat_map(|applied| mem::take(&mut applied.effects)) {
             if let Effect::ClusterVersion { version, last: Some(last) } = &effect
                 && version < last
             {
-                // An older release must not meet newer entries in the log.
+                // After a downgrade, the older release must not have to replay newer entries.
                 self.cuts.at_once();
             }
-            around.carry_out(effect);
+            hooks.run_effect(effect);
         }
-        around.applied(self.at.0);
+        hooks.set_applied(self.at.0);
         if !changes.is_empty() {
-            around.notify(changes);
+            hooks.notify_watchers(changes);
         }
-        around.answer(results.into_iter().map(|applied| (applied.request_id, applied.result)));
+        hooks.respond(results.into_iter().map(|applied| (applied.request_id, applied.result)));
         if self.cuts.is_due(self.at.0) {
             self.cuts.done(self.at.0);
-            around.cut(self.at);
+            hooks.create_snapshot(self.at);
         }
     }
 
-    /// Follows a snapshot of the leader that ends with the entry `at`. `install` replaces the store by it
-    /// ([`crate::store::install`]) and returns the keys that exist with a lease.
+    /// Installs a snapshot from the leader that ends with the entry `at`. `install` replaces the
+    /// backend (see [`crate::store::Parts::install`]) and returns the keys that are attached to leases.
     pub fn restore(
         &mut self,
         at: At,
         backend: &dyn Backend,
-        around: &mut impl Around,
+        hooks: &mut impl ApplyHooks,
         install: impl FnOnce() -> Vec<(LeaseId, Bytes)>,
     ) -> Result<(), OpenError> {
         assert!(at.0 > self.at.0, "a snapshot of the leader is ahead of what is applied");
@@ -123,9 +130,9 @@ impl Apply {
         self.machine.restore(backend, attachments, at.0)?;
         self.at = at;
         self.cuts.done(at.0);
-        around.members_replaced();
-        around.applied(at.0);
-        around.restored();
+        hooks.members_replaced();
+        hooks.set_applied(at.0);
+        hooks.history_replaced();
         Ok(())
     }
 }

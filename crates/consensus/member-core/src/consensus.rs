@@ -1,19 +1,21 @@
-//! Consensus of a member, with what raft leaves to its driver: snapshots of the log, a disk that
-//! hangs, and who does the work.
+//! Drives the Raft node and turns its output into [`Job`]s.
 //!
-//! The caller passes in events and then calls [`Consensus::settle`], which carries out everything that
-//! follows from them. How a change goes through the member is decided there:
+//! The caller passes in events with [`Consensus::handle`] and then calls [`Consensus::settle`], which
+//! gives every resulting job to an [`Executor`]. The server's executor is `Workers` in
+//! `member-runtime/src/threads/node_loop.rs`, and the simulator has its own. Jobs run in one of two
+//! modes:
 //!
 //! ```text
-//! threads       save -> the log's thread -> Persisted -> apply -> the state machine's thread
-//!               (meanwhile messages are sent, and heartbeats go on)
-//! one thread    save, Persisted, apply: one after the other, on this thread
+//! threaded   Job::Persist -> WAL thread -> Input::Persisted -> Job::Apply -> apply thread
+//!            (messages and heartbeats continue meanwhile)
+//! inline     Job::Persist, Input::Persisted, Job::Apply: in sequence, on the caller's thread
 //! ```
 //!
-//! One thread does everything where no other member, learners included, waits for its heartbeats, and
-//! while there is little to do (`alone.rs`).
+//! The inline mode is used only under light load, and only when no other member, not even a learner,
+//! depends on this member's heartbeats (`inline.rs`). This module also decides when Raft snapshots are
+//! recorded, and what a member does when its WAL disk stalls.
 
-mod alone;
+mod inline;
 
 use std::mem;
 
@@ -24,80 +26,82 @@ use api::{
 use mutants::{Mutant, is_on};
 use raft_node::{Input, Node, Output, Refusal, Role};
 
-use self::alone::Alone;
+use self::inline::InlinePolicy;
 use crate::{
     apply::At,
     disk::{DiskWatch, Verdict},
-    log::Save,
     snapshots::Snapshots,
+    wal_writer::PersistRequest,
 };
 
-/// Something to be done. Jobs are done in the order in which they are given.
+/// A unit of work for an [`Executor`]. Jobs must be executed in the order in which they are issued.
 #[derive(Debug)]
 pub enum Job {
-    /// Make a ready durable in the log, and then say so ([`Input::Persisted`]).
-    Save(Save),
-    /// Record a snapshot in the log. The store has everything up to it.
-    Record(Box<Snapshot>),
+    /// Persist entries and the hard state in the WAL, and acknowledge that with [`Input::Persisted`].
+    Persist(PersistRequest),
+    /// Record a Raft snapshot in the WAL. The backend already contains everything up to it.
+    RecordSnapshot(Box<Snapshot>),
     /// Apply entries that were committed together.
     Apply(Vec<Entry>),
-    /// Follow a snapshot of the leader: first the log, with the ready that is saved next, then the store.
+    /// Install a snapshot from the leader: first in the WAL, together with the next [`Job::Persist`],
+    /// and then in the backend.
     Restore(Box<Snapshot>),
     /// Send messages to other members.
     Send(Vec<Message>),
     /// The term has changed.
     Term(Term),
-    /// The leader, 0 when unknown, or the own role has changed.
+    /// The leader (0 if unknown) or this member's role has changed.
     Leader(MemberId, Role),
-    /// Whether whatever is applied here may be read without asking anybody.
+    /// Linearizable reads may now be served without a ReadIndex round (`true`), or no longer (`false`).
     ServesReads(bool),
-    /// The answer to [`Input::ReadIndex`]: the read may be served once this index is applied.
+    /// The response to [`Input::ReadIndex`]: the read may be served once this index is applied.
     ReadReady(u64, RaftIndex),
-    /// A proposal that there was no room for.
+    /// The proposal with this ticket was dropped and will not be committed.
     Dropped(u64),
-    /// A message of another member that was not acted upon.
+    /// A message from another member was rejected.
     Refused(MemberId, Refusal),
 }
 
 impl Job {
-    /// Entries that are to be saved or applied.
+    /// Returns the number of entries that this job persists or applies.
     fn entries(&self) -> usize {
         match self {
-            Job::Save(save) => save.entries.len(),
+            Job::Persist(request) => request.entries.len(),
             Job::Apply(entries) => entries.len(),
             _ => 0,
         }
     }
 }
 
-/// Those who do the jobs.
-pub trait Hands {
-    /// The disk failed, and the member must stop.
+/// Executes the jobs of a [`Consensus`].
+pub trait Executor {
+    /// A disk failure, after which the member must stop.
     type Error;
 
-    /// From now on one thread does everything, or no longer. If so, a job is done when [`Hands::work`]
-    /// returns; otherwise the log and the state machine have threads of their own. Jobs given before
-    /// have to be done first.
-    fn arrange(&mut self, on_one_thread: bool) -> Result<(), Self::Error>;
+    /// Switches between the inline and the threaded mode. Inline, a job is finished when
+    /// [`Executor::execute`] returns. Otherwise the WAL and the state machine run on their own threads.
+    /// All earlier jobs must finish before the switch to inline.
+    fn set_inline(&mut self, inline: bool) -> Result<(), Self::Error>;
 
-    /// Does a job, or has it done.
-    fn work(&mut self, job: Job) -> Result<(), Self::Error>;
+    /// Executes a job, or passes it to the thread that does.
+    fn execute(&mut self, job: Job) -> Result<(), Self::Error>;
 }
 
 /// The outcome of a tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ticked {
-    /// Raft has it.
+    /// The tick was passed to Raft.
     Passed,
-    /// Raft has it, and this leader begins to hand over: its disk is stuck.
+    /// The tick was passed to Raft, and this leader began to transfer leadership because its disk is
+    /// stalled.
     HandingOver,
-    /// This leader steps down: its disk is stuck, and handing over has taken too long.
+    /// This leader stepped down, because its disk is stalled and the transfer took too long.
     SteppedDown,
-    /// Nothing: a member whose disk is stuck does not ask for votes.
-    Kept,
+    /// The tick was withheld, because a member with a stalled disk must not campaign.
+    Skipped,
 }
 
-/// Raft, and the state that raft does not keep: snapshots, a stuck disk, who does the work.
+/// The Raft node and the state around it: snapshots, disk stall detection and the execution mode.
 pub struct Consensus {
     id: MemberId,
     node: Node,
@@ -105,22 +109,23 @@ pub struct Consensus {
     disk: DiskWatch,
     role: Role,
     serves_reads: bool,
-    alone: Alone,
-    /// The last ready to be saved, and the last one that is durable.
-    given: u64,
-    saved: u64,
+    inline: InlinePolicy,
+    /// The number of the last `Ready` whose persistence was requested.
+    last_requested: u64,
+    /// The number of the last `Ready` that is durable.
+    last_persisted: u64,
     outputs: Vec<Output>,
     jobs: Vec<Job>,
 }
 
 impl Consensus {
-    /// A disk is stuck when a sync takes an election timeout. From `many` new entries at once on, a member
-    /// without others leaves them to several threads.
+    /// Wraps a Raft node. The disk counts as stalled when a sync takes `election_timeout_ms`. A single
+    /// member leaves the inline mode when one step has `inline_entries_max` entries or more.
     pub fn new(
         node: Node,
         snapshots: Snapshots,
         election_timeout_ms: u64,
-        many: usize,
+        inline_entries_max: usize,
     ) -> Consensus {
         Consensus {
             id: node.status().id,
@@ -129,34 +134,34 @@ impl Consensus {
             disk: DiskWatch::new(election_timeout_ms),
             role: Role::Follower,
             serves_reads: false,
-            alone: Alone::new(many),
-            given: 0,
-            saved: 0,
+            inline: InlinePolicy::new(inline_entries_max),
+            last_requested: 0,
+            last_persisted: 0,
             outputs: Vec::new(),
             jobs: Vec::new(),
         }
     }
 
-    /// Raft itself, to look at.
+    /// Returns the Raft node, for inspection.
     pub fn node(&self) -> &Node {
         &self.node
     }
 
-    /// Whether this member leads, as far as others have been told.
+    /// Returns whether the last [`Job::Leader`] reported this member as the leader.
     pub fn leads(&self) -> bool {
         self.role == Role::Leader
     }
 
-    /// Passes ticks at once, at the start ([`Node::advance_ticks`]).
+    /// Advances the election timer at startup. See [`Node::advance_ticks`].
     pub fn advance_ticks(&mut self, count: usize) {
         self.node.advance_ticks(count);
     }
 
-    /// Takes in an event.
+    /// Passes an event to Raft. The resulting jobs are issued by the next [`Consensus::settle`].
     pub fn handle(&mut self, input: Input, now_ms: u64) {
         match &input {
             Input::Persisted { ready } => {
-                self.saved = *ready;
+                self.last_persisted = *ready;
                 self.disk.end(*ready);
             }
             Input::Applied { index } => self.snapshots.applied(*index),
@@ -166,15 +171,16 @@ impl Consensus {
         self.node.handle(input, now_ms, &mut self.outputs);
     }
 
-    /// To be called once per heartbeat interval. If the disk is stuck, a leader hands over leadership,
-    /// and any other member does not campaign: it could not answer for its own vote.
+    /// Advances Raft's clock, and must be called once per heartbeat interval. If the disk is stalled, a
+    /// leader transfers leadership, and any other member does not campaign, because it could not
+    /// persist its vote.
     pub fn tick(&mut self, now_ms: u64) -> Ticked {
         let leads = self.leads();
-        let ticked = match self.look_at_disk(now_ms) {
+        let ticked = match self.check_disk(now_ms) {
             Verdict::Fine => Ticked::Passed,
             Verdict::HandOver if leads => {
-                if let Some(heir) = self.heir() {
-                    self.handle(Input::TransferLeader(heir), now_ms);
+                if let Some(transferee) = self.transferee() {
+                    self.handle(Input::TransferLeader(transferee), now_ms);
                 }
                 Ticked::HandingOver
             }
@@ -183,13 +189,13 @@ impl Consensus {
                 self.handle(Input::StepDown, now_ms);
                 return Ticked::SteppedDown;
             }
-            Verdict::HandOver | Verdict::Waiting | Verdict::Silent => return Ticked::Kept,
+            Verdict::HandOver | Verdict::Waiting | Verdict::Silent => return Ticked::Skipped,
         };
         self.handle(Input::Tick, now_ms);
         ticked
     }
 
-    fn look_at_disk(&mut self, now_ms: u64) -> Verdict {
+    fn check_disk(&mut self, now_ms: u64) -> Verdict {
         if self.snapshots.members().voters.len() <= 1 {
             return Verdict::Fine;
         }
@@ -198,68 +204,70 @@ impl Consensus {
         self.disk.look(now_ms, self.leads(), others_have_more)
     }
 
-    /// The voter that is furthest, of those that were heard of lately.
-    fn heir(&self) -> Option<MemberId> {
+    /// Returns the recently active voter that has replicated the most.
+    fn transferee(&self) -> Option<MemberId> {
         let others = self.node.peers().into_iter();
         let others = others.filter(|peer| !peer.learner && peer.id != self.id);
-        let heir = others.filter(|peer| peer.recent_active).max_by_key(|peer| peer.matched);
-        heir.map(|heir| heir.id)
+        let transferee = others.filter(|peer| peer.recent_active).max_by_key(|peer| peer.matched);
+        transferee.map(|transferee| transferee.id)
     }
 
-    /// A snapshot of the log was cut.
-    pub fn cut(&mut self, snapshot: Box<Snapshot>) {
+    /// Accepts a Raft snapshot from the state machine. It is recorded once the backend has caught up
+    /// with it.
+    pub fn snapshot_created(&mut self, snapshot: Box<Snapshot>) {
         let due = self.snapshots.cut(snapshot);
-        self.jobs.extend(due.map(Job::Record));
+        self.jobs.extend(due.map(Job::RecordSnapshot));
     }
 
-    /// The store has everything up to here for good.
-    pub fn stored(&mut self, at: At, now_ms: u64) {
+    /// Reports that the backend durably contains every entry up to `at`.
+    pub fn flushed(&mut self, at: At, now_ms: u64) {
         let due = self.snapshots.stored(at, now_ms, &mut self.node, &mut self.outputs);
-        self.jobs.extend(due.map(Job::Record));
+        self.jobs.extend(due.map(Job::RecordSnapshot));
     }
 
-    /// Carries out everything that follows from the events so far, and from what is done at once.
-    pub fn settle<H: Hands>(&mut self, now_ms: u64, hands: &mut H) -> Result<(), H::Error> {
+    /// Issues all jobs that follow from the events so far, including those that follow from inline
+    /// jobs.
+    pub fn settle<E: Executor>(&mut self, now_ms: u64, executor: &mut E) -> Result<(), E::Error> {
         self.node.keep_pace(now_ms);
-        while self.step(now_ms, hands)? {}
+        while self.step(now_ms, executor)? {}
         Ok(())
     }
 
-    /// Carries out the jobs that are due. Returns true if it must be called again: one thread does
-    /// everything, and has just saved something.
-    pub fn step<H: Hands>(&mut self, now_ms: u64, hands: &mut H) -> Result<bool, H::Error> {
+    /// Issues the jobs that are due. Returns `true` if it persisted entries inline, in which case
+    /// further jobs may be due and it must be called again.
+    pub fn step<E: Executor>(&mut self, now_ms: u64, executor: &mut E) -> Result<bool, E::Error> {
         let is_idle = self.is_idle();
         self.poll(now_ms);
         let entries = self.jobs.iter().map(Job::entries).max().unwrap_or(0);
-        if let Some(choice) = self.alone.choose(self.has_others(), entries, is_idle) {
-            hands.arrange(choice)?;
+        if let Some(choice) = self.inline.choose(self.has_others(), entries, is_idle) {
+            executor.set_inline(choice)?;
         }
-        let mut saved = None;
+        let mut persisted = None;
         let mut jobs = mem::take(&mut self.jobs);
         for job in jobs.drain(..) {
-            if let (Job::Save(save), true) = (&job, self.alone.is_chosen()) {
-                saved = Some(save.ready);
+            if let (Job::Persist(request), true) = (&job, self.inline.is_inline()) {
+                persisted = Some(request.ready);
                 if is_on(Mutant::AnsweredBeforeSaved) {
-                    self.handle(Input::Persisted { ready: save.ready }, now_ms);
-                    self.step(now_ms, hands)?;
+                    self.handle(Input::Persisted { ready: request.ready }, now_ms);
+                    self.step(now_ms, executor)?;
                 }
             }
-            hands.work(job)?;
+            executor.execute(job)?;
         }
         self.jobs = jobs;
-        if let Some(ready) = saved {
+        if let Some(ready) = persisted {
             self.handle(Input::Persisted { ready }, now_ms);
         }
-        Ok(saved.is_some())
+        Ok(persisted.is_some())
     }
 
-    /// Whether everything that was given out is saved and applied.
+    /// Returns whether all issued persist and apply jobs have finished.
     fn is_idle(&self) -> bool {
         let positions = self.node.positions();
-        self.given == self.saved && positions.applied == positions.handed
+        self.last_requested == self.last_persisted && positions.applied == positions.handed
     }
 
-    /// Whether the cluster has other members, or a snapshot of one is being followed.
+    /// Returns whether the cluster has other members, or a snapshot from one is being installed.
     fn has_others(&self) -> bool {
         let members = self.snapshots.members();
         members.voters != [self.id.0]
@@ -267,18 +275,18 @@ impl Consensus {
             || self.snapshots.is_restoring()
     }
 
-    /// Takes from raft all that has become due.
+    /// Collects Raft's pending output as jobs.
     fn poll(&mut self, now_ms: u64) {
         self.node.poll_ready(&mut self.outputs);
         let serves = self.node.serves_reads_alone();
         let changed = mem::replace(&mut self.serves_reads, serves) != serves;
         if changed && !serves {
-            // Before any other job, above all before messages leave.
+            // This must take effect before any other job, and especially before messages are sent.
             self.jobs.insert(0, Job::ServesReads(false));
         }
         let mut outputs = mem::take(&mut self.outputs);
         for output in outputs.drain(..) {
-            let job = self.take(output, now_ms);
+            let job = self.job_for(output, now_ms);
             self.jobs.extend(job);
         }
         self.outputs = outputs;
@@ -287,17 +295,17 @@ impl Consensus {
         }
     }
 
-    fn take(&mut self, output: Output, now_ms: u64) -> Option<Job> {
+    fn job_for(&mut self, output: Output, now_ms: u64) -> Option<Job> {
         Some(match output {
             Output::Persist { ready, hard_state, entries, must_sync } => {
                 if must_sync {
                     self.disk.begin(ready, now_ms);
                 }
-                self.given = ready;
+                self.last_requested = ready;
                 let bytes = entries.iter().map(|entry| entry.data.len()).sum();
-                Job::Save(Save { ready, hard_state, entries, bytes })
+                Job::Persist(PersistRequest { ready, hard_state, entries, bytes })
             }
-            Output::Commit { entries } => Job::Apply(entries),
+            Output::Apply { entries } => Job::Apply(entries),
             Output::Restore { snapshot } => {
                 self.snapshots.restored(&snapshot);
                 Job::Restore(Box::new(snapshot))
@@ -307,8 +315,8 @@ impl Consensus {
                 return None;
             }
             Output::Send(messages) => {
-                let is_store = |message: &Message| message.r#type == MessageType::MsgSnap as i32;
-                if messages.iter().any(is_store) {
+                let is_snapshot = |message: &Message| message.r#type == MessageType::MsgSnap as i32;
+                if messages.iter().any(is_snapshot) {
                     self.snapshots.store_sent(now_ms);
                 }
                 Job::Send(messages)

@@ -1,8 +1,10 @@
-//! The rules of one member, without a thread, clock, socket or metric: the server's threads run them, and
-//! so does the simulator.
+//! The logic of one member, without threads, clocks, sockets or metrics. The server's threads run it,
+//! and so does the simulator.
 //!
-//! Time, randomness and disks are arguments. Each part does its next piece of work when it is called,
-//! and says what it has done; its caller hands that to the other parts.
+//! Time, randomness and disks are passed in as arguments. A write passes through [`consensus`], which
+//! turns Raft's output into jobs, [`wal_writer`], which persists it, [`apply`], which applies it once
+//! it is committed, and [`store`], which flushes it to the backend. [`order`] lists what must be
+//! durable before what.
 
 pub mod apply;
 pub mod autopilot;
@@ -10,7 +12,6 @@ pub mod consensus;
 pub mod defrag;
 mod disk;
 pub mod history;
-pub mod log;
 pub mod lookout;
 pub mod order;
 pub mod reads;
@@ -18,3 +19,4 @@ pub mod renewals;
 pub mod snapshots;
 pub mod stall;
 pub mod store;
+pub mod wal_writer;

@@ -1,31 +1,32 @@
-//! The order of durable writes. Everything that survives a loss of power follows from this page.
+//! The order of durable writes. Recovery after a power loss depends on these rules.
 //!
 //! ```text
-//! a change      1  entry in the log of a quorum, synced     before  it is applied anywhere
-//!               2  entry applied here                       before  its client hears of it
-//!               3  changes and index in the store, as one   before  a snapshot record of the log behind them
-//!               4  that record, synced                      before  segments of the log before it go
+//!                  this is done                                 before this
+//! a write       1  a quorum has synced the entry to its WAL     any member applies it
+//!               2  this member has applied the entry            its client gets a response
+//!               3  its changes and index are in the backend     a later snapshot is recorded in the WAL
+//!               4  that snapshot record is synced               earlier WAL segments are purged
 //!
-//! a vote        5  term and vote in the log, synced         before  the candidate hears of it
-//!               6  the term of a leader without others      before  its learners get entries of it
+//! a vote        5  the term and vote are synced to the WAL      the candidate receives the vote
+//!               6  a sole voter has synced its term             its learners get entries of that term
 //!
-//! a snapshot    7  the database of the leader, checked      before  raft hears of it
-//! of the        8  `.snap` file, then record of the log     before  the ready that raft gives out after it
-//! leader        9  that ready, synced: the record counts    before  the store is replaced, and segments go
-//!              10  the store, replaced as one transaction   before  anything is read from it, or told
-//!              11  and then only                            its database goes
+//! a snapshot    7  the received database is verified            Raft receives the snapshot message
+//! from the      8  the .snap file, then the WAL record          the following ready is written
+//! leader        9  that ready is synced                         the backend is replaced, or segments purged
+//!              10  the backend is replaced in one transaction   anything is read from it or reported
+//!              11  the backend is replaced                      the received database is deleted
 //! ```
 //!
-//! 1, 5 and 6 are kept by `replica` (`node/ready.rs`), 2 and 10 by [`crate::apply`], 3 by `backend::Window`
-//! and [`crate::snapshots`], 4, 8 and 9 by [`crate::log`], 7 by whoever receives the database. A start makes good
-//! what a crash between 9 and 10 has left: it finds a record that the store does not cover, and the
-//! database for it.
+//! `raft-node` (`node/ready.rs`) enforces rules 1, 5 and 6, and [`crate::apply`] enforces 2 and 10.
+//! `backend::Window` and [`crate::snapshots`] enforce 3, [`crate::wal_writer`] enforces 4, 8 and 9, and the
+//! receiver of the database enforces 7. After a crash between 9 and 10, startup finds a record that the
+//! backend does not cover, and installs the received database.
 //!
-//! The functions below end the process where an order is broken: what would follow is lost data.
+//! The function below panics if its rule is violated, because continuing would lose data.
 
 use api::ids::RaftIndex;
 
-/// Rule 3: the log records a snapshot at `index`, and the store has everything up to `stored`.
+/// Checks rule 3 before a snapshot at `index` is recorded. The backend contains everything up to `stored`.
 pub(crate) fn record(index: RaftIndex, stored: RaftIndex) {
     assert!(
         index <= stored,

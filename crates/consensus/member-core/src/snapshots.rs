@@ -1,17 +1,18 @@
-//! Snapshots of the log: when one is cut, when it counts, and how much of the log stays in memory.
+//! Decides when a Raft snapshot is created ("cut"), when it is recorded in the WAL, and how much of the
+//! Raft log stays in memory.
 //!
 //! ```text
-//!            recorded       cut        newest        applied
-//! log  ------- | ------------ | ---------- | ------------ |
-//! store -------------- stored |--> the cut one is recorded, and segments before it may go
+//!              recorded       cut        newest        applied
+//! Raft log ------- | ---------- | ---------- | ------------ |
+//! backend  -------------- stored |--> the cut snapshot is recorded, and earlier segments may be purged
 //! ```
 //!
 //! Invariants:
-//! - A snapshot is recorded once the store has everything up to it: a start reads the store and the log
-//!   after the record, and together they are whole.
-//! - One that waits is not displaced by newer ones. With a slow disk each flush would otherwise find
-//!   one that is still ahead of it, and the log would grow for ever.
-//! - The log in memory keeps what a member that has just been sent the store will ask for next.
+//! - A snapshot is recorded only when the backend contains everything up to it, because a restart reads
+//!   the backend and the WAL after that record.
+//! - Newer snapshots do not displace the one that is waiting. Otherwise, with a slow disk, every flush
+//!   would find a snapshot that is still ahead of it, and the WAL would grow without limit.
+//! - The in-memory log retains the entries that a follower will need after it installs a snapshot.
 
 use api::{
     ids::{RaftIndex, Term},
@@ -22,19 +23,18 @@ use raft_node::{Input, Node, Output};
 
 use crate::order;
 
-/// How much of the log stays in memory.
+/// The limits of the in-memory Raft log.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Entries after which the log in memory is trimmed.
+    /// The number of entries after which the in-memory log is trimmed.
     pub memory_count: u64,
-    /// Entries kept in memory behind the snapshot, for followers that are a little late.
+    /// The number of entries retained before the snapshot, for followers that lag slightly.
     pub catchup: u64,
-    /// How long a member that was sent the store may take to install it, beside twice the time of the
-    /// transfer.
+    /// The time that a follower is given to install a snapshot, in addition to twice the transfer time.
     pub install_ms: u64,
 }
 
-/// Says after which entries a snapshot of the log is cut. Belongs to the one who applies them.
+/// The schedule of Raft snapshots. The [`Applier`](crate::apply::Applier) owns it.
 #[derive(Debug)]
 pub struct Cuts {
     last: RaftIndex,
@@ -43,29 +43,29 @@ pub struct Cuts {
 }
 
 impl Cuts {
-    /// The last snapshot of the log is at `last`.
+    /// Schedules a snapshot every `count` entries after the one at `last`.
     pub fn new(last: RaftIndex, count: u64) -> Cuts {
         Cuts { last, count, at_once: false }
     }
 
-    /// Asks for a snapshot after this batch, however small it is.
+    /// Requests a snapshot after the current batch, regardless of the schedule.
     pub fn at_once(&mut self) {
         self.at_once = true;
     }
 
-    /// Whether a snapshot belongs behind a batch that ends here.
+    /// Returns whether a snapshot is due after a batch that ends at `at`.
     pub fn is_due(&self, at: RaftIndex) -> bool {
         self.at_once || at.0 - self.last.0 > self.count
     }
 
-    /// There is a snapshot here.
+    /// Records that a snapshot exists at `at`.
     pub fn done(&mut self, at: RaftIndex) {
         (self.last, self.at_once) = (at, false);
     }
 }
 
-/// Makes the snapshot of the log after the entry `at`, which is the last one that is applied: the
-/// members, and the keys of the v2 API for older releases.
+/// Creates the Raft snapshot for `at`, which must be the last applied entry. It contains the membership
+/// and, for older releases, the v2 keys.
 pub fn cut(shared: &apply::Shared, at: (RaftIndex, Term)) -> Box<Snapshot> {
     let membership = shared.membership();
     let conf_state = Some(membership.conf_state());
@@ -78,21 +78,21 @@ pub fn cut(shared: &apply::Shared, at: (RaftIndex, Term)) -> Box<Snapshot> {
 #[derive(Debug)]
 pub struct Snapshots {
     limits: Limits,
-    /// The members as of the last applied change, and the entry of that change.
+    /// The membership after the last applied change, and the index of that change.
     members: (ConfState, RaftIndex),
-    /// The snapshot that followers are offered.
+    /// The index of the snapshot that is offered to followers.
     offered: RaftIndex,
-    /// The last entry that is known to be applied, and the last one that the store is known to have.
+    /// The last entry known to be applied. `stored` is the last one known to be in the backend.
     applied: RaftIndex,
     stored: RaftIndex,
-    /// The last snapshot of the leader.
+    /// The index of the last snapshot from the leader.
     restored: RaftIndex,
-    /// The next to be recorded, and the newest after it.
+    /// The next snapshot to record. `newest` is the latest one after it.
     cut: Option<Box<Snapshot>>,
     newest: Option<Box<Snapshot>>,
-    /// When a member began to be sent the store.
+    /// The time at which the last snapshot transfer began.
     sent_at_ms: Option<u64>,
-    /// Until then the log in memory stays whole: a member installs the store that it was sent.
+    /// The in-memory log is not trimmed before this time, because a follower is installing a snapshot.
     whole_until_ms: u64,
 }
 
@@ -101,7 +101,7 @@ fn index_of(snapshot: &Snapshot) -> RaftIndex {
 }
 
 impl Snapshots {
-    /// A member that starts with everything up to `applied` in its store.
+    /// Creates the state of a member whose backend contains every entry up to `applied`.
     pub fn new(limits: Limits, members: ConfState, applied: RaftIndex) -> Snapshots {
         Snapshots {
             limits,
@@ -117,38 +117,39 @@ impl Snapshots {
         }
     }
 
-    /// The members as of the last applied change.
+    /// Returns the membership after the last applied change.
     pub fn members(&self) -> &ConfState {
         &self.members.0
     }
 
-    /// Whether a snapshot of the leader is not applied yet.
+    /// Returns whether a snapshot from the leader is still being installed.
     pub fn is_restoring(&self) -> bool {
         self.restored > self.applied
     }
 
-    /// A change of members was applied.
+    /// Records an applied membership change.
     pub fn members_changed(&mut self, members: ConfState, index: RaftIndex) {
         self.members = (members, index);
     }
 
-    /// Everything up to here is applied.
+    /// Records the applied index.
     pub fn applied(&mut self, index: RaftIndex) {
         self.applied = index;
     }
 
-    /// A member is being sent the store.
+    /// Records the start of a snapshot transfer.
     pub fn store_sent(&mut self, now_ms: u64) {
         self.sent_at_ms = Some(now_ms);
     }
 
-    /// A member has the store. What comes after it must still be there when it is installed.
+    /// Records the end of a snapshot transfer, and retains the later entries while the follower
+    /// installs it.
     pub fn store_delivered(&mut self, now_ms: u64) {
         let took = self.sent_at_ms.map_or(0, |at| now_ms.saturating_sub(at));
         self.whole_until_ms = now_ms + self.limits.install_ms + 2 * took;
     }
 
-    /// A snapshot of the leader replaces everything up to it.
+    /// Records that a snapshot from the leader supersedes everything up to its index.
     pub fn restored(&mut self, snapshot: &Snapshot) {
         let index = index_of(snapshot);
         let metadata = snapshot.metadata.clone().unwrap_or_default();
@@ -157,22 +158,22 @@ impl Snapshots {
         (self.cut, self.newest) = (None, None);
     }
 
-    /// A snapshot was cut. Returned is one that the log may record now.
+    /// Accepts a new snapshot, and returns one that may be recorded in the WAL now.
     pub fn cut(&mut self, snapshot: Box<Snapshot>) -> Option<Box<Snapshot>> {
         if is_on(Mutant::RecordBeforeStore) {
             return Some(snapshot);
         }
-        // One from before a snapshot of the leader is history.
+        // A snapshot from the leader supersedes all earlier ones.
         if index_of(&snapshot) > self.restored {
             let place = if self.cut.is_none() { &mut self.cut } else { &mut self.newest };
             *place = Some(snapshot);
         }
-        // The store may have it already, and an idle member flushes nothing more.
+        // The backend may already cover it, and an idle member will not flush again.
         self.take_stored()
     }
 
-    /// The store has everything up to `index` for good. Trims the log in memory, and returns a snapshot
-    /// that the log may record now.
+    /// Records that the backend durably contains everything up to `index`. Trims the in-memory log, and
+    /// returns a snapshot that may be recorded in the WAL now.
     pub fn stored(
         &mut self,
         (index, term): (RaftIndex, Term),
@@ -191,7 +192,7 @@ impl Snapshots {
         self.take_stored()
     }
 
-    /// The newest snapshot that the store covers.
+    /// Takes the newest snapshot that the backend covers.
     fn take_stored(&mut self) -> Option<Box<Snapshot>> {
         let stored = self.stored;
         let is_stored = |cut: &Snapshot| index_of(cut) <= stored;
@@ -208,11 +209,12 @@ impl Snapshots {
         Some(snapshot)
     }
 
-    /// Whether followers are to be offered a snapshot at `index` from now on, and up to which entry the
-    /// log in memory may then go.
+    /// Returns `Some` if followers are to be offered a snapshot at `index` from now on. The inner value
+    /// is the index up to which the in-memory log may be discarded.
     fn trim(&mut self, index: RaftIndex, now_ms: u64) -> Option<Option<RaftIndex>> {
         let behind = index.0.saturating_sub(self.offered.0);
-        // Word of the store can overtake that of what was applied, and of a change of members in it.
+        // The report of a flush can overtake the reports of the applied index and of a membership
+        // change.
         let known = self.members.1 <= index && index <= self.applied;
         if behind < self.limits.memory_count || !known {
             return None;

@@ -1,5 +1,5 @@
-//! The store of a member: what is committed to it, in which steps a compaction removes, and how a
-//! snapshot of the leader takes its place.
+//! Writes to a member's backend: flushes of the window, compaction steps, and the installation of a
+//! snapshot from the leader.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use api::{ids::RaftIndex, ids::Term};
 use backend::{Backend, Bucket, Error, Flushed, Op, Window, schema::meta};
 use mvcc::{CompactionStep, Replaced, Store};
 
-/// The parts of a store: keys as they are read, changes that wait, and the disk.
+/// The three layers that hold a member's data.
 #[derive(Clone, Copy)]
 pub struct Parts<'a> {
-    /// The keys.
+    /// The MVCC key space, which serves reads.
     pub store: &'a Store,
-    /// The changes.
+    /// The operations that are applied but not yet committed to the backend.
     pub window: &'a Window,
-    /// The disk.
+    /// The on-disk database.
     pub backend: &'a dyn Backend,
 }
 
@@ -46,8 +46,8 @@ impl Step {
 }
 
 impl Parts<'_> {
-    /// Commits everything that waits, as one transaction with the index and term of its last entry.
-    /// `None` when no entry is new. After an error the member must stop.
+    /// Commits the window as one transaction, together with the index and term of its last entry.
+    /// Returns `None` if there was no new entry. After an error the member must stop.
     pub fn flush(&self) -> Result<Option<Flushed>, Error> {
         let flushed = self.window.flush(self.backend)?;
         if let Some(flushed) = &flushed {
@@ -56,8 +56,8 @@ impl Parts<'_> {
         Ok(flushed)
     }
 
-    /// Takes the next step of a compaction, of about `batch` revisions; `None` when none is under way.
-    /// What it removes is committed with, or after, the entry that asked for it.
+    /// Takes the next compaction step of about `batch` revisions, or returns `None` if no compaction is
+    /// running. The deletions are committed with, or after, the entry that requested the compaction.
     pub fn compact(&self, batch: usize) -> Result<Option<Step>, Error> {
         if self.store.compacting().is_none() {
             return Ok(None);
@@ -75,9 +75,10 @@ impl Parts<'_> {
         Ok(Some(Step { finished, removed, must_flush, is_blocked: step == CompactionStep::Idle }))
     }
 
-    /// Replaces the store by a snapshot of the leader that ends with the entry `at`: by its rows, and
-    /// those of the v2 API that came beside them. Readers go on meanwhile; what waits is older and is
-    /// dropped. No entry may be applied until it is done. After an error the member must stop.
+    /// Replaces the backend with the rows of a snapshot that ends with the entry `at`, and with the v2
+    /// rows that were sent alongside it. Reads continue meanwhile. The window is older than the
+    /// snapshot and is discarded. No entry may be applied until this returns, and after an error the
+    /// member must stop.
     pub fn install(
         &self,
         at: (RaftIndex, Term),

@@ -1,4 +1,4 @@
-//! All that can happen to a member.
+//! The events that a [`Node`](crate::Node) accepts.
 
 use api::{
     ids::{MemberId, RaftIndex, Term},
@@ -6,88 +6,90 @@ use api::{
 };
 use bytes::Bytes;
 
-/// One event. Requests of the shell come first, acknowledgements of earlier outputs last.
+/// An event for the node. Requests are listed first, followed by acknowledgements of earlier outputs.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Input {
     /// One heartbeat interval has passed.
     Tick,
-    /// A client's change. It waits while no leader is known; it is never answered here, only
-    /// [`Output::Dropped`](crate::Output::Dropped) says that it will not be proposed at all.
+    /// Proposes an entry. The proposal is queued while no leader is known. Success is not acknowledged
+    /// here, but [`Output::Dropped`](crate::Output::Dropped) reports a proposal that was rejected.
     Propose {
-        /// The proposer's name for it.
+        /// The proposer's ID for this proposal.
         ticket: u64,
         /// The payload of the entry.
         data: Bytes,
     },
-    /// A change that nobody but the leader of this term may make, such as the end of a lease by its
-    /// clock: it is not forwarded. [`Output::Dropped`](crate::Output::Dropped) from anyone else.
+    /// Proposes an entry that only the leader of `term` may propose, such as the expiry of a lease. It
+    /// is never forwarded, and any other member reports it as [dropped](crate::Output::Dropped).
     ProposeAsLeader {
-        /// The proposer's name for it.
+        /// The proposer's ID for this proposal.
         ticket: u64,
         /// The payload of the entry.
         data: Bytes,
-        /// The term in which it was decided.
+        /// The term in which the leader decided on it.
         term: Term,
     },
-    /// A change of members (one at a time, raft thesis 4.1). It waits while no leader is known or,
-    /// on the leader, while an earlier one is not applied yet.
+    /// Proposes a membership change. Changes are made one at a time (Raft thesis, section 4.1), so it
+    /// is queued while no leader is known or, on the leader, while an earlier change is not applied
+    /// yet.
     ProposeConfChange {
-        /// The proposer's name for it.
+        /// The proposer's ID for this proposal.
         ticket: u64,
         /// The change.
         change: ConfChange,
     },
-    /// A change of members that this leader has decided on. It neither waits nor is forwarded: it is
-    /// [dropped](crate::Output::Dropped) in another term, after another change, and during one.
+    /// Proposes a membership change that this leader decided on. It is neither queued nor forwarded. It
+    /// is [dropped](crate::Output::Dropped) if the term or the membership has changed, or if a change
+    /// is pending.
     ChangeAsLeader {
-        /// The change; its id is the ticket.
+        /// The change. Its ID is the ticket.
         change: ConfChange,
-        /// The term in which it was decided.
+        /// The term in which the leader decided on it.
         term: Term,
-        /// `members_at` of the status on which it was decided.
+        /// The `members_at` of the status on which the decision was based.
         members_at: RaftIndex,
     },
-    /// A linearizable read wants an index. Lost when there is no leader: the caller asks again
-    /// with a new id.
+    /// Requests a read index for a linearizable read. The request is lost if there is no leader, and
+    /// the caller then retries with a new ID.
     ReadIndex {
-        /// Unique to this attempt, in the whole cluster and for all time.
+        /// An ID that is never reused anywhere in the cluster.
         id: u64,
     },
-    /// A message of another member. A malformed one is refused, not acted upon.
+    /// A message has arrived from another member. A malformed one is rejected.
     Message(Message),
-    /// A message to this member could not be delivered.
+    /// A message could not be delivered to the given member.
     Unreachable(MemberId),
-    /// The snapshot of a [`MsgSnap`](api::raftpb::MessageType::MsgSnap) was delivered, or failed to.
+    /// The transfer of the snapshot for a [`MsgSnap`](api::raftpb::MessageType::MsgSnap) has finished.
     SnapshotStatus {
-        /// Whom it was for.
+        /// The recipient.
         to: MemberId,
         /// Whether it arrived and was accepted.
         delivered: bool,
     },
-    /// Hand leadership to this voter; progress shows in [`Status`](crate::Status).
+    /// Transfers leadership to this voter. [`Status`](crate::Status) shows the progress.
     TransferLeader(MemberId),
-    /// Lead no more, without an heir: the own disk does not answer. The term stays; the others elect
-    /// somebody once they miss the heartbeats.
+    /// Gives up leadership without a transferee, because the local disk is stalled. The term does not
+    /// change, and the other members hold an election when they miss the heartbeats.
     StepDown,
-    /// This ready, and all before it, are durable.
+    /// Acknowledges [`Output::Persist`](crate::Output::Persist): this ready and all earlier ones are
+    /// durable.
     Persisted {
         /// The number of the ready.
         ready: u64,
     },
-    /// The next configuration change entry that was handed out has been judged by the state
-    /// machine. Must come before the [`Input::Applied`] that passes its entry, once per such entry,
-    /// in order.
+    /// The state machine has accepted or rejected the next membership change. This must be sent once
+    /// for each such entry, in order, and before the [`Input::Applied`] that covers the entry.
     ApplyConfChange {
-        /// The change; of node 0 when it was refused.
+        /// The change, with node ID 0 if it was rejected.
         change: ConfChange,
     },
-    /// The state machine has applied everything up to here.
+    /// Acknowledges [`Output::Apply`](crate::Output::Apply): all entries up to this index are applied.
     Applied {
         /// The last applied index.
         index: RaftIndex,
     },
-    /// The store holds everything up to here durably; followers that are too far behind get this
-    /// snapshot instead of entries.
+    /// The backend durably contains everything up to this index. Followers that are too far behind
+    /// receive this snapshot instead of entries.
     SnapshotTaken {
         /// The last index in the snapshot.
         index: RaftIndex,
@@ -96,10 +98,10 @@ pub enum Input {
         /// The members as of that index.
         conf_state: ConfState,
     },
-    /// Let go of the entries in memory up to here, as far as the snapshot allows and no follower's
-    /// snapshot on its way needs them.
+    /// Discards in-memory entries up to this index, except those after the snapshot and those that a
+    /// follower will need after a snapshot transfer.
     Compact {
-        /// The last index to let go of.
+        /// The last index to discard.
         index: RaftIndex,
     },
 }

@@ -1,15 +1,14 @@
-//! One raft member as a pure machine: [`Input`]s go in, [`Output`]s come out, nothing else happens.
+//! One Raft node as a deterministic state machine, which accepts [`Input`]s and produces [`Output`]s.
 //!
 //! ```text
-//! Propose, Tick, Message, ReadIndex ... -> Node::handle      (changes state)
-//!                                          Node::poll_ready  (hands out what is due, one batch)
-//!     Commit, Send, Persist, ReadReady ... <-
-//! Persisted, Applied, ApplyConfChange  -> Node::handle       (the driver's acknowledgements)
+//! Propose, Tick, Message, ReadIndex ...  -> Node::handle      (changes the state)
+//! Persist, Send, Apply, ReadReady ...    <- Node::poll_ready  (returns one batch of due work)
+//! Persisted, Applied, ApplyConfChange    -> Node::handle      (the caller's acknowledgements)
 //! ```
 //!
-//! **Architecture invariant:** no clock, thread, socket, disk or unseeded randomness: the same inputs
-//! from the same seed give the same outputs. raft-rs is an implementation detail: its message types
-//! are named in `convert` alone and never leave the crate; the boundary speaks `api::raftpb`.
+//! **Architecture invariant:** this crate uses no clock, thread, socket, disk or unseeded randomness,
+//! so the same inputs and seed give the same outputs. raft-rs is an implementation detail. Only
+//! `convert` names its message types, and the public interface uses `api::raftpb`.
 
 pub mod bootstrap;
 pub mod config;

@@ -1,8 +1,8 @@
-//! The consensus half of a member: raft-rs driven by inputs, with the readies it makes turned into
-//! outputs (`ready`), and the places where raft-rs must not be left alone (`guard`).
+//! Drives raft-rs with [`Input`]s. The `ready` module turns its results into [`Output`]s, and `guard`
+//! handles the cases that raft-rs does not handle safely itself.
 //!
-//! Inputs change state and only rarely ask for anything at once; [`Node::poll_ready`] then hands out
-//! all that has become due. A driver that handles many inputs before it polls gets one batch.
+//! Most inputs only change the state. [`Node::poll_ready`] then returns all the work that has become
+//! due, so a caller that handles many inputs before it polls gets them as one batch.
 
 mod guard;
 mod leading;
@@ -35,7 +35,7 @@ use crate::{
     timeout::{ElectionTimeout, UNSEEDED_MAX},
 };
 
-/// One raft member.
+/// One Raft node.
 pub struct Node {
     config: Config,
     raw: RawNode<Log>,
@@ -44,37 +44,37 @@ pub struct Node {
     reads: Reads,
     /// The last term that is durable.
     saved_term: u64,
-    /// Readies given out and not acknowledged.
+    /// The readies that have been issued but not acknowledged.
     outstanding: VecDeque<ready::Outstanding>,
     /// The last entry given to the state machine.
     handed: u64,
-    /// The last entry the driver reported as applied.
+    /// The last entry that the caller reported as applied.
     applied: u64,
-    /// Conf changes given to the state machine and not answered.
+    /// The membership changes that were given to the state machine and are not acknowledged yet.
     conf_changes: VecDeque<u64>,
-    /// The members already stand for every conf change up to here.
+    /// The membership already reflects every change up to this index.
     conf_index: u64,
     /// The commit index when the membership last changed while there were other members. A removed
     /// member may have applied and acknowledged entries up to here.
     shared_commit: u64,
     /// The snapshot being installed.
     restoring: Option<u64>,
-    /// Whether this leader has removed itself and is handing over.
+    /// Whether this leader has removed itself and is transferring leadership.
     leaving: bool,
-    /// The followers that wait for their turn to be sent more (see `pace`).
+    /// The number of followers that wait for the rate limit (see `pace`).
     waiting: usize,
     /// Rotates which of them is served first.
     turn: usize,
-    /// The commit index, and for how many ticks it has not moved while there was something to commit.
+    /// The commit index, and the number of ticks for which it has not advanced despite pending entries.
     stuck: (u64, usize),
-    /// Heartbeats that each member has answered.
+    /// The number of heartbeats that each member has acknowledged.
     heartbeats: BTreeMap<u64, u64>,
     /// The state that was last reported.
     reported: (Term, MemberId, Role),
 }
 
 impl Node {
-    /// A member that continues from what it had saved.
+    /// Creates a node that continues from its recovered state.
     pub fn new(config: Config, recovered: Recovered) -> Result<Node, Error> {
         let (log, applied) = recover::recover(recovered, Pace::new(config.catch_up_rate))?;
         let raft_config = RaftConfig {
@@ -126,7 +126,8 @@ impl Node {
         Ok(node)
     }
 
-    /// Takes in one event. `now_ms` is the driver's monotonic clock; `out` is appended to.
+    /// Handles one event, and appends any immediate output to `out`. `now_ms` is the caller's monotonic
+    /// clock.
     pub fn handle(&mut self, input: Input, now_ms: u64, out: &mut Vec<Output>) {
         self.keep_pace(now_ms);
         match input {
@@ -164,8 +165,8 @@ impl Node {
         self.timeout.settle(&mut self.raw.raft);
     }
 
-    /// Passes `count` ticks at once, at start-up: a member that has nobody to wait for, or already
-    /// hears its peers, need not sit out a whole election timeout.
+    /// Advances the election timer by `count` ticks at startup. A member that is alone, or is already
+    /// connected to its peers, need not wait for a whole election timeout.
     pub fn advance_ticks(&mut self, count: usize) {
         for _ in 0..count {
             self.raft_tick();
@@ -185,8 +186,8 @@ impl Node {
             return;
         }
         if self.is_alone() && self.raw.raft.state != StateRole::Leader {
-            // Nobody else could lead or vote: there is no timeout to wait for. Refused by raft while
-            // conf changes are unapplied; the next tick tries again.
+            // No other member can lead or vote, so there is no timeout to wait for. Raft ignores the
+            // campaign while membership changes are unapplied, and the next tick retries.
             self.raw.campaign().expect("a campaign of its own is never an error");
         } else {
             self.raw.tick();
@@ -215,7 +216,8 @@ impl Node {
         self.proposals.push(entry, conf_change, now_ms);
     }
 
-    /// Whether raft would take a proposal now, to append it or to forward it to the leader.
+    /// Returns whether Raft would accept a proposal now, either to append it or to forward it to the
+    /// leader.
     fn can_propose(&self) -> bool {
         let raft = &self.raw.raft;
         match raft.state {
@@ -225,7 +227,7 @@ impl Node {
         }
     }
 
-    /// Gives raft what waits, in messages of the configured size.
+    /// Passes the queued proposals to Raft, in messages of the configured size.
     fn flush_proposals(&mut self) {
         if self.proposals.len() == 0 || !self.can_propose() {
             return;
@@ -257,13 +259,13 @@ impl Node {
         if raft.state == StateRole::Leader && (self.leaving || !raft.commit_to_current_term()) {
             self.reads.defer(read);
         } else {
-            // Without a leader it is lost, which is no error: the caller asks again.
+            // Without a leader the request is lost. That is not an error, because the caller retries.
             let _ = raft.step(read);
         }
     }
 
-    /// Gives raft the reads that waited for the leader's first commit. One that leads no more
-    /// forwards its own and forgets those of others.
+    /// Passes Raft the reads that waited for the leader's first commit. A member that has lost
+    /// leadership forwards its own reads and drops those of other members.
     fn flush_reads(&mut self) {
         let raft = &mut self.raw.raft;
         let leads = raft.state == StateRole::Leader;
@@ -308,15 +310,15 @@ impl Node {
                 return;
             }
         }
-        // Errors are a response of a stranger or a proposal at a bad time: both are dropped, as by
-        // etcd.
+        // An error means a response from an unknown member or an untimely proposal. etcd drops both
+        // too.
         let _ = self.raw.step(message);
         self.fill_pipelines();
     }
 
-    /// Has forwarded proposals wait like the leader's own. Raft would lose those that come while the
-    /// leadership moves, and turn a conf change that comes while another is unapplied into an empty
-    /// entry: their clients would time out.
+    /// Queues forwarded proposals like the leader's own. Raft would drop those that arrive during a
+    /// leadership transfer, and would replace a membership change with an empty entry while another one
+    /// is unapplied. Their clients would then time out.
     fn queue(&mut self, message: &mut Message, now_ms: u64, waits: impl Fn(bool) -> bool) {
         let entries = std::mem::take(&mut message.entries);
         for entry in entries {
@@ -346,7 +348,7 @@ impl Node {
     fn apply_conf_change(&mut self, change: &raftpb::ConfChange, out: &mut Vec<Output>) {
         let index = self.conf_changes.pop_front();
         let index = index.expect("each conf change handed out is answered once");
-        // One that was handed out before a snapshot replaced the members is history.
+        // A change is obsolete if a snapshot has replaced the membership since it was issued.
         if self.conf_index < index {
             self.conf_index = index;
             if self.has_other_members() {
@@ -357,8 +359,8 @@ impl Node {
                 change.change_type = ConfChangeType::AddLearnerNode;
                 self.leaving = true;
             }
-            // An error would be the removal of the last voter: membership refuses that, and the
-            // members stay as they were.
+            // The only possible error is the removal of the last voter. The state machine rejects that
+            // too, so the membership stays unchanged.
             let changed = self.raw.apply_conf_change(&change);
             self.leaving &= changed.is_ok();
             self.keep_next_above_match();
@@ -387,7 +389,7 @@ impl Node {
         self.advance_applied();
     }
 
-    /// Tells raft what is applied, as far as it knows it to be durable.
+    /// Reports the applied index to Raft, limited to what Raft knows to be committed and durable.
     fn advance_applied(&mut self) {
         let log = &self.raw.raft.raft_log;
         let applied = self.applied.min(log.committed).min(log.persisted);

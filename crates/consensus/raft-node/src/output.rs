@@ -1,128 +1,127 @@
-//! All that a member can ask for.
+//! The actions that a [`Node`](crate::Node) requests from its caller.
 
 use api::{
     ids::{MemberId, RaftIndex, Term},
     raftpb::{ConfState, Entry, HardState, Message, Snapshot},
 };
 
-/// The current role of a member in raft.
+/// The current role of a member in Raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// Follows a leader, or waits for one.
+    /// The member follows a leader, or waits for one.
     #[default]
     Follower,
-    /// Asks whether it could win an election.
+    /// The member asks whether it could win an election.
     PreCandidate,
-    /// Asks for votes.
+    /// The member asks for votes.
     Candidate,
-    /// Leads.
+    /// The member is the leader.
     Leader,
 }
 
-/// One thing for the driver to do. Outputs are executed in the order they were given.
+/// An action for the caller. Outputs must be executed in the order in which they are produced.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
     /// The term has changed.
     Term(Term),
-    /// The leader or the own role has changed.
+    /// The leader or this member's role has changed.
     SoftState {
-        /// The leader; 0 when unknown.
+        /// The leader, or 0 if it is unknown.
         leader: MemberId,
-        /// The own role.
+        /// This member's role.
         role: Role,
     },
-    /// Everything up to `index` is committed in the leader's view since before the read was asked
-    /// for: once it is applied the read may be served.
+    /// The leader has confirmed that `index` covers everything committed before the read was requested.
+    /// The read may be served once that index is applied.
     ReadReady {
-        /// The id of the [`Input::ReadIndex`](crate::Input::ReadIndex).
+        /// The ID of the [`Input::ReadIndex`](crate::Input::ReadIndex).
         id: u64,
         /// The index to wait for.
         index: RaftIndex,
     },
-    /// These entries are committed and durable here: apply them, in order, once each. The state
-    /// machine answers each configuration change with
-    /// [`Input::ApplyConfChange`](crate::Input::ApplyConfChange).
-    Commit {
-        /// The entries, never none, without gaps since the last commit.
+    /// Apply these entries once each, in order. They are committed and locally durable. Each membership
+    /// change must be acknowledged with [`Input::ApplyConfChange`](crate::Input::ApplyConfChange).
+    Apply {
+        /// At least one entry. They follow the previous batch without a gap.
         entries: Vec<Entry>,
     },
-    /// A leader's snapshot replaces store and log up to its index: the transport has its data. The
-    /// [`Output::Persist`] that follows at once must be saved after the snapshot's own record, and
-    /// its acknowledgement covers both; [`Input::Applied`](crate::Input::Applied) of the snapshot's
-    /// index comes after that.
+    /// Replace the backend and the Raft log with a snapshot from the leader, whose data the transport
+    /// has received. The [`Output::Persist`] that follows immediately must be written after the
+    /// snapshot's record, and its acknowledgement covers both.
+    /// [`Input::Applied`](crate::Input::Applied) for the snapshot's index comes after that.
     Restore {
-        /// The snapshot as it was sent: index, term, members, and data if it carried any.
+        /// The snapshot as it was sent: its index, term and membership, and any data that it carried.
         snapshot: Snapshot,
     },
-    /// Messages to other members, to be sent now (a leader's are sent while its own disk works, raft
-    /// thesis 10.2.1; a follower's have waited for it).
+    /// Send these messages now. A leader sends entries while it is still persisting them (Raft thesis,
+    /// section 10.2.1), whereas a follower's messages have already waited for its disk.
     ///
-    /// A `MsgSnap` only says that its receiver needs the store: it is sent with the store as it is by
-    /// then, and with that store's index, term and members, which are never older than those in the
-    /// message. (Those may be from before its receiver was added.) What became of it is told by
-    /// [`Input::SnapshotStatus`](crate::Input::SnapshotStatus), always, or nothing else is sent.
+    /// A `MsgSnap` means only that the recipient needs a snapshot. The caller sends the backend as it
+    /// is at that time, with its own index, term and membership. These are never older than the ones in
+    /// the message, which may predate the recipient. The caller must always report the result with
+    /// [`Input::SnapshotStatus`](crate::Input::SnapshotStatus), or the recipient is sent no further
+    /// entries.
     Send(Vec<Message>),
-    /// To be saved in the log in this order: entries replace those of the same index and after.
+    /// Persist a ready in the WAL. Its entries replace any existing ones from the same index on.
     Persist {
-        /// The number to acknowledge with [`Input::Persisted`](crate::Input::Persisted); numbers
-        /// ascend, and one acknowledgement covers all before it.
+        /// The number to acknowledge with [`Input::Persisted`](crate::Input::Persisted). The numbers
+        /// ascend, and one acknowledgement covers all earlier ones.
         ready: u64,
-        /// Term, vote and commit, when changed.
+        /// The term, vote and commit index, if one of them has changed.
         hard_state: Option<HardState>,
-        /// Entries to append.
+        /// The entries to append.
         entries: Vec<Entry>,
-        /// Whether it must be durable before it is acknowledged. If not, it is only a newer commit
-        /// index; nothing waits for it and it need not be acknowledged.
+        /// Whether the ready must be synced before it is acknowledged. If not, it only advances the
+        /// commit index, and it needs no acknowledgement.
         must_sync: bool,
     },
     /// The set of members after an [`Input::ApplyConfChange`](crate::Input::ApplyConfChange).
     ConfState {
-        /// The entry of the change.
+        /// The index of the change.
         index: RaftIndex,
-        /// The members, ids ascending.
+        /// The members, in ascending order of ID.
         conf_state: ConfState,
     },
-    /// There was no room to wait: this proposal will not be proposed.
+    /// A proposal was dropped and will not be committed.
     Dropped {
-        /// The proposer's name for it.
+        /// The proposer's ID for this proposal.
         ticket: u64,
     },
-    /// A message of another member was not acted upon.
+    /// A message from another member was rejected.
     Refused {
         /// The sender that the message names.
         from: MemberId,
-        /// The reason for refusing it.
+        /// The reason for the rejection.
         refusal: Refusal,
     },
 }
 
-/// Why a peer's message was refused.
+/// The reason why a peer's message was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// It is for another member.
+    /// The message is addressed to another member.
     #[error("message is for another member")]
     WrongMember,
-    /// It says that it is from nobody, or from this member.
+    /// The sender's ID is 0 or this member's own.
     #[error("message has an invalid sender ID")]
     WrongSender,
-    /// Its type is unknown or never leaves a member.
+    /// The message type is unknown or only for local use.
     #[error("message type is unknown or local")]
     WrongType,
-    /// A type that is always part of a term has none.
+    /// The message type requires a term, but there is none.
     #[error("message has no term")]
     NoTerm,
-    /// It lacks entries that its type needs, or has ones that do not follow each other.
+    /// The entries that the message type requires are missing or not consecutive.
     #[error("message has missing or unordered entries")]
     WrongEntries,
-    /// It acknowledges entries that this leader does not have.
+    /// The message acknowledges entries that this leader does not have.
     #[error("message acknowledges entries beyond the log")]
     BeyondLog,
-    /// Its sender knows of entries that this member has acknowledged, and its log has not got: it was
-    /// lost. The member must end, for it may have voted too: without its log it could undo what it helped
-    /// to decide.
+    /// This member acknowledged entries that are missing from its WAL, so the WAL was lost. The member
+    /// must stop, because it may also have lost its vote and could overturn committed entries.
     #[error("entries that this member acknowledged are missing from its WAL")]
     LogLost,
-    /// A snapshot without index, term or members.
+    /// The snapshot has no index, term or membership.
     #[error("message has an incomplete snapshot")]
     WrongSnapshot,
 }

@@ -1,9 +1,9 @@
-//! Proposals that wait: for the next ready, which takes them all at once; for a leader, while there
-//! is none; and conf changes for the one before them.
+//! The queue of proposals. They wait here for the next ready, which takes them all at once, and for a
+//! leader if there is none. A membership change also waits for the previous one to be applied.
 //!
-//! etcd blocks the proposer until a leader is known; a conf change proposed while another is
-//! unapplied is lost there and its client times out. Here both wait in a bounded queue, those that
-//! followers forward with the leader's own.
+//! etcd blocks the proposer until a leader is known, and drops a membership change that is proposed
+//! while another is unapplied, so that its client times out. Here both wait in this bounded queue, as
+//! do the proposals that followers forward.
 
 use std::collections::VecDeque;
 
@@ -26,7 +26,7 @@ struct Waiting {
 }
 
 impl Proposals {
-    /// A queue that holds at most `max_count` proposals, of at most `max_bytes` together.
+    /// Creates a queue that holds at most `max_count` proposals and `max_bytes` in total.
     pub(crate) fn new(max_count: usize, max_bytes: usize) -> Proposals {
         Proposals {
             normal: VecDeque::new(),
@@ -37,26 +37,26 @@ impl Proposals {
         }
     }
 
-    /// Whether there is no room for `entry`. One always fits.
+    /// Returns whether `entry` would exceed a limit. An empty queue accepts any entry.
     pub(crate) fn is_full(&self, entry: &Entry) -> bool {
         let count = self.len();
         let bytes = self.bytes + payload_len(entry);
         count != 0 && (self.max_count <= count || self.max_bytes < bytes)
     }
 
-    /// Takes one in.
+    /// Appends a proposal.
     pub(crate) fn push(&mut self, entry: Entry, conf_change: bool, since_ms: u64) {
         self.bytes += payload_len(&entry);
         let queue = if conf_change { &mut self.conf_changes } else { &mut self.normal };
         queue.push_back(Waiting { since_ms, entry });
     }
 
-    /// The number of proposals that wait.
+    /// Returns the number of queued proposals.
     pub(crate) fn len(&self) -> usize {
         self.normal.len() + self.conf_changes.len()
     }
 
-    /// The oldest ones of at most `max_size` bytes together, at least one unless there is none.
+    /// Takes the oldest proposals, up to `max_size` bytes in total but at least one if there is any.
     pub(crate) fn take_batch(&mut self, max_size: u64) -> Vec<Entry> {
         let mut size = 0;
         let fits = self.normal.iter().take_while(|waiting| {
@@ -70,14 +70,14 @@ impl Proposals {
         batch
     }
 
-    /// The oldest conf change.
+    /// Takes the oldest membership change.
     pub(crate) fn take_conf_change(&mut self) -> Option<Entry> {
         let entry = self.conf_changes.pop_front()?.entry;
         self.bytes -= payload_len(&entry);
         Some(entry)
     }
 
-    /// Forgets what came before `since_ms`.
+    /// Drops the proposals that were queued before `since_ms`.
     pub(crate) fn expire(&mut self, since_ms: u64) {
         for queue in [&mut self.normal, &mut self.conf_changes] {
             while queue.front().is_some_and(|waiting| waiting.since_ms < since_ms) {

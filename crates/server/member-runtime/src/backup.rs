@@ -167,7 +167,7 @@ impl Shipping {
         let mut events = VecDeque::from([event]);
         let mut requests = Vec::new();
         while let Some(event) = events.pop_front() {
-            self.shipper.handle(event, self.handle.clock().now_ms(), &mut requests);
+            self.shipper.handle(event, self.handle.status().clock().now_ms(), &mut requests);
             for Request { number, deadline_ms, work } in requests.drain(..) {
                 match work {
                     Work::Read { from, to, bytes_max } => {
@@ -189,7 +189,9 @@ impl Shipping {
 
     /// Has the bucket asked for something; the answer comes as a message.
     fn begin(&self, number: u64, deadline_ms: u64, work: Work) {
-        let time = Duration::from_millis(deadline_ms.saturating_sub(self.handle.clock().now_ms()));
+        let time = Duration::from_millis(
+            deadline_ms.saturating_sub(self.handle.status().clock().now_ms()),
+        );
         let (handle, about) = (self.handle.clone(), self.about.clone());
         let (objects, verifier) =
             (self.objects.until(Instant::now() + time), self.verifier.clone());

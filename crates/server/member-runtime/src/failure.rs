@@ -1,4 +1,4 @@
-//! The one map from failures to gRPC statuses.
+//! The error type of requests, and its conversion to a gRPC status.
 
 use std::borrow::Cow;
 
@@ -8,32 +8,35 @@ use mvcc::ReadError;
 
 use crate::fatal::fatal;
 
-/// Why a request failed, as its client will see it.
+/// The reason why a request failed, as its client will see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// The gRPC code.
     code: Code,
     message: Cow<'static, str>,
+    /// The row of etcd's error table, if this failure is one.
+    known: Option<Error>,
 }
 
 impl Failure {
-    /// etcd's answer when a request's own deadline has passed.
+    /// etcd's error for a request whose own deadline has passed.
     pub const DEADLINE: Failure = Failure {
         code: Code::DeadlineExceeded,
         message: Cow::Borrowed("context deadline exceeded"),
+        known: None,
     };
 
-    /// Whether this is `error`. Clients and other members know errors by their text, too.
+    /// Returns whether this is the given error of etcd's table.
     pub fn is(&self, error: Error) -> bool {
-        self.message == error.message()
+        self.known == Some(error)
     }
 
-    /// A failure that is not in etcd's table of errors.
+    /// Creates a failure that is not in etcd's error table. [`Failure::is`] never matches it.
     pub const fn new(code: Code, message: Cow<'static, str>) -> Failure {
-        Failure { code, message }
+        Failure { code, message, known: None }
     }
 
-    /// The exact text.
+    /// Returns the exact text that the client receives.
     pub fn message(&self) -> &str {
         &self.message
     }
@@ -41,7 +44,7 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
-        Failure { code: error.code(), message: error.message().into() }
+        Failure { code: error.code(), message: error.message().into(), known: Some(error) }
     }
 }
 
@@ -56,8 +59,7 @@ impl From<ReadError> for Failure {
 }
 
 impl From<backend::Error> for Failure {
-    /// A damaged row fails the request that reads it. A member whose store cannot be read at all must
-    /// not go on as if it could.
+    /// A corrupt row fails only the request that reads it. Any other backend error is fatal.
     fn from(error: backend::Error) -> Failure {
         if error.is_damage() {
             return Error::Corrupt.into();
@@ -68,7 +70,13 @@ impl From<backend::Error> for Failure {
 
 impl From<ApplyError> for Failure {
     fn from(error: ApplyError) -> Failure {
-        Failure { code: error.code(), message: error.into_message() }
+        Failure { code: error.code(), known: error.known(), message: error.into_message() }
+    }
+}
+
+impl From<::auth::Error> for Failure {
+    fn from(error: ::auth::Error) -> Failure {
+        Failure { code: error.code, message: error.message.into(), known: error.known }
     }
 }
 
@@ -88,6 +96,23 @@ mod tests {
             let status = tonic::Status::from(Failure::from(*error));
             assert_eq!(status.code() as i32, error.code() as i32);
             assert_eq!(status.message(), error.message());
+        }
+    }
+
+    #[test]
+    fn an_error_is_recognized_by_its_variant_and_not_by_its_text() {
+        for &error in Error::ALL {
+            let auth = ::auth::Error::from(error);
+            let conversions: [Failure; 4] = [
+                error.into(),
+                auth.into(),
+                ApplyError::from(error).into(),
+                ApplyError::from(auth).into(),
+            ];
+            for failure in conversions {
+                assert!(Error::ALL.iter().all(|&other| failure.is(other) == (other == error)));
+            }
+            assert!(!Failure::new(error.code(), error.message().into()).is(error));
         }
     }
 }

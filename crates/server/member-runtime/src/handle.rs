@@ -1,14 +1,17 @@
-//! The ports of a running member, held together.
+//! The [`Handle`] of a running member, which gives out its ports.
 //!
-//! Code that needs one or two ports takes those: [`MemberStatus`], [`Proposer`], [`Reader`],
-//! [`Authenticator`], [`Observers`], [`StoreHandle`]. None of them knows the handle. Services and
-//! handlers declare theirs with [`ports!`](crate::ports).
+//! A port is a narrow interface to one part of the member: [`MemberStatus`], [`Proposer`], [`Reader`],
+//! [`Authenticator`], [`Observers`] or [`StoreHandle`]. A service is a plain struct whose fields are the
+//! ports that it needs, and it takes them from the handle in its `From<&Handle>` implementation. No port
+//! holds the handle, so ports can be tested without a running member.
 
 use std::{
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
 };
 
+use api::ids::{ClusterId, MemberId};
+use apply::Shared;
 use member_core::renewals::Renewals;
 use parking_lot::Mutex;
 
@@ -17,32 +20,40 @@ use crate::{
     backup::view::Backup,
     inbox::Inbox,
     leases::waiting::Waiting,
+    limits::Limits,
     lists::RangeReaders,
     member_status::MemberStatus,
     observers::Observers,
+    oversight::Oversight,
     peer_client::PeerClient,
+    progress::Progress,
     proposal::Proposer,
     reader::Reader,
     store_handle::StoreHandle,
-    threads::{WatchCommand, backlog::Backlog},
+    threads::{
+        NodeEvent, WatchCommand,
+        backlog::Backlog,
+        events::{self, Inspection},
+    },
 };
 
-/// Hands out the parts of a running member; cheap to clone. Dereferences to its [`StoreHandle`].
+/// Gives access to all parts of a running member. It is cheap to clone.
 #[derive(Clone)]
 pub struct Handle {
     inner: Arc<Inner>,
 }
 
-/// The parts that a handle is made of.
+/// The parts that a handle shares.
 pub(crate) struct Inner {
     pub(crate) status: Arc<MemberStatus>,
+    pub(crate) node_inbox: Arc<Inbox<NodeEvent>>,
     pub(crate) proposer: Arc<Proposer>,
     pub(crate) store: StoreHandle,
     pub(crate) reader: Arc<Reader>,
     pub(crate) renewals: Arc<Renewals>,
     pub(crate) forwards: Arc<Waiting>,
     pub(crate) watch: Arc<Inbox<WatchCommand>>,
-    pub(crate) oversight: Arc<crate::oversight::Oversight>,
+    pub(crate) oversight: Arc<Oversight>,
     pub(crate) lists: Arc<RangeReaders>,
     pub(crate) auth: Arc<Authenticator>,
     pub(crate) watch_backlog: Backlog,
@@ -53,163 +64,143 @@ pub(crate) struct Inner {
     pub(crate) backup: Arc<OnceLock<Backup>>,
 }
 
-impl std::ops::Deref for Handle {
-    type Target = StoreHandle;
-
-    fn deref(&self) -> &StoreHandle {
-        &self.inner.store
-    }
-}
-
 impl Handle {
-    /// Shares `inner`.
     pub(crate) fn new(inner: Inner) -> Handle {
         Handle { inner: Arc::new(inner) }
     }
 
-    /// The port that tells how the member stands.
+    /// Returns the port for the member's IDs, leader, indexes and replicated state.
     pub fn status(&self) -> &Arc<MemberStatus> {
         &self.inner.status
     }
 
-    /// The port that takes requests through raft.
+    /// Returns the port that proposes requests to Raft.
     pub fn proposer(&self) -> &Arc<Proposer> {
         &self.inner.proposer
     }
 
-    /// The port that makes reads linearizable.
+    /// Returns the port that makes reads linearizable.
     pub fn reader(&self) -> &Arc<Reader> {
         &self.inner.reader
     }
 
-    /// Changes that wait for the watch thread.
+    /// Returns the port that identifies callers and checks their permissions.
+    pub fn auth(&self) -> &Arc<Authenticator> {
+        &self.inner.auth
+    }
+
+    /// Returns the port for the backend.
+    pub fn store(&self) -> &StoreHandle {
+        &self.inner.store
+    }
+
+    /// Returns the port for metrics and trace spans.
+    pub fn observers(&self) -> &Arc<Observers> {
+        self.inner.store.observers()
+    }
+
+    /// Returns the runtime for tasks that outlive a connection.
+    pub fn tasks(&self) -> &tokio::runtime::Handle {
+        self.inner.store.tasks()
+    }
+
+    /// A shortcut for [`MemberStatus::member`].
+    pub fn member(&self) -> MemberId {
+        self.inner.status.member()
+    }
+
+    /// A shortcut for [`MemberStatus::cluster`].
+    pub fn cluster(&self) -> ClusterId {
+        self.inner.status.cluster()
+    }
+
+    /// A shortcut for [`MemberStatus::progress`].
+    pub fn progress(&self) -> &Progress {
+        self.inner.status.progress()
+    }
+
+    /// A shortcut for [`MemberStatus::shared`].
+    pub fn shared(&self) -> &Shared {
+        self.inner.status.shared()
+    }
+
+    /// A shortcut for [`MemberStatus::limits`].
+    pub fn limits(&self) -> &Limits {
+        self.inner.status.limits()
+    }
+
+    /// Returns the inbox of the node thread, which runs Raft.
+    pub(crate) fn node_inbox(&self) -> &Inbox<NodeEvent> {
+        &self.inner.node_inbox
+    }
+
+    /// Asks the node thread for the current Raft state.
+    pub async fn inspect_raft(&self) -> Option<Inspection> {
+        events::inspect(&self.inner.node_inbox).await
+    }
+
+    /// Returns the inbox of the watch thread.
+    pub fn watch(&self) -> &Arc<Inbox<WatchCommand>> {
+        &self.inner.watch
+    }
+
+    /// Returns the accounting of changes that wait for the watch thread.
     pub(crate) fn watch_backlog(&self) -> &Backlog {
         &self.inner.watch_backlog
     }
 
-    /// The last counts of the watch hub.
-    pub(crate) fn watch_stats(&self) -> &Mutex<Option<watch::hub::Stats>> {
+    /// Returns the latest statistics of the watch hub.
+    pub(crate) fn watch_stats(&self) -> &Arc<Mutex<Option<watch::hub::Stats>>> {
         &self.inner.watch_stats
     }
 
-    /// Where the log and the files of snapshots are.
+    /// Returns the state that decides whether the leader may renew leases without asking a quorum.
+    pub(crate) fn renewals(&self) -> &Arc<Renewals> {
+        &self.inner.renewals
+    }
+
+    /// Returns the lease renewals that wait to be forwarded to the leader.
+    pub(crate) fn forwards(&self) -> &Arc<Waiting> {
+        &self.inner.forwards
+    }
+
+    /// Returns the threads and the memory budget for large range reads.
+    pub fn lists(&self) -> &Arc<RangeReaders> {
+        &self.inner.lists
+    }
+
+    /// Returns the HTTP client for requests to other members.
+    pub fn peers(&self) -> &Arc<PeerClient> {
+        &self.inner.peers
+    }
+
+    /// Returns the findings about members, the disk and certificates.
+    pub fn oversight(&self) -> &Arc<Oversight> {
+        &self.inner.oversight
+    }
+
+    /// Returns the file system that holds the WAL and the snapshot files.
     pub(crate) fn fs(&self) -> &Arc<dyn vfs::Fs> {
         &self.inner.fs
     }
 
-    /// Keeps the backup that was started for this member.
-    pub(crate) fn set_backup(&self, backup: Backup) {
-        assert!(self.inner.backup.set(backup).is_ok(), "a member starts once");
-    }
-
-    /// The threads and the budget of long reads.
-    pub fn lists(&self) -> &RangeReaders {
-        &self.inner.lists
-    }
-
-    /// Asks other members.
-    pub fn peers(&self) -> &PeerClient {
-        &self.inner.peers
-    }
-
-    /// Findings about members, disk and certificates.
-    pub fn oversight(&self) -> &crate::oversight::Oversight {
-        &self.inner.oversight
-    }
-
-    /// The folder of snapshots of the log.
+    /// Returns the directory of the snapshot files.
     pub fn snap_dir(&self) -> &Path {
         &self.inner.snap_dir
     }
 
-    /// The backup, if this member has one.
+    /// Returns the continuous backup, if this member runs one.
     pub fn backup(&self) -> Option<&Backup> {
         self.inner.backup.get()
     }
 
-    /// The port that identifies and judges callers.
-    pub fn auth(&self) -> &Authenticator {
-        &self.inner.auth
+    /// Returns the cell that holds the continuous backup once it has started.
+    pub fn backup_slot(&self) -> &Arc<OnceLock<Backup>> {
+        &self.inner.backup
     }
 
-    /// Tells the watch thread something.
-    pub fn watch(&self) -> &Inbox<WatchCommand> {
-        &self.inner.watch
+    /// Stores the continuous backup that was started for this member.
+    pub(crate) fn set_backup(&self, backup: Backup) {
+        assert!(self.inner.backup.set(backup).is_ok(), "a member starts once");
     }
-}
-
-/// Lets each of these types be taken from a handle.
-macro_rules! hands_out {
-    ($handle:ident; $($port:ty = $place:expr,)*) => {$(
-        impl From<&Handle> for $port {
-            fn from($handle: &Handle) -> $port {
-                $place.clone()
-            }
-        }
-    )*};
-}
-
-hands_out! {
-    handle;
-    Arc<Authenticator> = handle.inner.auth,
-    Arc<Inbox<WatchCommand>> = handle.inner.watch,
-    Arc<RangeReaders> = handle.inner.lists,
-    Arc<Mutex<Option<watch::hub::Stats>>> = handle.inner.watch_stats,
-    Arc<Observers> = handle.observers(),
-    Arc<OnceLock<Backup>> = handle.inner.backup,
-    Arc<crate::oversight::Oversight> = handle.inner.oversight,
-    Arc<PeerClient> = handle.inner.peers,
-    Arc<Proposer> = handle.inner.proposer,
-    Arc<Reader> = handle.inner.reader,
-    Arc<Renewals> = handle.inner.renewals,
-    Arc<Waiting> = handle.inner.forwards,
-    StoreHandle = handle.inner.store,
-    tokio::runtime::Handle = handle.tasks(),
-}
-
-/// Declares a type that holds the listed ports of a member and can reach no others; one in a module.
-///
-/// It is made `from` a [`Handle`], so it may be listed in another one. Its module gets a method for each
-/// port. It dereferences to the [`MemberStatus`], and a clone counts one reference.
-#[macro_export]
-macro_rules! ports {
-    ($(#[$doc:meta])* $vis:vis struct $name:ident { $($port:ident: $type:ty,)* }) => {
-        $(#[$doc])*
-        #[derive(Clone)]
-        $vis struct $name(std::sync::Arc<HeldPorts>);
-
-        struct HeldPorts {
-            status: std::sync::Arc<$crate::member_status::MemberStatus>,
-            $($port: $type,)*
-        }
-
-        impl From<&$crate::handle::Handle> for $name {
-            fn from(handle: &$crate::handle::Handle) -> $name {
-                $name::from_ports(handle.status().clone(), $(<$type>::from(handle),)*)
-            }
-        }
-
-        impl std::ops::Deref for $name {
-            type Target = $crate::member_status::MemberStatus;
-
-            fn deref(&self) -> &Self::Target {
-                &self.0.status
-            }
-        }
-
-        impl $name {
-            /// Joins the ports, in the order of their declaration. Needs no running member.
-            #[allow(clippy::too_many_arguments, private_interfaces, reason = "one for each port")]
-            pub(crate) fn from_ports(
-                status: std::sync::Arc<$crate::member_status::MemberStatus>,
-                $($port: $type,)*
-            ) -> $name {
-                $name(HeldPorts { status, $($port,)* }.into())
-            }
-
-            $(fn $port(&self) -> &$type {
-                &self.0.$port
-            })*
-        }
-    };
 }

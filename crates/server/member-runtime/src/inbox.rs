@@ -1,8 +1,9 @@
-//! The queue in front of a driver thread: many producers, one consumer that takes all at once.
+//! The queue in front of a member's thread. It has many producers, and one consumer that takes all
+//! items at once.
 //!
-//! Taking the whole queue in one lock is what makes batches: while a thread works on one batch the
-//! next one gathers. An inbox may have a limit; what cannot be refused (an answer of the member's own
-//! disk) is pushed past it by name.
+//! Taking the whole queue under one lock creates batches: the next batch accumulates while the thread
+//! works on the current one. [`Inbox::push`] respects the inbox's limit. The other push methods ignore
+//! it, and are for items that must not be lost, such as the acknowledgement of a WAL sync.
 
 use std::time::{Duration, Instant};
 
@@ -16,35 +17,35 @@ pub struct Inbox<T> {
 }
 
 struct State<T> {
-    /// Items that may wait for others.
+    /// The items that may be delayed to form a batch.
     queue: Vec<T>,
-    /// When the first of them came.
+    /// The arrival time of the first item in `queue`.
     since: Option<Instant>,
-    /// The consumer is to be woken when this many are there.
+    /// The consumer is woken when `queue` reaches this length.
     wake_at: usize,
-    /// The first one wakes it, too: from then on it looks at the time.
+    /// Whether the first item also wakes the consumer, so that it can start the linger timer.
     wake_first: bool,
-    /// Items that cannot wait, and those pushed lazily, in order.
+    /// The items from `push_always` and `push_lazily`, in order.
     urgent: Vec<T>,
-    /// Whether the consumer has been woken for them.
+    /// Whether the consumer has been woken for `urgent`.
     woken: bool,
-    /// Whether it is to be woken for those pushed lazily.
+    /// Whether `push_lazily` wakes the consumer.
     eager: bool,
-    /// Items that need not wake anybody.
+    /// The items that never wake the consumer.
     quiet: Vec<T>,
 }
 
-/// How long items that may wait are left for others to join them.
+/// The policy for delaying items so that they form a larger batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Gather {
-    /// Not at all.
+    /// Items are not delayed.
     Nothing,
-    /// Until so many are there, or the first has waited for so long.
+    /// Items are delayed until this many are queued, or until the first has waited this long.
     For(usize, Duration),
 }
 
 impl Gather {
-    /// So many are taken at once.
+    /// Returns the number of items that are taken without further delay.
     fn enough(self) -> usize {
         match self {
             Gather::Nothing => 1,
@@ -53,12 +54,12 @@ impl Gather {
     }
 }
 
-/// The inbox is at its limit; the item was not taken.
+/// The inbox is at its limit and rejected the item.
 #[derive(Debug)]
 pub struct Full;
 
 impl<T> Inbox<T> {
-    /// An empty inbox that refuses items beyond `limit`.
+    /// Creates an empty inbox in which `push` queues at most `limit` items.
     pub fn new(limit: usize) -> Inbox<T> {
         let (queue, urgent, quiet) = (Vec::new(), Vec::new(), Vec::new());
         let state = State {
@@ -74,7 +75,7 @@ impl<T> Inbox<T> {
         Inbox { state: Mutex::new(state), filled: Condvar::new(), limit }
     }
 
-    /// Adds an item that may be refused, and may wait for others to make a batch.
+    /// Adds an item that may be rejected, and that may be delayed to form a batch.
     pub fn push(&self, item: T) -> Result<(), Full> {
         let mut state = self.state.lock();
         if state.queue.len() >= self.limit {
@@ -91,7 +92,8 @@ impl<T> Inbox<T> {
         Ok(())
     }
 
-    /// Adds an item that is bounded by its nature, must not be lost and does not wait.
+    /// Adds an item that must not be lost or delayed. The caller is responsible for bounding such
+    /// items.
     pub fn push_always(&self, item: T) {
         let mut state = self.state.lock();
         state.urgent.push(item);
@@ -100,8 +102,7 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Adds an item that must not be lost, in order with those that cannot wait; it wakes nobody while
-    /// the consumer is not eager for such.
+    /// Adds an item in order with those of `push_always`, but wakes the consumer only if it is eager.
     pub(crate) fn push_lazily(&self, item: T) {
         let mut state = self.state.lock();
         state.urgent.push(item);
@@ -110,7 +111,7 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Whether items pushed lazily are to wake the consumer, which says so before it drains.
+    /// Sets whether `push_lazily` wakes the consumer. The consumer calls this before it drains.
     pub(crate) fn set_eager(&self, eager: bool) {
         self.state.lock().eager = eager;
     }
@@ -120,19 +121,19 @@ impl<T> Inbox<T> {
         self.state.lock().quiet.push(item);
     }
 
-    /// Whether the consumer has been woken for items that it has not taken.
+    /// Returns whether the consumer has been woken for items that it has not taken yet.
     #[cfg(test)]
     pub(crate) fn is_woken(&self) -> bool {
         self.state.lock().woken
     }
 
-    /// Moves everything queued into `batch` (which must be empty), waiting until there is something
-    /// or `deadline` has passed; for ever without a deadline.
+    /// Moves all queued items into `batch`, which must be empty. Blocks until there is an item or
+    /// `deadline` has passed.
     pub(crate) fn drain(&self, deadline: Option<Instant>, batch: &mut Vec<T>) {
         self.drain_many(deadline, Gather::Nothing, batch);
     }
 
-    /// Takes the queued items, but leaves those that may wait as `gather` says.
+    /// Works like [`Inbox::drain`], but delays the items from `push` according to `gather`.
     pub(crate) fn drain_many(&self, deadline: Option<Instant>, gather: Gather, batch: &mut Vec<T>) {
         assert!(batch.is_empty(), "an inbox is drained into an empty batch");
         let mut state = self.state.lock();
@@ -164,7 +165,7 @@ impl<T> Inbox<T> {
 }
 
 impl<T> State<T> {
-    /// Moves out what is due; items that may wait only when `ripe`.
+    /// Moves the due items into `batch`. Those in `queue` are due only if `ripe` is set.
     fn take(&mut self, ripe: bool, batch: &mut Vec<T>) {
         if ripe {
             std::mem::swap(&mut self.queue, batch);

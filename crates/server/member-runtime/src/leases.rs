@@ -26,23 +26,40 @@ pub use renew::{renew, renew_at_once, renew_here, renew_one_here};
 
 use crate::{
     failure::Failure,
+    handle::Handle,
     leadership::time_left,
+    member_status::MemberStatus,
     observers::Observers,
     peer_client::{PeerClient, lease::LeaseError},
     proposal::Proposer,
     reader::Reader,
 };
 
-crate::ports! {
-    /// The port that renews leases and tells their times.
-    pub struct Leases {
-        forwards: Arc<waiting::Waiting>,
-        observers: Arc<Observers>,
-        peers: Arc<PeerClient>,
-        proposer: Arc<Proposer>,
-        reader: Arc<Reader>,
-        renewals: Arc<Renewals>,
-        tasks: tokio::runtime::Handle,
+/// The port that renews leases and tells their times.
+#[derive(Clone)]
+pub struct Leases {
+    pub(crate) status: Arc<MemberStatus>,
+    pub(crate) forwards: Arc<waiting::Waiting>,
+    pub(crate) observers: Arc<Observers>,
+    pub(crate) peers: Arc<PeerClient>,
+    pub(crate) proposer: Arc<Proposer>,
+    pub(crate) reader: Arc<Reader>,
+    pub(crate) renewals: Arc<Renewals>,
+    pub(crate) tasks: tokio::runtime::Handle,
+}
+
+impl From<&Handle> for Leases {
+    fn from(handle: &Handle) -> Leases {
+        Leases {
+            status: handle.status().clone(),
+            forwards: handle.forwards().clone(),
+            observers: handle.observers().clone(),
+            peers: handle.peers().clone(),
+            proposer: handle.proposer().clone(),
+            reader: handle.reader().clone(),
+            renewals: handle.renewals().clone(),
+            tasks: handle.tasks().clone(),
+        }
     }
 }
 
@@ -83,8 +100,8 @@ pub async fn time_to_live(
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Failure> {
     let unknown = LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
-    if ports.leads() {
-        ports.catch_up().await?;
+    if ports.status.leads() {
+        ports.status.catch_up().await?;
         return match time_to_live_here(ports, request).await {
             Ok(found) => Ok(found),
             Err(Unanswered::NotFound) => Ok(unknown),
@@ -93,10 +110,10 @@ pub async fn time_to_live(
             Err(Unanswered::Failed(failure)) => Err(failure),
         };
     }
-    let deadline = Instant::now() + ports.limits().request_timeout;
+    let deadline = Instant::now() + ports.status.limits().request_timeout;
     while Instant::now() < deadline {
-        let leader = ports.wait_leader(deadline).await?;
-        if leader.id == ports.member() {
+        let leader = ports.status.wait_leader(deadline).await?;
+        if leader.id == ports.status.member() {
             match time_to_live_here(ports, request).await {
                 Ok(found) => return Ok(found),
                 Err(Unanswered::NotFound) => return Ok(unknown),
@@ -104,7 +121,7 @@ pub async fn time_to_live(
             }
         } else {
             for url in &leader.peer_urls {
-                match ports.peers().time_to_live(url, request, time_left(deadline)).await {
+                match ports.peers.time_to_live(url, request, time_left(deadline)).await {
                     Ok(found) => return Ok(found),
                     Err(LeaseError::NotFound) => return Ok(unknown),
                     Err(LeaseError::Retry(error)) => {
@@ -125,7 +142,7 @@ pub async fn time_to_live_here(
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Unanswered> {
     match time_left_of(ports, request) {
-        Err(Unanswered::NotFound) if ports.reader().is_confirmed_leader().await => {
+        Err(Unanswered::NotFound) if ports.reader.is_confirmed_leader().await => {
             time_left_of(ports, request)
         }
         Err(Unanswered::NotFound) => Err(Unanswered::NotPrimary),
@@ -138,8 +155,8 @@ fn time_left_of(
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Unanswered> {
     let id = LeaseId(request.id);
-    let now = ports.clock().now_ms();
-    let lessor = ports.shared().lessor().lock();
+    let now = ports.status.clock().now_ms();
+    let lessor = ports.status.shared().lessor().lock();
     let found = lessor.time_to_live(id, now).ok_or(Unanswered::NotFound)?;
     let ttl = found.remaining_ttl.ok_or(Unanswered::NotPrimary)?;
     let keys = if request.keys { lessor.keys(id).unwrap_or_default() } else { Vec::new() };

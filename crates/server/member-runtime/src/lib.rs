@@ -1,14 +1,14 @@
-//! A running member: its threads, and what may be asked of it.
+//! A running member: its threads, and the ports through which services use it.
 //!
-//! The rules of a member are pure and lie below (`member`, `replica`, `apply`). Here they meet clocks,
-//! disks and other threads. The services above ask through ports, which a [`handle::Handle`] hands out.
+//! A member's logic is deterministic and lives in `member-core`, `raft-node` and `apply`. This crate
+//! connects it to clocks, disks and threads. [`handle`] describes the ports, [`proposal`] is where a
+//! write enters, and [`threads`] shows how it continues.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
 pub mod auth;
 pub mod backup;
 pub mod clock;
-pub mod consensus;
 pub mod damaged;
 pub mod describe;
 pub mod failure;

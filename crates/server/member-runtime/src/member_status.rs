@@ -1,5 +1,5 @@
-//! The port that tells how a member stands: its ids, the leader, indexes and the replicated state.
-//! Nothing here asks raft or another member.
+//! The port for a member's local state: its IDs, the leader, indexes and the replicated state. Nothing
+//! here sends a request to Raft or to another member.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use crate::{
     peers::connections::Connections, progress::Progress, reconfig::Links,
 };
 
-/// Ticks of raft that may be missing before a leader has to ask whether it still is one.
+/// The number of Raft ticks that a leader may miss before it has to confirm its leadership.
 const TICKS_MISSED_MAX: u32 = 3;
 
-/// The state of a member as it knows it itself.
+/// A member's own view of its state.
 pub struct MemberStatus {
     member: MemberId,
     cluster: ClusterId,
@@ -33,7 +33,7 @@ pub struct MemberStatus {
 }
 
 impl MemberStatus {
-    /// The status of a member that is not connected to any other yet.
+    /// Creates the status of a member that has no peer connections yet.
     pub(crate) fn new(
         member: MemberId,
         cluster: ClusterId,
@@ -46,63 +46,64 @@ impl MemberStatus {
         MemberStatus { member, cluster, progress, shared, limits, events, clock, network }
     }
 
-    /// This member's id.
+    /// Returns this member's ID.
     pub fn member(&self) -> MemberId {
         self.member
     }
 
-    /// The id of its cluster.
+    /// Returns the cluster's ID.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// Leader, term, indexes and sizes.
+    /// Returns the leader, term, indexes and sizes.
     pub fn progress(&self) -> &Progress {
         &self.progress
     }
 
-    /// The replicated state, for reading.
+    /// Returns the replicated state, for reading.
     pub fn shared(&self) -> &Shared {
         &self.shared
     }
 
-    /// Limits of requests and queues.
+    /// Returns the limits of requests and queues.
     pub fn limits(&self) -> &Limits {
         &self.limits
     }
 
-    /// Events that streams and monitors wait for.
+    /// Returns the events that streams and monitors wait for.
     pub fn events(&self) -> &MemberEvents {
         &self.events
     }
 
-    /// The time since this member's start.
+    /// Returns the monotonic clock, which starts with this member.
     pub(crate) fn clock(&self) -> Clock {
         self.clock
     }
 
-    /// The connections to the other members.
+    /// Returns the connections to the other members.
     pub fn network(&self) -> &Connections {
         &self.network
     }
 
-    /// Since when this member is connected to another one; `None` while it is not.
+    /// Returns since when the given member has been connected, or `None` if it is disconnected.
     pub fn active_since(&self, id: MemberId) -> Option<std::time::Instant> {
         self.network.active_since(id)
     }
 
-    /// Whether this member leads, as far as it knows.
+    /// Returns whether this member believes that it is the leader.
     pub fn leads(&self) -> bool {
         self.progress.leader() == self.member
     }
 
-    /// Whether this member has no vote.
+    /// Returns whether this member is a learner.
     pub fn is_learner(&self) -> bool {
         let membership = self.shared.membership();
         membership.member(self.member).is_some_and(|member| member.is_learner)
     }
 
-    /// The leader's membership, as soon as there is one that is a member with URLs; until `deadline`.
+    /// Waits until `deadline` for a leader, and returns its membership record. Fails if it has no peer
+    /// URLs.
     pub async fn wait_leader(&self, deadline: Instant) -> Result<Member, Failure> {
         let mut leader = self.progress.watch_leader();
         loop {
@@ -113,7 +114,7 @@ impl MemberStatus {
                     false => Ok(member.clone()),
                 };
             }
-            // The leader may be known before its membership is.
+            // The leader may be known before the entry that adds it is applied.
             let poll = sleep(self.limits.election_timeout);
             let change = async {
                 tokio::select! {
@@ -130,8 +131,8 @@ impl MemberStatus {
         }
     }
 
-    /// Whether, at any time since `began_ms`, this member had no connection to what it needs: a quorum
-    /// of the members as their leader, the leader otherwise.
+    /// Returns whether this member was disconnected at any time since `began_ms`: from a quorum if it
+    /// is the leader, and otherwise from the leader.
     pub(crate) fn was_cut_off_since(&self, began_ms: u64) -> bool {
         let now = std::time::Instant::now();
         let age = Duration::from_millis(self.clock.now_ms().saturating_sub(began_ms));
@@ -144,7 +145,8 @@ impl MemberStatus {
         active_since(self.progress.leader()).is_none_or(|active| active >= since)
     }
 
-    /// Waits at most a second until this member has applied what is committed now (lease answers).
+    /// Waits up to a second until this member has applied everything that is committed now. Lease
+    /// requests need this.
     pub async fn catch_up(&self) -> Result<(), Failure> {
         let committed = self.progress.committed();
         if self.progress.applied() >= committed {
@@ -157,13 +159,13 @@ impl MemberStatus {
         }
     }
 
-    /// The response header at revision `revision`; 0 leaves the store's current one.
+    /// Returns a response header with the given revision, or with the current revision if that is 0.
     pub fn header(&self, revision: i64) -> ResponseHeader {
         let revision = if revision == 0 { self.shared.store().revision() } else { revision };
         ResponseHeader { revision, ..self.header_without_revision() }
     }
 
-    /// The response header of services that have no revision.
+    /// Returns the response header for services that report no revision.
     pub fn header_without_revision(&self) -> ResponseHeader {
         ResponseHeader {
             cluster_id: self.cluster.0,
@@ -174,8 +176,8 @@ impl MemberStatus {
         }
     }
 
-    /// Completes a header that apply made (which knows only the revision).
-    pub fn complete(&self, header: &mut Option<ResponseHeader>) {
+    /// Fills in a header from the state machine, which sets only the revision.
+    pub fn complete_header(&self, header: &mut Option<ResponseHeader>) {
         let revision = header.as_ref().map_or(0, |header| header.revision);
         *header = Some(self.header(revision));
     }

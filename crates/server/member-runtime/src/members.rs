@@ -22,7 +22,9 @@ use tokio::time::{Instant as Deadline, sleep};
 
 use crate::{
     failure::Failure,
+    handle::Handle,
     leadership::time_left,
+    member_status::MemberStatus,
     observers::Observers,
     oversight::Oversight,
     peer_client::{PeerClient, promote::Promotion},
@@ -30,13 +32,25 @@ use crate::{
     reconfig::{self, Links},
 };
 
-crate::ports! {
-    /// The port that changes the members.
-    pub struct Members {
-        observers: Arc<Observers>,
-        oversight: Arc<Oversight>,
-        peers: Arc<PeerClient>,
-        proposer: Arc<Proposer>,
+/// The port that changes the members.
+#[derive(Clone)]
+pub struct Members {
+    pub(crate) status: Arc<MemberStatus>,
+    pub(crate) observers: Arc<Observers>,
+    pub(crate) oversight: Arc<Oversight>,
+    pub(crate) peers: Arc<PeerClient>,
+    pub(crate) proposer: Arc<Proposer>,
+}
+
+impl From<&Handle> for Members {
+    fn from(handle: &Handle) -> Members {
+        Members {
+            status: handle.status().clone(),
+            observers: handle.observers().clone(),
+            oversight: handle.oversight().clone(),
+            peers: handle.peers().clone(),
+            proposer: handle.proposer().clone(),
+        }
     }
 }
 
@@ -54,9 +68,9 @@ pub fn new_member(peer_urls: &[String], is_learner: bool) -> Result<Member, Fail
 
 /// Adds a member; returns all of them.
 pub async fn add(ports: &Members, new: &Member) -> Result<Vec<Member>, Failure> {
-    if ports.limits().strict_reconfig {
+    if ports.status.limits().strict_reconfig {
         judge(ports, "add", new.id, |members, links| {
-            match new.is_learner && ports.oversight().policy(members).enabled {
+            match new.is_learner && ports.oversight.policy(members).enabled {
                 true => reconfig::may_add_successor(members, links),
                 false => reconfig::may_add(members, new, links),
             }
@@ -67,16 +81,16 @@ pub async fn add(ports: &Members, new: &Member) -> Result<Vec<Member>, Failure> 
         false => ConfChangeType::ConfChangeAddNode,
     };
     let context = membership::member_to_json(new);
-    ports.proposer().propose_conf_change(change(kind, new.id, context)).await
+    ports.proposer.propose_conf_change(change(kind, new.id, context)).await
 }
 
 /// Removes a member; returns those that are left.
 pub async fn remove(ports: &Members, id: MemberId) -> Result<Vec<Member>, Failure> {
-    if ports.limits().strict_reconfig {
+    if ports.status.limits().strict_reconfig {
         judge(ports, "remove", id, |members, links| reconfig::may_remove(members, id, links))?;
     }
     let kind = ConfChangeType::ConfChangeRemoveNode;
-    ports.proposer().propose_conf_change(change(kind, id, Vec::new())).await
+    ports.proposer.propose_conf_change(change(kind, id, Vec::new())).await
 }
 
 /// Moves a member to other peer URLs; returns all members.
@@ -91,7 +105,7 @@ pub async fn update(
     }
     let context = membership::member_to_json(&Member { id, peer_urls, ..Member::default() });
     let kind = ConfChangeType::ConfChangeUpdateNode;
-    ports.proposer().propose_conf_change(change(kind, id, context)).await
+    ports.proposer.propose_conf_change(change(kind, id, context)).await
 }
 
 /// Makes a learner a voter; returns all members. `token` names who asks, for the leader to judge.
@@ -105,7 +119,7 @@ pub async fn promote(
         Err(failure) if failure == not_leader => promote_at_leader(ports, id, token).await,
         done => {
             ports
-                .observers()
+                .observers
                 .metrics()
                 .promoted(done.as_ref().err().map(|failure| failure.message()));
             done
@@ -114,13 +128,13 @@ pub async fn promote(
 }
 
 async fn promote_here(ports: &Members, id: MemberId) -> Result<Vec<Member>, Failure> {
-    ports.catch_up().await?;
-    let inspection = ports.proposer().inspect().await.ok_or(Error::Stopped)?;
-    reconfig::learner_in_sync(&inspection.peers, ports.member(), id)?;
-    if ports.limits().strict_reconfig {
+    ports.status.catch_up().await?;
+    let inspection = ports.proposer.inspect().await.ok_or(Error::Stopped)?;
+    reconfig::learner_in_sync(&inspection.peers, ports.status.member(), id)?;
+    if ports.status.limits().strict_reconfig {
         judge(ports, "promote", id, |members, _| reconfig::may_promote(members))?;
     }
-    ports.proposer().propose_conf_change(Step::Promote(id).change()).await
+    ports.proposer.propose_conf_change(Step::Promote(id).change()).await
 }
 
 async fn promote_at_leader(
@@ -128,17 +142,17 @@ async fn promote_at_leader(
     id: MemberId,
     token: Option<&HeaderValue>,
 ) -> Result<Vec<Member>, Failure> {
-    let deadline = Deadline::now() + ports.limits().request_timeout;
+    let deadline = Deadline::now() + ports.status.limits().request_timeout;
     while Deadline::now() < deadline {
-        let leader = ports.wait_leader(deadline).await?;
-        if leader.id == ports.member() {
+        let leader = ports.status.wait_leader(deadline).await?;
+        if leader.id == ports.status.member() {
             match promote_here(ports, id).await {
                 Err(failure) if failure == Error::NotLeader.into() => {}
                 done => return done,
             }
         }
-        for url in leader.peer_urls.iter().filter(|_| leader.id != ports.member()) {
-            match ports.peers().promote(url, id, token, time_left(deadline)).await {
+        for url in leader.peer_urls.iter().filter(|_| leader.id != ports.status.member()) {
+            match ports.peers.promote(url, id, token, time_left(deadline)).await {
                 Promotion::Done(members) => return Ok(members),
                 Promotion::Refused(failure) => return Err(failure),
                 Promotion::Retry(error) => {
@@ -163,13 +177,14 @@ fn judge(
     id: MemberId,
     check: impl Fn(&Membership, &Links) -> Result<(), Error>,
 ) -> Result<(), Failure> {
-    let active_since = |id| ports.active_since(id);
-    let links = Links { own: ports.member(), now: Instant::now(), active_since: &active_since };
-    let judged = check(&ports.shared().membership(), &links);
+    let active_since = |id| ports.status.active_since(id);
+    let links =
+        Links { own: ports.status.member(), now: Instant::now(), active_since: &active_since };
+    let judged = check(&ports.status.shared().membership(), &links);
     judged.map_err(|error| {
         let reason = error.message();
         tracing::warn!(
-            "local-member-id" = %ports.member(),
+            "local-member-id" = %ports.status.member(),
             "requested-member" = %id,
             error = reason,
             "rejecting member {what} request"

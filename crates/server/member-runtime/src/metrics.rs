@@ -2,16 +2,15 @@
 //! module names them. What lower layers count is read from their `stats` when a scrape comes.
 
 mod backup;
-mod busy;
 pub mod exposition;
 mod gauges;
 mod grpc;
+mod histogram_cache;
 mod network;
 mod oversight;
 mod process;
 #[cfg(test)]
 mod reference;
-pub mod request_name;
 pub mod sent;
 pub mod series;
 mod v2;
@@ -23,6 +22,7 @@ use api::{
     event::{Changes, EventKind},
     ids::MemberId,
 };
+use apply::RequestKind;
 use config::{Config, GATES, Stage};
 use parking_lot::Mutex;
 use prometheus::{
@@ -32,10 +32,10 @@ use prometheus::{
 
 pub use process::open_files_max;
 
-use busy::Busy;
 use gauges::Gauges;
 pub use grpc::Call;
 use grpc::GrpcMetrics;
+use histogram_cache::HistogramCache;
 pub(crate) use series::Compactions;
 use series::{Absent, Checks, Leases, Requests, Sends, Snapshots, State, Store, V2Store};
 
@@ -62,8 +62,8 @@ pub struct Metrics {
     /// Time of snapshots to clients.
     pub snapshot_duration: Histogram,
     apply: HistogramVec,
-    busy_applies: Busy,
-    busy_requests: Busy,
+    apply_cache: HistogramCache,
+    request_cache: HistogramCache,
     pub(crate) lease_expired: IntCounter,
     /// Health checks that were passed.
     pub health_success: IntCounter,
@@ -270,8 +270,8 @@ impl Metrics {
             ),
             snapshot_duration: snapshot_histogram(&r),
             apply: apply_histogram(&r),
-            busy_applies: Busy::default(),
-            busy_requests: Busy::default(),
+            apply_cache: HistogramCache::default(),
+            request_cache: HistogramCache::default(),
             lease_expired: counter(
                 &r,
                 "etcd_debugging_server_lease_expired_total",
@@ -312,22 +312,22 @@ impl Metrics {
     /// Counts one applied entry.
     pub(crate) fn observe_apply(&self, op: &str, success: bool, took: std::time::Duration) {
         let labels = ["v3", op, if success { "true" } else { "false" }];
-        self.busy_applies.observe(&self.apply, op, success, &labels, took.as_secs_f64());
+        self.apply_cache.observe(&self.apply, op, success, &labels, took.as_secs_f64());
     }
 
     /// Counts a request that took so long.
     pub fn observe_request(&self, name: &str, success: bool, took: std::time::Duration) {
         let labels = [name, if success { "true" } else { "false" }];
         let duration = &self.requests.duration;
-        self.busy_requests.observe(duration, name, success, &labels, took.as_secs_f64());
+        self.request_cache.observe(duration, name, success, &labels, took.as_secs_f64());
     }
 
     /// Counts what a write did to keys. Within a transaction deletes are counted by key.
-    pub fn changed(&self, request: &str, changes: Option<&Changes>) {
+    pub fn changed(&self, request: RequestKind, changes: Option<&Changes>) {
         match request {
-            "Put" => self.puts.inc(),
-            "DeleteRange" => self.deletes.inc(),
-            _ => {}
+            RequestKind::Put => self.puts.inc(),
+            RequestKind::DeleteRange => self.deletes.inc(),
+            RequestKind::Txn | RequestKind::Other(_) => {}
         }
         let Some(changes) = changes else { return };
         let puts = changes.events.iter().filter(|event| event.kind == EventKind::Put);
@@ -337,7 +337,7 @@ impl Metrics {
             bytes += put.kv.decode().map_or(0, |kv| kv.key.len() + kv.value.len());
         }
         self.store.put_bytes.add(bytes as i64);
-        if request == "Txn" {
+        if request == RequestKind::Txn {
             self.txns.inc();
             self.puts.inc_by(count);
             self.deletes.inc_by(changes.events.len() as u64 - count);

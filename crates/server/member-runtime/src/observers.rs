@@ -1,4 +1,4 @@
-//! The port that records what happens: metrics, spans and the counts of the v2 API.
+//! The port for metrics, trace spans and the statistics of the v2 API.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use prometheus::IntCounter;
 
 use crate::{metrics::Metrics, v2_stats::V2Stats};
 
-/// The recorders of one member. None of them decides the answer to a request.
+/// The instrumentation of one member. It never affects the response to a request.
 pub struct Observers {
     metrics: Metrics,
     tracer: Tracer,
@@ -17,7 +17,7 @@ pub struct Observers {
 }
 
 impl Observers {
-    /// Starts the recorders of the member `name`.
+    /// Starts the instrumentation of the member `name`.
     pub(crate) fn start(name: &str, config: &Config, slow_apply: Duration) -> Observers {
         Observers {
             metrics: Metrics::new(config),
@@ -27,22 +27,23 @@ impl Observers {
         }
     }
 
-    /// The series of Prometheus.
+    /// Returns the Prometheus metrics.
     pub fn metrics(&self) -> &Metrics {
         &self.metrics
     }
 
-    /// The spans of calls.
+    /// Returns the tracer, which creates the spans of calls.
     pub fn tracer(&self) -> &Tracer {
         &self.tracer
     }
 
-    /// Counts of the v2 API.
+    /// Returns the statistics of the v2 API.
     pub fn v2_stats(&self) -> &V2Stats {
         &self.v2_stats
     }
 
-    /// The time from which an apply or a read is worth a warning, and the counter of such warnings.
+    /// Returns the duration above which an apply or a read is logged as slow, and the counter of such
+    /// warnings.
     pub fn slow_apply(&self) -> (Duration, &IntCounter) {
         (self.slow_apply, &self.metrics.slow_applies)
     }

@@ -18,6 +18,7 @@ use crate::{
     auth::{Authenticator, Caller},
     damaged::Damaged,
     failure::Failure,
+    inbox::Inbox,
     leases::{self, Leases, Unanswered},
     limits::Limits,
     member_status::MemberStatus,
@@ -42,9 +43,10 @@ fn ports(change: impl FnOnce(&mut Limits)) -> (Arc<Proposer>, Arc<Observers>) {
     change(&mut limits);
     let observers = Arc::new(Observers::start("m", &config, limits.slow_apply));
     let progress = Progress::new(RaftIndex(0), Term(1));
+    let node_inbox = Arc::new(Inbox::new(limits.node_inbox_max));
     let status = MemberStatus::new(member, cluster, progress, machine.shared(), limits);
     let window = Arc::new(backend::Window::new());
-    (Arc::new(Proposer::new(Arc::new(status), observers.clone(), window)), observers)
+    (Arc::new(Proposer::new(Arc::new(status), observers.clone(), window, node_inbox)), observers)
 }
 
 fn store_port(proposer: &Arc<Proposer>, observers: Arc<Observers>, dir: &Path) -> StoreHandle {
@@ -52,6 +54,7 @@ fn store_port(proposer: &Arc<Proposer>, observers: Arc<Observers>, dir: &Path) -
         status: proposer.status().clone(),
         observers,
         proposer: proposer.clone(),
+        node_inbox: proposer.node_inbox().clone(),
         compactions: CompactionProgress::new(0),
         damaged: Damaged::default(),
         room: Room::new(dir, dir),
@@ -72,34 +75,38 @@ fn members_port(strict: bool) -> (Members, Arc<Proposer>) {
     let (proposer, observers) = ports(|limits| limits.strict_reconfig = strict);
     let oversight = Arc::new(Oversight::new(&config::Config::default()));
     let status = proposer.status().clone();
-    (Members::from_ports(status, observers, oversight, peers(), proposer.clone()), proposer)
+    (Members { status, observers, oversight, peers: peers(), proposer: proposer.clone() }, proposer)
 }
 
 /// Returns the port of a leader that has granted lease 1 for an hour.
 fn leases_port() -> (Leases, Arc<Proposer>, Arc<Reader>) {
     let (proposer, observers) = ports(|_| {});
-    let reader = Arc::new(Reader::new(proposer.clone(), observers.clone()));
+    let reader = Arc::new(Reader::new(
+        proposer.status().clone(),
+        observers.clone(),
+        proposer.node_inbox().clone(),
+    ));
     let status = proposer.status().clone();
     status.progress().set_leader(status.member(), Some(0));
     status.shared().lessor().lock().promote(Term(1), 0, 0);
     status.shared().lessor().lock().grant(LeaseId(1), 3600, 0, &mut Vec::new()).unwrap();
-    let port = Leases::from_ports(
+    let port = Leases {
         status,
-        Arc::default(),
+        forwards: Arc::default(),
         observers,
-        peers(),
-        proposer.clone(),
-        reader.clone(),
-        Arc::new(Renewals::trusting(3_600_000)),
-        runtime::Handle::current(),
-    );
+        peers: peers(),
+        proposer: proposer.clone(),
+        reader: reader.clone(),
+        renewals: Arc::new(Renewals::trusting(3_600_000)),
+        tasks: runtime::Handle::current(),
+    };
     (port, proposer, reader)
 }
 
 /// Empties the inbox of the node thread.
 fn drain(proposer: &Proposer) -> Vec<NodeEvent> {
     let mut events = Vec::new();
-    proposer.node().drain(Some(Instant::now()), &mut events);
+    proposer.node_inbox().drain(Some(Instant::now()), &mut events);
     events
 }
 
@@ -146,7 +153,8 @@ async fn a_proposal_that_a_full_inbox_refuses_leaves_nothing_counted() {
 #[tokio::test(start_paused = true)]
 async fn a_read_waits_until_the_confirmed_index_is_applied() {
     let (proposer, observers) = ports(|_| {});
-    let reader = Arc::new(Reader::new(proposer.clone(), observers));
+    let reader =
+        Arc::new(Reader::new(proposer.status().clone(), observers, proposer.node_inbox().clone()));
     let mut read = pin!(reader.linearizable());
     assert!(read.as_mut().now_or_never().is_none());
     reader.answer(asked(&proposer).await, RaftIndex(5));
@@ -176,7 +184,7 @@ async fn the_store_reports_a_full_disk_and_still_admits_deletes() {
     let store = store_port(&proposer, observers, dir.path());
     assert_eq!(store.check_quota(1024).await, Ok(()));
     assert!(keeper::trouble(&store).is_none());
-    store.progress().set_db_size(backend::Size { room: 0, ..backend::Size::default() });
+    store.status().progress().set_db_size(backend::Size { room: 0, ..backend::Size::default() });
     assert!(keeper::trouble(&store).is_some());
     assert_eq!(store.check_quota(0).now_or_never(), Some(Ok(())));
 }
@@ -188,12 +196,15 @@ async fn writes_measure_the_disk_again_before_any_commit() {
     let store = store_port(&proposer, observers, dir.path());
     let outdated = 1 << 60;
     for _ in 0..2 {
-        store.progress().set_db_size(backend::Size { room: outdated, ..backend::Size::default() });
+        store
+            .status()
+            .progress()
+            .set_db_size(backend::Size { room: outdated, ..backend::Size::default() });
         for _ in 0..4 {
-            assert_eq!(store.progress().db_room(), outdated);
+            assert_eq!(store.status().progress().db_room(), outdated);
             assert_eq!(store.check_quota(1 << 20).await, Ok(()));
         }
-        assert!(store.progress().db_room() < outdated);
+        assert!(store.status().progress().db_room() < outdated);
     }
 }
 
@@ -203,7 +214,7 @@ async fn the_first_renewal_waits_for_a_quorum_and_the_next_does_not() {
     let mut first = pin!(leases::renew_one_here(&port, LeaseId(1)));
     assert!(first.as_mut().now_or_never().is_none());
     reader.answer(asked(&proposer).await, RaftIndex(5));
-    port.progress().set_applied(RaftIndex(5));
+    port.status.progress().set_applied(RaftIndex(5));
     assert_eq!(first.await, Ok(3600));
     assert_eq!(leases::renew_one_here(&port, LeaseId(1)).now_or_never(), Some(Ok(3600)));
 }
@@ -216,8 +227,8 @@ async fn a_lease_is_reported_unknown_only_if_the_term_outlasts_the_quorum() {
         let mut answer = pin!(leases::time_to_live_here(&port, request));
         assert!(answer.as_mut().now_or_never().is_none());
         reader.answer(asked(&proposer).await, RaftIndex(5));
-        port.progress().set_term(term);
-        port.progress().set_applied(RaftIndex(5));
+        port.status.progress().set_term(term);
+        port.status.progress().set_applied(RaftIndex(5));
         assert_eq!(answer.await.unwrap_err(), expected);
     }
 }
@@ -225,9 +236,9 @@ async fn a_lease_is_reported_unknown_only_if_the_term_outlasts_the_quorum() {
 #[tokio::test(start_paused = true)]
 async fn the_only_member_reports_a_lease_unknown_only_after_applying_what_is_committed() {
     let (port, proposer, reader) = leases_port();
-    let only = membership::Member { id: port.member(), ..Default::default() };
-    port.shared().membership_mut().apply(&membership::Change::Add(only), &mut Vec::new());
-    assert!(port.shared().membership().is_only(port.member()));
+    let only = membership::Member { id: port.status.member(), ..Default::default() };
+    port.status.shared().membership_mut().apply(&membership::Change::Add(only), &mut Vec::new());
+    assert!(port.status.shared().membership().is_only(port.status.member()));
     let request = LeaseTimeToLiveRequest { id: 2, keys: false };
     let mut ttl = pin!(leases::time_to_live_here(&port, request));
     let mut renewal = pin!(leases::renew_one_here(&port, LeaseId(2)));
@@ -235,11 +246,11 @@ async fn the_only_member_reports_a_lease_unknown_only_after_applying_what_is_com
     assert!(renewal.as_mut().now_or_never().is_none());
     // Entry 5 is the grant, which a removed member has already acknowledged.
     reader.answer(asked(&proposer).await, RaftIndex(5));
-    let now_ms = port.clock().now_ms();
-    port.shared().lessor().lock().grant(LeaseId(2), 3600, now_ms, &mut Vec::new()).unwrap();
-    port.progress().set_applied(RaftIndex(5));
+    let now_ms = port.status.clock().now_ms();
+    port.status.shared().lessor().lock().grant(LeaseId(2), 3600, now_ms, &mut Vec::new()).unwrap();
+    port.status.progress().set_applied(RaftIndex(5));
     assert_eq!(ttl.await.unwrap().granted_ttl, 3600);
-    port.progress().set_serves_reads(true);
+    port.status.progress().set_serves_reads(true);
     assert_eq!(renewal.await, Ok(3600));
 }
 
@@ -273,7 +284,8 @@ async fn v2_reads_stay_local_and_changes_carry_their_id_and_time_through_raft() 
     let (proposer, observers) = ports(|_| {});
     let dir = tempfile::tempdir().unwrap();
     let store = store_port(&proposer, observers.clone(), dir.path());
-    let keys = V2Keys::from_ports(proposer.status().clone(), observers, proposer.clone(), store);
+    let keys =
+        V2Keys { status: proposer.status().clone(), observers, proposer: proposer.clone(), store };
     let Err(V2Failure::Store(missing)) = keys.get("/1/a", false) else { panic!("a key is there") };
     assert_eq!(missing.code, v2store::Code::KeyNotFound);
 
@@ -293,7 +305,8 @@ async fn v2_reads_stay_local_and_changes_carry_their_id_and_time_through_raft() 
 #[tokio::test]
 async fn a_bad_token_is_ignored_while_authentication_is_off() {
     let (proposer, observers) = ports(|_| {});
-    let reader = Arc::new(Reader::new(proposer.clone(), observers));
+    let reader =
+        Arc::new(Reader::new(proposer.status().clone(), observers, proposer.node_inbox().clone()));
     let port = Authenticator::new(&config::Config::default(), proposer.clone(), reader).unwrap();
     let mut request = tonic::Request::new(InternalRaftRequest::default());
     request.metadata_mut().insert("token", "bad".parse().unwrap());

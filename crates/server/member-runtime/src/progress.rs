@@ -1,4 +1,4 @@
-//! Numbers that the threads of a member share: positions in the log, the leader, sizes.
+//! The values that a member's threads share: log positions, the leader, sizes and lifecycle flags.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
@@ -6,10 +6,10 @@ use api::ids::{MemberId, RaftIndex, Term};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// Shared, lock-free status of one member. Written by the drivers, read by the services.
+/// The shared progress of one member. Its threads write it, and the services read it.
 pub struct Progress {
     leader: watch::Sender<u64>,
-    /// A copy of the leader's id for response headers: a look at the channel takes a lock.
+    /// A copy of the leader's ID for response headers, because reading the channel takes a lock.
     leader_now: AtomicU64,
     term: AtomicU64,
     last_committed: Mutex<(RaftIndex, Term)>,
@@ -33,7 +33,8 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// A member that has applied everything up to `applied` and knows no leader.
+    /// Creates the progress of a member that has applied everything up to `applied` and knows no
+    /// leader.
     pub fn new(applied: RaftIndex, term: Term) -> Progress {
         Progress {
             leader: watch::Sender::new(0),
@@ -60,17 +61,18 @@ impl Progress {
         }
     }
 
-    /// The leader; `MemberId(0)` for none.
+    /// Returns the leader, or `MemberId(0)` if there is none.
     pub fn leader(&self) -> MemberId {
         MemberId(self.leader_now.load(Ordering::Acquire))
     }
 
-    /// When this member last became leader, in clock milliseconds; 0 for never.
+    /// Returns the clock time in milliseconds at which this member last became the leader, or 0 if it
+    /// never did.
     pub(crate) fn leader_since_ms(&self) -> u64 {
         self.leader_since_ms.load(Ordering::Acquire)
     }
 
-    /// Records the leader; `leading_since` when it is this member.
+    /// Records the leader. `leading_since_ms` is set if that is this member.
     pub(crate) fn set_leader(&self, leader: MemberId, leading_since_ms: Option<u64>) {
         if let Some(since) = leading_since_ms {
             self.leader_since_ms.store(since, Ordering::Release);
@@ -85,74 +87,77 @@ impl Progress {
         leader.wait_for(|leader| wanted(MemberId(*leader))).await.expect("the sender is in self");
     }
 
-    /// Sees every change of the leader from now on.
+    /// Subscribes to leader changes.
     pub fn watch_leader(&self) -> watch::Receiver<u64> {
         self.leader.subscribe()
     }
 
-    /// The current raft term.
+    /// Returns the current Raft term.
     pub fn term(&self) -> Term {
         Term(self.term.load(Ordering::Acquire))
     }
 
-    /// Records the raft term.
+    /// Records the Raft term.
     pub(crate) fn set_term(&self, term: Term) {
         self.term.store(term.0, Ordering::Release);
     }
 
-    /// The highest index known to be committed.
+    /// Returns the highest index that is known to be committed.
     pub fn committed(&self) -> RaftIndex {
         self.last_committed().0
     }
 
-    /// Records the last committed entry, which is in the log on the disk.
+    /// Records the last committed entry, which is durable in the WAL.
     pub(crate) fn set_committed(&self, index: RaftIndex, term: Term) {
         let mut last = self.last_committed.lock();
         *last = (*last).max((index, term));
     }
 
-    /// The last committed entry and its term; of term 0 before there is one since the start.
+    /// Returns the last committed entry and its term. The term is 0 until the first commit after
+    /// startup.
     pub(crate) fn last_committed(&self) -> (RaftIndex, Term) {
         *self.last_committed.lock()
     }
 
-    /// The last entry of the log, committed or not.
+    /// Returns the last index of the Raft log, whether or not it is committed.
     pub(crate) fn log_end(&self) -> RaftIndex {
         RaftIndex(self.log_end.load(Ordering::Acquire))
     }
 
-    /// Records it.
+    /// Records the last index of the Raft log.
     pub(crate) fn set_log_end(&self, index: RaftIndex) {
         self.log_end.store(index.0, Ordering::Release);
     }
 
-    /// Has the log keep its entries from this one on; `None`: only what a start reads.
+    /// Makes the WAL retain all entries from this index on. With `None`, it retains only what a restart
+    /// needs.
     pub(crate) fn hold_log(&self, from: Option<RaftIndex>) {
         self.log_held_from.store(from.map_or(u64::MAX, |from| from.0), Ordering::Release);
     }
 
-    /// The first entry that the log must keep, if it is held.
+    /// Returns the first index that the WAL must retain, if there is a hold.
     pub(crate) fn log_held_from(&self) -> Option<RaftIndex> {
         let from = self.log_held_from.load(Ordering::Acquire);
         (from < u64::MAX).then_some(RaftIndex(from))
     }
 
-    /// Whether what is applied here is linearizable as it is: nobody else takes part in consensus.
+    /// Returns whether local reads are linearizable without a ReadIndex round, because there is no
+    /// other member.
     pub(crate) fn serves_reads(&self) -> bool {
         self.serves_reads.load(Ordering::Acquire)
     }
 
-    /// Records that; the node thread alone does.
+    /// Sets the value of [`Progress::serves_reads`]. Only the node thread calls this.
     pub(crate) fn set_serves_reads(&self, serves: bool) {
         self.serves_reads.store(serves, Ordering::Release);
     }
 
-    /// The highest index applied to the stores that reads use.
+    /// Returns the highest applied index, whose changes are visible to reads.
     pub fn applied(&self) -> RaftIndex {
         RaftIndex(*self.applied.borrow())
     }
 
-    /// Records the applied index and wakes who waits for it.
+    /// Records the applied index and wakes the tasks that wait for it.
     pub(crate) fn set_applied(&self, index: RaftIndex) {
         self.applied.send_replace(index.0);
     }
@@ -166,17 +171,17 @@ impl Progress {
         applied.wait_for(|at| *at >= index.0).await.expect("the sender is in self");
     }
 
-    /// Bytes of the store's file and bytes of it in use.
+    /// Returns the size of the backend file and the bytes of it that are in use.
     pub fn db_size(&self) -> (u64, u64) {
         (self.db_allocated.load(Ordering::Acquire), self.db_in_use.load(Ordering::Acquire))
     }
 
-    /// Bytes of the store that the quota counts: [`backend::Size::counted`].
+    /// Returns the size that counts against the quota. See [`backend::Size::counted`].
     pub fn db_counted(&self) -> u64 {
         self.db_counted.load(Ordering::Acquire)
     }
 
-    /// By how many bytes the store's file can still grow.
+    /// Returns the number of bytes by which the backend file can still grow.
     pub fn db_room(&self) -> u64 {
         self.db_room.load(Ordering::Acquire)
     }
@@ -189,68 +194,68 @@ impl Progress {
         self.db_room.store(size.room, Ordering::Release);
     }
 
-    /// Bytes of proposals and entries that wait for the node thread or the disk of the log.
+    /// Returns the size of the proposals and entries that wait for the node thread or for a WAL sync.
     pub fn unsynced(&self) -> usize {
         self.unsynced.load(Ordering::Acquire)
     }
 
-    /// A proposal or an entry of this size waits.
+    /// Adds to [`Progress::unsynced`].
     pub(crate) fn add_unsynced(&self, bytes: usize) {
         self.unsynced.fetch_add(bytes, Ordering::AcqRel);
     }
 
-    /// It does not wait any more.
+    /// Subtracts from [`Progress::unsynced`].
     pub(crate) fn remove_unsynced(&self, bytes: usize) {
         self.unsynced.fetch_sub(bytes, Ordering::AcqRel);
     }
 
-    /// Bytes of messages of other members that wait for the node thread.
+    /// Returns the size of the peer messages that wait for the node thread.
     pub fn peer_bytes(&self) -> usize {
         self.peer_bytes.load(Ordering::Acquire)
     }
 
-    /// Messages of this size wait.
+    /// Adds to [`Progress::peer_bytes`].
     pub(crate) fn add_peer_bytes(&self, bytes: usize) {
         self.peer_bytes.fetch_add(bytes, Ordering::AcqRel);
     }
 
-    /// They do not wait any more.
+    /// Subtracts from [`Progress::peer_bytes`].
     pub(crate) fn remove_peer_bytes(&self, bytes: usize) {
         self.peer_bytes.fetch_sub(bytes, Ordering::AcqRel);
     }
 
-    /// Bytes of committed entries that wait for the apply thread.
+    /// Returns the size of the committed entries that wait for the apply thread.
     pub fn unapplied(&self) -> usize {
         self.unapplied.load(Ordering::Acquire)
     }
 
-    /// Entries of this size wait.
+    /// Adds to [`Progress::unapplied`].
     pub(crate) fn add_unapplied(&self, bytes: usize) {
         self.unapplied.fetch_add(bytes, Ordering::AcqRel);
     }
 
-    /// They are applied.
+    /// Subtracts from [`Progress::unapplied`].
     pub(crate) fn remove_unapplied(&self, bytes: usize) {
         self.unapplied.fetch_sub(bytes, Ordering::AcqRel);
     }
 
-    /// After changes entered the window: whether the storage thread has to be told, since no flush
-    /// is to come that will find them.
+    /// Marks a flush as scheduled, after operations were added to the window. Returns `true` if none
+    /// was scheduled before, in which case the caller must notify the storage thread.
     pub fn arm_flush(&self) -> bool {
         !self.flush_armed.swap(true, Ordering::SeqCst)
     }
 
-    /// Before a flush takes the window: changes after this have to be told of again.
+    /// Clears that mark before a flush takes the window, so that later operations schedule a new flush.
     pub(crate) fn disarm_flush(&self) {
         self.flush_armed.store(false, Ordering::SeqCst);
     }
 
-    /// The member has published itself: clients are served.
+    /// Records that the member has published its attributes and serves clients.
     pub fn set_ready(&self) {
         self.ready.send_replace(true);
     }
 
-    /// Whether clients are served.
+    /// Returns whether the member serves clients.
     pub fn is_ready(&self) -> bool {
         *self.ready.borrow()
     }
@@ -261,12 +266,12 @@ impl Progress {
         ready.wait_for(|ready| *ready).await.expect("the sender is in self");
     }
 
-    /// The member is stopping: streams end, new requests are refused.
+    /// Records that the member is stopping, which closes streams and rejects new requests.
     pub fn set_stopping(&self) {
         self.stopping.send_replace(true);
     }
 
-    /// Whether the member is stopping.
+    /// Returns whether the member is stopping.
     pub fn stopping(&self) -> bool {
         *self.stopping.borrow()
     }
@@ -277,7 +282,7 @@ impl Progress {
         stopping.wait_for(|stopping| *stopping).await.expect("the sender is in self");
     }
 
-    /// The peer listeners close: the last thing that stops.
+    /// Closes the peer listeners, which is the last step of a shutdown.
     pub fn set_peers_stopping(&self) {
         self.peers_stopping.send_replace(true);
     }
@@ -288,7 +293,7 @@ impl Progress {
         stopping.wait_for(|stopping| *stopping).await.expect("the sender is in self");
     }
 
-    /// This member was removed from the cluster: it has to stop.
+    /// Records that this member was removed from the cluster and must stop.
     pub(crate) fn set_removed(&self) {
         self.removed.send_replace(true);
     }

@@ -1,7 +1,9 @@
-//! A request on its way through raft: encoded, handed to the node thread, and waited for.
+//! The [`Proposer`], which encodes a request, passes it to the node thread and waits for its result.
 //!
-//! It is encoded as an `InternalRaftRequest`, without making one where that costs something. One has room for
-//! every kind of request and is large to move about.
+//! Every request is encoded as an `InternalRaftRequest`. That struct has a field for every kind of
+//! request and is expensive to move, so the frequent kinds are encoded directly from a [`Proposal`].
+
+mod raft_control;
 
 use std::{
     sync::Arc,
@@ -15,6 +17,7 @@ use api::{
     },
     ids::{MemberId, Term},
 };
+use apply::RequestKind;
 use auth::Identity;
 use backend::Window;
 use bytes::Bytes;
@@ -26,7 +29,6 @@ use crate::{
     failure::Failure,
     inbox::Inbox,
     member_status::MemberStatus,
-    metrics::request_name,
     observers::Observers,
     request_id::RequestIds,
     slow,
@@ -34,22 +36,22 @@ use crate::{
     waiters::{Ended, Wait, Waiters},
 };
 
-/// The numbers of fields of `InternalRaftRequest`.
+/// The field numbers in `InternalRaftRequest`.
 const PUT: u32 = 4;
 const DELETE_RANGE: u32 = 5;
 const TXN: u32 = 6;
 const HEADER: u32 = 100;
 
-/// A request for raft, without its header.
+/// A request to propose, without its header.
 #[derive(Debug)]
 pub enum Proposal {
-    /// Sets a key.
+    /// A put.
     Put(PutRequest),
-    /// Deletes keys.
+    /// A deletion of a key range.
     DeleteRange(DeleteRangeRequest),
     /// A transaction.
     Txn(TxnRequest),
-    /// Anything else.
+    /// Any other request.
     Other(Box<InternalRaftRequest>),
 }
 
@@ -60,12 +62,21 @@ impl From<InternalRaftRequest> for Proposal {
 }
 
 impl Proposal {
-    /// Whether it revokes a lease.
+    fn kind(&self) -> RequestKind {
+        match self {
+            Proposal::Put(_) => RequestKind::Put,
+            Proposal::DeleteRange(_) => RequestKind::DeleteRange,
+            Proposal::Txn(_) => RequestKind::Txn,
+            Proposal::Other(request) => RequestKind::of(request),
+        }
+    }
+
+    /// Returns whether this request revokes a lease.
     pub(crate) fn revokes(&self) -> bool {
         matches!(self, Proposal::Other(request) if request.lease_revoke.is_some())
     }
 
-    /// Encodes it with its header, unless that takes more than `bytes_max`.
+    /// Encodes the request with its header. Returns `None` if the result would exceed `bytes_max`.
     pub fn encode(self, header: RequestHeader, bytes_max: usize) -> Option<Vec<u8>> {
         match self {
             Proposal::Put(put) => encode(PUT, &put, &header, bytes_max),
@@ -96,23 +107,23 @@ fn encode(
     Some(data)
 }
 
-/// How often waits are looked at.
+/// The interval at which waiting requests are checked for timeouts.
 const EXPIRY: Duration = Duration::from_millis(100);
 
-/// The outcome of a proposal: the answer of apply, or the reason why there is none.
+/// The outcome of a proposal: the state machine's response, or the reason why there is none.
 pub type Outcome = Result<apply::Response, Failure>;
 
-/// Counts and times a request of the v3 API while its caller waits.
+/// Counts and times a v3 request while its caller waits.
 struct Pending<'a> {
     gauge: &'a IntGauge,
-    name: &'static str,
+    kind: RequestKind,
     began: Instant,
 }
 
 impl<'a> Pending<'a> {
-    fn new(gauge: &'a IntGauge, name: &'static str) -> Pending<'a> {
+    fn new(gauge: &'a IntGauge, kind: RequestKind) -> Pending<'a> {
         gauge.inc();
-        Pending { gauge, name, began: Instant::now() }
+        Pending { gauge, kind, began: Instant::now() }
     }
 }
 
@@ -122,7 +133,7 @@ impl Drop for Pending<'_> {
     }
 }
 
-/// A request under way through raft.
+/// A proposal that was passed to the node thread and whose result is awaited.
 pub(crate) struct Sent<'a> {
     wait: Wait<'a, Outcome>,
     began_ms: u64,
@@ -130,18 +141,18 @@ pub(crate) struct Sent<'a> {
     pending: Option<Pending<'a>>,
 }
 
-/// The port that takes requests through raft.
+/// The port that proposes requests to Raft.
 pub struct Proposer {
     status: Arc<MemberStatus>,
     observers: Arc<Observers>,
     ids: RequestIds,
     waiters: Waiters<Outcome>,
-    node: Inbox<NodeEvent>,
-    /// Read for its size alone: proposals are refused while the store is far behind.
+    node_inbox: Arc<Inbox<NodeEvent>>,
+    /// Only its size is read, because proposals are rejected while the backend is far behind.
     window: Arc<Window>,
 }
 
-/// Ends the waits whose time is up, for ever.
+/// Periodically fails the requests that have timed out. Never returns.
 pub async fn expire_waits(proposer: Arc<Proposer>) {
     let mut ticks = tokio::time::interval(EXPIRY);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -152,44 +163,46 @@ pub async fn expire_waits(proposer: Arc<Proposer>) {
 }
 
 impl Proposer {
-    /// A port with an empty inbox for the node thread.
+    /// Creates a proposer that submits to `node_inbox`.
     pub(crate) fn new(
         status: Arc<MemberStatus>,
         observers: Arc<Observers>,
         window: Arc<Window>,
+        node_inbox: Arc<Inbox<NodeEvent>>,
     ) -> Proposer {
         let ids = RequestIds::new(status.member(), clock::unix_ms());
-        let node = Inbox::new(status.limits().node_inbox_max);
-        Proposer { status, observers, ids, waiters: Waiters::new(), node, window }
+        Proposer { status, observers, ids, waiters: Waiters::new(), node_inbox, window }
     }
 
-    /// The state of the member that proposes.
+    /// Returns the status of this member.
     pub fn status(&self) -> &Arc<MemberStatus> {
         &self.status
     }
 
-    /// The inbox of the node thread.
-    pub(crate) fn node(&self) -> &Inbox<NodeEvent> {
-        &self.node
+    /// Returns the inbox of the node thread, for tests that play that thread.
+    #[cfg(test)]
+    pub(crate) fn node_inbox(&self) -> &Arc<Inbox<NodeEvent>> {
+        &self.node_inbox
     }
 
-    /// The requests that wait for their outcome.
+    /// Returns the requests that wait for their results.
     pub(crate) fn waiters(&self) -> &Waiters<Outcome> {
         &self.waiters
     }
 
-    /// Returns a number that no other request of the cluster has.
+    /// Returns a request ID that is unique in the cluster.
     pub fn next_id(&self) -> u64 {
         self.ids.next()
     }
 
-    /// Takes a request through raft and returns what applying it answered
-    /// (`docs/internals/spec/raft-server.md`, section 4): backpressure, size, propose, wait.
+    /// Proposes a request without a user, and returns the result of applying it. The steps are those of
+    /// etcd (`docs/internals/spec/raft-server.md`, section 4): check backpressure, check the size,
+    /// propose and wait.
     pub fn propose(
         &self,
         request: InternalRaftRequest,
     ) -> impl Future<Output = Outcome> + Send + '_ {
-        // Not within the future: see `Proposal`.
+        // Converting outside the future keeps the large request out of it.
         let proposal = Proposal::from(request);
         async move {
             self.check_pressure()?;
@@ -197,13 +210,13 @@ impl Proposer {
         }
     }
 
-    /// Proposes a request of `who`. The caller has checked the pressure.
+    /// Proposes a request on behalf of `who`. The caller must have checked backpressure.
     pub(crate) async fn propose_for(&self, who: Identity, proposal: Proposal) -> Outcome {
         let sent = self.send(who, proposal, None)?;
         self.outcome(sent).await
     }
 
-    /// Proposes a request that only the leader of a term may propose.
+    /// Proposes a request that is dropped unless this member is still the leader of the given term.
     pub(crate) async fn propose_in(
         &self,
         who: Identity,
@@ -214,7 +227,7 @@ impl Proposer {
         self.outcome(sent).await
     }
 
-    /// Registers a wait for the request `id`, for as long as a request may take.
+    /// Registers a waiter for the request `id`, with the request timeout as its deadline.
     pub(crate) fn wait_for(&self, id: u64) -> Sent<'_> {
         let began_ms = self.status.clock().now_ms();
         let limit_ms = self.status.limits().request_timeout.as_millis() as u64;
@@ -227,26 +240,25 @@ impl Proposer {
         }
     }
 
-    /// Encodes and counts a request, and hands it to the node thread.
+    /// Encodes and counts a request, and passes it to the node thread.
     fn send(
         &self,
         who: Identity,
         proposal: Proposal,
         as_leader_of: Option<Term>,
     ) -> Result<Sent<'_>, Failure> {
-        let id = self.next_id();
+        let (id, kind) = (self.next_id(), proposal.kind());
         let header = RequestHeader { id, username: who.user, auth_revision: who.revision };
         let data = proposal.encode(header, self.status.limits().request_bytes_max);
         let data = Bytes::from(data.ok_or(Error::RequestTooLarge)?);
-        // Counted before the push, and until this is dropped, by its client maybe.
-        let pending =
-            Pending::new(&self.observers.metrics().proposals_pending, request_name::of(&data));
+        // The request counts as pending from before the push until its future finishes or is cancelled.
+        let pending = Pending::new(&self.observers.metrics().proposals_pending, kind);
         slow::asks(|| slow::Asked::Proposal(data.clone()));
         diagnostics::trace::event("Send raft proposal");
         Ok(Sent { pending: Some(pending), ..self.send_entry(id, data, as_leader_of)? })
     }
 
-    /// Hands the encoded request `id` to the node thread, unless its inbox is full.
+    /// Passes the encoded request `id` to the node thread. Fails if the thread's inbox is full.
     pub(crate) fn send_entry(
         &self,
         id: u64,
@@ -255,19 +267,19 @@ impl Proposer {
     ) -> Result<Sent<'_>, Failure> {
         let (sent, size) = (self.wait_for(id), data.len());
         self.status.progress().add_unsynced(size);
-        if self.node.push(NodeEvent::Propose { id, data, as_leader_of }).is_err() {
+        if self.node_inbox.push(NodeEvent::Propose { id, data, as_leader_of }).is_err() {
             self.status.progress().remove_unsynced(size);
             return Err(Error::TooManyRequests.into());
         }
         Ok(sent)
     }
 
-    /// Waits until a request is applied, its time is up or the member stops.
+    /// Waits until the request is applied, it times out, or the member stops.
     pub(crate) async fn outcome(&self, mut sent: Sent<'_>) -> Outcome {
         let ended = sent.wait.result().await;
-        if let Some(Pending { name, began, .. }) = &sent.pending {
+        if let Some(Pending { kind, began, .. }) = &sent.pending {
             let answered = matches!(ended, Ended::Answered(_));
-            self.observers.metrics().observe_request(name, answered, began.elapsed());
+            self.observers.metrics().observe_request(kind.name(), answered, began.elapsed());
         }
         match ended {
             Ended::Answered(outcome) => {
@@ -284,12 +296,13 @@ impl Proposer {
         }
     }
 
-    /// Refuses work while apply, the log or the storage thread is behind.
+    /// Applies backpressure: fails while the WAL, the state machine or the backend is too far behind.
     pub(crate) fn check_pressure(&self) -> Result<(), Failure> {
         self.check_gap(self.status.limits().apply_gap_max)
     }
 
-    /// Checks the pressure for one request. With the gate PriorityRequest, revocations pass for longer.
+    /// Applies backpressure to one request. With the PriorityRequest feature gate, lease revocations
+    /// tolerate twice the apply lag.
     pub(crate) fn check_pressure_on(&self, proposal: &Proposal) -> Result<(), Failure> {
         let goes_first = self.status.limits().priority_requests && proposal.revokes();
         let factor = if goes_first { 2 } else { 1 };
@@ -310,8 +323,8 @@ impl Proposer {
         Ok(())
     }
 
-    /// The failure of a proposal whose time has passed (`docs/internals/spec/raft-server.md`, section 2). One
-    /// that never met a leader has not been proposed at all.
+    /// Returns the error for a proposal that timed out (`docs/internals/spec/raft-server.md`, section
+    /// 2). If no leader was known throughout, it was never proposed.
     fn timed_out(&self, began_ms: u64, had_leader: bool) -> Failure {
         if !had_leader && self.status.progress().leader() == MemberId(0) {
             return Failure::DEADLINE;

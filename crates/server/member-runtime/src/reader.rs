@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
-    failure::Failure, member_status::MemberStatus, observers::Observers, proposal::Proposer,
+    clock, failure::Failure, inbox::Inbox, member_status::MemberStatus, observers::Observers,
+    request_id::RequestIds, threads::NodeEvent,
 };
 
 /// How long one attempt waits for its answer before a new id is sent.
@@ -27,20 +28,25 @@ type Answer = (u64, RaftIndex);
 pub struct Reader {
     status: Arc<MemberStatus>,
     observers: Arc<Observers>,
-    /// Its ids and its inbox carry the questions to raft.
-    proposer: Arc<Proposer>,
+    node_inbox: Arc<Inbox<NodeEvent>>,
+    /// The IDs of ReadIndex requests.
+    ids: RequestIds,
     reads: Mutex<Reads<Waiter>>,
     answers: Mutex<Option<mpsc::UnboundedSender<Answer>>>,
 }
 
 impl Reader {
     /// A port without readers. A round takes at most as long as a request may.
-    pub(crate) fn new(proposer: Arc<Proposer>, observers: Arc<Observers>) -> Reader {
-        let status = proposer.status().clone();
+    pub(crate) fn new(
+        status: Arc<MemberStatus>,
+        observers: Arc<Observers>,
+        node_inbox: Arc<Inbox<NodeEvent>>,
+    ) -> Reader {
+        let ids = RequestIds::new(status.member(), clock::unix_ms());
         let timeout = status.limits().request_timeout;
         let (timeout_ms, retry_ms) = (timeout.as_millis() as u64, RETRY.as_millis() as u64);
         let reads = Mutex::new(Reads::new(Limits { timeout_ms, retry_ms }));
-        Reader { status, observers, proposer, reads, answers: Mutex::new(None) }
+        Reader { status, observers, node_inbox, ids, reads, answers: Mutex::new(None) }
     }
 
     /// Raft's answer to the attempt `id`: reads are linearizable from `index` on.

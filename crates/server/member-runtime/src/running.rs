@@ -1,4 +1,4 @@
-//! Starts the threads of a member, and ends them in order.
+//! Starts the threads of a member, and stops them in order.
 
 use std::{
     path::{Path, PathBuf},
@@ -14,7 +14,7 @@ use backend::Backend;
 use config::Config;
 use executor::priority;
 use member_core::{
-    apply::Apply,
+    apply::Applier,
     consensus::Consensus,
     renewals::Renewals,
     snapshots::{self, Cuts, Snapshots},
@@ -42,18 +42,18 @@ use crate::{
     store_handle::{StoreHandle, StoreParts},
     threads::{
         NodeEvent, WatchCommand,
-        apply_loop::{self, ApplyLoop, Outlets},
+        apply_loop::{self, ApplyLoop, Outputs},
         checkpoint_loop,
         compaction::CompactionProgress,
-        loan::loan,
-        node_loop::{Hands, NodeLoop},
+        node_loop::{NodeLoop, Workers},
         storage_loop::{self, StorageEvent},
-        wal_loop::{self, Logger},
+        wal_loop::{self, WalLoop},
         watch_loop,
+        worker::Worker,
     },
 };
 
-/// How a member runs.
+/// The settings of a running member.
 pub struct Options {
     /// The configuration from flags, environment or file.
     pub config: Config,
@@ -67,32 +67,32 @@ pub struct Options {
     pub peer_stalled: Duration,
     /// `--pre-vote`.
     pub pre_vote: bool,
-    /// The folder of snapshots of the log, `member/snap` in the data dir.
+    /// The directory of the snapshot files, which is `member/snap` in the data directory.
     pub snap_dir: PathBuf,
-    /// Where the log is.
+    /// The file system that holds the WAL.
     pub fs: Arc<dyn vfs::Fs>,
     /// Opens connections to other members.
     pub dial: Arc<tls::Connector>,
-    /// The backup, if there is to be one.
+    /// The settings of continuous backup, if it is enabled.
     pub backup: Option<backup::Options>,
 }
 
-/// A member that is not running yet.
+/// The state of a member that has been loaded but is not running yet.
 pub struct Parts {
     /// This member.
     pub member: MemberId,
     /// Its cluster.
     pub cluster: ClusterId,
-    /// The store on the disk.
+    /// The on-disk database.
     pub backend: Arc<dyn Backend>,
-    /// The state that was read from it.
+    /// The state that was loaded from the backend.
     pub machine: StateMachine,
-    /// The log.
+    /// The open WAL.
     pub wal: Wal,
-    /// The state of consensus, read from the log.
+    /// The Raft state that was read from the WAL.
     pub recovered: Recovered,
-    /// Members of the running cluster that this one joins, as one of them told: they can be
-    /// answered before the log says who they are.
+    /// The members of the cluster that this one is joining, as reported by one of them. They allow it
+    /// to respond to peers before it has replicated the membership.
     pub remotes: Vec<Member>,
     /// The members that a new cluster begins with.
     pub founders: Vec<Member>,
@@ -102,13 +102,14 @@ pub struct Parts {
     pub had_data: bool,
 }
 
-/// Ticks between elections, fixed: `--election-timeout` over `--heartbeat-interval` in etcd's terms.
+/// Returns the election timeout in ticks, which is `--election-timeout` divided by
+/// `--heartbeat-interval`.
 fn election_ticks(options: &Options) -> usize {
     let ticks = options.limits.election_timeout.as_millis() / options.limits.heartbeat.as_millis();
     usize::try_from(ticks).expect("the configuration bounds the election timeout")
 }
 
-/// A folder on the disk of the log.
+/// Returns a directory on the disk that holds the WAL.
 fn log_disk(options: &Options) -> &Path {
     match options.config.wal_dir().as_str() {
         "" => &options.snap_dir,
@@ -116,7 +117,7 @@ fn log_disk(options: &Options) -> &Path {
     }
 }
 
-/// The threads of a member and the inboxes that end them.
+/// The threads of a member, and the channels that stop them.
 pub struct Threads {
     handle: Handle,
     storage: Arc<Inbox<StorageEvent>>,
@@ -126,10 +127,10 @@ pub struct Threads {
     store: JoinHandle<()>,
     watch: JoinHandle<()>,
     disks: JoinHandle<()>,
-    /// Ends `disks` when it is dropped.
+    /// Dropping this stops `disks`.
     running: mpsc::Sender<()>,
     checkpoint: JoinHandle<()>,
-    /// Ends `checkpoint` when it is dropped.
+    /// Dropping this stops `checkpoint`.
     checkpointing: mpsc::Sender<()>,
 }
 
@@ -137,22 +138,24 @@ impl Threads {
     /// Connects the member to the others and starts its threads.
     pub fn start(handle: &Handle, options: &Options, parts: Parts) -> Result<Threads> {
         if let Some(options) = &options.backup {
-            // Before anything of the log can go.
+            // The hold must be in place before any WAL segment can be purged.
             handle.progress().hold_log(Some(RaftIndex(0)));
             let backup = backup::start(handle, options.clone())
                 .context("failed to start continuous backup")?;
             handle.set_backup(backup);
         }
         start_network(handle, options, &parts.remotes, &parts.founders);
-        storage_loop::refresh_size(handle);
+        storage_loop::refresh_size(handle.store());
         let Parts { member, machine, wal, recovered, members, .. } = parts;
         let at = (recovered.applied, Term(recovered.hard_state.term));
         let cuts = Cuts::new(recovered.snapshot.0, options.limits.snapshot_count);
         let storage = Arc::new(Inbox::new(usize::MAX));
-        let outlets = Outlets { storage: storage.clone(), tasks: handle.tasks().clone() };
-        let (log, logger) = loan(Logger::new(handle, wal));
-        let (apply, applier) = loan(ApplyLoop { apply: Apply::new(machine, at, cuts), outlets });
-        let node_loop = node_loop(options, (member, members), recovered, Hands { log, apply })?;
+        let outputs = Outputs { storage: storage.clone(), tasks: handle.tasks().clone() };
+        let (wal, wal_thread) = Worker::new(WalLoop::new(handle, wal));
+        let (apply, apply_thread) =
+            Worker::new(ApplyLoop { applier: Applier::new(machine, at, cuts), outputs });
+        let workers = Workers { handle: handle.clone(), wal, apply };
+        let node_loop = node_loop(options, (member, members), recovered, workers)?;
         let inbox = storage.clone();
         let (running, ended) = mpsc::channel();
         let stall_limit = options.config.disk_stall_timeout().to_std();
@@ -161,8 +164,8 @@ impl Threads {
             running,
             disks: spawn("disks", handle, move |handle| stalls::run(handle, stall_limit, &ended))?,
             storage,
-            wal: spawn("wal", handle, |handle| wal_loop::run(handle, logger))?,
-            apply: spawn("apply", handle, |handle| apply_loop::run(handle, applier))?,
+            wal: spawn("wal", handle, |handle| wal_loop::run(handle, wal_thread))?,
+            apply: spawn("apply", handle, |handle| apply_loop::run(handle, apply_thread))?,
             store: spawn("storage", handle, move |handle| storage_loop::run(handle, &inbox))?,
             checkpointing,
             checkpoint: spawn("checkpoint", handle, move |handle| {
@@ -178,13 +181,14 @@ impl Threads {
         Ok(started)
     }
 
-    /// Ends the threads, each after what it was given before, and the waits of requests.
+    /// Stops each thread after it has finished its queued work, and then fails the requests that still
+    /// wait.
     pub fn stop(self) {
         let joined = "a thread that panics ends the process";
         if let Some(backup) = self.handle.backup() {
             backup.stop();
         }
-        self.handle.proposer().node().push_always(NodeEvent::Stop);
+        self.handle.node_inbox().push_always(NodeEvent::Stop);
         self.node.join().expect(joined);
         self.wal.join().expect(joined);
         self.apply.join().expect(joined);
@@ -206,7 +210,7 @@ fn spawn(
     handle: &Handle,
     work: impl FnOnce(&Handle) + Send + 'static,
 ) -> Result<JoinHandle<()>> {
-    // These are what a write passes through.
+    // Every write passes through these threads.
     let is_prompt = matches!(name, "node" | "wal" | "apply");
     let handle = handle.clone();
     let work = move || {
@@ -221,7 +225,7 @@ fn spawn(
         .context("failed to start a thread")
 }
 
-/// A member that neither talks to others nor applies anything yet.
+/// Creates the handle of a member whose threads and peer connections have not started yet.
 pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Handle> {
     let Parts { member, cluster, machine, recovered, .. } = parts;
     let shared = machine.shared().clone();
@@ -234,13 +238,20 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
     let status = Arc::new(MemberStatus::new(*member, *cluster, progress, shared, limits.clone()));
     let observers = Arc::new(Observers::start(name, config, limits.slow_apply));
     let window = Arc::new(backend::Window::new());
-    let proposer = Arc::new(Proposer::new(status.clone(), observers.clone(), window.clone()));
-    let reader = Arc::new(Reader::new(proposer.clone(), observers.clone()));
+    let node_inbox = Arc::new(Inbox::new(limits.node_inbox_max));
+    let proposer = Arc::new(Proposer::new(
+        status.clone(),
+        observers.clone(),
+        window.clone(),
+        node_inbox.clone(),
+    ));
+    let reader = Arc::new(Reader::new(status.clone(), observers.clone(), node_inbox.clone()));
     Ok(Handle::new(Inner {
         auth: Arc::new(auth::Authenticator::new(config, proposer.clone(), reader.clone())?),
         store: StoreHandle::new(StoreParts {
             status: status.clone(),
             proposer: proposer.clone(),
+            node_inbox: node_inbox.clone(),
             observers,
             compactions: CompactionProgress::new(finished),
             damaged: damaged::Damaged::default(),
@@ -251,6 +262,7 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
             tasks: tokio::runtime::Handle::current(),
         }),
         status,
+        node_inbox,
         proposer,
         reader,
         renewals: Arc::new(Renewals::new(options.limits.election_timeout.as_millis() as u64)),
@@ -267,8 +279,8 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
     }))
 }
 
-/// Begins to talk to the members that are known: those of the store, those that found the cluster
-/// with this one, and those that a joining member was told of.
+/// Connects to all known members: those in the backend, the other founders of a new cluster, and those
+/// that were reported to a joining member.
 fn start_network(
     handle: &Handle,
     options: &Options,
@@ -285,19 +297,19 @@ fn start_network(
         timing: rafthttp::Timing { stalled: options.peer_stalled, ..rafthttp::Timing::default() },
     };
     let sink = Arc::new(peers::MemberSink(handle.clone()));
-    handle.network().start(rafthttp::Transport::new(config, sink));
+    handle.status().network().start(rafthttp::Transport::new(config, sink));
     for member in remotes.iter().filter(|member| member.id != handle.member()) {
-        handle.network().add_remote(member.id, &member.peer_urls);
+        handle.status().network().add_remote(member.id, &member.peer_urls);
     }
     let membership = handle.shared().membership().clone();
     let known = membership.members().chain(founders);
     for member in known.filter(|member| member.id != handle.member()) {
-        handle.network().add(member.id, &member.peer_urls);
+        handle.status().network().add(member.id, &member.peer_urls);
     }
 }
 
-/// Lets the first election come early, once this member hears others: a leader would have been heard
-/// of meanwhile.
+/// Brings the first election forward once peers are connected. An existing leader would have made
+/// contact by then.
 async fn advance_ticks(handle: Handle, election_ticks: usize) {
     const POLL: Duration = Duration::from_millis(50);
     const POLLS: u32 = 100;
@@ -306,7 +318,7 @@ async fn advance_ticks(handle: Handle, election_ticks: usize) {
         if handle.progress().stopping() {
             return;
         }
-        let active = handle.network().active_count();
+        let active = handle.status().network().active_count();
         if active > 1 {
             let ticks = election_ticks.saturating_sub(2);
             tracing::info!(
@@ -316,21 +328,21 @@ async fn advance_ticks(handle: Handle, election_ticks: usize) {
                 "active-remote-members" = active,
                 "initialized peer connections; fast-forwarding election ticks"
             );
-            handle.proposer().node().push_always(NodeEvent::AdvanceTicks(ticks));
+            handle.node_inbox().push_always(NodeEvent::AdvanceTicks(ticks));
             return;
         }
     }
 }
 
-/// How long a member that was sent the store may take to install it before the entries after it are
-/// let go of, beside twice the time of the transfer.
+/// The time that a follower is given to install a snapshot, in addition to twice the transfer time,
+/// before the entries after the snapshot may be discarded.
 const INSTALL: Duration = Duration::from_secs(30);
 
 fn node_loop(
     options: &Options,
     (member, members): (MemberId, usize),
     recovered: raft_node::Recovered,
-    hands: Hands,
+    workers: Workers,
 ) -> Result<NodeLoop> {
     let limits = snapshots::Limits {
         memory_count: options.limits.memory_snapshot_count,
@@ -351,5 +363,5 @@ fn node_loop(
     let patience_ms = options.limits.election_timeout.as_millis() as u64;
     let many = options.limits.one_thread_entries_max;
     let consensus = Consensus::new(node, snapshots, patience_ms, many);
-    Ok(NodeLoop { consensus, hands, tick: options.limits.heartbeat, ticked_at: None })
+    Ok(NodeLoop { consensus, workers, tick: options.limits.heartbeat, ticked_at: None })
 }

@@ -1,25 +1,31 @@
-//! The port of the store on the disk: its room, commits, compactions, damage and snapshots.
+//! The port for the backend: its free space, commits, compactions, corruption state and snapshots.
 
 use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
 use crate::{
-    member_status::MemberStatus, observers::Observers, proposal::Proposer, room::Room,
-    threads::compaction::CompactionProgress,
+    inbox::Inbox,
+    member_status::MemberStatus,
+    observers::Observers,
+    proposal::Proposer,
+    room::Room,
+    threads::{NodeEvent, compaction::CompactionProgress},
 };
 
-/// The store of a running member; cheap to clone. Dereferences to its [`MemberStatus`].
+/// Gives access to the backend of a running member. It is cheap to clone. The quota check,
+/// `check_quota`, is in `room/keeper.rs`.
 #[derive(Clone)]
 pub struct StoreHandle {
     inner: Arc<StoreParts>,
 }
 
-/// The parts that the port is made of.
+/// The parts that a [`StoreHandle`] shares.
 pub(crate) struct StoreParts {
     pub(crate) status: Arc<MemberStatus>,
     pub(crate) observers: Arc<Observers>,
     pub(crate) proposer: Arc<Proposer>,
+    pub(crate) node_inbox: Arc<Inbox<NodeEvent>>,
     pub(crate) compactions: CompactionProgress,
     pub(crate) damaged: crate::damaged::Damaged,
     pub(crate) room: Room,
@@ -29,66 +35,67 @@ pub(crate) struct StoreParts {
     pub(crate) tasks: tokio::runtime::Handle,
 }
 
-impl std::ops::Deref for StoreHandle {
-    type Target = MemberStatus;
-
-    fn deref(&self) -> &MemberStatus {
-        &self.inner.status
-    }
-}
-
 impl StoreHandle {
-    /// Shares `parts`.
     pub(crate) fn new(parts: StoreParts) -> StoreHandle {
         StoreHandle { inner: Arc::new(parts) }
     }
 
-    /// Takes alarms and the news of commits to raft.
+    /// Returns the status of the member.
+    pub fn status(&self) -> &MemberStatus {
+        &self.inner.status
+    }
+
+    /// Returns the inbox of the node thread, which is notified of every backend commit.
+    pub(crate) fn node_inbox(&self) -> &Inbox<NodeEvent> {
+        &self.inner.node_inbox
+    }
+
+    /// Returns the proposer, which is used to raise the NOSPACE alarm.
     pub(crate) fn proposer(&self) -> &Proposer {
         &self.inner.proposer
     }
 
-    /// The port of metrics and spans.
+    /// Returns the port for metrics and trace spans.
     pub fn observers(&self) -> &Arc<Observers> {
         &self.inner.observers
     }
 
-    /// The revision up to which history is removed.
+    /// Returns the progress of physical compaction.
     pub(crate) fn compactions(&self) -> &CompactionProgress {
         &self.inner.compactions
     }
 
-    /// The state of the disk under the store.
+    /// Returns the state of the disks, including their free space.
     pub(crate) fn room(&self) -> &Room {
         &self.inner.room
     }
 
-    /// The store on the disk.
+    /// Returns the on-disk database.
     pub fn backend(&self) -> &Arc<dyn backend::Backend> {
         &self.inner.backend
     }
 
-    /// Damaged rows that were found.
+    /// Returns the corrupt rows that have been found.
     pub fn damaged(&self) -> &crate::damaged::Damaged {
         &self.inner.damaged
     }
 
-    /// Snapshots of the store that may be sent to clients at once.
+    /// Returns the semaphore that limits concurrent snapshot downloads.
     pub fn snapshots(&self) -> &Arc<Semaphore> {
         &self.inner.snapshots
     }
 
-    /// Runs what outlives a connection.
+    /// Returns the runtime for tasks that outlive a connection.
     pub fn tasks(&self) -> &tokio::runtime::Handle {
         &self.inner.tasks
     }
 
-    /// Changes of the store that are not on the disk yet.
+    /// Returns the operations that are applied but not yet committed to the backend.
     pub fn window(&self) -> &backend::Window {
         &self.inner.window
     }
 
-    /// Returns once history is removed up to `revision`.
+    /// Waits until the history up to `revision` has been removed.
     pub async fn wait_compacted(&self, revision: i64) {
         self.inner.compactions.wait(revision).await;
     }

@@ -10,15 +10,27 @@ use tokio::time::{MissedTickBehavior, interval};
 use v2store::{Code, Event};
 
 use crate::{
-    clock, failure::Failure, observers::Observers, proposal::Proposer, store_handle::StoreHandle,
+    clock, failure::Failure, handle::Handle, member_status::MemberStatus, observers::Observers,
+    proposal::Proposer, store_handle::StoreHandle,
 };
 
-crate::ports! {
-    /// The port that reads and changes the keys of the v2 API.
-    pub struct V2Keys {
-        observers: Arc<Observers>,
-        proposer: Arc<Proposer>,
-        store: StoreHandle,
+/// The port that reads and changes the keys of the v2 API.
+#[derive(Clone)]
+pub struct V2Keys {
+    pub(crate) status: Arc<MemberStatus>,
+    pub(crate) observers: Arc<Observers>,
+    pub(crate) proposer: Arc<Proposer>,
+    pub(crate) store: StoreHandle,
+}
+
+impl From<&Handle> for V2Keys {
+    fn from(handle: &Handle) -> V2Keys {
+        V2Keys {
+            status: handle.status().clone(),
+            observers: handle.observers().clone(),
+            proposer: handle.proposer().clone(),
+            store: handle.store().clone(),
+        }
     }
 }
 
@@ -53,16 +65,16 @@ impl From<Failure> for V2Failure {
 impl V2Keys {
     /// Reads from this member's store.
     pub fn get(&self, path: &str, recursive: bool) -> Result<Arc<Event>, V2Failure> {
-        let found = self.shared().v2().get(path, recursive, clock::unix_ns());
+        let found = self.status.shared().v2().get(path, recursive, clock::unix_ns());
         found.map_err(V2Failure::Store)
     }
 
     /// Takes a request through raft.
     pub async fn propose(&self, request: V2Request) -> Result<Arc<Event>, V2Failure> {
-        self.proposer().check_pressure()?;
+        self.proposer.check_pressure()?;
         let grows = matches!(&request.method[..], b"PUT" | b"POST");
         let cost = if grows { request.path.len() + request.val.len() } else { 0 };
-        self.store().check_quota(cost as u64).await?;
+        self.store.check_quota(cost as u64).await?;
         match self.through_raft(request).await? {
             Response::V2(answer) => answer.map_err(V2Failure::Store),
             other => panic!("a request of the v2 API is answered with an event: {other:?}"),
@@ -70,13 +82,13 @@ impl V2Keys {
     }
 
     async fn through_raft(&self, mut request: V2Request) -> Result<Response, Failure> {
-        let id = self.proposer().next_id();
+        let id = self.proposer.next_id();
         request.id = id;
         if request.time == 0 {
             request.time = clock::unix_ns();
         }
         let data = Bytes::from(request.to_entry());
-        self.proposer().outcome(self.proposer().send_entry(id, data, None)?).await
+        self.proposer.outcome(self.proposer.send_entry(id, data, None)?).await
     }
 }
 
@@ -113,11 +125,11 @@ pub async fn sync(ports: V2Keys) {
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
-            () = ports.progress().wait_stopping() => return,
+            () = ports.status.progress().wait_stopping() => return,
         }
-        ports.observers().v2_stats().saw_leader(ports.progress().leader());
-        let leads = ports.progress().leader() == ports.member();
-        if leads && ports.shared().v2().has_ttl() {
+        ports.observers.v2_stats().saw_leader(ports.status.progress().leader());
+        let leads = ports.status.progress().leader() == ports.status.member();
+        if leads && ports.status.shared().v2().has_ttl() {
             let method = Bytes::from_static(b"SYNC");
             let request = V2Request { method, ..V2Request::default() };
             if let Err(failure) = ports.through_raft(request).await {

@@ -1,7 +1,7 @@
-//! Tasks that wait for the result of a request, by its id.
+//! The tasks that wait for the results of their requests, by request ID.
 //!
-//! A wait has a deadline, which [`Waiters::expire`] holds it to: one look at all of them ten times a
-//! second instead of a timer for each.
+//! [`Waiters::expire`] enforces the deadlines. It scans all waiters ten times a second, which is
+//! cheaper than a timer for each request.
 
 use std::{
     collections::HashMap,
@@ -16,7 +16,8 @@ use executor::{JobBatch, ThreadQueue};
 
 const SHARDS: usize = 16;
 
-/// One-shot receivers by request id, in shards so that clients and the apply thread rarely meet.
+/// One-shot channels by request ID. The map is sharded so that clients and the apply thread rarely
+/// contend.
 pub(crate) struct Waiters<T> {
     shards: [Mutex<Shard<T>>; SHARDS],
 }
@@ -25,12 +26,13 @@ type Shard<T> = HashMap<u64, Waiter<T>, BuildHasherDefault<ById>>;
 
 struct Waiter<T> {
     sender: oneshot::Sender<Option<T>>,
-    /// The thread of the task that waits.
+    /// The thread that runs the waiting task.
     home: Option<Arc<ThreadQueue>>,
     deadline_ms: u64,
 }
 
-/// Spreads request ids, which this member makes itself and counts up.
+/// A cheap hasher. The keys are sequential IDs that this member generates, so clients cannot choose
+/// them.
 #[derive(Default)]
 struct ById(u64);
 
@@ -48,26 +50,26 @@ impl Hasher for ById {
     }
 }
 
-/// A registered wait; dropping it (a client that went away) forgets the request.
+/// A registered waiter. Dropping it, as happens when a client disconnects, removes the registration.
 pub(crate) struct Wait<'a, T> {
     waiters: &'a Waiters<T>,
     id: u64,
     receiver: oneshot::Receiver<Option<T>>,
 }
 
-/// How a wait ended.
+/// The outcome of a wait.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Ended<T> {
-    /// With the result.
+    /// The result arrived.
     Answered(T),
-    /// Its time is up.
+    /// The deadline passed.
     Expired,
-    /// The result will never be given.
+    /// The member stopped, so no result will arrive.
     Dropped,
 }
 
 impl<T: Send + 'static> Waiters<T> {
-    /// Nobody waits.
+    /// Creates an empty registry.
     pub(crate) fn new() -> Waiters<T> {
         Waiters { shards: std::array::from_fn(|_| Mutex::default()) }
     }
@@ -76,7 +78,7 @@ impl<T: Send + 'static> Waiters<T> {
         &self.shards[id as usize % SHARDS]
     }
 
-    /// Registers a wait for the request `id`, which must be new, until `deadline_ms`.
+    /// Registers a waiter for the request `id`, which must be new, until `deadline_ms`.
     pub(crate) fn register(&self, id: u64, deadline_ms: u64) -> Wait<'_, T> {
         let (sender, receiver) = oneshot::channel();
         let waiter = Waiter { sender, home: ThreadQueue::current(), deadline_ms };
@@ -85,8 +87,8 @@ impl<T: Send + 'static> Waiters<T> {
         Wait { waiters: self, id, receiver }
     }
 
-    /// Answers requests; those that nobody waits for (any more) are passed over. Each thread that
-    /// has waiting tasks is woken once.
+    /// Delivers results, and discards those for which no task waits. Each thread that has waiting tasks
+    /// is woken once.
     pub(crate) fn answer(&self, answers: impl IntoIterator<Item = (u64, T)>) {
         let mut batch = JobBatch::default();
         for (id, result) in answers {
@@ -100,7 +102,7 @@ impl<T: Send + 'static> Waiters<T> {
         });
     }
 
-    /// Ends the waits whose deadline has passed.
+    /// Fails the waiters whose deadline has passed.
     pub(crate) fn expire(&self, now_ms: u64) {
         for shard in &self.shards {
             let late = |_: &u64, waiter: &mut Waiter<T>| waiter.deadline_ms <= now_ms;
@@ -111,19 +113,19 @@ impl<T: Send + 'static> Waiters<T> {
         }
     }
 
-    /// Ends all waits: there will be no more results.
+    /// Drops all waiters, because no more results will arrive.
     pub(crate) fn forget(&self) {
         self.shards.iter().for_each(|shard| shard.lock().clear());
     }
 
-    /// Whether somebody waits for the request `id`.
+    /// Returns whether a task waits for the request `id`.
     pub(crate) fn waits(&self, id: u64) -> bool {
         self.shard(id).lock().contains_key(&id)
     }
 }
 
 impl<T> Wait<'_, T> {
-    /// The result, once [`Waiters::answer`] gave it.
+    /// Waits for the result from [`Waiters::answer`].
     pub(crate) async fn result(&mut self) -> Ended<T> {
         match (&mut self.receiver).await {
             Ok(Some(result)) => Ended::Answered(result),

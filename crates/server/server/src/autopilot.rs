@@ -30,12 +30,12 @@ pub(crate) async fn run(handle: Handle) {
     let (mut pilot, mut told, mut under_way) =
         (Autopilot::default(), Told::default(), JoinSet::new());
     loop {
-        if !handle.leads() {
+        if !handle.status().leads() {
             handle.oversight().note(|findings| findings.replication.clear());
             told = Told::default();
             handle.progress().wait_leader(|leader| leader == handle.member()).await;
         }
-        let Some(seen) = handle.proposer().inspect().await else { return };
+        let Some(seen) = handle.inspect_raft().await else { return };
         let (view, policy) = {
             let (members, now_ms) = (handle.shared().membership(), began.elapsed().as_millis());
             let view = lookout.look(&seen.status, &seen.peers, &members, now_ms as u64);

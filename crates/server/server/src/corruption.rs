@@ -71,7 +71,7 @@ pub(crate) async fn check_periodically(handle: Handle, period: Duration) {
             _ = ticks.tick() => {}
             () = handle.progress().wait_stopping() => return,
         }
-        if !handle.leads() {
+        if !handle.status().leads() {
             continue;
         }
         if let Err(failure) = check_now(&handle).await {
@@ -107,7 +107,7 @@ pub(crate) async fn check_compactions(handle: Handle, period: Duration) {
             () = sleep(period) => {}
             () = handle.progress().wait_stopping() => return,
         }
-        if handle.leads() {
+        if handle.status().leads() {
             check_compaction_hashes(&handle, &mut checked).await;
         }
     }
@@ -151,7 +151,7 @@ async fn check_compaction_hashes(handle: &Handle, checked: &mut i64) {
 
 /// This member's hash.
 async fn own_hash(handle: &Handle, revision: i64) -> Result<HashKv, Failure> {
-    Ok(hash(handle, revision).await?)
+    Ok(hash(handle.status(), revision).await?)
 }
 
 /// This member's hash, off the threads that serve connections: it may read everything.

@@ -39,15 +39,15 @@ pub(crate) async fn watch(handle: Handle) {
             () = tokio::time::sleep(LOOK) => {}
             () = handle.progress().wait_stopping() => return,
         }
-        let found = handle.backend().take_damage();
+        let found = handle.store().backend().take_damage();
         if found.is_empty() {
             continue;
         }
-        let first = handle.damaged().add(found.len());
+        let first = handle.store().damaged().add(found.len());
         for damage in &found {
             tell(&handle, damage);
         }
-        if first && handle.leads() {
+        if first && handle.status().leads() {
             tracing::warn!("transferring leadership because the backend is corrupt");
             handle.proposer().hand_over_leadership().await;
         }
@@ -71,7 +71,7 @@ fn user_key(handle: &Handle, damage: &Damage) -> Option<String> {
         return None;
     }
     let of = damage.revision()?;
-    let view = handle.backend().read().ok()?;
+    let view = handle.store().backend().read().ok()?;
     let put = RevisionKey::new(of, damage.key.len() == backend::schema::key::TOMBSTONE_BYTES);
     let row = view.get(Bucket::Revision, &put).ok()??;
     Some(revision::decode(&row)?.key.escape_ascii().to_string())
@@ -102,7 +102,7 @@ async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
     let (mut at, mut steps) = (from, 0_u64);
     let (mut rows, mut bytes, mut damaged) = (0, 0, 0);
     loop {
-        let backend = handle.backend().clone();
+        let backend = handle.store().backend().clone();
         let step = executor::blocking(move || scrub::step(&*backend, &at, STEP_BYTES));
         let step = match step.await.expect("a step does not panic") {
             Ok(step) => step,

@@ -62,7 +62,7 @@ impl Member {
         mending::introduce(settings, &mut parts);
         let options = options(settings, dial);
         let handle = running::handle(&options, &parts, client)?;
-        handle.damaged().add(is_damaged.into());
+        handle.store().damaged().add(is_damaged.into());
         if parts.had_data && settings.initial_corrupt_check {
             corruption::check_initially(&handle).await?;
         }
@@ -85,7 +85,7 @@ impl Member {
         stop: impl Future<Output = ()>,
     ) {
         let handle = self.handle.clone();
-        startup_log::serving(&settings.config, &handle);
+        startup_log::serving(&settings.config, handle.status());
         let mut peer_tasks = tokio::task::JoinSet::new();
         for (listener, acceptor) in listeners.peer {
             peer_tasks.spawn(peer_listener::serve(
@@ -135,7 +135,7 @@ impl Member {
         handle.progress().set_stopping();
         while tasks.join_next().await.is_some() {}
         self.threads.stop();
-        handle.network().stop();
+        handle.status().network().stop();
         handle.progress().set_peers_stopping();
         while peer_tasks.join_next().await.is_some() {}
         expiring.abort();

@@ -23,7 +23,10 @@ use tonic::{body::Body, metadata::MetadataMap};
 
 use member_runtime::{
     auth::{Authenticator, Caller},
+    failure::Failure,
+    handle::Handle,
     leases::{self, Leases, Unanswered},
+    member_status::MemberStatus,
     members::{self, Members},
     peer_client::{
         CLUSTER_ID,
@@ -37,14 +40,27 @@ use member_runtime::{
 
 use crate::{corruption, http::plain::version_json};
 
-member_runtime::ports! {
-    /// The ports behind these paths.
-    pub(crate) struct PeerPaths {
-        auth: Arc<Authenticator>,
-        leases: Leases,
-        members: Members,
-        reader: Arc<Reader>,
-        store: StoreHandle,
+/// The ports behind these paths.
+#[derive(Clone)]
+pub(crate) struct PeerPaths {
+    status: Arc<MemberStatus>,
+    auth: Arc<Authenticator>,
+    leases: Leases,
+    members: Members,
+    reader: Arc<Reader>,
+    store: StoreHandle,
+}
+
+impl From<&Handle> for PeerPaths {
+    fn from(handle: &Handle) -> PeerPaths {
+        PeerPaths {
+            status: handle.status().clone(),
+            auth: handle.auth().clone(),
+            leases: Leases::from(handle),
+            members: Members::from(handle),
+            reader: handle.reader().clone(),
+            store: handle.store().clone(),
+        }
     }
 }
 
@@ -68,8 +84,9 @@ pub(crate) async fn route(ports: &PeerPaths, request: Request<Incoming>) -> Resp
             Some(refusal) => refusal,
             None => downgrade_enabled(ports).await,
         },
-        "/version" => get(&request)
-            .unwrap_or_else(|| reply(StatusCode::OK, JSON, version_json(ports.store()))),
+        "/version" => {
+            get(&request).unwrap_or_else(|| reply(StatusCode::OK, JSON, version_json(&ports.store)))
+        }
         _ => match path.strip_prefix(PROMOTE) {
             Some(_) if request.method() != Method::POST => method_not_allowed("POST"),
             Some(id) => promote(ports, id, request.headers()).await,
@@ -85,13 +102,14 @@ fn get(request: &Request<Incoming>) -> Option<Response<Body>> {
 
 /// Names the cluster in an answer.
 fn with_cluster(ports: &PeerPaths, mut response: Response<Body>) -> Response<Body> {
-    let id = HeaderValue::from_str(&ports.cluster().to_string()).expect("hex digits are a value");
+    let id =
+        HeaderValue::from_str(&ports.status.cluster().to_string()).expect("hex digits are a value");
     response.headers_mut().insert(CLUSTER_ID, id);
     response
 }
 
 fn list_members(ports: &PeerPaths) -> Response<Body> {
-    let json = members_json(ports.shared().membership().members());
+    let json = members_json(ports.status.shared().membership().members());
     with_cluster(ports, reply(StatusCode::OK, JSON, json))
 }
 
@@ -109,15 +127,15 @@ async fn promote(ports: &PeerPaths, id: &str, headers: &HeaderMap) -> Response<B
     };
     let token = headers.get(header::AUTHORIZATION);
     let promoted = async {
-        ports.auth().require_admin(&caller(token)).await?;
-        members::promote(ports.members(), id, token).await
+        ports.auth.require_admin(&caller(token)).await?;
+        members::promote(&ports.members, id, token).await
     };
     let response = match promoted.await {
         Ok(members) => reply(StatusCode::OK, JSON, members_json(&members)),
         Err(failure) => {
             let error = failure.message();
             tracing::warn!("member-id" = %id, %error, "failed to promote a member");
-            refuse_promotion(error)
+            refuse_promotion(&failure)
         }
     };
     with_cluster(ports, response)
@@ -130,13 +148,13 @@ fn caller(token: Option<&HeaderValue>) -> Caller {
 }
 
 /// Refuses a forwarded promotion. The forwarding member retries errors that it does not recognize.
-fn refuse_promotion(error: &str) -> Response<Body> {
-    if error == Error::MemberNotFound.message() {
+fn refuse_promotion(failure: &Failure) -> Response<Body> {
+    if failure.is(Error::MemberNotFound) {
         go_error(StatusCode::NOT_FOUND, "membership: ID not found")
-    } else if error == Error::MemberNotLearner.message() {
+    } else if failure.is(Error::MemberNotLearner) {
         go_error(StatusCode::PRECONDITION_FAILED, NOT_LEARNER)
-    } else if error == Error::LearnerNotReady.message() {
-        go_error(StatusCode::PRECONDITION_FAILED, error)
+    } else if failure.is(Error::LearnerNotReady) {
+        go_error(StatusCode::PRECONDITION_FAILED, failure.message())
     } else {
         let json = r#"{"message":"Internal Server Error"}"#;
         reply(StatusCode::INTERNAL_SERVER_ERROR, JSON, json)
@@ -145,7 +163,7 @@ fn refuse_promotion(error: &str) -> Response<Body> {
 
 async fn hash_kv(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body> {
     let cluster = request.headers().get(CLUSTER_ID).map_or(&b""[..], HeaderValue::as_bytes);
-    if !cluster.is_empty() && cluster != ports.cluster().to_string().as_bytes() {
+    if !cluster.is_empty() && cluster != ports.status.cluster().to_string().as_bytes() {
         return go_error(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch");
     }
     let Ok(body) = read(request).await else {
@@ -154,10 +172,10 @@ async fn hash_kv(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body
     let Ok(request) = serde_json::from_slice::<HashRequest>(&body) else {
         return go_error(StatusCode::BAD_REQUEST, "error unmarshalling request");
     };
-    match corruption::hash(ports, request.revision).await {
+    match corruption::hash(&ports.status, request.revision).await {
         Ok(hash) => {
             let answer = HashAnswer {
-                header: HashHeader { revision: ports.shared().store().revision() },
+                header: HashHeader { revision: ports.status.shared().store().revision() },
                 hash: hash.hash,
                 compact_revision: hash.compact_revision,
                 hash_revision: hash.revision,
@@ -217,14 +235,14 @@ async fn lease(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body> 
 /// Waits until this member has applied what is committed; the refusal when that takes too long.
 async fn caught_up(ports: &PeerPaths) -> Result<(), Response<Body>> {
     let text = "waiting for node to catch up its applied index has timed out";
-    ports.catch_up().await.map_err(|_| go_error(StatusCode::REQUEST_TIMEOUT, text))
+    ports.status.catch_up().await.map_err(|_| go_error(StatusCode::REQUEST_TIMEOUT, text))
 }
 
 async fn renew(ports: &PeerPaths, request: LeaseKeepAliveRequest) -> Response<Body> {
     if let Err(refusal) = caught_up(ports).await {
         return refusal;
     }
-    match leases::renew_one_here(ports.leases(), LeaseId(request.id)).await {
+    match leases::renew_one_here(&ports.leases, LeaseId(request.id)).await {
         Ok(ttl) => {
             let answer = LeaseKeepAliveResponse { header: None, id: request.id, ttl };
             reply(StatusCode::OK, PROTOBUF, answer.encode_to_vec())
@@ -238,7 +256,7 @@ async fn renew_all(ports: &PeerPaths, request: ManyRenewals) -> Response<Body> {
         return refusal;
     }
     let ids: Vec<LeaseId> = request.ids.into_iter().map(LeaseId).collect();
-    match leases::renew_here(ports.leases(), &ids).await {
+    match leases::renew_here(&ports.leases, &ids).await {
         Ok(renewed) => reply(StatusCode::OK, PROTOBUF, ManyRenewed::new(&renewed).encode_to_vec()),
         Err(unanswered) => not_renewed(unanswered),
     }
@@ -259,7 +277,7 @@ async fn time_to_live(ports: &PeerPaths, request: LeaseInternalRequest) -> Respo
         return refusal;
     }
     let request = request.lease_time_to_live_request.unwrap_or_default();
-    match leases::time_to_live_here(ports.leases(), request).await {
+    match leases::time_to_live_here(&ports.leases, request).await {
         Ok(mut found) => {
             // Empty, but there: old members read it.
             found.header = Some(Default::default());
@@ -274,9 +292,9 @@ async fn time_to_live(ports: &PeerPaths, request: LeaseInternalRequest) -> Respo
 }
 
 async fn downgrade_enabled(ports: &PeerPaths) -> Response<Body> {
-    let response = match ports.reader().linearizable().await {
+    let response = match ports.reader.linearizable().await {
         Ok(()) => {
-            let enabled = ports.shared().membership().downgrade().enabled;
+            let enabled = ports.status.shared().membership().downgrade().enabled;
             reply(StatusCode::OK, "text/plain", enabled.to_string())
         }
         Err(failure) => {

@@ -1,6 +1,6 @@
 //! The listener on which other members reach this one.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
@@ -30,11 +30,12 @@ pub(crate) async fn serve(
     stalled: Duration,
     heals: bool,
 ) {
+    let ports = Arc::new(ports);
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => accepted,
-            () = ports.progress().wait_peers_stopping() => break,
+            () = ports.status.progress().wait_peers_stopping() => break,
             Some(_) = connections.join_next() => continue,
         };
         let stream = match accepted {
@@ -61,7 +62,7 @@ pub(crate) async fn serve(
 async fn serve_connection(
     stream: tls::Socket,
     acceptor: Acceptor,
-    ports: Routes,
+    ports: Arc<Routes>,
     stalled: Duration,
     heals: bool,
 ) {
@@ -81,7 +82,7 @@ async fn serve_connection(
         let ports = ports.clone();
         async move { route(&ports, heals, request).await }
     };
-    let shutdown = async move { stopping.progress().wait_peers_stopping().await };
+    let shutdown = async move { stopping.status.progress().wait_peers_stopping().await };
     if let Err(error) = rafthttp::serve_connection(stream, stalled, answer, shutdown).await {
         http_server::refusal::log_http1(remote, &error);
         tracing::debug!(%error, ?remote, "peer connection closed with an error");
@@ -99,7 +100,7 @@ async fn accept_within(
 
 /// Raft's routes are the transport's; all others are about the cluster.
 async fn route(ports: &Routes, heals: bool, request: Request<Incoming>) -> Response<Body> {
-    let Some(transport) = ports.network().transport() else {
+    let Some(transport) = ports.status.network().transport() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "server stopped\n");
     };
     match transport.serve(request).await {

@@ -75,7 +75,7 @@ pub(super) fn first_value<T: DeserializeOwned>(text: &[u8]) -> Option<T> {
 impl V2 {
     /// Whether users and roles count.
     pub(super) fn auth_enabled(&self) -> bool {
-        let Ok(event) = self.ports.keys().get("/2/enabled", false) else { return false };
+        let Ok(event) = self.ports.keys.get("/2/enabled", false) else { return false };
         event.node.value.as_deref() == Some("true")
     }
 
@@ -87,13 +87,10 @@ impl V2 {
     ) -> std::result::Result<T, V2Failure> {
         let path = v2store::join("/2", name);
         let event = match quorum {
-            false => self.ports.keys().get(&path, false)?,
+            false => self.ports.keys.get(&path, false)?,
             true => {
                 let (method, path) = (Bytes::from_static(b"QGET"), Bytes::from(path));
-                self.ports
-                    .keys()
-                    .propose(V2Request { method, path, ..V2Request::default() })
-                    .await?
+                self.ports.keys.propose(V2Request { method, path, ..V2Request::default() }).await?
             }
         };
         let value = event.node.value.as_deref().unwrap_or_default();
@@ -106,7 +103,7 @@ impl V2 {
 
     /// The names of all users or roles, sorted.
     pub(super) fn names(&self, of: &str) -> Result<Vec<String>> {
-        match self.ports.keys().get(of, false) {
+        match self.ports.keys.get(of, false) {
             Err(failure) if failure.code() == Some(Code::KeyNotFound) => Ok(Vec::new()),
             Err(failure) => Err(failure.into()),
             Ok(event) => {
@@ -131,7 +128,7 @@ impl V2 {
             prev_exist: Some(prev_exist),
             ..V2Request::default()
         };
-        self.ports.keys().propose(request).await.map(drop)
+        self.ports.keys.propose(request).await.map(drop)
     }
 
     /// Makes the directories of users and roles, once.
@@ -174,7 +171,7 @@ impl V2 {
             prev_exist: Some(true),
             ..V2Request::default()
         };
-        self.ports.keys().propose(request).await?;
+        self.ports.keys.propose(request).await?;
         Ok(())
     }
 
@@ -185,7 +182,7 @@ impl V2 {
             return None;
         };
         let user = self.user(name, false).await.ok()?;
-        let gate = self.ports.auth();
+        let gate = &self.ports.auth;
         let matches = gate.v2_matches(name, user.password.clone(), password.clone()).await;
         if !matches.unwrap_or(false) {
             tracing::warn!("user-name" = %name, "incorrect password");

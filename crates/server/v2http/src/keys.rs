@@ -149,8 +149,8 @@ async fn carry_out(
     }
     let is_local = matches!(&request.method[..], b"GET" | b"HEAD");
     let done = match is_local {
-        true => v2.ports.keys().get(&path, recursive),
-        false => v2.ports.keys().propose(request).await,
+        true => v2.ports.keys.get(&path, recursive),
+        false => v2.ports.keys.propose(request).await,
     };
     match done {
         Ok(event) => answer(v2, &event, no_value_on_success),

@@ -20,16 +20,31 @@ use tonic::body::Body;
 use v2store::text;
 
 pub use form::Form;
-use member_runtime::{auth::Authenticator, members::Members, observers::Observers, v2::V2Keys};
+use member_runtime::{
+    auth::Authenticator, handle::Handle, member_status::MemberStatus, members::Members,
+    observers::Observers, v2::V2Keys,
+};
 use requester::Requester;
 
-member_runtime::ports! {
-    /// The ports behind the v2 API.
-    pub struct Ports {
-        auth: Arc<Authenticator>,
-        keys: V2Keys,
-        members: Members,
-        observers: Arc<Observers>,
+/// The ports behind the v2 API.
+#[derive(Clone)]
+pub struct Ports {
+    status: Arc<MemberStatus>,
+    auth: Arc<Authenticator>,
+    keys: V2Keys,
+    members: Members,
+    observers: Arc<Observers>,
+}
+
+impl From<&Handle> for Ports {
+    fn from(handle: &Handle) -> Ports {
+        Ports {
+            status: handle.status().clone(),
+            auth: handle.auth().clone(),
+            keys: V2Keys::from(handle),
+            members: Members::from(handle),
+            observers: handle.observers().clone(),
+        }
     }
 }
 
@@ -38,7 +53,7 @@ const KEYS: &str = "/v2/keys";
 /// Serves the v2 API.
 #[derive(Clone)]
 pub struct V2 {
-    ports: Ports,
+    ports: Arc<Ports>,
     /// `--client-cert-auth`: certificates say who asks.
     cert_auth: bool,
     /// The directories of users and roles are there.
@@ -48,7 +63,7 @@ pub struct V2 {
 impl V2 {
     /// Serves the v2 API of a member.
     pub fn new(ports: Ports, cert_auth: bool) -> V2 {
-        V2 { ports, cert_auth, ensured: Arc::default() }
+        V2 { ports: Arc::new(ports), cert_auth, ensured: Arc::default() }
     }
 }
 
@@ -75,7 +90,7 @@ fn header(number: u64) -> HeaderValue {
 }
 
 fn cluster_id(ports: &Ports) -> HeaderValue {
-    HeaderValue::from_str(&ports.cluster().to_string()).expect("digits are a header")
+    HeaderValue::from_str(&ports.status.cluster().to_string()).expect("digits are a header")
 }
 
 fn with_cluster_id(ports: &Ports, mut response: Response<Body>) -> Response<Body> {
@@ -87,6 +102,6 @@ fn with_cluster_id(ports: &Ports, mut response: Response<Body>) -> Response<Body
 fn add_indexes(ports: &Ports, response: &mut Response<Body>, index: u64) {
     let headers = response.headers_mut();
     headers.insert("x-etcd-index", header(index));
-    headers.insert("x-raft-index", header(ports.progress().committed().0));
-    headers.insert("x-raft-term", header(ports.progress().term().0));
+    headers.insert("x-raft-index", header(ports.status.progress().committed().0));
+    headers.insert("x-raft-term", header(ports.status.progress().term().0));
 }

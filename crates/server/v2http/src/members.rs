@@ -56,7 +56,7 @@ pub(super) fn machines(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return method_not_allowed("GET,HEAD");
     }
-    let membership = v2.ports.shared().membership();
+    let membership = v2.ports.status.shared().membership();
     let mut urls: Vec<String> =
         membership.members().flat_map(|member| member.client_urls.clone()).collect();
     urls.sort_unstable();
@@ -86,13 +86,13 @@ pub(super) async fn serve(v2: &V2, request: Request<Incoming>, below: &str) -> R
 type Answer = Result<Response<Body>, Response<Body>>;
 
 fn get(v2: &V2, below: &str) -> Response<Body> {
-    let membership = v2.ports.shared().membership();
+    let membership = v2.ports.status.shared().membership();
     match below {
         "" => {
             let members = MembersJson { members: membership.members().map(Into::into).collect() };
             json(StatusCode::OK, go_json(&members) + "\n")
         }
-        "leader" => match membership.member(v2.ports.progress().leader()) {
+        "leader" => match membership.member(v2.ports.status.progress().leader()) {
             Some(leader) => json(StatusCode::OK, go_json(&MemberJson::from(leader)) + "\n"),
             None => message(StatusCode::SERVICE_UNAVAILABLE, "During election"),
         },
@@ -104,7 +104,7 @@ async fn add(v2: &V2, request: Request<Incoming>) -> Answer {
     let peer_urls = wanted_urls(request).await?;
     let new = members::new_member(&peer_urls, false).map_err(|failure| other(&failure))?;
     permit(v2).await?;
-    match members::add(v2.ports.members(), &new).await {
+    match members::add(&v2.ports.members, &new).await {
         Ok(_) => Ok(json(StatusCode::CREATED, go_json(&MemberJson::from(&new)) + "\n")),
         Err(failure) if failure.is(Error::MemberExist) => {
             Err(message(StatusCode::CONFLICT, "membership: ID exists"))
@@ -116,11 +116,11 @@ async fn add(v2: &V2, request: Request<Incoming>) -> Answer {
 async fn remove(v2: &V2, below: &str) -> Answer {
     let id = member_id(below)?;
     permit(v2).await?;
-    if v2.ports.shared().membership().is_removed(id) {
+    if v2.ports.status.shared().membership().is_removed(id) {
         let text = format!("Member permanently removed: {id}");
         return Err(message(StatusCode::GONE, &text));
     }
-    match members::remove(v2.ports.members(), id).await {
+    match members::remove(&v2.ports.members, id).await {
         Ok(_) => Ok(no_content()),
         Err(failure) if failure.is(Error::MemberNotFound) => Err(no_such_member(&id)),
         Err(failure) => Err(other(&failure)),
@@ -131,7 +131,7 @@ async fn update(v2: &V2, request: Request<Incoming>, below: &str) -> Answer {
     let id = member_id(below)?;
     let peer_urls = wanted_urls(request).await?;
     permit(v2).await?;
-    match members::update(v2.ports.members(), id, peer_urls).await {
+    match members::update(&v2.ports.members, id, peer_urls).await {
         Ok(_) => Ok(no_content()),
         Err(failure) if failure.is(Error::MemberNotFound) => Err(no_such_member(&id)),
         Err(failure) => Err(conflict_or_other(&failure)),
@@ -141,7 +141,7 @@ async fn update(v2: &V2, request: Request<Incoming>, below: &str) -> Answer {
 /// With authentication of today's API on, members are changed through that API only: users of this one
 /// are others.
 async fn permit(v2: &V2) -> Result<(), Response<Body>> {
-    let admitted = v2.ports.auth().require_admin(&Caller::default()).await;
+    let admitted = v2.ports.auth.require_admin(&Caller::default()).await;
     admitted.map_err(|failure| other(&failure))
 }
 

@@ -13,7 +13,10 @@ pub(super) fn own(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     }
     json(
         StatusCode::OK,
-        v2.ports.observers().v2_stats().own(v2.ports.member(), v2.ports.progress().leader()),
+        v2.ports
+            .observers
+            .v2_stats()
+            .own(v2.ports.status.member(), v2.ports.status.progress().leader()),
     )
 }
 
@@ -22,11 +25,14 @@ pub(super) fn leader(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     if *request.method() != Method::GET {
         return method_not_allowed("GET");
     }
-    if v2.ports.progress().leader() != v2.ports.member() {
+    if v2.ports.status.progress().leader() != v2.ports.status.member() {
         return message(StatusCode::FORBIDDEN, "not current leader");
     }
-    let membership = v2.ports.shared().membership();
-    json(StatusCode::OK, v2.ports.observers().v2_stats().followers(v2.ports.member(), &membership))
+    let membership = v2.ports.status.shared().membership();
+    json(
+        StatusCode::OK,
+        v2.ports.observers.v2_stats().followers(v2.ports.status.member(), &membership),
+    )
 }
 
 /// Counts of the store's operations.
@@ -34,5 +40,5 @@ pub(super) fn store(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     if *request.method() != Method::GET {
         return method_not_allowed("GET");
     }
-    json(StatusCode::OK, v2.ports.shared().v2().stats().to_json())
+    json(StatusCode::OK, v2.ports.status.shared().v2().stats().to_json())
 }

@@ -39,7 +39,7 @@ impl Watching {
         }
         let event = tokio::select! {
             event = self.events.recv() => event?,
-            () = self.ports.progress().wait_stopping() => return None,
+            () = self.ports.status.progress().wait_stopping() => return None,
         };
         self.done = !self.stream;
         let line = event.to_json(NAMESPACE, true) + "\n";
@@ -50,7 +50,7 @@ impl Watching {
 impl Drop for Watching {
     fn drop(&mut self) {
         if let Some(id) = self.id {
-            self.ports.shared().v2_mut().unwatch(id);
+            self.ports.status.shared().v2_mut().unwatch(id);
         }
     }
 }
@@ -65,7 +65,7 @@ pub(super) fn begin(
 ) -> Result<Response<Body>, Error> {
     let (sender, events) = mpsc::channel(V2_WATCHER_EVENTS_MAX);
     let (id, index) = {
-        let mut store = ports.shared().v2_mut();
+        let mut store = ports.status.shared().v2_mut();
         let index = store.index();
         if store.watchers() >= V2_WATCHERS_MAX {
             return Err(Error::new(Code::RaftInternal, "too many watchers", index));

@@ -62,7 +62,7 @@ impl Alarms {
 pub(crate) fn alarm(
     shared: &Shared,
     request: &AlarmRequest,
-    traces: &mut Effects,
+    out: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let alarm = AlarmMember { member_id: request.member_id, alarm: request.alarm };
     let mut alarms = shared.alarms_mut();
@@ -70,11 +70,11 @@ pub(crate) fn alarm(
         Ok(AlarmAction::Get) => alarms.list(request.alarm).collect(),
         Ok(AlarmAction::Activate) if request.alarm == AlarmType::None as i32 => Vec::new(),
         Ok(AlarmAction::Activate) => {
-            alarms.raise(&alarm, &mut traces.ops);
+            alarms.raise(&alarm, &mut out.ops);
             vec![alarm]
         }
         Ok(AlarmAction::Deactivate) => {
-            let was_raised = alarms.disarm(&alarm, &mut traces.ops);
+            let was_raised = alarms.disarm(&alarm, &mut out.ops);
             if was_raised { vec![alarm] } else { Vec::new() }
         }
         Err(_) => return Err(unknown_action(request.action)),

@@ -32,12 +32,12 @@ pub(crate) fn auth(
     shared: &Shared,
     request: &InternalRaftRequest,
     at: At,
-    traces: &mut Effects,
+    out: &mut Effects,
 ) -> Option<Result<Response, ApplyError>> {
     if let Some(login) = &request.authenticate {
         return Some(authenticate(shared, login, at));
     }
-    let changed = change(shared, request, at, traces);
+    let changed = change(shared, request, at, out);
     let header = header(shared.store().revision());
     if let Some(changed) = changed {
         return Some(changed.map(|()| Response::AuthChange(header)).map_err(Into::into));
@@ -93,14 +93,14 @@ fn change(
     shared: &Shared,
     request: &InternalRaftRequest,
     at: At,
-    traces: &mut Effects,
+    out: &mut Effects,
 ) -> Option<Result<(), auth::Error>> {
     if !is_change(request) {
         return None;
     }
     // Tokens follow while nobody can look at either: no request sees a token of a user that is gone.
     let mut store = shared.auth_mut();
-    let (auth, ops) = (&mut *store, &mut traces.ops);
+    let (auth, ops) = (&mut *store, &mut out.ops);
     Some(if request.auth_enable.is_some() {
         auth.enable(ops).inspect(|()| shared.tokens().enable())
     } else if request.auth_disable.is_some() {

@@ -19,16 +19,16 @@ use crate::{Effect, Response, Shared, outcome::Effects, v2};
 pub(crate) fn set_version(
     shared: &Shared,
     request: &ClusterVersionSetRequest,
-    traces: &mut Effects,
+    out: &mut Effects,
 ) -> Response {
     let version = Version::parse(&request.ver)
         .unwrap_or_else(|| panic!("apply: it sets an invalid cluster version {:?}", request.ver));
     assert_not_older_than(version);
     let mut membership = shared.membership_mut();
     let last = membership.cluster_version();
-    membership.set_version(version, &mut traces.ops);
-    v2::cluster_changed(shared, "/0/version", traces);
-    traces.effects.push(Effect::ClusterVersion { version, last });
+    membership.set_version(version, &mut out.ops);
+    v2::cluster_changed(shared, "/0/version", out);
+    out.effects.push(Effect::ClusterVersion { version, last });
     Response::Empty
 }
 
@@ -48,15 +48,15 @@ pub(crate) fn check_version(request: &InternalRaftRequest) -> Result<(), String>
 pub(crate) fn set_attributes(
     shared: &Shared,
     request: ClusterMemberAttrSetRequest,
-    traces: &mut Effects,
+    out: &mut Effects,
 ) -> Response {
     let attributes = request.member_attributes.unwrap_or_default();
     let id = MemberId(request.member_id);
     let mut membership = shared.membership_mut();
     let outcome =
-        membership.set_attributes(id, &attributes.name, &attributes.client_urls, &mut traces.ops);
+        membership.set_attributes(id, &attributes.name, &attributes.client_urls, &mut out.ops);
     if outcome == AttributesOutcome::Updated {
-        v2::cluster_changed(shared, &format!("/0/members/{id}/attributes"), traces);
+        v2::cluster_changed(shared, &format!("/0/members/{id}/attributes"), out);
     }
     Response::Empty
 }
@@ -65,13 +65,13 @@ pub(crate) fn set_attributes(
 pub(crate) fn set_downgrade(
     shared: &Shared,
     request: DowngradeInfoSetRequest,
-    traces: &mut Effects,
+    out: &mut Effects,
 ) -> Response {
     let downgrade = match request.enabled {
         true => Downgrade { enabled: true, target_version: request.ver },
         false => Downgrade::default(),
     };
-    shared.membership_mut().set_downgrade(downgrade, &mut traces.ops);
+    shared.membership_mut().set_downgrade(downgrade, &mut out.ops);
     Response::Empty
 }
 

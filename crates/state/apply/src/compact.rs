@@ -11,11 +11,11 @@ use crate::{
 pub(crate) fn compact(
     shared: &Shared,
     request: &CompactionRequest,
-    traces: &mut Effects,
+    out: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    shared.store().compact(request.revision, &mut traces.ops)?;
+    shared.store().compact(request.revision, &mut out.ops)?;
     let (revision, physical) = (request.revision, request.physical);
-    traces.effects.push(Effect::Compact { revision, physical });
+    out.effects.push(Effect::Compact { revision, physical });
     let header = header(shared.store().revision());
     Ok(Response::Compaction(CompactionResponse { header }))
 }

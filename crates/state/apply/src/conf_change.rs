@@ -2,11 +2,10 @@
 
 use api::{error::Error, ids::MemberId, raftpb::ConfChange};
 use membership::{Change, Invalid, Member};
-use prost::Message;
 
 use crate::{ApplyError, Effect, Response, Shared, outcome::Effects, v2};
 
-/// Carries out a conf change of the log. Returns the id of the proposal and its answer: the members.
+/// Applies a membership change, and returns the members after it.
 ///
 /// # Panics
 /// When the entry is not one that any member proposes.
@@ -14,30 +13,27 @@ pub(crate) fn conf_change(
     shared: &Shared,
     local: MemberId,
     index: u64,
-    data: &[u8],
-    traces: &mut Effects,
-) -> (u64, Result<Response, ApplyError>) {
-    let change = ConfChange::decode(data)
-        .unwrap_or_else(|error| panic!("apply: entry {index} is no conf change: {error}"));
-    let id = change.id;
+    change: ConfChange,
+    out: &mut Effects,
+) -> Result<Response, ApplyError> {
     let mut membership = shared.membership_mut();
     match membership.validate(&change) {
         Ok(valid) => {
-            membership.apply(&valid, &mut traces.ops);
-            v2::conf_changed(shared, &valid, traces);
-            traces.effects.push(Effect::ConfChange(change));
-            traces.effects.extend(peer_effect(local, valid));
+            membership.apply(&valid, &mut out.ops);
+            v2::conf_changed(shared, &valid, out);
+            out.effects.push(Effect::ConfChange(change));
+            out.effects.extend(peer_effect(local, valid));
             let members: Vec<Member> = membership.members().cloned().collect();
-            (id, Ok(Response::Members(members)))
+            Ok(Response::Members(members))
         }
         Err(Invalid::Refused(error)) => {
             if error == Error::MemberExist {
                 // In a database of etcd the members may be ahead of everything else. (Nobody
                 // proposes an id twice: it is made of the time.)
-                v2::member_added(shared, MemberId(change.node_id), traces);
+                v2::member_added(shared, MemberId(change.node_id), out);
             }
-            traces.effects.push(Effect::ConfChange(ConfChange { node_id: 0, ..change }));
-            (id, Err(error.into()))
+            out.effects.push(Effect::ConfChange(ConfChange { node_id: 0, ..change }));
+            Err(error.into())
         }
         Err(Invalid::Malformed(reason)) => {
             panic!("apply: entry {index} is a malformed conf change: {reason}")
@@ -46,10 +42,8 @@ pub(crate) fn conf_change(
 }
 
 /// Says what is wrong with a conf change that no member proposes.
-pub(crate) fn check(shared: &Shared, data: &[u8]) -> Result<(), String> {
-    let change = ConfChange::decode(data)
-        .map_err(|error| format!("no conf change can be decoded from it: {error}"))?;
-    match shared.membership().validate(&change) {
+pub(crate) fn check(shared: &Shared, change: &ConfChange) -> Result<(), String> {
+    match shared.membership().validate(change) {
         Err(Invalid::Malformed(reason)) => Err(format!("a malformed conf change: {reason}")),
         Ok(_) | Err(Invalid::Refused(_)) => Ok(()),
     }

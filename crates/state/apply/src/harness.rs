@@ -75,13 +75,12 @@ impl Member {
         request.header = Some(RequestHeader { id, ..RequestHeader::default() });
         let applied = self.entry(EntryType::EntryNormal, request.encode_to_vec());
         assert_eq!(applied.request_id, id);
-        assert_eq!(crate::request_id(self.log.last().unwrap()), id);
         applied
     }
 
     pub(crate) fn conf_change(&mut self, change: &ConfChange) -> Applied {
         let applied = self.entry(EntryType::EntryConfChange, change.encode_to_vec());
-        assert_eq!(crate::request_id(self.log.last().unwrap()), change.id);
+        assert_eq!(applied.request_id, change.id);
         applied
     }
 

@@ -1,10 +1,10 @@
-//! Range, Put and DeleteRange: on their own, and as operations of a transaction.
+//! Applies Range, Put and DeleteRange, both on their own and as operations of a transaction.
 //!
-//! This is where keys and leases meet: a put moves its key to the lease it names, a delete takes
-//! the key off its lease.
+//! This module also keeps keys and leases consistent: a put attaches its key to the lease that it
+//! names, and a delete detaches the key.
 //!
-//! A damaged row ends the member only where it would decide a write ([`value_at`]). A write whose answer
-//! alone needs it takes effect, as on all other members, and is answered with the error.
+//! A corrupt row stops the member only if it would decide a write ([`value_at`]). If only the response
+//! needs the row, the write takes effect as on all other members, and the client receives an error.
 
 use api::{
     error::Error,
@@ -25,10 +25,10 @@ use crate::{
     outcome::{Effects, header},
 };
 
-/// No lease.
+/// The lease ID of a key that has no lease.
 const NO_LEASE: LeaseId = LeaseId(0);
 
-/// Answers a range that came through raft.
+/// Reads a range that was proposed through Raft.
 pub(crate) fn range(shared: &Shared, request: &RangeRequest) -> Result<Response, ApplyError> {
     let answer = shared.store().range(&RangeQuery::from(request))?;
     Ok(Response::Range(range_response(answer)))
@@ -38,15 +38,15 @@ pub(crate) fn range(shared: &Shared, request: &RangeRequest) -> Result<Response,
 pub(crate) fn put(
     shared: &Shared,
     request: &PutRequest,
-    traces: &mut Effects,
+    out: &mut Effects,
 ) -> Result<Response, ApplyError> {
     check_lease(shared.lessor(), request)?;
-    let mut txn = shared.store().write(&mut traces.ops);
+    let mut txn = shared.store().write(&mut out.ops);
     if needs_previous(request) && txn.key_meta(&request.key).is_none() {
         return Err(Error::KeyNotFound.into());
     }
     let response = put_in(&mut txn, shared.lessor(), request);
-    traces.changes = txn.end();
+    out.changes = txn.end();
     Ok(Response::Put(response?))
 }
 
@@ -54,15 +54,15 @@ pub(crate) fn put(
 pub(crate) fn delete_range(
     shared: &Shared,
     request: &DeleteRangeRequest,
-    traces: &mut Effects,
+    out: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    let mut txn = shared.store().write(&mut traces.ops);
+    let mut txn = shared.store().write(&mut out.ops);
     let response = delete_in(&mut txn, shared.lessor(), request);
-    traces.changes = txn.end();
+    out.changes = txn.end();
     Ok(Response::DeleteRange(response?))
 }
 
-/// Whether a put keeps something of the version before, which must exist then.
+/// Returns whether a put keeps the previous value or lease, in which case the key must exist.
 pub(crate) fn needs_previous(request: &PutRequest) -> bool {
     request.ignore_value || request.ignore_lease
 }
@@ -79,8 +79,8 @@ pub(crate) fn check_lease(
     Err(Error::LeaseNotFound)
 }
 
-/// Sets a key within a transaction. Everything that can refuse it was checked before: it has taken
-/// effect also where the answer cannot be read.
+/// Sets a key within a transaction. The caller has already made every check that can reject it, so the
+/// put takes effect even if reading the previous value for the response fails.
 pub(crate) fn put_in(
     txn: &mut WriteTxn<'_>,
     lessor: &Mutex<::lease::Lessor>,
@@ -107,7 +107,8 @@ pub(crate) fn put_in(
     Ok(PutResponse { header: header(txn.revision()), prev_kv })
 }
 
-/// Deletes keys within a transaction. They are gone also where the answer cannot be read.
+/// Deletes keys within a transaction. They are deleted even if reading their values for the response
+/// fails.
 pub(crate) fn delete_in(
     txn: &mut WriteTxn<'_>,
     lessor: &Mutex<::lease::Lessor>,
@@ -128,7 +129,7 @@ pub(crate) fn delete_in(
     Ok(DeleteRangeResponse { header: header(txn.revision()), deleted, prev_kvs })
 }
 
-/// The wire form of a range's answer.
+/// Converts the result of a range read to its response message.
 pub(crate) fn range_response(answer: RangeAnswer) -> RangeResponse {
     RangeResponse {
         header: header(answer.revision),
@@ -138,7 +139,7 @@ pub(crate) fn range_response(answer: RangeAnswer) -> RangeResponse {
     }
 }
 
-/// Takes a key from one lease to another; most keys have none, and then the lessor is not locked.
+/// Moves a key from one lease to another. Most keys have no lease, and then the lessor is not locked.
 fn move_lease(lessor: &Mutex<::lease::Lessor>, key: &[u8], from: LeaseId, to: LeaseId) {
     if from == to {
         return;
@@ -152,17 +153,17 @@ fn move_lease(lessor: &Mutex<::lease::Lessor>, key: &[u8], from: LeaseId, to: Le
     }
 }
 
-/// A version that the index names, for an answer.
+/// Reads the key-value at a revision from the key index, for a response.
 fn stored(txn: &WriteTxn<'_>, revision: Revision) -> Result<RawKeyValue, ReadError> {
     let what = "the backend has no value for a revision in the key index";
     let missing = || backend::Error::Corrupt { bucket: backend::Bucket::Key.name(), what };
     Ok(txn.value(revision)?.ok_or_else(missing)?)
 }
 
-/// The value of a version that the index names, for a decision that all members must take alike.
+/// Reads the value at a revision from the key index, for a decision on which all members must agree.
 ///
 /// # Panics
-/// When it cannot be read: this member would go on with something else than the others.
+/// If the value cannot be read, because this member would otherwise diverge from the others.
 pub(crate) fn value_at(txn: &WriteTxn<'_>, revision: Revision) -> Bytes {
     let kv = stored(txn, revision);
     let kv = kv.unwrap_or_else(|error| panic!("apply: a write depends on what is lost: {error}"));

@@ -23,10 +23,10 @@ pub(crate) fn grant(
     shared: &Shared,
     request: &LeaseGrantRequest,
     now_ms: u64,
-    traces: &mut Effects,
+    out: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let id = LeaseId(request.id);
-    let ttl = shared.lessor().lock().grant(id, request.ttl, now_ms, &mut traces.ops)?;
+    let ttl = shared.lessor().lock().grant(id, request.ttl, now_ms, &mut out.ops)?;
     let header = header(shared.store().revision());
     let error = String::new();
     Ok(Response::LeaseGrant(LeaseGrantResponse { header, id: request.id, ttl, error }))
@@ -37,15 +37,15 @@ pub(crate) fn grant(
 pub(crate) fn revoke(
     shared: &Shared,
     request: &LeaseRevokeRequest,
-    traces: &mut Effects,
+    out: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    let keys = shared.lessor().lock().revoke(LeaseId(request.id), &mut traces.ops)?;
+    let keys = shared.lessor().lock().revoke(LeaseId(request.id), &mut out.ops)?;
     if !keys.is_empty() {
-        let mut txn = shared.store().write(&mut traces.ops);
+        let mut txn = shared.store().write(&mut out.ops);
         for key in keys {
             txn.delete_range(&KeyRange::Single(key));
         }
-        traces.changes = txn.end();
+        out.changes = txn.end();
     }
     let header = header(shared.store().revision());
     Ok(Response::LeaseRevoke(LeaseRevokeResponse { header }))
@@ -56,14 +56,14 @@ pub(crate) fn checkpoint(
     shared: &Shared,
     request: &LeaseCheckpointRequest,
     store_always: bool,
-    traces: &mut Effects,
+    out: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let version = shared.membership().cluster_version();
     let persist = store_always || version >= Some(CHECKPOINTS_STORED_FROM);
     let mut lessor = shared.lessor().lock();
     for checkpoint in &request.checkpoints {
         let (id, remaining) = (LeaseId(checkpoint.id), checkpoint.remaining_ttl);
-        lessor.checkpoint(id, remaining, persist, &mut traces.ops);
+        lessor.checkpoint(id, remaining, persist, &mut out.ops);
     }
     let header = header(shared.store().revision());
     Ok(Response::LeaseCheckpoint(LeaseCheckpointResponse { header }))

@@ -1,20 +1,20 @@
-//! The state machine: committed raft entries in, answers, events and store changes out.
+//! The replicated state machine. It turns committed Raft entries into responses, watch events and
+//! backend operations.
 //!
-//! [`StateMachine::apply`] is the only writer of the store, the lessor, the alarms and the
-//! membership. It runs on one thread, one entry at a time, and never touches the disk: what must be
-//! stored leaves as [`backend::Op`]s. `admit` decides whether a request may run, then the
-//! function of its family runs it: `kv`, `txn`, `compact`, `lease`, `alarm`, `cluster`,
-//! `conf_change`, `auth`.
+//! The [`StateMachine`] is the only writer of the key space, the lessor, the alarms and the membership.
+//! It runs on one thread, one entry at a time, and never writes to the disk: it returns
+//! [`backend::Op`]s instead. An entry is first decoded into a [`Payload`]. `admit` then decides whether
+//! the request may run, and the module for its kind runs it: `kv`, `txn`, `compact`, `lease`, `alarm`,
+//! `cluster`, `conf_change` or `auth`.
 //!
 //! **Invariants**
-//! - The same entries give the same ops on every member: nothing that differs between members (time,
-//!   database size, who waits) decides what is written.
-//! - An entry changes the store as a whole or not at all. Everything that can refuse a request is
-//!   checked before its first write.
-//! - An entry at or below the index that is already applied has no effect.
+//! - The same entries produce the same operations on every member. Nothing that differs between
+//!   members, such as the time, the backend size or a waiting client, decides what is written.
+//! - An entry is atomic. Everything that can reject a request is checked before its first write.
+//! - An entry at or below the applied index has no effect.
 //!
-//! Source: etcd's apply chain (`docs/internals/spec/grpc.md`, sections 3.5, 4, 6, 8;
-//! `docs/internals/spec/raft-server.md`, section 5).
+//! The behaviour is that of etcd's apply chain (`docs/internals/spec/grpc.md`, sections 3.5, 4, 6 and
+//! 8, and `docs/internals/spec/raft-server.md`, section 5).
 
 mod alarm;
 mod auth;
@@ -26,6 +26,7 @@ mod kv;
 mod lease;
 mod machine;
 mod outcome;
+mod payload;
 mod permit;
 pub mod quota;
 mod shared;
@@ -34,8 +35,9 @@ mod v2;
 pub mod validate;
 
 pub use alarm::Alarms;
-pub use machine::{Config, Context, OpenError, StateMachine, request_id};
+pub use machine::{Config, Context, OpenError, StateMachine};
 pub use outcome::{Applied, ApplyError, Effect, Response};
+pub use payload::{Payload, PayloadError, RequestKind};
 pub use permit::Permit;
 pub use quota::Quota;
 pub use shared::Shared;

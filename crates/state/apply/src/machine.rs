@@ -1,30 +1,28 @@
-//! The state machine: opens the stores, then takes one entry after another to its family.
+//! Loads the replicated state, and dispatches each entry to the module that applies it.
 //!
-//! Whether a request may run is decided first, in etcd's order: a corrupt cluster refuses before a full
-//! one, then the rights of the sender count. The quota comes last and only decides what the client is
-//! told.
+//! A request is checked in etcd's order: the CORRUPT alarm, the NOSPACE alarm, and then the sender's
+//! permissions. The quota is checked last, and affects only the response.
 
 use std::sync::Arc;
 
 use ::auth::Identity;
 use api::{
     error::Error,
-    etcdserverpb::{AlarmType, InternalRaftRequest, RequestHeader},
+    etcdserverpb::{AlarmType, InternalRaftRequest},
     ids::{ClusterId, MemberId, RaftIndex, Term},
-    raftpb::{Entry, EntryType},
+    raftpb::Entry,
 };
 use backend::{Backend, schema};
-use prost::Message;
 
 use crate::{
-    Alarms, Applied, ApplyError, Effect, Permit, Response, Shared, alarm, auth, cluster, compact,
-    conf_change, kv, lease,
+    Alarms, Applied, ApplyError, Effect, Payload, Permit, Response, Shared, alarm, auth, cluster,
+    compact, conf_change, kv, lease,
     outcome::Effects,
     quota::{self, Quota},
     txn, v2,
 };
 
-/// The member's ids and settings that a state machine needs.
+/// The IDs and settings that a state machine needs.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// This member.
@@ -33,18 +31,18 @@ pub struct Config {
     pub cluster_id: ClusterId,
     /// `--max-learners`.
     pub max_learners: usize,
-    /// `--quota-backend-bytes`: negative for none, 0 for the default.
+    /// `--quota-backend-bytes`: a negative value disables the quota, and 0 selects the default.
     pub quota_bytes: i64,
-    /// How leases behave.
+    /// The settings of the lessor.
     pub lease: ::lease::Options,
-    /// Whether checkpoints of leases are stored whatever the cluster version is.
+    /// Whether lease checkpoints are persisted regardless of the cluster version.
     pub store_checkpoints: bool,
-    /// `--auth-token-ttl` in milliseconds: how long a simple token lives unused.
+    /// `--auth-token-ttl` in milliseconds: the time after which an unused simple token expires.
     pub token_ttl_ms: u64,
 }
 
 impl Config {
-    /// A member that has the defaults of etcd's flags, but no quota.
+    /// Returns etcd's default settings, but without a quota.
     pub fn new(member_id: MemberId, cluster_id: ClusterId) -> Config {
         Config {
             member_id,
@@ -61,18 +59,17 @@ impl Config {
 /// The local circumstances of applying an entry. They never affect the written data.
 #[derive(Clone, Copy, Debug)]
 pub struct Context {
-    /// Monotonic milliseconds.
+    /// The monotonic time in milliseconds.
     pub now_ms: u64,
-    /// Whether somebody waits for the answer here; see [`request_id`].
+    /// Whether a client of this member waits for the response. See [`Payload::has_optional_reads`].
     pub has_waiter: bool,
-    /// Bytes in use by the store, for the quota.
+    /// The backend size that counts against the quota.
     pub size_in_use: u64,
-    /// The time of day, in nanoseconds since 1970: for what is told of a time to live where the
-    /// request of the v2 API does not say when it was made.
+    /// The Unix time in nanoseconds. It is used to report TTLs for v2 requests that carry no time.
     pub unix_ns: i64,
 }
 
-/// Why the state could not be opened.
+/// The reason why the state could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The backend failed.
@@ -84,7 +81,7 @@ pub enum OpenError {
     /// The stored v2 store cannot be read.
     #[error(transparent)]
     V2(#[from] v2store::LoadError),
-    /// The cluster has moved on to a version that this release does not have.
+    /// The cluster version is newer than this release.
     #[error(
         "invalid downgrade; server version is lower than determined cluster version \
          (cluster version {0})"
@@ -99,13 +96,13 @@ pub struct StateMachine {
     quota: Quota,
     /// The last entry that took effect.
     applied: RaftIndex,
-    /// The first auth revision is stored, or goes with the next entry.
+    /// Whether the initial auth revision has been written. If not, it is written with the next entry.
     auth_revision_saved: bool,
 }
 
 impl StateMachine {
-    /// Reads the state back. Also returns the last entry that is in it: entries after that one are
-    /// to be applied, from a new store all of them.
+    /// Loads the state from the backend, and also returns the last entry that it contains. The caller
+    /// must apply the entries after that one.
     pub fn open(
         backend: Arc<dyn Backend>,
         config: Config,
@@ -113,7 +110,7 @@ impl StateMachine {
         StateMachine::open_from(backend, config, None)
     }
 
-    /// [`StateMachine::open`], sooner where the store has a checkpoint of its index in `dir`.
+    /// Works like [`StateMachine::open`], but is faster if `dir` has a checkpoint of the key index.
     pub fn open_from(
         backend: Arc<dyn Backend>,
         config: Config,
@@ -132,24 +129,47 @@ impl StateMachine {
         Ok((machine, consistent))
     }
 
-    /// Handles of the state for readers.
+    /// Returns the handles through which other threads read the state.
     pub fn shared(&self) -> Shared {
         self.shared.clone()
     }
 
-    /// The last entry that took effect.
+    /// Returns the index of the last applied entry.
     pub fn applied(&self) -> RaftIndex {
         self.applied
     }
 
-    /// Applies the next committed entry. One that is applied already has no effect.
+    /// Decodes and applies the next committed entry. An entry that is already applied has no effect.
     ///
     /// # Panics
-    /// When entries are missing before this one, or when it is not what any member writes.
+    /// If entries are missing before this one, or if the entry is corrupt.
     pub fn apply(&mut self, entry: &Entry, context: Context) -> Applied {
+        let payload = self.decode(entry);
+        self.apply_decoded(entry, payload, context)
+    }
+
+    /// Decodes a committed entry for [`StateMachine::apply_decoded`]. An entry that is already applied
+    /// will be skipped, so it is returned as [`Payload::Empty`] without being read.
+    ///
+    /// # Panics
+    /// If the entry is corrupt.
+    pub fn decode(&self, entry: &Entry) -> Payload {
+        if RaftIndex(entry.index) <= self.applied {
+            return Payload::Empty;
+        }
+        Payload::decode(entry)
+            .unwrap_or_else(|error| panic!("apply: entry {} is corrupt: {error}", entry.index))
+    }
+
+    /// Applies the next committed entry, whose `payload` comes from [`StateMachine::decode`].
+    ///
+    /// # Panics
+    /// If entries are missing before this one, or if no member could have proposed the payload.
+    pub fn apply_decoded(&mut self, entry: &Entry, payload: Payload, context: Context) -> Applied {
         let index = RaftIndex(entry.index);
+        let mut out = Effects::default();
         if index <= self.applied {
-            return finish(0, Ok(Response::Empty), Effects::default());
+            return finish(0, Ok(Response::Empty), out);
         }
         assert!(
             index == self.applied.next(),
@@ -157,133 +177,101 @@ impl StateMachine {
             self.applied
         );
         self.applied = index;
-        let mut applied = self.apply_next(entry, context);
+        let request_id = payload.request_id();
+        let result = match payload {
+            Payload::Request(request) => self.apply_request(request, index, context, &mut out),
+            Payload::V2(request) => Ok(v2::apply(&self.shared, &request, context, &mut out)),
+            Payload::ConfChange(change) => {
+                let local = self.config.member_id;
+                conf_change::conf_change(&self.shared, local, entry.index, change, &mut out)
+            }
+            Payload::Empty => {
+                out.effects.push(Effect::LeaderElected { term: Term(entry.term) });
+                Ok(Response::Empty)
+            }
+        };
         if !std::mem::replace(&mut self.auth_revision_saved, true) {
-            self.shared.auth_mut().save_first_revision(&mut applied.ops);
+            self.shared.auth_mut().save_first_revision(&mut out.ops);
         }
-        applied
+        finish(request_id, result, out)
     }
 
-    /// Says what is wrong with an entry that no member writes, and that [`StateMachine::apply`] would
-    /// not survive: for entries that come from elsewhere than the log.
+    /// Returns the reason why [`StateMachine::apply`] would panic on an entry, if it would. Call this
+    /// first for entries that do not come from the member's own Raft log, such as those of a backup.
     pub fn check(&self, entry: &Entry) -> Result<(), String> {
-        let index = RaftIndex(entry.index);
-        if index != self.applied.next() {
+        if RaftIndex(entry.index) != self.applied.next() {
             return Err(format!("it does not follow entry {}", self.applied));
         }
-        match EntryType::try_from(entry.r#type) {
-            Ok(EntryType::EntryNormal) if entry.data.is_empty() => Ok(()),
-            Ok(EntryType::EntryNormal) => {
-                let read = v2::read(&entry.data);
-                match read.map_err(|error| format!("no request can be decoded from it: {error}"))? {
-                    v2::Data::Request(request) => cluster::check_version(&request),
-                    v2::Data::V2(_) => Ok(()),
-                }
-            }
-            Ok(EntryType::EntryConfChange) => conf_change::check(&self.shared, &entry.data),
-            Ok(EntryType::EntryConfChangeV2) | Err(_) => {
-                Err(format!("it has type {}, which no member writes", entry.r#type))
-            }
+        match Payload::decode(entry).map_err(|error| error.to_string())? {
+            Payload::Request(request) => cluster::check_version(&request),
+            Payload::ConfChange(change) => conf_change::check(&self.shared, &change),
+            Payload::Empty | Payload::V2(_) => Ok(()),
         }
     }
 
-    fn apply_next(&self, entry: &Entry, context: Context) -> Applied {
-        match EntryType::try_from(entry.r#type) {
-            Ok(EntryType::EntryNormal) if entry.data.is_empty() => {
-                let effects = vec![Effect::LeaderElected { term: Term(entry.term) }];
-                finish(0, Ok(Response::Empty), Effects { effects, ..Effects::default() })
-            }
-            Ok(EntryType::EntryNormal) => self.apply_request(entry, context),
-            Ok(EntryType::EntryConfChange) => {
-                let (shared, local) = (&self.shared, self.config.member_id);
-                let mut traces = Effects::default();
-                let (id, result) =
-                    conf_change::conf_change(shared, local, entry.index, &entry.data, &mut traces);
-                finish(id, result, traces)
-            }
-            Ok(EntryType::EntryConfChangeV2) | Err(_) => {
-                panic!(
-                    "apply: entry {} has type {}, which no member writes",
-                    entry.index, entry.r#type
-                )
-            }
-        }
+    fn apply_request(
+        &self,
+        request: Box<InternalRaftRequest>,
+        index: RaftIndex,
+        context: Context,
+        out: &mut Effects,
+    ) -> Result<Response, ApplyError> {
+        admit(&request, &self.shared)?;
+        let fits = fits_quota(&request, self.quota, context.size_in_use);
+        let at = auth::At { index, now_ms: context.now_ms };
+        let result = self.dispatch(request, context, at, out);
+        if fits { result } else { result.and_then(|_| no_space(out)) }
     }
 
-    fn apply_request(&self, entry: &Entry, context: Context) -> Applied {
-        let read = v2::read(&entry.data)
-            .unwrap_or_else(|error| panic!("apply: entry {} is no request: {error}", entry.index));
-        let request = match read {
-            v2::Data::Request(request) => request,
-            v2::Data::V2(request) => {
-                let mut traces = Effects::default();
-                let (id, response) = v2::apply(&self.shared, &request, context, &mut traces);
-                return finish(id, Ok(response), traces);
-            }
-        };
-        let id = id_of(request.id, request.header.as_ref());
-        let mut traces = Effects::default();
-        let result = match admit(&request, &self.shared) {
-            Err(error) => Err(error),
-            Ok(()) => {
-                let has_room = has_room(&request, self.quota, context.size_in_use);
-                let at = auth::At { index: RaftIndex(entry.index), now_ms: context.now_ms };
-                let result = self.dispatch(request, context, at, &mut traces);
-                if has_room { result } else { result.and_then(|_| no_space(&mut traces)) }
-            }
-        };
-        finish(id, result, traces)
-    }
-
-    /// Takes a request to its family. Of several in one entry the first counts, in etcd's order.
+    /// Runs a request. If several fields are set, the first one in etcd's order is used.
     fn dispatch(
         &self,
         mut request: Box<InternalRaftRequest>,
         context: Context,
         at: auth::At,
-        traces: &mut Effects,
+        out: &mut Effects,
     ) -> Result<Response, ApplyError> {
         let shared = &self.shared;
         if let Some(set) = &request.cluster_version_set {
-            Ok(cluster::set_version(shared, set, traces))
+            Ok(cluster::set_version(shared, set, out))
         } else if let Some(set) = request.cluster_member_attr_set.take() {
-            Ok(cluster::set_attributes(shared, set, traces))
+            Ok(cluster::set_attributes(shared, set, out))
         } else if let Some(set) = request.downgrade_info_set.take() {
-            Ok(cluster::set_downgrade(shared, set, traces))
+            Ok(cluster::set_downgrade(shared, set, out))
         } else if request.downgrade_version_test.is_some() {
             Ok(Response::Empty)
         } else if let Some(range) = &request.range {
-            // It changes nothing: only where somebody waits is it worth reading.
+            // A range changes nothing, so it is read only if a client waits for it.
             if context.has_waiter { kv::range(shared, range) } else { Ok(Response::Empty) }
         } else if let Some(put) = &request.put {
-            kv::put(shared, put, traces)
+            kv::put(shared, put, out)
         } else if let Some(delete) = &request.delete_range {
-            kv::delete_range(shared, delete, traces)
+            kv::delete_range(shared, delete, out)
         } else if let Some(txn) = &request.txn {
-            txn::write(shared, txn, context.has_waiter, traces)
+            txn::write(shared, txn, context.has_waiter, out)
         } else if let Some(compaction) = &request.compaction {
-            compact::compact(shared, compaction, traces)
+            compact::compact(shared, compaction, out)
         } else if let Some(grant) = &request.lease_grant {
-            lease::grant(shared, grant, context.now_ms, traces)
+            lease::grant(shared, grant, context.now_ms, out)
         } else if let Some(revoke) = &request.lease_revoke {
-            lease::revoke(shared, revoke, traces)
+            lease::revoke(shared, revoke, out)
         } else if let Some(checkpoint) = &request.lease_checkpoint {
-            lease::checkpoint(shared, checkpoint, self.config.store_checkpoints, traces)
+            lease::checkpoint(shared, checkpoint, self.config.store_checkpoints, out)
         } else if let Some(set) = request.set_autopilot.take() {
-            shared.membership_mut().set_autopilot(set, &mut traces.ops);
+            shared.membership_mut().set_autopilot(set, &mut out.ops);
             Ok(Response::Empty)
         } else if let Some(alarm) = &request.alarm {
-            alarm::alarm(shared, alarm, traces)
-        } else if let Some(answer) = auth::auth(shared, &request, at, traces) {
+            alarm::alarm(shared, alarm, out)
+        } else if let Some(answer) = auth::auth(shared, &request, at, out) {
             answer
         } else {
-            traces.effects.push(Effect::UnknownRequest);
+            out.effects.push(Effect::UnknownRequest);
             Ok(Response::Empty)
         }
     }
 }
 
-/// Refuses a request that the raised alarms or the rights of its sender do not let through.
+/// Rejects a request that an active alarm or its sender's permissions do not allow.
 fn admit(request: &InternalRaftRequest, shared: &Shared) -> Result<(), ApplyError> {
     check_alarms(request, &shared.alarms())?;
     let auth = shared.auth();
@@ -308,14 +296,14 @@ fn check_alarms(request: &InternalRaftRequest, alarms: &Alarms) -> Result<(), Er
     Ok(())
 }
 
-/// Whether the store has room for a request. The answer differs between members, so the request
-/// runs all the same.
-fn has_room(request: &InternalRaftRequest, quota: Quota, size_in_use: u64) -> bool {
+/// Returns whether a request fits in the quota. This differs between members, so the request runs
+/// either way.
+fn fits_quota(request: &InternalRaftRequest, quota: Quota, size_in_use: u64) -> bool {
     quota.has_room(quota::cost(request), size_in_use)
 }
 
-/// Whether the request reads or changes keys or leases. Checkpoints, alarms and users go on in a
-/// corrupt cluster, as they do in etcd.
+/// Returns whether the request reads or changes keys or leases. As in etcd, lease checkpoints, alarms
+/// and auth requests still work during a CORRUPT alarm.
 fn uses_keyspace(request: &InternalRaftRequest) -> bool {
     request.range.is_some()
         || request.put.is_some()
@@ -326,38 +314,14 @@ fn uses_keyspace(request: &InternalRaftRequest) -> bool {
         || request.lease_revoke.is_some()
 }
 
-/// The id that the proposer of an entry waits under, without decoding the request; 0 when nobody
-/// can wait for it. For filling in [`Context::has_waiter`].
-pub fn request_id(entry: &Entry) -> u64 {
-    if entry.r#type == EntryType::EntryConfChange as i32 {
-        return api::raftpb::ConfChange::decode(&entry.data[..]).map_or(0, |change| change.id);
-    }
-    let ids = Ids::decode(&entry.data[..]);
-    ids.map_or(0, |ids| id_of(ids.id, ids.header.as_ref()))
-}
-
-/// The two places of an id in `InternalRaftRequest`; all other fields are skipped.
-#[derive(Clone, PartialEq, Message)]
-struct Ids {
-    #[prost(uint64, tag = "1")]
-    id: u64,
-    #[prost(message, optional, tag = "100")]
-    header: Option<RequestHeader>,
-}
-
-/// The id of a request: in the field of old etcd, else in the header.
-fn id_of(id: u64, header: Option<&RequestHeader>) -> u64 {
-    if id != 0 { id } else { header.map_or(0, |header| header.id) }
-}
-
-/// The write has taken effect, but there was no room for it.
-fn no_space(traces: &mut Effects) -> Result<Response, ApplyError> {
-    traces.effects.push(Effect::RaiseNoSpace);
+/// Raises the NOSPACE alarm and fails the response of a write that took effect but exceeded the quota.
+fn no_space(out: &mut Effects) -> Result<Response, ApplyError> {
+    out.effects.push(Effect::RaiseNoSpace);
     Err(Error::NoSpace.into())
 }
 
-fn finish(request_id: u64, result: Result<Response, ApplyError>, traces: Effects) -> Applied {
-    let Effects { changes, effects, ops } = traces;
+fn finish(request_id: u64, result: Result<Response, ApplyError>, out: Effects) -> Applied {
+    let Effects { changes, effects, ops } = out;
     Applied { request_id, result, changes, effects, ops }
 }
 

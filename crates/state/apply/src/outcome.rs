@@ -1,4 +1,4 @@
-//! The result of an entry: the answer, and what the member has to do about it.
+//! The result of applying an entry: its response, and the work that follows from it.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -13,26 +13,26 @@ use backend::Op;
 use membership::{Member, Version};
 use mvcc::ReadError;
 
-/// Everything that applying one entry brought about.
+/// Everything that results from applying one entry.
 #[derive(Debug)]
 pub struct Applied {
-    /// The id that the proposer waits under; 0 when nobody can wait.
+    /// The ID under which the proposer waits, or 0 if there is none.
     pub request_id: u64,
-    /// The answer for the proposer.
+    /// The result for the proposer.
     pub result: Result<Response, ApplyError>,
-    /// Changes of the keyspace, for watchers.
+    /// The changes to the key space, for watchers.
     pub changes: Option<Changes>,
-    /// Work that the member has to do now.
+    /// The side effects that the member must run.
     pub effects: Vec<Effect>,
-    /// Operations to store, in order.
+    /// The backend operations, in order.
     pub ops: Vec<Op>,
 }
 
-/// The answer to a request. Headers carry the revision and nothing else.
+/// The response to a request. Its header contains only the revision.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs)]
 pub enum Response {
-    /// The entry has no answer: an internal request, or one that was applied before.
+    /// There is no response, because the entry is internal or was already applied.
     Empty,
     Range(pb::RangeResponse),
     Put(pb::PutResponse),
@@ -46,100 +46,113 @@ pub enum Response {
     AuthStatus(pb::AuthStatusResponse),
     /// A user logged in.
     Authenticate {
-        /// The answer; without a token where tokens are signed instead of remembered.
+        /// The response. It has no token yet if tokens are signed instead of stored.
         response: pb::AuthenticateResponse,
-        /// The auth revision that a signed token is to name.
+        /// The auth revision to put in a signed token.
         revision: u64,
     },
-    /// Users, roles or permissions changed, or authentication was turned on or off: only a header.
+    /// Users, roles or permissions changed, or authentication was enabled or disabled. There is only a
+    /// header.
     AuthChange(Option<pb::ResponseHeader>),
     UserGet(pb::AuthUserGetResponse),
     UserList(pb::AuthUserListResponse),
     RoleGet(pb::AuthRoleGetResponse),
     RoleList(pb::AuthRoleListResponse),
-    /// The members after a conf change, by ascending id.
+    /// The members after a membership change, in ascending order of ID.
     Members(Vec<Member>),
     /// The result of a request of the v2 API.
     V2(Result<Arc<v2store::Event>, v2store::Error>),
 }
 
-/// Something that the shell carries out after an entry.
+/// A side effect that the member runs after an entry.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// An empty entry. The first of its term is one: reads may be served in that term, and its leader
-    /// becomes the primary lessor. Raft also writes an empty entry in place of a change of members
-    /// that it refuses because another is pending.
+    /// The entry was empty, as the first entry of every term is. Reads may now be served in that term,
+    /// and its leader becomes the primary lessor. Raft also writes an empty entry in place of a
+    /// membership change that it rejects because another one is pending.
     LeaderElected {
         /// The term of the entry.
         term: Term,
     },
-    /// The write took the store over its quota: propose a NOSPACE alarm for this member, and answer
-    /// the client after that.
+    /// The write exceeded the quota, so the member must propose a NOSPACE alarm for itself.
     RaiseNoSpace,
-    /// History up to `revision` is to be removed; with `physical` the client waits for it.
+    /// The history up to `revision` is to be removed.
     Compact {
         /// The revision of the request.
         revision: i64,
-        /// Whether to answer only when it is done.
+        /// Whether the client waits until the history has been removed.
         physical: bool,
     },
-    /// Raft's configuration changes. A refused change comes with node 0: raft counts it as done.
+    /// Raft must be informed of a membership change. A rejected change has node ID 0, which Raft treats
+    /// as a no-op.
     ConfChange(ConfChange),
     /// Another member joined.
     AddPeer {
         /// The member.
         id: MemberId,
-        /// Where its peers reach it.
+        /// Its peer URLs.
         peer_urls: Vec<String>,
     },
-    /// Another member moved.
+    /// Another member's peer URLs changed.
     UpdatePeer {
         /// The member.
         id: MemberId,
-        /// Where its peers reach it now.
+        /// Its new peer URLs.
         peer_urls: Vec<String>,
     },
-    /// Another member left.
+    /// Another member was removed.
     RemovePeer(MemberId),
-    /// This member was removed: answer, then stop.
+    /// This member was removed. It must respond and then stop.
     RemovedSelf,
-    /// The cluster agreed on a version. When it is below the last one, the log must be cut by a
-    /// snapshot that the older release can read.
+    /// The cluster version was set. After a downgrade, the member must create a Raft snapshot that the
+    /// older release can read.
     ClusterVersion {
         /// The new version.
         version: Version,
-        /// The one before, unless there was none.
+        /// The previous version, if there was one.
         last: Option<Version>,
     },
-    /// The entry holds a request that this release does not know; it was passed over.
+    /// The entry was skipped, because this release does not know its request.
     UnknownRequest,
 }
 
-/// Why a request failed, as its client sees it.
+/// The reason why a request failed, as its client sees it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ApplyError {
     code: Code,
     message: Cow<'static, str>,
+    /// The row of etcd's error table, if this error is one.
+    known: Option<Error>,
 }
 
 impl ApplyError {
-    /// A failure that is not in etcd's table of errors.
+    /// Creates an error that is not in etcd's error table.
     pub const fn new(code: Code, message: Cow<'static, str>) -> ApplyError {
-        ApplyError { code, message }
+        ApplyError { code, message, known: None }
     }
 
-    /// Gives up the text without a copy.
+    /// Returns the row of etcd's error table, if this error is one.
+    pub fn known(&self) -> Option<Error> {
+        self.known
+    }
+
+    /// Returns whether this is the given error of etcd's table.
+    pub fn is(&self, error: Error) -> bool {
+        self.known == Some(error)
+    }
+
+    /// Returns the text without copying it.
     pub fn into_message(self) -> Cow<'static, str> {
         self.message
     }
 
-    /// The gRPC code.
+    /// Returns the gRPC code.
     pub fn code(&self) -> Code {
         self.code
     }
 
-    /// The text.
+    /// Returns the text.
     pub fn message(&self) -> &str {
         &self.message
     }
@@ -147,13 +160,13 @@ impl ApplyError {
 
 impl From<Error> for ApplyError {
     fn from(error: Error) -> ApplyError {
-        ApplyError { code: error.code(), message: error.message().into() }
+        ApplyError { code: error.code(), message: error.message().into(), known: Some(error) }
     }
 }
 
 impl From<::auth::Error> for ApplyError {
     fn from(error: ::auth::Error) -> ApplyError {
-        ApplyError { code: error.code, message: error.message.into() }
+        ApplyError { code: error.code, message: error.message.into(), known: error.known }
     }
 }
 
@@ -165,19 +178,20 @@ impl From<::lease::Error> for ApplyError {
 
 impl From<ReadError> for ApplyError {
     /// # Panics
-    /// When the store cannot be read at all: the member cannot go on.
+    /// If the backend cannot be read at all, because the member cannot continue.
     fn from(error: ReadError) -> ApplyError {
         match error {
             ReadError::Compacted => Error::Compacted.into(),
             ReadError::Future => Error::FutureRev.into(),
-            // For answers alone: what decides a write is read by `kv::value_at`, which does not go on.
+            // Only a response can fail this way. Values that decide a write are read by `kv::value_at`,
+            // which panics.
             ReadError::Storage(error) if error.is_damage() => Error::Corrupt.into(),
             ReadError::Storage(error) => panic!("apply: the store cannot be read: {error}"),
         }
     }
 }
 
-/// The effects of a family's function, beside its answer.
+/// Collects everything that a request produces apart from its response.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     pub(crate) changes: Option<Changes>,
@@ -185,7 +199,7 @@ pub(crate) struct Effects {
     pub(crate) ops: Vec<Op>,
 }
 
-/// The header of an answer made by apply.
+/// Returns a response header that contains only the revision.
 pub(crate) fn header(revision: i64) -> Option<pb::ResponseHeader> {
     Some(pb::ResponseHeader { revision, ..pb::ResponseHeader::default() })
 }

@@ -1,23 +1,24 @@
-//! The space quota: what a write costs, and whether there is room for it.
+//! The space quota: what a write costs, and whether it fits.
 //!
-//! Services ask before they propose. Apply asks again and only raises the alarm: sizes differ
-//! between members, so they must not decide whether an entry takes effect.
+//! Services check the quota before they propose. The state machine checks it again but only raises the
+//! alarm, because sizes differ between members and must not decide whether an entry takes effect.
 
 use api::etcdserverpb::{InternalRaftRequest, PutRequest, RequestOp, TxnRequest, request_op};
 
-/// Bytes of quota that a lease costs.
+/// The cost of a lease in bytes.
 pub const LEASE_COST: u64 = 64;
-/// Bytes of quota that a key costs beside its name and value.
+/// The cost of a key in bytes, in addition to its name and value.
 const KEY_OVERHEAD: u64 = 256;
 /// The quota when none is configured.
 const DEFAULT_BYTES: u64 = 2 << 30;
 
-/// How large the store may grow.
+/// The size to which the backend may grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quota(Option<u64>);
 
 impl Quota {
-    /// The quota of `--quota-backend-bytes`: negative is none, 0 the default of 2 GiB.
+    /// Interprets `--quota-backend-bytes`: a negative value disables the quota, and 0 selects the
+    /// default of 2 GiB.
     pub fn new(bytes: i64) -> Quota {
         match u64::try_from(bytes) {
             Ok(0) => Quota(Some(DEFAULT_BYTES)),
@@ -26,13 +27,13 @@ impl Quota {
         }
     }
 
-    /// The number of bytes, if there is a limit.
+    /// Returns the limit in bytes, if there is one.
     pub fn bytes(self) -> Option<u64> {
         self.0
     }
 
-    /// Whether a write of this cost may go into a store of `size_in_use` bytes. What costs nothing
-    /// always may.
+    /// Returns whether a write of this cost fits in a backend of `size_in_use` bytes. A cost of 0
+    /// always fits.
     pub fn has_room(self, cost: u64, size_in_use: u64) -> bool {
         cost == 0 || self.0.is_none_or(|quota| size_in_use.saturating_add(cost) < quota)
     }
@@ -43,13 +44,13 @@ pub fn put_cost(request: &PutRequest) -> u64 {
     KEY_OVERHEAD + request.key.len() as u64 + request.value.len() as u64
 }
 
-/// Returns the cost of a transaction: the puts of its dearer branch. Deletes are free.
+/// Returns the cost of a transaction, which is that of the puts in its more expensive branch.
 pub fn txn_cost(request: &TxnRequest) -> u64 {
     let branch = |ops: &[RequestOp]| -> u64 { ops.iter().map(op_cost).sum() };
     branch(&request.success).max(branch(&request.failure))
 }
 
-/// Returns the cost of a raft request in bytes.
+/// Returns the cost of a Raft request in bytes.
 pub(crate) fn cost(request: &InternalRaftRequest) -> u64 {
     if let Some(put) = &request.put {
         put_cost(put)

@@ -5,10 +5,9 @@
 //! affair, and must not decide what it has. Changes of members count in it.
 
 use api::{
-    etcdserverpb::InternalRaftRequest,
     ids::MemberId,
     membershippb,
-    raftpb::{ConfChange, ConfChangeType, Entry, EntryType},
+    raftpb::{ConfChangeType, Entry},
 };
 use backend::Op;
 use bytes::Bytes;
@@ -16,7 +15,7 @@ use membership::{Change, V2Put};
 use prost::{Message, encoding};
 use v2store::{Action, Compare, Error, Event, Store, Ttl, text};
 
-use crate::{Context, Effect, Response, Shared, StateMachine, cluster, outcome::Effects};
+use crate::{Context, Effect, Payload, Response, Shared, StateMachine, cluster, outcome::Effects};
 
 /// A request of the v2 API. Texts are bytes: clients may send any.
 #[derive(Clone, PartialEq, Message)]
@@ -85,47 +84,13 @@ impl V2Request {
     }
 }
 
-/// The place of a v2 request in an `InternalRaftRequest`.
-#[derive(Clone, PartialEq, Message)]
-struct Wrapped {
-    #[prost(message, optional, tag = "2")]
-    v2: Option<V2Request>,
-}
-
-/// The decoded data of a normal entry.
-pub(crate) enum Data {
-    /// A request of today.
-    Request(Box<InternalRaftRequest>),
-    /// A request of the v2 API.
-    V2(V2Request),
-}
-
-/// Reads an entry, as etcd 3.5 does: what is no `InternalRaftRequest` is a v2 request. (The path of
-/// one is never a valid `range`.) The error is that of the former.
-pub(crate) fn read(data: &Bytes) -> Result<Data, prost::DecodeError> {
-    // It has room for every kind of request: it is made where it stays.
-    let mut request = Box::<InternalRaftRequest>::default();
-    match request.merge(data.clone()) {
-        // Those of today have a header.
-        Ok(()) if request.header.is_some() => Ok(Data::Request(request)),
-        Ok(()) => match Wrapped::decode(data.clone()) {
-            Ok(Wrapped { v2: Some(v2) }) => Ok(Data::V2(v2)),
-            _ => Ok(Data::Request(request)),
-        },
-        Err(error) => match V2Request::decode(data.clone()) {
-            Ok(v2) if !v2.method.is_empty() => Ok(Data::V2(v2)),
-            _ => Err(error),
-        },
-    }
-}
-
-/// Carries out a v2 request. Returns its id.
+/// Applies a v2 request.
 pub(crate) fn apply(
     shared: &Shared,
     request: &V2Request,
     context: Context,
-    traces: &mut Effects,
-) -> (u64, Response) {
+    out: &mut Effects,
+) -> Response {
     let path = text::from_bytes(&request.path);
     let is_bare_put = request.method == "PUT"
         && request.prev_exist.is_none()
@@ -133,17 +98,17 @@ pub(crate) fn apply(
         && request.prev_value.is_empty();
     let value = text::from_bytes(&request.val);
     let about_cluster = if is_bare_put { V2Put::read(&path, &value) } else { None };
-    let response = match about_cluster {
+    match about_cluster {
         Some(V2Put::Attributes { id, name, client_urls }) => {
             let attributes = membershippb::Attributes { name, client_urls };
             let set = membershippb::ClusterMemberAttrSetRequest {
                 member_id: id.0,
                 member_attributes: Some(attributes),
             };
-            cluster::set_attributes(shared, set, traces)
+            cluster::set_attributes(shared, set, out)
         }
         Some(V2Put::Version(ver)) => {
-            cluster::set_version(shared, &membershippb::ClusterVersionSetRequest { ver }, traces)
+            cluster::set_version(shared, &membershippb::ClusterVersionSetRequest { ver }, out)
         }
         None => {
             // A request without a time has no answer here, but watchers may be told of it.
@@ -151,17 +116,16 @@ pub(crate) fn apply(
             let mut store = shared.v2_mut();
             match run(&mut store, request, &path, &value, now) {
                 Some(result) => {
-                    store.take_ops(&mut traces.ops);
+                    store.take_ops(&mut out.ops);
                     result.map_or(Response::Empty, Response::V2)
                 }
                 None => {
-                    traces.effects.push(Effect::UnknownRequest);
+                    out.effects.push(Effect::UnknownRequest);
                     Response::Empty
                 }
             }
         }
-    };
-    (request.id, response)
+    }
 }
 
 type Answer = Result<std::sync::Arc<Event>, Error>;
@@ -207,21 +171,21 @@ fn run(
 }
 
 /// Counts a change of the members.
-pub(crate) fn conf_changed(shared: &Shared, change: &Change, traces: &mut Effects) {
+pub(crate) fn conf_changed(shared: &Shared, change: &Change, out: &mut Effects) {
     let mut store = shared.v2_mut();
     match change {
         Change::Add(new) => added(&mut store, new.id),
         Change::Update { id, .. } | Change::Promote(id) => updated(&mut store, *id),
         Change::Remove(id) => removed(&mut store, *id),
     }
-    store.take_ops(&mut traces.ops);
+    store.take_ops(&mut out.ops);
 }
 
 /// Counts a member that the other records have already.
-pub(crate) fn member_added(shared: &Shared, id: MemberId, traces: &mut Effects) {
+pub(crate) fn member_added(shared: &Shared, id: MemberId, out: &mut Effects) {
     let mut store = shared.v2_mut();
     added(&mut store, id);
-    store.take_ops(&mut traces.ops);
+    store.take_ops(&mut out.ops);
 }
 
 fn added(store: &mut Store, id: MemberId) {
@@ -238,10 +202,10 @@ fn removed(store: &mut Store, id: MemberId) {
 }
 
 /// Counts a change of what is set of a member or the cluster.
-pub(crate) fn cluster_changed(shared: &Shared, key: &str, traces: &mut Effects) {
+pub(crate) fn cluster_changed(shared: &Shared, key: &str, out: &mut Effects) {
     let mut store = shared.v2_mut();
     store.outside(Action::Set, key);
-    store.take_ops(&mut traces.ops);
+    store.take_ops(&mut out.ops);
 }
 
 impl StateMachine {
@@ -268,19 +232,18 @@ impl StateMachine {
 
 /// Applies an entry to the v2 store alone. All other state has it already.
 fn replay(store: &mut Store, entry: &Entry) {
-    if entry.r#type == EntryType::EntryConfChange as i32 {
-        let Ok(change) = ConfChange::decode(&entry.data[..]) else { return };
-        let id = MemberId(change.node_id);
-        return match change.r#type() {
-            ConfChangeType::ConfChangeAddNode | ConfChangeType::ConfChangeAddLearnerNode => {
-                added(store, id);
+    match Payload::decode(entry) {
+        Ok(Payload::ConfChange(change)) => {
+            let id = MemberId(change.node_id);
+            match change.r#type() {
+                ConfChangeType::ConfChangeAddNode | ConfChangeType::ConfChangeAddLearnerNode => {
+                    added(store, id);
+                }
+                ConfChangeType::ConfChangeUpdateNode => updated(store, id),
+                ConfChangeType::ConfChangeRemoveNode => removed(store, id),
             }
-            ConfChangeType::ConfChangeUpdateNode => updated(store, id),
-            ConfChangeType::ConfChangeRemoveNode => removed(store, id),
-        };
-    }
-    match read(&entry.data) {
-        Ok(Data::V2(request)) => {
+        }
+        Ok(Payload::V2(request)) => {
             let path = v2store::clean(&text::from_bytes(&request.path));
             let value = text::from_bytes(&request.val);
             if path.starts_with("/0/") {
@@ -288,42 +251,29 @@ fn replay(store: &mut Store, entry: &Entry) {
             }
             let _counted = run(store, &request, &path, &value, request.time);
         }
-        Ok(Data::Request(request)) if request.cluster_version_set.is_some() => {
+        Ok(Payload::Request(request)) if request.cluster_version_set.is_some() => {
             store.outside(Action::Set, "/0/version");
         }
-        Ok(Data::Request(request)) => {
+        Ok(Payload::Request(request)) => {
             if let Some(set) = &request.cluster_member_attr_set {
                 let id = MemberId(set.member_id);
                 store.outside(Action::Set, &format!("/0/members/{id}/attributes"));
             }
         }
-        Err(_) => {}
+        Ok(Payload::Empty) | Err(_) => {}
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use api::raftpb::EntryType;
+
     use super::*;
     use crate::harness::Member;
 
     fn request(method: &'static str, path: &'static str) -> V2Request {
         let (method, path) = (method.into(), path.into());
         V2Request { id: 7, method, path, val: "3.5.0".into(), ..V2Request::default() }
-    }
-
-    #[test]
-    fn a_bare_v2_request_is_told_from_one_of_today() {
-        for sent in [request("PUT", "/0/version"), request("SYNC", ""), request("QGET", "/1")] {
-            let bare = sent.to_entry().into();
-            assert!(matches!(read(&bare), Ok(Data::V2(v2)) if v2 == sent));
-        }
-        let wrapped = Wrapped { v2: Some(request("SYNC", "")) }.encode_to_vec().into();
-        assert!(matches!(read(&wrapped), Ok(Data::V2(v2)) if v2.method == "SYNC"));
-        let today =
-            InternalRaftRequest { put: Some(Default::default()), ..InternalRaftRequest::default() };
-        let today = today.encode_to_vec().into();
-        assert!(matches!(read(&today), Ok(Data::Request(_))));
-        assert!(read(&Bytes::from_static(b"\xff\xff\xff")).is_err());
     }
 
     #[test]
@@ -364,6 +314,7 @@ mod tests {
               \x50\x00\x58\x00\x60\x00\x68\x00\x70\x00\x78\x00\x80\x01\x00"
         );
         let any = V2Request { val: b"\xff\x00"[..].into(), ..request("PUT", "/1/a") };
-        assert!(matches!(read(&any.to_entry().into()), Ok(Data::V2(v2)) if v2 == any));
+        let entry = Entry { data: any.to_entry().into(), ..Entry::default() };
+        assert!(matches!(Payload::decode(&entry), Ok(Payload::V2(v2)) if v2 == any));
     }
 }

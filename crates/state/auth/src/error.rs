@@ -11,6 +11,8 @@ pub struct Error {
     pub code: Code,
     /// The text.
     pub message: &'static str,
+    /// The row of etcd's error table, if this error is one.
+    pub known: Option<api::error::Error>,
 }
 
 impl Error {
@@ -18,16 +20,17 @@ impl Error {
     pub const NO_PASSWORD_USER: Error = Error {
         code: Code::Unknown,
         message: "auth: authentication failed, password was given for no password user",
+        known: None,
     };
 
     /// Whether it is this one of the table.
     pub fn is(&self, error: api::error::Error) -> bool {
-        *self == Error::from(error)
+        self.known == Some(error)
     }
 }
 
 impl From<api::error::Error> for Error {
     fn from(error: api::error::Error) -> Error {
-        Error { code: error.code(), message: error.message() }
+        Error { code: error.code(), message: error.message(), known: Some(error) }
     }
 }

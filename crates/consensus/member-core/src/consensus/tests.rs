@@ -8,22 +8,22 @@ use raft_node::{Config, Recovered};
 use super::*;
 use crate::snapshots;
 
-/// Writes down what it is asked for, and has applied it at once.
+/// An executor that only records its jobs.
 #[derive(Default)]
-struct Notes(Vec<String>);
+struct Recorder(Vec<String>);
 
-impl Hands for Notes {
+impl Executor for Recorder {
     type Error = Infallible;
 
-    fn arrange(&mut self, on_one_thread: bool) -> Result<(), Infallible> {
-        self.0.push(format!("one thread: {on_one_thread}"));
+    fn set_inline(&mut self, inline: bool) -> Result<(), Infallible> {
+        self.0.push(format!("inline: {inline}"));
         Ok(())
     }
 
-    fn work(&mut self, job: Job) -> Result<(), Infallible> {
+    fn execute(&mut self, job: Job) -> Result<(), Infallible> {
         self.0.extend(match job {
-            Job::Save(save) if !save.entries.is_empty() => {
-                Some(format!("save {}", save.entries.len()))
+            Job::Persist(request) if !request.entries.is_empty() => {
+                Some(format!("persist {}", request.entries.len()))
             }
             Job::Apply(entries) => Some(format!("apply {}", entries.len())),
             Job::ServesReads(serves) => Some(format!("reads: {serves}")),
@@ -33,7 +33,7 @@ impl Hands for Notes {
     }
 }
 
-/// A member that has applied five entries.
+/// Returns a member that has applied five entries.
 fn member(voters: &[u64]) -> Consensus {
     let index = RaftIndex(5);
     let conf_state = ConfState { voters: voters.to_vec(), ..ConfState::default() };
@@ -49,22 +49,22 @@ fn member(voters: &[u64]) -> Consensus {
 }
 
 fn settle(consensus: &mut Consensus) -> Vec<String> {
-    let mut notes = Notes::default();
-    let Ok(()) = consensus.settle(0, &mut notes);
-    notes.0
+    let mut recorder = Recorder::default();
+    let Ok(()) = consensus.settle(0, &mut recorder);
+    recorder.0
 }
 
 #[test]
-fn alone_an_entry_is_saved_applied_and_readable_in_one_go() {
+fn alone_an_entry_is_persisted_applied_and_readable_in_one_go() {
     let mut consensus = member(&[1]);
     assert_eq!(consensus.tick(0), Ticked::Passed);
-    assert_eq!(settle(&mut consensus), ["one thread: true", "save 1", "apply 1"]);
+    assert_eq!(settle(&mut consensus), ["inline: true", "persist 1", "apply 1"]);
     consensus.handle(Input::Applied { index: RaftIndex(6) }, 0);
     assert_eq!(settle(&mut consensus), ["reads: true"]);
     for ticket in 0..3 {
         consensus.handle(Input::Propose { ticket, data: "x".into() }, 0);
     }
-    assert_eq!(settle(&mut consensus), ["save 3", "apply 3"]);
+    assert_eq!(settle(&mut consensus), ["persist 3", "apply 3"]);
 }
 
 #[test]
@@ -79,15 +79,15 @@ fn with_a_learner_others_work_while_this_thread_goes_on() {
         ..ConfChange::default()
     };
     consensus.handle(Input::ProposeConfChange { ticket: 1, change: change.clone() }, 0);
-    assert_eq!(settle(&mut consensus), ["save 1", "reads: true", "apply 1"]);
+    assert_eq!(settle(&mut consensus), ["persist 1", "reads: true", "apply 1"]);
     consensus.handle(Input::ApplyConfChange { change }, 0);
-    assert_eq!(settle(&mut consensus), ["one thread: false", "reads: false"]);
+    assert_eq!(settle(&mut consensus), ["inline: false", "reads: false"]);
     consensus.handle(Input::Propose { ticket: 2, data: "x".into() }, 0);
-    assert_eq!(settle(&mut consensus), ["save 1"], "it is applied when the disk has it");
+    assert_eq!(settle(&mut consensus), ["persist 1"], "it is applied when the disk has it");
 }
 
 #[test]
 fn one_that_has_not_joined_yet_is_not_alone() {
-    assert_eq!(settle(&mut member(&[])), ["one thread: false"]);
-    assert_eq!(settle(&mut member(&[1, 2, 3])), ["one thread: false"]);
+    assert_eq!(settle(&mut member(&[])), ["inline: false"]);
+    assert_eq!(settle(&mut member(&[1, 2, 3])), ["inline: false"]);
 }

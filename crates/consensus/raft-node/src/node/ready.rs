@@ -1,15 +1,17 @@
-//! From raft's readies to outputs, in the order of asynchronous raft-rs: a ready is taken as soon as
-//! there is one, its entries count as stable in memory at once, and as durable when the driver says
-//! so. Several may be under way.
+//! Turns the readies of raft-rs into outputs, using its asynchronous interface. A *ready* is one
+//! numbered batch of work. It is taken as soon as it exists, its entries count as stable in memory
+//! immediately, and they count as durable when the caller acknowledges them. Several readies may be in
+//! flight.
 //!
-//! Outputs of one ready: term, leader and role; answered reads; a snapshot; committed entries; a
-//! leader's messages; what to persist. Messages of anybody else (votes, acknowledgements) promise
-//! something about the disk and leave after it has been synced.
+//! The outputs of one ready come in this order: the term, leader and role, confirmed reads, a snapshot,
+//! committed entries, a leader's messages, and the data to persist. The messages of other roles (votes
+//! and acknowledgements) are promises about the disk, so they are sent after the sync.
 //!
-//! So do those of a leader whose term is not durable, which only one that needed no other vote can
-//! be. After a crash it would lead in the same term again, and a learner that had its entries of
-//! before would take the new ones of the same index and term for those (raft paper, section 5.3:
-//! one leader creates at most one entry with an index in a term). raft-rs sends them at once.
+//! The same applies to a leader whose term is not durable yet, which happens only if it needed no other
+//! vote. After a crash it would lead the same term again, and a learner could confuse its new entries
+//! with earlier ones of the same index and term. That would violate section 5.3 of the Raft paper: a
+//! leader creates at most one entry with a given index in a term. raft-rs itself would send these
+//! messages immediately.
 
 use api::{
     ids::{MemberId, RaftIndex, Term},
@@ -24,7 +26,7 @@ use crate::{
     reads,
 };
 
-/// A ready that was given out and not acknowledged.
+/// A ready that has been issued but not acknowledged.
 #[derive(Debug)]
 pub(super) struct Outstanding {
     number: u64,
@@ -34,7 +36,7 @@ pub(super) struct Outstanding {
 }
 
 impl Node {
-    /// Hands out all that has become due since the last call; appends to `out`.
+    /// Appends all work that has become due since the last call to `out`.
     pub fn poll_ready(&mut self, out: &mut Vec<Output>) {
         self.flush_reads();
         self.flush_proposals();
@@ -86,7 +88,8 @@ impl Node {
         self.wait_for_disk(Outstanding { number, term, must_sync, messages: waiting }, out);
     }
 
-    /// Queues a ready behind those under way; one that nothing has to wait for is done at once.
+    /// Queues a ready behind those in flight. If there are none and it needs no sync, it completes
+    /// immediately.
     fn wait_for_disk(&mut self, ready: Outstanding, out: &mut Vec<Output>) {
         let number = ready.number;
         let done = !ready.must_sync && self.outstanding.is_empty();
@@ -96,13 +99,13 @@ impl Node {
         }
     }
 
-    /// Everything up to this ready is durable, and so are those after it that need no sync.
+    /// Completes all readies up to `number`, and any directly following ones that need no sync.
     pub(super) fn persisted(&mut self, number: u64, out: &mut Vec<Output>) {
         let mut messages = Vec::new();
         let mut last = None;
         while let Some(ready) = self.outstanding.front() {
             let done = ready.number <= number || !ready.must_sync;
-            // An acknowledgement that was overtaken by a later one says nothing new.
+            // An acknowledgement is ignored if a later one has overtaken it.
             if !done || (last.is_none() && number < ready.number) {
                 break;
             }
@@ -130,7 +133,7 @@ impl Node {
         let conf_changes = entries.iter().filter(|e| e.entry_type == EntryType::EntryConfChange);
         self.conf_changes.extend(conf_changes.map(|e| e.index));
         let entries = entries.into_iter().map(convert::entry_out).collect();
-        out.push(Output::Commit { entries });
+        out.push(Output::Apply { entries });
     }
 
     fn restore(&mut self, ready: &Ready, out: &mut Vec<Output>) {
@@ -158,7 +161,7 @@ impl Node {
         }
     }
 
-    /// Where this member is in its log.
+    /// Returns this member's positions in the Raft log.
     pub fn positions(&self) -> Positions {
         let log = &self.raw.raft.raft_log;
         Positions {
@@ -172,13 +175,13 @@ impl Node {
         }
     }
 
-    /// Whether this member leads.
+    /// Returns whether this member is the leader.
     pub(super) fn leads(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }
 }
 
-/// Of several acknowledgements for one leader the last says it all.
+/// Keeps only the last of several acknowledgements to one leader, because it implies the earlier ones.
 fn thin_out(messages: Vec<Message>) -> Vec<raftpb::Message> {
     let acknowledges = |m: &Message| m.msg_type == MessageType::MsgAppendResponse && !m.reject;
     let mut kept = Vec::with_capacity(messages.len());

@@ -227,7 +227,7 @@ impl Member {
                     self.writes.push_back(write);
                 }
                 Output::Restore { snapshot } => self.writes.push_back(Write::Restore(snapshot)),
-                Output::Commit { entries } => self.commits.push_back(entries),
+                Output::Apply { entries } => self.commits.push_back(entries),
                 Output::Send(messages) => self.outbox.extend(messages),
                 Output::ConfState { conf_state, .. } => self.machine.conf_state = conf_state,
                 Output::Term(_)

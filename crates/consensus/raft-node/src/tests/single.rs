@@ -43,7 +43,7 @@ fn a_proposal_is_persisted_then_committed() {
     };
     assert_eq!((hard_state, *must_sync), (&None, true));
     assert_eq!(entries[0].data, "a");
-    let [Output::Commit { entries }, Output::Persist { hard_state, must_sync, .. }] = rest else {
+    let [Output::Apply { entries }, Output::Persist { hard_state, must_sync, .. }] = rest else {
         panic!("a commit and its index follow: {rest:?}");
     };
     assert_eq!(entries[0].data, "a");

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use http::Extensions;
 use tonic::{Request, metadata::MetadataMap};
 
-/// The common name of the certificate that a connection's client proved to hold, empty if it has
-/// none. The listener puts it with every request of the connection.
+/// The common name in a client's verified certificate, which may be empty. The listener attaches it to
+/// every request of the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommonName(pub Arc<str>);
 
@@ -18,13 +18,14 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// The credentials of a request, and what it asks.
+    /// Splits a request into its credentials and its message.
     pub fn split<T>(request: Request<T>) -> (Caller, T) {
         let (metadata, extensions, message) = request.into_parts();
         (Caller::new(&metadata, &extensions), message)
     }
 
-    /// A `token`, else an `authorization`; the first value of it, with or without `Bearer`.
+    /// Reads the token from the first `token` header, or otherwise the first `authorization` header. A
+    /// `Bearer` prefix is optional.
     pub fn new(metadata: &MetadataMap, extensions: &Extensions) -> Caller {
         let given = metadata.get("token").or_else(|| metadata.get("authorization"));
         let token = given.map(|value| {
@@ -36,13 +37,13 @@ impl Caller {
         Caller { token, common_name: named.map(|CommonName(name)| name.clone()) }
     }
 
-    /// The token, good or not.
+    /// Returns the token, which has not been validated yet.
     pub(super) fn token(&self) -> Option<&str> {
         self.token.as_deref()
     }
 
-    /// The name in the client's certificate. Not that of the gateway: it calls for others. The empty
-    /// name is a user without any rights, who may do what asks only for somebody.
+    /// Returns the name in the client's certificate. It is ignored for gateway calls, which are made on
+    /// behalf of others. An empty name is an authenticated user without permissions.
     pub(super) fn common_name(&self) -> Option<&str> {
         self.common_name.as_deref()
     }

@@ -1,8 +1,7 @@
-//! Identifies and judges callers: tokens and certificates become identities, identities
-//! are judged by the store of users.
+//! Authenticates callers by their token or certificate, and checks their permissions.
 //!
-//! The judgement of what goes through raft is apply's; services ask here for what never does. Both
-//! use the same rules (`apply::Permit`).
+//! The state machine checks the permissions of requests that go through Raft. Services use this module
+//! for all other requests. Both apply the same rules (`apply::Permit`).
 
 mod authenticator;
 mod caller;
@@ -41,12 +40,12 @@ use crate::{
     reader::Reader,
 };
 
-/// How often tokens that ended are dropped.
+/// The interval at which expired tokens are removed.
 const SWEEP: Duration = Duration::from_secs(1);
-/// Letters in a simple token before the index.
+/// The number of letters before the index in a simple token.
 const TOKEN_LETTERS: usize = 16;
 
-/// The port that identifies callers, judges their rights and proposes in their name.
+/// The port that identifies callers, checks their permissions and proposes requests on their behalf.
 pub struct Authenticator {
     status: Arc<MemberStatus>,
     proposer: Arc<Proposer>,
@@ -54,32 +53,32 @@ pub struct Authenticator {
     provider: Provider,
     passwords: login::Passwords,
     logins: Semaphore,
-    /// `--client-cert-auth`: certificates name users.
+    /// `--client-cert-auth`: a certificate's common name identifies a user.
     trusts_certificates: bool,
     ends_watches: bool,
 }
 
 impl Authenticator {
-    /// One permit for each login that may be on its way through the cluster: thousands at once would
-    /// all be in front of the writes that come after them.
+    /// Returns the semaphore that limits concurrent logins. Thousands at once would delay every write
+    /// behind them.
     pub fn logins(&self) -> &Semaphore {
         &self.logins
     }
 
-    /// `--watch-needs-right`.
+    /// Returns whether a watch is cancelled when its user loses the permission for it.
     pub fn ends_watches(&self) -> bool {
         self.ends_watches
     }
 
-    /// The sender of a call: the user of its token, else of its certificate; `None` when it does not
-    /// say, or while authentication is off. A token that is not good is refused.
+    /// Identifies the caller by its token, or otherwise by its certificate. Returns `None` if it has no
+    /// credentials or authentication is disabled. An invalid token is an error.
     pub async fn identify(&self, caller: &Caller) -> Result<Option<Identity>, Failure> {
         if !self.status.shared().auth().is_enabled() {
             return Ok(None);
         }
         if let Some(token) = caller.token() {
             let who = match &self.provider {
-                // In a box: it is not to make the futures of those without a token larger.
+                // Boxing keeps the futures of calls without a token small.
                 Provider::Simple => Box::pin(self.of_simple_token(token)).await,
                 Provider::Jwt(jwt) => jwt.verify(token, since_epoch()),
                 Provider::None => None,
@@ -97,21 +96,21 @@ impl Authenticator {
         Ok(named.map(|name| Identity { user: name.to_string(), revision }))
     }
 
-    /// The user of a simple token. The index in the token is that of the entry before the one that
-    /// made it: this member must have applied that one to judge the token.
+    /// Returns the user of a simple token. The token contains the index before that of the entry that
+    /// created it, and this member must apply that entry before it can validate the token.
     async fn of_simple_token(&self, token: &str) -> Option<Identity> {
         let (_, index) = token.split_once('.')?;
         let made = index.parse::<u64>().ok()?.saturating_add(1);
         let known = self.status.progress().wait_applied(RaftIndex(made));
         timeout(self.status.limits().request_timeout, known).await.ok()?;
-        // The revision of the moment at which the token was found good.
+        // The lock ensures that the returned revision is the one at which the token was valid.
         let auth = self.status.shared().auth();
         let mut tokens = self.status.shared().tokens();
         let user = tokens.user_of(token, self.status.clock().now_ms())?.to_owned();
         Some(Identity { user, revision: auth.revision() })
     }
 
-    /// Refuses a call of nobody; any user will do.
+    /// Rejects an anonymous call while authentication is enabled.
     pub async fn require_user(&self, caller: &Caller) -> Result<(), Failure> {
         let who = self.identify(caller).await?;
         if who.is_none() && self.status.shared().auth().is_enabled() {
@@ -120,14 +119,14 @@ impl Authenticator {
         Ok(())
     }
 
-    /// Refuses a call of anyone but an administrator.
+    /// Rejects a call unless it comes from an administrator.
     pub async fn require_admin(&self, caller: &Caller) -> Result<(), Failure> {
         let who = self.identify(caller).await?.unwrap_or_default();
         Ok(self.status.shared().auth().check_admin(&who)?)
     }
 
-    /// Judges a call that is answered from the state here. What it returns is to be shown to
-    /// [`Self::still_permitted`] when the answer is made.
+    /// Checks the permissions of a call that is served from local state. Pass the result to
+    /// [`Self::still_permitted`] once the response has been built.
     pub async fn permitted(
         &self,
         caller: &Caller,
@@ -141,19 +140,19 @@ impl Authenticator {
         Ok(who)
     }
 
-    /// Refuses an answer when users or roles have changed since its caller was judged.
+    /// Rejects a response if users or roles have changed since its caller was checked.
     pub fn still_permitted(&self, who: &Identity) -> Result<(), Failure> {
         Ok(self.status.shared().auth().check_current(who)?)
     }
 
-    /// Takes a caller's request through raft; see [`crate::proposal::Proposer::propose`]. Apply judges it by the name
-    /// that it carries.
+    /// Applies backpressure, identifies the caller, proposes the request and waits for its result. The
+    /// entry carries the user's name, and the state machine checks the permissions.
     pub fn propose_as(
         &self,
         caller: &Caller,
         request: impl Into<Proposal>,
     ) -> impl Future<Output = Outcome> + Send {
-        // Not within the future: see `Proposal`.
+        // Converting outside the future keeps a large request out of it.
         let proposal = request.into();
         async move {
             self.proposer.check_pressure_on(&proposal)?;
@@ -162,8 +161,8 @@ impl Authenticator {
         }
     }
 
-    /// Takes a request of this member itself through raft, with every right, while it leads `term`:
-    /// what one leader decided by its clock is not the next one's to propose.
+    /// Proposes an internal request with root permissions, provided that this member still leads
+    /// `term`. A decision based on one leader's clock must not be proposed by the next leader.
     pub(crate) async fn propose_as_leader(
         &self,
         request: InternalRaftRequest,
@@ -178,8 +177,8 @@ impl Authenticator {
         self.proposer.propose_in(who, proposal, term).await
     }
 
-    /// Hashes the password of a user that an administrator makes or changes. Hashing costs time:
-    /// whoever is surely refused later is refused before it.
+    /// Hashes a password that an administrator sets. Hashing is expensive, so unauthorized callers are
+    /// rejected first.
     pub async fn hash_password(
         &self,
         caller: &Caller,
@@ -193,8 +192,8 @@ impl Authenticator {
         self.passwords.hash(password).await
     }
 
-    /// Logs a user in: compares the password here, then lets every member know the token. When the
-    /// store of users changed in between, the password is compared again: it may be another.
+    /// Logs a user in: it checks the password locally and then replicates the token. If users or roles
+    /// changed in between, the password is checked again, because it may have changed too.
     pub async fn authenticate(
         &self,
         request: AuthenticateRequest,
@@ -203,7 +202,7 @@ impl Authenticator {
             let _turn = self.login_turn().await?;
             self.reader.linearizable().await?;
         }
-        // No turn is held while a password is compared, which takes long.
+        // No permit is held during the slow password check.
         loop {
             let revision = self.compare_password(&request).await?;
             let (mut response, signed_at) = {
@@ -222,13 +221,13 @@ impl Authenticator {
         }
     }
 
-    /// Waits until few enough logins are on their way, for as long as a request may take.
+    /// Waits for a login permit, for at most the request timeout.
     async fn login_turn(&self) -> Result<SemaphorePermit<'_>, Failure> {
         let turn = timeout(self.status.limits().request_timeout, self.logins.acquire()).await;
         turn.map_err(|_| Error::Timeout)?.map_err(|_| Error::Stopped.into())
     }
 
-    /// The auth revision at which a name and a password were found to belong together.
+    /// Checks a password, and returns the auth revision at which it was valid.
     async fn compare_password(&self, request: &AuthenticateRequest) -> Result<u64, Failure> {
         let (hash, revision) = {
             let auth = self.status.shared().auth();
@@ -249,7 +248,7 @@ impl Authenticator {
         Err(Error::AuthFailed.into())
     }
 
-    /// Proposes the token of a login; with the answer comes the auth revision at its apply.
+    /// Proposes a login's token. Returns the response, and the auth revision at which it was applied.
     async fn propose_login(&self, name: &str) -> Result<(AuthenticateResponse, u64), Failure> {
         let simple_token = match &self.provider {
             Provider::Simple => random_letters(),
@@ -258,7 +257,7 @@ impl Authenticator {
         };
         let authenticate = Some(InternalAuthenticateRequest {
             name: name.to_owned(),
-            // Never in the log: it was compared here.
+            // The password was checked here and is never written to the Raft log.
             password: String::new(),
             simple_token,
         });
@@ -295,7 +294,7 @@ fn since_epoch() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Drops tokens that ended, until the member stops.
+/// Removes expired tokens until the member stops.
 pub async fn sweep(status: Arc<MemberStatus>) {
     let mut ticks = tokio::time::interval(SWEEP);
     loop {
@@ -303,11 +302,5 @@ pub async fn sweep(status: Arc<MemberStatus>) {
             _ = ticks.tick() => status.shared().tokens().sweep(status.clock().now_ms()),
             () = status.progress().wait_stopping() => return,
         }
-    }
-}
-
-impl From<auth::Error> for Failure {
-    fn from(error: auth::Error) -> Failure {
-        Failure::new(error.code, error.message.into())
     }
 }

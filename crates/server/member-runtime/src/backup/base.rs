@@ -43,7 +43,7 @@ pub(super) fn make(
     let mut spread = Spread::over(image.bytes());
     image.write(&mut |chunk| {
         spread.pass(handle.progress().stopping(), chunk.len());
-        if room::keeper::pins_too_much(handle, &*view) {
+        if room::keeper::pins_too_much(handle.store(), &*view) {
             return Err(io::Error::other(
                 "the full backup was aborted because its read transaction kept too much free \
                  space in the backend from being reused",
@@ -101,9 +101,9 @@ pub(super) fn read_back(objects: &Objects, image: Object, info: &Info) -> Result
 fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, Base, HashKv)> {
     for _ in 0..ATTEMPTS {
         let near = handle.shared().store().revision();
-        storage_loop::flush(handle);
+        storage_loop::flush(handle.store());
         let time_ms = unix_ms();
-        let view = handle.backend().read()?;
+        let view = handle.store().backend().read()?;
         let (index, term) = schema::read_consistent(&*view)?.context("the backend is empty")?;
         let revision = mvcc::revision_of(&*view, near)?;
         let compacted = schema::meta::read_scheduled_compact(&*view)?.unwrap_or(-1);

@@ -58,7 +58,7 @@ impl Verifier {
     /// Proves the newest state as well as this member can, and tells the log.
     pub(super) fn run(&self, handle: &Handle, objects: &Objects, plan: &Plan) -> Result<()> {
         let _turn = self.turn.lock();
-        let size = handle.backend().size()?;
+        let size = handle.store().backend().size()?;
         let room = size.counted().max(size.in_use) * STORES + ROOM_MIN_BYTES;
         let (how, proven) = if objects.keys.encrypt() && !objects.keys.decrypt() {
             ("checksums", check(objects, plan))
@@ -148,7 +148,7 @@ fn look_after(handle: &Handle, objects: &Objects, child: &mut Child) -> Result<E
         ensure!(!handle.progress().stopping(), "the member is shutting down");
         ensure!(!objects.is_late(), "the test restore timed out");
         ensure!(
-            handle.backend().size()?.room >= ROOM_MIN_BYTES,
+            handle.store().backend().size()?.room >= ROOM_MIN_BYTES,
             "the test restore was aborted because the disk is almost full"
         );
         std::thread::sleep(LOOK);

@@ -24,9 +24,9 @@ const TRIES: u32 = 3;
 /// must be tried again, perhaps elsewhere.
 pub(super) async fn renew(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     let ids = ids[..ids.len().min(RENEWALS_MAX)].to_vec();
-    let (answered, must_send) = ports.forwards().add(ids);
+    let (answered, must_send) = ports.forwards.add(ids);
     if must_send {
-        ports.tasks().spawn(run(ports.clone()));
+        ports.tasks.spawn(run(ports.clone()));
     }
     answered.await.ok().flatten()
 }
@@ -34,7 +34,7 @@ pub(super) async fn renew(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed
 /// Sends what waits until nothing does.
 async fn run(ports: Leases) {
     loop {
-        let parts = ports.forwards().take();
+        let parts = ports.forwards.take();
         if parts.is_empty() {
             return;
         }
@@ -58,26 +58,26 @@ async fn run(ports: Leases) {
 
 /// Asks the present leader, for as long as it is that.
 async fn ask(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let mut leaders = ports.progress().watch_leader();
+    let mut leaders = ports.status.progress().watch_leader();
     let leader = MemberId(*leaders.borrow_and_update());
-    let leader = ports.shared().membership().member(leader).cloned()?;
-    if leader.id == ports.member() {
+    let leader = ports.status.shared().membership().member(leader).cloned()?;
+    if leader.id == ports.status.member() {
         return None;
     }
     tokio::select! {
         renewed = ask_member(ports, &leader, ids) => renewed,
         _another = leaders.changed() => None,
-        () = ports.progress().wait_stopping() => None,
+        () = ports.status.progress().wait_stopping() => None,
     }
 }
 
 async fn ask_member(ports: &Leases, leader: &Member, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let limit = ports.limits().request_timeout / TRIES;
+    let limit = ports.status.limits().request_timeout / TRIES;
     let deadline = Instant::now() + limit;
-    let (forwards, term) = (ports.forwards(), ports.progress().term());
+    let (forwards, term) = (&ports.forwards, ports.status.progress().term());
     for url in &leader.peer_urls {
         if ids.len() > 1 && !forwards.is_single(leader.id, term) {
-            match ports.peers().renew_all(url, ids, limit).await {
+            match ports.peers.renew_all(url, ids, limit).await {
                 Ok(Some(renewed)) => return Some(renewed),
                 Ok(None) => forwards.set_single(leader.id, term),
                 Err(error) => {
@@ -87,7 +87,7 @@ async fn ask_member(ports: &Leases, leader: &Member, ids: &[LeaseId]) -> Option<
             }
         }
         let each = stream::iter(ids.to_vec()).map(|id| async move {
-            match ports.peers().renew(url, id.0, time_left(deadline)).await {
+            match ports.peers.renew(url, id.0, time_left(deadline)).await {
                 Ok(ttl) => Some(Renewed::Alive(ttl)),
                 Err(LeaseError::NotFound) => Some(Renewed::Gone),
                 Err(LeaseError::Retry(error)) => {

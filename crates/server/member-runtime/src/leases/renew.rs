@@ -22,13 +22,13 @@ pub async fn renew(
     ids: &[LeaseId],
     permit: impl Fn(LeaseId) -> Result<(), Failure>,
 ) -> Result<Vec<Renewed>, Failure> {
-    if ports.leads() {
-        if !ports.reader().ensure_leadership().await {
+    if ports.status.leads() {
+        if !ports.reader.ensure_leadership().await {
             return Err(not_primary());
         }
         // A grant may be committed and not applied yet, or a revocation.
-        let caught_up = ports.catch_up().await;
-        if ports.limits().slow_keep_alive {
+        let caught_up = ports.status.catch_up().await;
+        if ports.status.limits().slow_keep_alive {
             caught_up?;
         }
         match renew_here(ports, permitted(ids, &permit)?).await {
@@ -37,12 +37,12 @@ pub async fn renew(
             Err(Unanswered::NotPrimary | Unanswered::NotFound) => {}
         }
     }
-    let deadline = Instant::now() + ports.limits().request_timeout;
+    let deadline = Instant::now() + ports.status.limits().request_timeout;
     while Instant::now() < deadline {
-        let leader = ports.wait_leader(deadline).await?;
+        let leader = ports.status.wait_leader(deadline).await?;
         let permitted = permitted(ids, &permit)?;
-        let renewed = if leader.id == ports.member() {
-            let _too_much_to_do = ports.catch_up().await;
+        let renewed = if leader.id == ports.status.member() {
+            let _too_much_to_do = ports.status.catch_up().await;
             renew_here(ports, permitted).await.ok()
         } else {
             forward::renew(ports, permitted).await
@@ -52,7 +52,7 @@ pub async fn renew(
         }
         tokio::select! {
             () = sleep(RETRY) => {}
-            () = ports.progress().wait_stopping() => return Err(Error::Stopped.into()),
+            () = ports.status.progress().wait_stopping() => return Err(Error::Stopped.into()),
         }
     }
     Err(Error::Timeout.into())
@@ -61,17 +61,17 @@ pub async fn renew(
 /// Renews leases if nothing has to be waited for: this member leads, has applied everything and needs no
 /// quorum, and callers need not say who they are. Most renewals are such.
 pub fn renew_at_once(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let (progress, now_ms) = (ports.progress(), ports.clock().now_ms());
-    let is_ready = ports.leads()
-        && !ports.events().is_tick_late(now_ms)
+    let (progress, now_ms) = (ports.status.progress(), ports.status.clock().now_ms());
+    let is_ready = ports.status.leads()
+        && !ports.status.events().is_tick_late(now_ms)
         && progress.applied() >= progress.committed()
-        && !ports.shared().auth().is_enabled();
+        && !ports.status.shared().auth().is_enabled();
     if !is_ready || ids.len() > STEP {
         return None;
     }
     let mut all = Vec::with_capacity(ids.len());
-    let checkpointed = ports.renewals().renew(ports.shared(), ids, now_ms, &mut all).ok()?;
-    let proof = ports.renewals().proof(&all, now_ms);
+    let checkpointed = ports.renewals.renew(ports.status.shared(), ids, now_ms, &mut all).ok()?;
+    let proof = ports.renewals.proof(&all, now_ms);
     (checkpointed.is_empty() && proof == Proof::Given).then(|| {
         count(ports, &all);
         all
@@ -80,7 +80,7 @@ pub fn renew_at_once(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
 
 fn count(ports: &Leases, renewed: &[Renewed]) {
     let alive = renewed.iter().filter(|renewed| matches!(renewed, Renewed::Alive(_))).count();
-    ports.observers().metrics().leases.renewed.inc_by(alive as u64);
+    ports.observers.metrics().leases.renewed.inc_by(alive as u64);
 }
 
 /// Renews one lease in this member's memory, if it is the primary; returns its time to live.
@@ -93,7 +93,7 @@ pub async fn renew_one_here(ports: &Leases, id: LeaseId) -> Result<i64, Unanswer
         }
         tokio::select! {
             () = sleep(RETRY) => {}
-            () = ports.progress().wait_stopping() => return Err(Unanswered::NotPrimary),
+            () = ports.status.progress().wait_stopping() => return Err(Unanswered::NotPrimary),
         }
     }
 }
@@ -116,7 +116,7 @@ fn permitted(
 /// Renews leases in this member's memory, if it is the primary and has applied what is committed. Returns
 /// what became of each.
 pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>, Unanswered> {
-    let (renewals, shared, clock) = (ports.renewals(), ports.shared(), &ports.clock());
+    let (renewals, shared, clock) = (&ports.renewals, ports.status.shared(), &ports.status.clock());
     let mut all = Vec::with_capacity(ids.len());
     for step in ids.chunks(STEP) {
         if !all.is_empty() {
@@ -133,7 +133,7 @@ pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>,
     }
     let asked_ms = clock.now_ms();
     if renewals.proof(&all, asked_ms) == Proof::Quorum {
-        if !ports.reader().is_confirmed_leader().await {
+        if !ports.reader.is_confirmed_leader().await {
             return Err(Unanswered::NotPrimary);
         }
         renewals.confirm(shared, ids, (asked_ms, clock.now_ms()), &mut all);
@@ -146,9 +146,6 @@ pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>,
 async fn clear_checkpoints(ports: &Leases, ids: &[LeaseId]) -> Result<(), Failure> {
     let cleared = ids.iter().map(|id| LeaseCheckpoint { id: id.0, remaining_ttl: 0 });
     let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints: cleared.collect() });
-    ports
-        .proposer()
-        .propose(InternalRaftRequest { lease_checkpoint, ..Default::default() })
-        .await?;
+    ports.proposer.propose(InternalRaftRequest { lease_checkpoint, ..Default::default() }).await?;
     Ok(())
 }

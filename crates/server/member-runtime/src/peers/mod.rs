@@ -1,7 +1,7 @@
-//! The other members: the transport, what comes from it and what goes into it.
+//! Connects the node thread to the peer transport, in both directions.
 //!
-//! The transport holds this member (its `Sink`) and the member holds the transport:
-//! [`connections::Connections::stop`] ends both the connections and the circle.
+//! The transport holds this member as its `Sink`, and the member holds the transport.
+//! [`connections::Connections::stop`] closes the connections and breaks that reference cycle.
 
 pub mod connections;
 mod members;
@@ -17,7 +17,8 @@ pub(crate) use sink::MemberSink;
 
 use crate::handle::Handle;
 
-/// Sends what raft has to say. A snapshot goes its own way, beside everything else.
+/// Sends Raft messages. Each snapshot is transferred separately, so that it does not delay other
+/// messages.
 pub fn send(handle: &Handle, mut messages: Vec<Message>) {
     if messages.iter().any(|message| message.r#type == MessageType::MsgSnap as i32) {
         let (snapshots, others): (Vec<_>, Vec<_>) = std::mem::take(&mut messages)
@@ -29,5 +30,5 @@ pub fn send(handle: &Handle, mut messages: Vec<Message>) {
         }
     }
     handle.observers().v2_stats().sent(&messages, sink::size_of_message);
-    handle.network().send(messages);
+    handle.status().network().send(messages);
 }

@@ -37,24 +37,21 @@ pub(super) fn snapshot(handle: &Handle, message: Message) {
     tasks.spawn_blocking(move || {
         if let Err(error) = send(&handle, message) {
             tracing::warn!("remote-peer-id" = %to, %error, "failed to send database snapshot");
-            handle
-                .proposer()
-                .node()
-                .push_always(NodeEvent::SnapshotStatus { to, delivered: false });
+            handle.node_inbox().push_always(NodeEvent::SnapshotStatus { to, delivered: false });
         }
     });
 }
 
 /// Hands the transfer over to the transport, then feeds it on this thread, which holds the view.
 fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
-    storage_loop::flush(handle);
+    storage_loop::flush(handle.store());
     let broken = |error: backend::Error| io::Error::other(error);
-    let view = handle.backend().read().map_err(broken)?;
+    let view = handle.store().backend().read().map_err(broken)?;
     let mut spread = Spread::at_rate(PLAN_RATE);
     let mut pause = |bytes| spread.pass(handle.progress().stopping(), bytes);
     let image = Image::plan_in_pieces(&*view, &mut pause).map_err(broken)?;
     message.snapshot = Some(describe(handle, &*view)?);
-    let Some(transport) = handle.network().transport() else {
+    let Some(transport) = handle.status().network().transport() else {
         return Err(io::ErrorKind::NotConnected.into());
     };
     let (body, feed) = body();
@@ -63,7 +60,7 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     let mut spread = Spread::over(image.bytes());
     let mut send = |chunk: Bytes| {
         spread.pass(handle.progress().stopping(), chunk.len());
-        if room::keeper::pins_too_much(handle, &*view) {
+        if room::keeper::pins_too_much(handle.store(), &*view) {
             return Err(io::Error::other(TOO_SLOW));
         }
         feed.send(chunk)

@@ -12,17 +12,17 @@ use rafthttp::{Sink, SnapshotReceiver};
 use super::receive::{Receiver, received_path};
 use crate::{handle::Handle, threads::NodeEvent};
 
-/// The member as its transport sees it.
+/// The transport's interface to this member.
 pub(crate) struct MemberSink(pub Handle);
 
-/// About what a message holds in memory.
+/// Estimates the memory that a message uses.
 pub(super) fn size_of_message(message: &Message) -> usize {
     let entries = message.entries.iter().map(|entry| entry.data.len() + 48).sum::<usize>();
     entries + message.context.len() + 192
 }
 
 impl MemberSink {
-    /// A snapshot is useless without the store that goes with it.
+    /// Rejects a snapshot message whose database file has not been received.
     fn admit(&self, message: &Message) -> bool {
         if message.r#type != MessageType::MsgSnap as i32 {
             return true;
@@ -42,8 +42,8 @@ impl MemberSink {
 }
 
 impl MemberSink {
-    /// Whether the disk of the log or apply (which waits while a store of the leader is installed) is
-    /// so far behind that no more entries are taken in.
+    /// Returns whether the WAL or the state machine is so far behind that no more entries are accepted.
+    /// The state machine falls behind, for example, while it installs a snapshot.
     fn is_behind(&self) -> bool {
         let progress = self.0.progress();
         let backlog = progress.peer_bytes() + progress.unsynced() + progress.unapplied();
@@ -72,17 +72,17 @@ impl Sink for MemberSink {
         }
         let bytes = messages.iter().map(size_of_message).sum();
         self.0.progress().add_peer_bytes(bytes);
-        self.0.proposer().node().push_always(NodeEvent::Messages { messages, bytes });
+        self.0.node_inbox().push_always(NodeEvent::Messages { messages, bytes });
         dropped
     }
 
     fn unreachable(&self, id: MemberId) {
         self.0.observers().v2_stats().failed(id);
-        self.0.proposer().node().push_always(NodeEvent::Unreachable(id));
+        self.0.node_inbox().push_always(NodeEvent::Unreachable(id));
     }
 
     fn snapshot_status(&self, id: MemberId, ok: bool) {
-        self.0.proposer().node().push_always(NodeEvent::SnapshotStatus { to: id, delivered: ok });
+        self.0.node_inbox().push_always(NodeEvent::SnapshotStatus { to: id, delivered: ok });
     }
 
     fn removed(&self) {
@@ -91,7 +91,7 @@ impl Sink for MemberSink {
 
     fn is_founding(&self) -> bool {
         let (progress, members) = (self.0.progress(), self.0.shared().membership());
-        // The first entries of a log name the founders, one each.
+        // The first entries of a Raft log add the founding members, one per entry.
         progress.leader().0 == 0 && progress.applied().0 <= members.members().count() as u64
     }
 
@@ -109,7 +109,7 @@ impl Sink for MemberSink {
     }
 }
 
-/// A store that is arriving, and since when.
+/// A snapshot that is being received, with its start time for the metrics.
 struct Timed {
     receiver: Box<Receiver>,
     began: Instant,

@@ -90,9 +90,9 @@ fn ask(reader: &Reader, unanswered: Option<u64>, now_ms: u64) {
             "waiting for ReadIndex response took too long, retrying"
         );
     }
-    let id = reader.proposer.next_id();
+    let id = reader.ids.next();
     reader.reads.lock().asked(id, now_ms);
-    reader.proposer.node().push_always(NodeEvent::ReadIndex { id });
+    reader.node_inbox.push_always(NodeEvent::ReadIndex { id });
 }
 
 /// Counts and logs a round that served nobody; returns what its readers are told.

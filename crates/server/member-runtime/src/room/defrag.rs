@@ -51,12 +51,12 @@ pub async fn request(handle: &StoreHandle, patience: Duration) -> Result<(), Fai
     {
         let mut requests = handle.room().requests.lock();
         requests.retain(|(_, waiting)| !waiting.is_closed());
-        requests.push((handle.shared().store().compact_revision(), sender));
+        requests.push((handle.status().shared().store().compact_revision(), sender));
     }
     handle.room().requested.notify_one();
     tokio::select! {
         answer = answer => answer.unwrap_or_else(|_| Err(Error::Stopped.into())),
-        () = handle.progress().wait_stopping() => Err(Error::Stopped.into()),
+        () = handle.status().progress().wait_stopping() => Err(Error::Stopped.into()),
         () = tokio::time::sleep(patience) => {
             tracing::info!("responded before the client's deadline; defragmentation continues in the \
                  background");
@@ -76,16 +76,17 @@ pub async fn run(handle: Handle, automatic: Automatic) {
     while !handle.progress().stopping() {
         let (allocated, in_use) = handle.progress().db_size();
         let size = Size { allocated, in_use, ..Size::default() };
-        let is_requested = !handle.room().requests.lock().is_empty();
-        let spare = |usual| if keeper::trouble(&handle).is_some() { COMMIT_BYTES } else { usual };
+        let is_requested = !handle.store().room().requests.lock().is_empty();
+        let spare =
+            |usual| if keeper::trouble(handle.store()).is_some() { COMMIT_BYTES } else { usual };
         if is_requested {
             defragment(&handle, "request", spare(REQUESTED_SPARE_BYTES)).await;
-        } else if trigger.is_due(size, handle.clock().now_ms()) {
+        } else if trigger.is_due(size, handle.status().clock().now_ms()) {
             defragment(&handle, "--auto-defrag-percent", spare(SPARE_BYTES)).await;
         }
         tokio::select! {
             () = tokio::time::sleep(LOOK) => {}
-            () = handle.room().requested.notified() => {}
+            () = handle.store().room().requested.notified() => {}
             () = handle.progress().wait_stopping() => {}
         }
     }
@@ -95,15 +96,15 @@ pub async fn run(handle: Handle, automatic: Automatic) {
 async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
     // Revisions that are about to be removed are not copied. The oldest request waits only for the
     // compactions that came before it.
-    let oldest = handle.room().requests.lock().iter().map(|(revision, _)| *revision).min();
+    let oldest = handle.store().room().requests.lock().iter().map(|(revision, _)| *revision).min();
     let awaited = oldest.unwrap_or_else(|| handle.shared().store().compact_revision());
-    while tokio::time::timeout(LOOK, handle.compactions().wait(awaited)).await.is_err() {
-        if handle.room().is_disk_full() || handle.progress().stopping() {
+    while tokio::time::timeout(LOOK, handle.store().compactions().wait(awaited)).await.is_err() {
+        if handle.store().room().is_disk_full() || handle.progress().stopping() {
             break;
         }
     }
-    let compacted = awaited.max(handle.compactions().finished());
-    keeper::count(handle, || false).await;
+    let compacted = awaited.max(handle.store().compactions().finished());
+    keeper::count(handle.store(), || false).await;
     let (allocated, in_use) = handle.progress().db_size();
     tracing::info!(
         cause,
@@ -130,7 +131,7 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
         Err(failure) => tracing::warn!(error = %failure.message(), "failed to defragment"),
     }
     // A request that came after a further compaction needs a further copy.
-    let mut requests = handle.room().requests.lock();
+    let mut requests = handle.store().room().requests.lock();
     for (_, waiting) in requests.extract_if(.., |(revision, _)| *revision <= compacted) {
         let _client_left = waiting.send(outcome.clone());
     }
@@ -154,17 +155,17 @@ fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
     let mut outcome = Ok(());
     while !handle.progress().stopping() {
         let began = Instant::now();
-        let step = handle.backend().defragment(STEP_BYTES).unwrap_or_else(|error| {
+        let step = handle.store().backend().defragment(STEP_BYTES).unwrap_or_else(|error| {
             outcome = Err(failed(error));
             Defragmented::Released
         });
         let took = began.elapsed();
-        storage_loop::refresh_size(handle);
+        storage_loop::refresh_size(handle.store());
         match step {
             Defragmented::Copied(_) => {
                 outcome = check_room(handle, spare);
                 if outcome.is_err() {
-                    handle.backend().abandon_defragmentation();
+                    handle.store().backend().abandon_defragmentation();
                 }
             }
             Defragmented::Swapped => {
@@ -176,13 +177,13 @@ fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
         let needs_room = check_room(handle, AMPLE_BYTES).is_err();
         std::thread::sleep(pause(step, took, needs_room));
     }
-    handle.backend().abandon_defragmentation();
+    handle.store().backend().abandon_defragmentation();
     Err(Error::Stopped.into())
 }
 
 fn check_room(handle: &Handle, needed: u64) -> Result<(), Failure> {
-    let free = handle.room().store_free.load(Ordering::Relaxed);
-    if free >= needed && !handle.room().is_disk_full() {
+    let free = handle.store().room().store_free.load(Ordering::Relaxed);
+    if free >= needed && !handle.store().room().is_disk_full() {
         return Ok(());
     }
     let message = format!(

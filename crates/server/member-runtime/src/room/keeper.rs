@@ -27,15 +27,15 @@ const FULL: &str = "no space left on device, or address space exhausted: writes 
      `etcdctl defrag`";
 
 fn space(handle: &StoreHandle) -> Space {
-    let (allocated, in_use) = handle.progress().db_size();
+    let (allocated, in_use) = handle.status().progress().db_size();
     Space {
-        quota: handle.limits().quota,
+        quota: handle.status().limits().quota,
         allocated,
         in_use,
-        counted: handle.progress().db_counted(),
-        room: handle.progress().db_room(),
+        counted: handle.status().progress().db_counted(),
+        room: handle.status().progress().db_room(),
         log_room: handle.room().log_room(),
-        waiting: (handle.window().pending_bytes() + handle.progress().unsynced()) as u64,
+        waiting: (handle.window().pending_bytes() + handle.status().progress().unsynced()) as u64,
     }
 }
 
@@ -67,7 +67,7 @@ async fn measure_aside(handle: &StoreHandle) {
 
 async fn look_again(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
     // With the alarm on, the write is refused in any case.
-    if !handle.shared().alarms().has(AlarmType::Nospace) {
+    if !handle.status().shared().alarms().has(AlarmType::Nospace) {
         count(handle, || space(handle).lacks(cost).is_none()).await;
     }
     match space(handle).lacks(cost) {
@@ -85,7 +85,7 @@ pub async fn count(handle: &StoreHandle, known: impl Fn() -> bool) {
     if known() {
         return;
     }
-    if let Some(revision) = handle.shared().store().compacting() {
+    if let Some(revision) = handle.status().shared().store().compacting() {
         let _in_time = tokio::time::timeout(PATIENCE, handle.compactions().wait(revision)).await;
     }
     let counting = handle.clone();
@@ -107,8 +107,8 @@ pub(crate) fn while_full<T>(
         let done = handle.room().store_pulse.during(&commit);
         let is_full = matches!(done, Err(backend::Error::Full(_)));
         handle.room().disk_full.store(is_full, Ordering::Relaxed);
-        let may_wait = !handle.progress().stopping()
-            && handle.window().pending_bytes() <= handle.limits().window_bytes_max;
+        let may_wait = !handle.status().progress().stopping()
+            && handle.window().pending_bytes() <= handle.status().limits().window_bytes_max;
         if !is_full || !may_wait {
             return done;
         }
@@ -124,7 +124,10 @@ pub(crate) fn measure(handle: &StoreHandle) -> Result<(), backend::Error> {
     let mut volumes = handle.room().volumes.lock();
     let (store, log) = volumes.look(handle.room().is_disk_full());
     let size = handle.backend().size()?;
-    handle.progress().set_db_size(backend::Size { room: size.room.min(store.for_puts), ..size });
+    handle
+        .status()
+        .progress()
+        .set_db_size(backend::Size { room: size.room.min(store.for_puts), ..size });
     handle.room().store_free.store(store.in_all, Ordering::Relaxed);
     handle.room().log_room.store(log.for_puts, Ordering::Relaxed);
     for (of, free) in [("store", store), ("log", log)] {
@@ -136,7 +139,7 @@ pub(crate) fn measure(handle: &StoreHandle) -> Result<(), backend::Error> {
 
 /// Describes a disk that is too full for a request of the largest size.
 pub fn trouble(handle: &StoreHandle) -> Option<String> {
-    let is_short = space(handle).lacks_disk(handle.limits().request_bytes_max as u64);
+    let is_short = space(handle).lacks_disk(handle.status().limits().request_bytes_max as u64);
     (is_short || handle.room().is_disk_full()).then(|| FULL.to_owned())
 }
 
@@ -144,9 +147,9 @@ fn warn(handle: &StoreHandle) {
     let mut warned = handle.room().warned.lock();
     if warned.is_none_or(|last| last.elapsed() > WARNING_PAUSE) {
         *warned = Some(Instant::now());
-        let (allocated, in_use) = handle.progress().db_size();
+        let (allocated, in_use) = handle.status().progress().db_size();
         tracing::error!(
-            "left-bytes" = handle.progress().db_room(),
+            "left-bytes" = handle.status().progress().db_room(),
             "left-for-log-bytes" = handle.room().log_room(),
             "current-db-size-bytes" = allocated,
             "current-db-size-in-use-bytes" = in_use,
@@ -164,7 +167,7 @@ pub fn pins_too_much(handle: &StoreHandle, view: &dyn ReadTx) -> bool {
 pub(crate) async fn raise_no_space(handle: &StoreHandle) {
     let alarm = Some(AlarmRequest {
         action: AlarmAction::Activate as i32,
-        member_id: handle.member().0,
+        member_id: handle.status().member().0,
         alarm: AlarmType::Nospace as i32,
     });
     let request = InternalRaftRequest { alarm, ..Default::default() };

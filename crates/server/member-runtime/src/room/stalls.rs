@@ -17,7 +17,8 @@ const STORE: &str = "store";
 /// Runs until the sender of `ended` is dropped. `limit` is `--disk-stall-timeout`.
 pub(crate) fn run(handle: &Handle, limit: Duration, ended: &Receiver<()>) {
     let limit = limit.as_secs_f64().ceil() as u64;
-    let pulses = [(LOG, handle.room().log_pulse()), (STORE, handle.room().store_pulse())];
+    let pulses =
+        [(LOG, handle.store().room().log_pulse()), (STORE, handle.store().room().store_pulse())];
     let mut watches = pulses.map(|(of, pulse)| {
         (
             of,
@@ -43,7 +44,7 @@ fn act(handle: &Handle, of: &str, seconds: u64, finding: Finding) {
             of,
             seconds,
             "unsynced-bytes" = handle.progress().unsynced(),
-            "uncommitted-bytes" = handle.window().pending_bytes(),
+            "uncommitted-bytes" = handle.store().window().pending_bytes(),
             "disk write is stalled; the member resumes when it completes; check the device \
              (`dmesg`, `iostat -x`) or replace the member"
         ),

@@ -1,5 +1,7 @@
-//! The apply thread: runs committed entries through the state machine, in order, and hands out what
-//! comes of them.
+//! The apply thread, which runs committed entries through the state machine.
+//!
+//! [`ApplyLoop::apply_batch`] calls [`Applier::run`], which applies the entries and then publishes the
+//! results through the methods of [`MemberHooks`], in the order in which they appear in this file.
 
 use std::{
     sync::{Arc, mpsc},
@@ -10,97 +12,93 @@ use api::{
     error::Error,
     event::Changes,
     ids::{RaftIndex, Term},
-    raftpb::{Entry, EntryType, Snapshot},
+    raftpb::{Entry, Snapshot},
 };
-use apply::{Applied, ApplyError, Context, Effect, Response};
+use apply::{Applied, ApplyError, Context, Effect, Payload, RequestKind, Response};
 use backend::Op;
 use config::GoDuration;
-use member_core::apply::{Answer, Apply, Around, At};
+use member_core::apply::{Applier, ApplyHooks, At, RequestResult};
 use membership::Version;
 use prost::Message as _;
 
-use super::{NodeEvent, WatchCommand, loan::Borrower, storage_loop::StorageEvent};
-use crate::{
-    clock, describe,
-    fatal::fatal,
-    handle::Handle,
-    inbox::Inbox,
-    metrics::{Metrics, request_name},
-    slow,
-};
+use super::{NodeEvent, WatchCommand, storage_loop::StorageEvent, worker::WorkerThread};
+use crate::{clock, describe, fatal::fatal, handle::Handle, inbox::Inbox, metrics::Metrics, slow};
 
-/// An event in the inbox of the apply thread.
-pub(crate) enum ApplyEvent {
-    /// Raft has committed these entries.
-    Committed(Vec<Entry>),
-    /// A snapshot of the leader takes the place of what is applied.
+/// A job for the apply worker.
+pub(crate) enum ApplyJob {
+    /// Apply these committed entries.
+    Apply(Vec<Entry>),
+    /// Replace the applied state with a snapshot from the leader.
     Restore {
-        /// The snapshot: index, term, members.
+        /// The snapshot's index, term and membership.
         snapshot: Box<Snapshot>,
-        /// Resolves once the log has the snapshot; fails when the member stops before.
-        saved: mpsc::Receiver<()>,
+        /// Receives a signal once the WAL has recorded the snapshot, or closes if the member stops
+        /// first.
+        persisted: mpsc::Receiver<()>,
     },
 }
 
-/// Where the apply thread sends its results.
-pub(crate) struct Outlets {
-    /// The storage thread.
+/// The destinations for work that follows from applied entries.
+pub(crate) struct Outputs {
+    /// The inbox of the storage thread.
     pub storage: Arc<Inbox<StorageEvent>>,
-    /// Where proposals that follow from an apply run.
+    /// The runtime for follow-up tasks, such as proposing an alarm.
     pub tasks: tokio::runtime::Handle,
 }
 
-/// The apply thread's state.
+/// The state of the apply worker.
 pub(crate) struct ApplyLoop {
-    pub(crate) apply: Apply,
-    pub(crate) outlets: Outlets,
+    pub(crate) applier: Applier,
+    pub(crate) outputs: Outputs,
 }
 
-/// Bytes of memory that an entry takes beside its data.
+/// The memory that an entry uses in addition to its data.
 const ENTRY_BYTES: usize = std::mem::size_of::<Entry>();
 
-/// About what entries hold in memory.
+/// Estimates the memory that these entries use.
 pub(crate) fn size_of_entries(entries: &[Entry]) -> usize {
     entries.iter().map(|entry| entry.data.len() + ENTRY_BYTES).sum()
 }
 
-/// How long clients may read the answer of the request that removed this member.
-const FAREWELL: Duration = Duration::from_secs(1);
+/// The time that a removed member keeps running, so that the client can receive the response to the
+/// removal.
+const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 
-/// The apply thread.
-pub(crate) fn run(handle: &Handle, borrower: Borrower<ApplyLoop, ApplyEvent>) {
-    borrower.run(|work, batch| {
-        batch.drain(..).flatten().for_each(|event| work.execute(handle, event));
+/// Runs the apply thread.
+pub(crate) fn run(handle: &Handle, thread: WorkerThread<ApplyLoop, ApplyJob>) {
+    thread.run(|apply, batch| {
+        batch.drain(..).flatten().for_each(|job| apply.run_job(handle, job));
     });
 }
 
 impl ApplyLoop {
-    /// Does what the apply thread was given.
-    fn execute(&mut self, handle: &Handle, event: ApplyEvent) {
-        match event {
-            ApplyEvent::Committed(entries) => {
+    fn run_job(&mut self, handle: &Handle, job: ApplyJob) {
+        match job {
+            ApplyJob::Apply(entries) => {
                 self.apply_batch(handle, &entries);
                 handle.progress().remove_unapplied(size_of_entries(&entries));
             }
-            ApplyEvent::Restore { snapshot, saved } => self.restore(handle, &snapshot, &saved),
+            ApplyJob::Restore { snapshot, persisted } => {
+                self.restore(handle, &snapshot, &persisted)
+            }
         }
     }
 
     /// Applies entries that were committed together.
     pub(crate) fn apply_batch(&mut self, handle: &Handle, entries: &[Entry]) {
-        self.apply.run(entries, &mut Rest::new(handle, &self.outlets));
+        self.applier.run(entries, &mut MemberHooks::new(handle, &self.outputs));
     }
 
-    /// Follows a snapshot of the leader, once the log has it.
-    fn restore(&mut self, handle: &Handle, snapshot: &Snapshot, saved: &mpsc::Receiver<()>) {
+    /// Installs a snapshot from the leader, once the WAL has recorded it.
+    fn restore(&mut self, handle: &Handle, snapshot: &Snapshot, persisted: &mpsc::Receiver<()>) {
         let metadata = snapshot.metadata.clone().unwrap_or_default();
         let at = (RaftIndex(metadata.index), Term(metadata.term));
-        if saved.recv().is_err() {
-            // The member stops; the next start begins where this one ended.
+        if persisted.recv().is_err() {
+            // The member is stopping. It will resume from its current state at the next start.
             return;
         }
         tracing::info!(
-            "current-applied-index" = self.apply.at().0.0,
+            "current-applied-index" = self.applier.at().0.0,
             "incoming-leader-snapshot-index" = metadata.index,
             "incoming-leader-snapshot-term" = metadata.term,
             "applying snapshot"
@@ -111,11 +109,13 @@ impl ApplyLoop {
             let mut v2 = crate::v2::rows_of(&snapshot.data);
             let db = crate::peers::received_path(handle.snap_dir(), at.0);
             v2.extend(crate::peers::member_corrections(&db, snapshot));
-            self.outlets.storage.push_always(StorageEvent::Restore { at, v2, done });
+            self.outputs.storage.push_always(StorageEvent::Restore { at, v2, done });
             replaced.recv().expect("the storage thread outlives this one")
         };
-        let mut rest = Rest::new(handle, &self.outlets);
-        if let Err(error) = self.apply.restore(at, &**handle.backend(), &mut rest, install) {
+        let mut hooks = MemberHooks::new(handle, &self.outputs);
+        if let Err(error) =
+            self.applier.restore(at, &**handle.store().backend(), &mut hooks, install)
+        {
             fatal("failed to restore the snapshot received from the leader", &error);
         }
         handle.observers().metrics().snapshots_applying.dec();
@@ -123,80 +123,81 @@ impl ApplyLoop {
     }
 }
 
-/// The other threads, as the state machine needs them.
-struct Rest<'a> {
+/// Passes the results of one batch to the member's other threads.
+struct MemberHooks<'a> {
     handle: &'a Handle,
-    outlets: &'a Outlets,
+    outputs: &'a Outputs,
     time: BatchTime,
-    /// The name of the request that is being applied.
-    name: &'static str,
 }
 
-impl<'a> Rest<'a> {
-    fn new(handle: &'a Handle, outlets: &'a Outlets) -> Rest<'a> {
-        Rest { handle, outlets, time: BatchTime::now(handle), name: "" }
+impl<'a> MemberHooks<'a> {
+    fn new(handle: &'a Handle, outputs: &'a Outputs) -> MemberHooks<'a> {
+        MemberHooks { handle, outputs, time: BatchTime::now(handle) }
     }
 }
 
-impl Around for Rest<'_> {
-    fn context(&mut self, entry: &Entry) -> Context {
-        self.name = request_name::of(&entry.data);
-        // A waiter only decides whether the entry reads; a put reads nothing, so it skips the lookup.
-        let has_waiter =
-            self.name == "Put" || self.handle.proposer().waiters().waits(apply::request_id(entry));
+impl ApplyHooks for MemberHooks<'_> {
+    fn context(&mut self, payload: &Payload) -> Context {
+        // The lookup takes a lock, so it is skipped for entries whose result does not depend on it.
+        let has_waiter = !payload.has_optional_reads()
+            || self.handle.proposer().waiters().waits(payload.request_id());
         let size_in_use = self.handle.progress().db_counted();
         let BatchTime { now_ms, unix_ns, .. } = self.time;
         Context { now_ms, has_waiter, size_in_use, unix_ns }
     }
 
-    fn look(&mut self, entry: &Entry, applied: &Applied) {
+    fn observe(&mut self, entry: &Entry, kind: Option<RequestKind>, applied: &Applied) {
         let took = self.time.lap();
-        count(self.handle.observers().metrics(), self.name, entry, applied, took);
-        warn(self.handle, entry, applied, took);
-    }
-
-    /// Tells the storage thread where it needs to know.
-    fn store(&mut self, ops: Vec<Op>, at: At) {
-        let (handle, limits) = (self.handle, self.handle.limits());
-        handle.window().append(ops, at, handle.shared().store().revision());
-        let full = handle.window().pending_bytes() > limits.window_bytes_flush
-            || handle.window().pending_ops() > limits.window_ops_flush;
-        if full {
-            self.outlets.storage.push_always(StorageEvent::Full);
-        } else if handle.progress().arm_flush() {
-            self.outlets.storage.push_always(StorageEvent::Filled);
+        if let Some(kind) = kind {
+            record_metrics(self.handle.observers().metrics(), kind, applied, took);
+            warn_if_slow_or_failed(self.handle, entry, applied, took);
         }
     }
 
-    fn carry_out(&mut self, effect: Effect) {
+    /// Also wakes the storage thread if the window is full, or if no flush is scheduled yet.
+    fn buffer_ops(&mut self, ops: Vec<Op>, at: At) {
+        let (handle, limits) = (self.handle, self.handle.limits());
+        handle.store().window().append(ops, at, handle.shared().store().revision());
+        let full = handle.store().window().pending_bytes() > limits.window_bytes_flush
+            || handle.store().window().pending_ops() > limits.window_ops_flush;
+        if full {
+            self.outputs.storage.push_always(StorageEvent::Full);
+        } else if handle.progress().arm_flush() {
+            self.outputs.storage.push_always(StorageEvent::Filled);
+        }
+    }
+
+    fn run_effect(&mut self, effect: Effect) {
         let handle = self.handle;
         match effect {
-            Effect::Compact { .. } => self.outlets.storage.push_always(StorageEvent::Compact),
+            Effect::Compact { .. } => self.outputs.storage.push_always(StorageEvent::Compact),
             Effect::ConfChange(change) => {
-                handle.proposer().node().push_always(NodeEvent::ConfChange { change })
+                handle.node_inbox().push_always(NodeEvent::ConfChange { change })
             }
             Effect::LeaderElected { term } => {
-                promote(handle, term);
-                handle.events().first_commit();
+                promote_lessor(handle, term);
+                handle.status().events().first_commit();
             }
             Effect::RaiseNoSpace => {
                 let handle = handle.clone();
-                self.outlets
-                    .tasks
-                    .spawn(async move { crate::room::keeper::raise_no_space(&handle).await });
+                self.outputs.tasks.spawn(async move {
+                    crate::room::keeper::raise_no_space(handle.store()).await
+                });
             }
             Effect::ClusterVersion { version, last } => {
-                say_version(handle, version, last);
-                handle.events().cluster_version();
+                log_cluster_version(handle, version, last);
+                handle.status().events().cluster_version();
             }
             Effect::UnknownRequest => tracing::warn!("skipped a Raft entry of unknown type"),
-            Effect::AddPeer { id, peer_urls } => handle.network().add(id, &peer_urls),
-            Effect::UpdatePeer { id, peer_urls } => handle.network().update(id, &peer_urls),
-            Effect::RemovePeer(id) => handle.network().remove(id),
+            Effect::AddPeer { id, peer_urls } => handle.status().network().add(id, &peer_urls),
+            Effect::UpdatePeer { id, peer_urls } => {
+                handle.status().network().update(id, &peer_urls)
+            }
+            Effect::RemovePeer(id) => handle.status().network().remove(id),
             Effect::RemovedSelf => {
                 let handle = handle.clone();
-                self.outlets.tasks.spawn(async move {
-                    tokio::time::sleep(FAREWELL).await;
+                self.outputs.tasks.spawn(async move {
+                    tokio::time::sleep(REMOVAL_GRACE).await;
                     handle.progress().set_removed();
                 });
             }
@@ -205,39 +206,40 @@ impl Around for Rest<'_> {
 
     fn members_replaced(&mut self) {
         let membership = self.handle.shared().membership().clone();
-        self.handle.network().replace_all(self.handle.member(), membership.members());
+        self.handle.status().network().replace_all(self.handle.member(), membership.members());
     }
 
-    fn applied(&mut self, index: RaftIndex) {
+    fn set_applied(&mut self, index: RaftIndex) {
         self.handle.progress().set_applied(index);
-        self.handle.proposer().node().push_quietly(NodeEvent::Applied { index });
+        self.handle.node_inbox().push_quietly(NodeEvent::Applied { index });
     }
 
-    fn notify(&mut self, changes: Vec<Changes>) {
+    fn notify_watchers(&mut self, changes: Vec<Changes>) {
         let bytes_max = self.handle.limits().watch_backlog_bytes_max;
         self.handle.watch_backlog().hand_over(self.handle.watch(), changes, bytes_max);
     }
 
-    fn answer(&mut self, answers: impl ExactSizeIterator<Item = Answer>) {
+    fn respond(&mut self, results: impl ExactSizeIterator<Item = RequestResult>) {
         self.handle
             .proposer()
             .waiters()
-            .answer(answers.map(|(id, result)| (id, result.map_err(Into::into))));
+            .answer(results.map(|(id, result)| (id, result.map_err(Into::into))));
     }
 
-    fn cut(&mut self, at: At) {
+    fn create_snapshot(&mut self, at: At) {
         let began = Instant::now();
         let snapshot = member_core::snapshots::cut(self.handle.shared(), at);
         self.handle.observers().metrics().snapshots.marshal.observe(began.elapsed().as_secs_f64());
-        self.handle.proposer().node().push_quietly(NodeEvent::Cut(snapshot));
+        self.handle.node_inbox().push_quietly(NodeEvent::SnapshotCreated(snapshot));
     }
 
-    fn restored(&mut self) {
+    fn history_replaced(&mut self) {
         self.handle.watch().push_always(WatchCommand::Lagged);
     }
 }
 
-/// The clocks, read once for a batch; the time of each entry is from the end of the one before.
+/// The clocks, which are read once per batch. Each entry's duration is measured from the end of the
+/// previous one.
 struct BatchTime {
     now_ms: u64,
     unix_ns: i64,
@@ -246,7 +248,7 @@ struct BatchTime {
 
 impl BatchTime {
     fn now(handle: &Handle) -> BatchTime {
-        let (now_ms, unix_ns) = (handle.clock().now_ms(), clock::unix_ns());
+        let (now_ms, unix_ns) = (handle.status().clock().now_ms(), clock::unix_ns());
         BatchTime { now_ms, unix_ns, last: Instant::now() }
     }
 
@@ -257,8 +259,8 @@ impl BatchTime {
     }
 }
 
-/// Says which version the cluster has agreed on, in etcd's words.
-fn say_version(handle: &Handle, version: Version, last: Option<Version>) {
+/// Logs the cluster version with etcd's messages.
+fn log_cluster_version(handle: &Handle, version: Version, last: Option<Version>) {
     let short = |version: Version| format!("{}.{}", version.major, version.minor);
     match last {
         Some(last) => tracing::info!(
@@ -277,12 +279,9 @@ fn say_version(handle: &Handle, version: Version, last: Option<Version>) {
     }
 }
 
-/// Counts an entry and what came of it. Changes of the configuration have no series.
-fn count(metrics: &Metrics, name: &str, entry: &Entry, applied: &Applied, took: Duration) {
-    if entry.r#type != EntryType::EntryNormal as i32 || entry.data.is_empty() {
-        return;
-    }
-    metrics.observe_apply(name, applied.result.is_ok(), took);
+/// Records the metrics of an applied request.
+fn record_metrics(metrics: &Metrics, kind: RequestKind, applied: &Applied, took: Duration) {
+    metrics.observe_apply(kind.name(), applied.result.is_ok(), took);
     match &applied.result {
         Ok(Response::LeaseGrant(response)) => metrics.leases.grant(response.ttl),
         Ok(Response::Alarm(response)) => metrics.saw_alarms(&response.alarms),
@@ -293,51 +292,52 @@ fn count(metrics: &Metrics, name: &str, entry: &Entry, applied: &Applied, took: 
         _ => {}
     }
     if applied.result.is_ok() {
-        metrics.changed(name, applied.changes.as_ref());
+        metrics.changed(kind, applied.changes.as_ref());
     }
 }
 
-/// Warns of an entry that took long, and of one that failed; one that was compacted before it came is
-/// no failure.
-fn warn(handle: &Handle, entry: &Entry, applied: &Applied, took: Duration) {
-    if entry.r#type != EntryType::EntryNormal as i32 || entry.data.is_empty() {
-        return;
-    }
-    let error = applied.result.as_ref().err().map(|error| error.message());
-    slow::warn_of_apply(handle.observers().slow_apply(), "", took, error, || {
-        (describe::entry(&entry.data), size_text(&applied.result))
-    });
-    if let Some(error) = error.filter(|error| *error != Error::Compacted.message()) {
+/// Logs a request that was slow or failed. As in etcd, the error for a compacted revision is not
+/// logged.
+fn warn_if_slow_or_failed(handle: &Handle, entry: &Entry, applied: &Applied, took: Duration) {
+    let error = applied.result.as_ref().err();
+    slow::warn_of_apply(
+        handle.observers().slow_apply(),
+        "",
+        took,
+        error.map(ApplyError::message),
+        || (describe::entry(&entry.data), size_text(&applied.result)),
+    );
+    if let Some(error) = error.filter(|error| !error.is(Error::Compacted)) {
         tracing::warn!(
             took = %GoDuration::from(took),
             request = describe::entry(&entry.data),
             response = size_text(&applied.result),
-            error,
+            error = error.message(),
             "failed to apply request"
         );
     }
 }
 
-/// The size of an answer, in etcd's words.
+/// Formats the size of a response as etcd's log does.
 fn size_text(result: &Result<Response, ApplyError>) -> String {
     let bytes = match result {
-        Ok(Response::Range(answer)) => answer.encoded_len(),
-        Ok(Response::Put(answer)) => answer.encoded_len(),
-        Ok(Response::DeleteRange(answer)) => answer.encoded_len(),
-        Ok(Response::Txn(answer)) => answer.encoded_len(),
-        Ok(Response::Compaction(answer)) => answer.encoded_len(),
-        Ok(Response::LeaseGrant(answer)) => answer.encoded_len(),
-        Ok(Response::LeaseRevoke(answer)) => answer.encoded_len(),
-        Ok(Response::LeaseCheckpoint(answer)) => answer.encoded_len(),
-        Ok(Response::Alarm(answer)) => answer.encoded_len(),
-        Ok(Response::AuthStatus(answer)) => answer.encoded_len(),
+        Ok(Response::Range(response)) => response.encoded_len(),
+        Ok(Response::Put(response)) => response.encoded_len(),
+        Ok(Response::DeleteRange(response)) => response.encoded_len(),
+        Ok(Response::Txn(response)) => response.encoded_len(),
+        Ok(Response::Compaction(response)) => response.encoded_len(),
+        Ok(Response::LeaseGrant(response)) => response.encoded_len(),
+        Ok(Response::LeaseRevoke(response)) => response.encoded_len(),
+        Ok(Response::LeaseCheckpoint(response)) => response.encoded_len(),
+        Ok(Response::Alarm(response)) => response.encoded_len(),
+        Ok(Response::AuthStatus(response)) => response.encoded_len(),
         Ok(Response::Authenticate { response, .. }) => response.encoded_len(),
-        Ok(Response::UserGet(answer)) => answer.encoded_len(),
-        Ok(Response::UserList(answer)) => answer.encoded_len(),
-        Ok(Response::RoleGet(answer)) => answer.encoded_len(),
-        Ok(Response::RoleList(answer)) => answer.encoded_len(),
+        Ok(Response::UserGet(response)) => response.encoded_len(),
+        Ok(Response::UserList(response)) => response.encoded_len(),
+        Ok(Response::RoleGet(response)) => response.encoded_len(),
+        Ok(Response::RoleList(response)) => response.encoded_len(),
         Ok(Response::AuthChange(header)) => {
-            // The answers have nothing but their header.
+            // These responses contain only a header.
             header.as_ref().map_or(0, |header| prost::encoding::message::encoded_len(1, header))
         }
         Ok(Response::Empty | Response::Members(_) | Response::V2(_)) | Err(_) => {
@@ -347,14 +347,14 @@ fn size_text(result: &Result<Response, ApplyError>) -> String {
     format!("size:{bytes}")
 }
 
-/// If this member leads in `term`, it has committed in it: it is the one to expire leases. An older
-/// leader's entry says nothing of what this one has still to apply.
-fn promote(handle: &Handle, term: Term) {
+/// Makes this member responsible for lease expiry if it is the leader of `term`, in which it has now
+/// applied an entry. An entry from an earlier term does not prove that this leader has caught up.
+fn promote_lessor(handle: &Handle, term: Term) {
     let extend =
         member_core::renewals::extension_ms(handle.limits().election_timeout.as_millis() as u64);
-    let now = handle.clock().now_ms();
-    // Looked at under the lock: who loses leadership says so first and takes the lock then. The term
-    // last: it is told before the leader.
+    let now = handle.status().clock().now_ms();
+    // The check is made under the lock, because the node thread publishes a new leader before it takes
+    // the lock to demote. The term is read last, because it is published before the leader.
     let mut lessor = handle.shared().lessor().lock();
     if handle.progress().leader() == handle.member() && handle.progress().term() == term {
         lessor.promote(term, extend, now);

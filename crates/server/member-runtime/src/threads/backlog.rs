@@ -1,4 +1,4 @@
-//! Changes on their way from the state machine to the watch thread.
+//! Bounds the changes that are queued between the state machine and the watch thread.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -7,10 +7,11 @@ use api::event::Changes;
 use super::WatchCommand;
 use crate::inbox::Inbox;
 
-/// Bytes of changes that wait while nobody has a stream; beyond, the watch thread is woken for them.
+/// While there is no watch stream, the watch thread is woken only when more than this many bytes are
+/// queued.
 const LAZY_BYTES_MAX: usize = 256 << 10;
 
-/// Bytes of changes that apply has handed over and the watch thread has not taken yet.
+/// Counts the bytes of changes that the watch thread has not taken yet.
 #[derive(Default)]
 pub(crate) struct Backlog {
     bytes: AtomicUsize,
@@ -23,7 +24,8 @@ fn bytes_of(changes: &[Changes]) -> usize {
 }
 
 impl Backlog {
-    /// Hands changes over, or, when more than `bytes_max` wait, says so once instead.
+    /// Queues changes for the watch thread. If more than `bytes_max` are already queued, it drops them
+    /// and sends a single [`WatchCommand::Lagged`] instead.
     pub(crate) fn hand_over(
         &self,
         inbox: &Inbox<WatchCommand>,
@@ -45,12 +47,12 @@ impl Backlog {
         }
     }
 
-    /// The watch thread has taken these.
+    /// Records that the watch thread has taken these changes.
     pub(super) fn taken(&self, changes: &[Changes]) {
         self.bytes.fetch_sub(bytes_of(changes), Ordering::SeqCst);
     }
 
-    /// From now on a further lag is told again.
+    /// Allows the next overflow to be reported again.
     pub(super) fn caught_up(&self) {
         self.lagged.store(false, Ordering::SeqCst);
     }

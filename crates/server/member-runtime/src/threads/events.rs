@@ -16,119 +16,128 @@ use watch::{
 };
 
 use super::outlet::Outlet;
+use crate::inbox::Inbox;
 
 /// An event for the node thread.
 pub(crate) enum NodeEvent {
-    /// A client's change.
+    /// A request is proposed.
     Propose {
-        /// The request id, as in the payload's header.
+        /// The request ID, which is also in the request's header.
         id: u64,
         /// The encoded `InternalRaftRequest`.
         data: Bytes,
-        /// Only this member may propose it, as the leader of this term.
+        /// If set, the proposal is dropped unless this member is the leader of that term.
         as_leader_of: Option<Term>,
     },
-    /// A change of members; its id is the one that its proposer waits under.
+    /// A membership change is proposed. Its proposer waits under the change's ID.
     ProposeConfChange {
         /// The change.
         change: raftpb::ConfChange,
     },
-    /// A change of members that this leader has decided on; see [`raft_node::Input::ChangeAsLeader`].
+    /// This leader proposes a membership change of its own. See [`raft_node::Input::ChangeAsLeader`].
     ChangeAsLeader {
-        /// The change; its id is the ticket.
+        /// The change. Its ID is the ticket.
         change: raftpb::ConfChange,
-        /// The term in which it was decided.
+        /// The term in which the leader decided on it.
         term: Term,
-        /// `members_at` of the status on which it was decided.
+        /// The `members_at` of the status on which the decision was based.
         members_at: RaftIndex,
     },
-    /// Leadership is to go to this voter.
+    /// Leadership is to be transferred.
     TransferLeader {
-        /// The new leader.
+        /// The transferee, which must be a voter.
         target: MemberId,
     },
-    /// Messages of another member, and about how many bytes they hold.
+    /// Raft messages have arrived from another member.
     Messages {
-        /// In the order they came.
+        /// The messages, in order of arrival.
         messages: Vec<raftpb::Message>,
         /// Their size, as counted against the limit on waiting messages.
         bytes: usize,
     },
-    /// A message to this member was not delivered.
+    /// A message could not be delivered to the given member.
     Unreachable(MemberId),
-    /// Sending the store to a member has ended.
+    /// A snapshot transfer has finished.
     SnapshotStatus {
-        /// The member.
+        /// The recipient.
         to: MemberId,
-        /// Whether it has it.
+        /// Whether the recipient accepted the snapshot.
         delivered: bool,
     },
-    /// Ticks that need not be waited for at the start.
+    /// The election timer is to be advanced by this many ticks at startup.
     AdvanceTicks(usize),
-    /// The apply thread has cut a snapshot: to be recorded once the store has it.
-    Cut(Box<raftpb::Snapshot>),
-    /// Somebody wants to know how consensus stands.
+    /// The apply thread has created a Raft snapshot, which is recorded once the backend has caught up
+    /// with it.
+    SnapshotCreated(Box<raftpb::Snapshot>),
+    /// A task asks for the current Raft state.
     Inspect(oneshot::Sender<Inspection>),
-    /// A linearizable read wants an index.
+    /// A linearizable read needs a read index.
     ReadIndex {
-        /// Unique to this attempt.
+        /// An ID that is unique to this attempt.
         id: u64,
     },
-    /// The next segment of the log is ready to be written to.
+    /// The next WAL segment has been prepared.
     Prepared(wal::Prepared),
-    /// The wal thread has synced everything up to this ready.
+    /// The WAL thread has persisted everything up to this ready.
     Persisted {
         /// The number of the ready.
         ready: u64,
     },
-    /// The apply thread met a configuration change.
+    /// The apply thread has applied or rejected a membership change.
     ConfChange {
-        /// The change, or one of node 0 if it was refused.
+        /// The change, with node ID 0 if it was rejected.
         change: raftpb::ConfChange,
     },
-    /// The apply thread has applied up to here.
+    /// The apply thread has finished a batch.
     Applied {
         /// The last applied index.
         index: RaftIndex,
     },
-    /// The store has durably committed up to here: the log before it may go.
+    /// The storage thread has committed the backend, so earlier WAL segments may be purged.
     Flushed {
-        /// The store's consistent index.
+        /// The backend's consistent index.
         index: RaftIndex,
         /// The term of that entry.
         term: Term,
     },
-    /// Finish what was taken and end the thread.
+    /// The thread is to finish its current batch and exit.
     Stop,
 }
 
-/// A member's consensus at one moment.
+/// A member's Raft state at one moment.
 #[derive(Clone, Debug)]
 pub struct Inspection {
-    /// Term, role, leader, positions.
+    /// The term, role, leader and log positions.
     pub status: raft_node::Status,
-    /// All members as this leader sees them, itself among them; empty when it does not lead.
+    /// The replication status of all members, including this one. It is empty unless this member leads.
     pub peers: Vec<PeerProgress>,
+}
+
+/// Asks the node thread for its Raft state. Returns `None` if the thread drops the request.
+pub(crate) async fn inspect(node_inbox: &Inbox<NodeEvent>) -> Option<Inspection> {
+    let (sender, receiver) = oneshot::channel();
+    node_inbox.push_always(NodeEvent::Inspect(sender));
+    receiver.await.ok()
 }
 
 /// A command in the inbox of the watch thread.
 pub enum WatchCommand {
-    /// Apply changed this.
+    /// These changes were applied.
     Changed(Vec<Changes>),
-    /// Changes were too many to hand over: read them from history.
+    /// Changes were dropped because the backlog was full, so watchers must read them from the history.
     Lagged,
     /// A client opened a stream.
     Open(StreamId, Arc<Outlet>),
-    /// A stream ended.
+    /// A stream was closed.
     Close(StreamId),
     /// Add a watcher.
     Create(WatcherKey, Box<WatcherSpec>),
-    /// Remove a watcher; the answer says that no more of it will come.
+    /// Remove a watcher. The reply confirms that it will send no more events.
     Cancel(WatcherKey, oneshot::Sender<()>),
-    /// A client asks how far its stream is; answered when it has been told, or not.
+    /// A client requests a progress notification. The reply confirms that the request was processed.
     Progress(StreamId, oneshot::Sender<()>),
-    /// A stream that was full has room again.
+    /// A stream that was full has capacity again.
     Room(StreamId),
-    /// End the thread.
+    /// Stop the thread.
     Stop,
 }

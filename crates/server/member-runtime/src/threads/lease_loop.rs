@@ -25,7 +25,7 @@ pub async fn run(handle: Handle) {
             () = handle.progress().wait_stopping() => return,
         }
         let mut actions = Vec::new();
-        let now = handle.clock().now_ms();
+        let now = handle.status().clock().now_ms();
         // The lessor's actions hold only in its term: they are dropped after a change of leaders.
         let Some(term) = tick(&handle, now, &mut actions) else { continue };
         for action in actions {

@@ -1,13 +1,21 @@
-//! The threads of a member: each runs one of the pure machines below and executes what they ask
-//! for. Only here are clocks read, disks synced and results handed from thread to thread.
+//! The threads of a member. Each one runs a deterministic component, and supplies the clocks, disks and
+//! channels that it needs. A write takes this path:
 //!
 //! ```text
-//! services -> [node inbox] -> node thread -> [wal inbox] -> wal thread (write + fdatasync)
-//!                  ^------------ persisted -----------------'
-//!             node thread -> [apply inbox] -> apply thread -> waiters    (alone: itself)
-//!                                               |-> [watch inbox] -> watch thread -> streams
-//!                                               '-> window -> storage thread -> LMDB
+//! Proposer
+//!    | NodeEvent::Propose
+//!    v
+//! node thread -- WalJob::Persist --> WAL thread (write and fdatasync)
+//!    |        <-- NodeEvent::Persisted --'
+//!    | ApplyJob::Apply, once a quorum has persisted the entry
+//!    v
+//! apply thread --> window --> storage thread --> backend
+//!    |-----------> watch thread --> watch streams
+//!    '-----------> Waiters --> the request's task
 //! ```
+//!
+//! A lightly loaded single member runs the WAL and apply jobs inline on the node thread (see
+//! [`worker`]).
 
 pub mod apply_loop;
 pub mod backlog;
@@ -15,7 +23,6 @@ pub mod checkpoint_loop;
 pub mod compaction;
 pub mod events;
 pub mod lease_loop;
-pub mod loan;
 pub mod node_loop;
 pub mod outlet;
 pub mod snapshots;
@@ -23,6 +30,7 @@ pub mod spread;
 pub mod storage_loop;
 pub mod wal_loop;
 pub mod watch_loop;
+pub mod worker;
 
 pub(crate) use events::NodeEvent;
 pub use events::WatchCommand;

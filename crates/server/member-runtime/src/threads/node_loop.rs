@@ -1,6 +1,9 @@
-//! The node thread: feeds the consensus machine with ticks, proposals and acknowledgements, and has
-//! its jobs done: by a thread for the log and one for the state machine, or by itself on a member
-//! without others (`member_core::consensus` decides it). With other members it waits for no disk.
+//! The node thread, which runs Raft.
+//!
+//! Each round of [`NodeLoop::run`] has two phases. First it drains the inbox and passes the events to
+//! [`Consensus`]. Then it calls [`Consensus::settle`], which passes each resulting [`Job`] to the
+//! `execute` method of [`Workers`], further down in this file. In a cluster of several members, this
+//! thread never waits for a disk.
 
 use std::{
     convert::Infallible,
@@ -14,34 +17,34 @@ use api::{
 };
 use config::GoDuration;
 use member_core::{
-    consensus::{self, Consensus, Job, Ticked},
-    log::LogJob,
+    consensus::{Consensus, Executor, Job, Ticked},
+    wal_writer::WalJob,
 };
 use raft_node::{Input, Refusal};
 
 use super::{
     NodeEvent,
-    apply_loop::{ApplyEvent, ApplyLoop, size_of_entries},
+    apply_loop::{ApplyJob, ApplyLoop, size_of_entries},
     events::Inspection,
-    loan::Loan,
-    wal_loop::{Logger, WalJob},
+    wal_loop::{RestoreSignal, WalLoop},
+    worker::Worker,
 };
 use crate::{fatal::fatal, handle::Handle, inbox::Gather, peers};
 
 /// The node thread's state.
 pub(crate) struct NodeLoop {
     pub(crate) consensus: Consensus,
-    pub(crate) hands: Hands,
-    /// Length of one raft tick (`--heartbeat-interval`).
+    pub(crate) workers: Workers,
+    /// The length of one Raft tick (`--heartbeat-interval`).
     pub tick: Duration,
-    /// When raft ticked last.
+    /// The time of the last tick.
     pub(crate) ticked_at: Option<Instant>,
 }
 
 impl NodeLoop {
-    /// How many proposals make a batch worth its sync: with many clients waiting, a third of them. By
-    /// Little's law the wait for them costs a third of the latency that clients see anyway, and saves
-    /// most syncs and wake-ups.
+    /// Decides how long proposals are delayed for group commit. When many clients wait, a batch is a
+    /// third of them. By Little's law, collecting it costs a third of the latency that clients see
+    /// anyway, and it saves most syncs and wake-ups.
     fn gather(handle: &Handle) -> Gather {
         let pending =
             usize::try_from(handle.observers().metrics().proposals_pending.get()).unwrap_or(0);
@@ -57,12 +60,12 @@ impl NodeLoop {
         let mut next_tick = Instant::now() + self.tick;
         loop {
             let deadline = self.paced_at().map_or(next_tick, |at| at.min(next_tick));
-            handle.proposer().node().drain_many(Some(deadline), Self::gather(handle), &mut batch);
+            handle.node_inbox().drain_many(Some(deadline), Self::gather(handle), &mut batch);
             let now = Instant::now();
-            let now_ms = handle.clock().now_ms();
+            let now_ms = handle.status().clock().now_ms();
             if now >= next_tick {
                 self.tick(handle, now, now_ms);
-                // A late thread does not make up for ticks: that would shorten timeouts.
+                // Missed ticks are not repeated, because that would shorten Raft's timeouts.
                 next_tick = now + self.tick;
             }
             let mut stop = false;
@@ -72,23 +75,22 @@ impl NodeLoop {
                     event => self.on_event(handle, event, now_ms),
                 }
             }
-            let Ok(()) =
-                self.consensus.settle(now_ms, &mut Busy { hands: &mut self.hands, handle });
+            let Ok(()) = self.consensus.settle(now_ms, &mut self.workers);
             if stop {
                 handle.progress().set_serves_reads(false);
-                return self.hands.stop();
+                return self.workers.stop();
             }
         }
     }
 
-    /// When followers far behind may be sent more.
+    /// Returns when the rate limit next allows sending entries to lagging followers.
     fn paced_at(&self) -> Option<Instant> {
         self.consensus.node().due_in_ms().map(|ms| Instant::now() + Duration::from_millis(ms))
     }
 
     fn tick(&mut self, handle: &Handle, now: Instant, now_ms: u64) {
-        // Before the tick: raft may depose a leader that is late.
-        self.watch_heartbeats(handle, now);
+        // This comes first, because the tick may make a late leader step down.
+        self.warn_of_late_heartbeats(handle, now);
         match self.consensus.tick(now_ms) {
             Ticked::Passed => {}
             Ticked::HandingOver => {
@@ -98,13 +100,13 @@ impl NodeLoop {
                 tracing::warn!("the WAL disk is stalled; stepping down as leader");
                 return;
             }
-            Ticked::Kept => return,
+            Ticked::Skipped => return,
         }
-        handle.events().ticked(now_ms);
+        handle.status().events().ticked(now_ms);
     }
 
-    /// A leader whose heartbeats are late may be deposed: that is worth a warning.
-    fn watch_heartbeats(&mut self, handle: &Handle, now: Instant) {
+    /// Warns if this leader's heartbeats are late, because the followers may start an election.
+    fn warn_of_late_heartbeats(&mut self, handle: &Handle, now: Instant) {
         let last = self.ticked_at.replace(now).filter(|_| self.consensus.leads());
         let late = last.and_then(|last| (now - last).checked_sub(2 * self.tick));
         if let Some(exceeded) = late {
@@ -154,16 +156,18 @@ impl NodeLoop {
             NodeEvent::Unreachable(member) => Input::Unreachable(member),
             NodeEvent::SnapshotStatus { to, delivered } => Input::SnapshotStatus { to, delivered },
             NodeEvent::AdvanceTicks(count) => return self.consensus.advance_ticks(count),
-            NodeEvent::Cut(snapshot) => return self.consensus.cut(snapshot),
+            NodeEvent::SnapshotCreated(snapshot) => {
+                return self.consensus.snapshot_created(snapshot);
+            }
             NodeEvent::ReadIndex { id } => Input::ReadIndex { id },
             NodeEvent::Prepared(segment) => {
-                return Busy { hands: &mut self.hands, handle }.log(LogJob::Prepared(segment));
+                return self.workers.submit_to_wal(WalJob::Prepared(segment));
             }
             NodeEvent::Persisted { ready } => Input::Persisted { ready },
             NodeEvent::Applied { index } => Input::Applied { index },
             NodeEvent::ConfChange { change } => Input::ApplyConfChange { change },
             NodeEvent::Flushed { index, term } => {
-                return self.consensus.stored((index, term), now_ms);
+                return self.consensus.flushed((index, term), now_ms);
             }
             NodeEvent::Stop => unreachable!("handled by the loop"),
         };
@@ -171,59 +175,47 @@ impl NodeLoop {
     }
 }
 
-/// The log and the state machine.
-pub struct Hands {
-    pub(crate) log: Loan<Logger, WalJob>,
-    pub(crate) apply: Loan<ApplyLoop, ApplyEvent>,
+/// Executes the jobs of [`Consensus`]. It passes WAL and apply jobs to their workers, and does the short
+/// jobs itself.
+pub(crate) struct Workers {
+    pub(crate) handle: Handle,
+    pub(crate) wal: Worker<WalLoop, WalJob<RestoreSignal>>,
+    pub(crate) apply: Worker<ApplyLoop, ApplyJob>,
 }
 
-impl Hands {
-    /// The end: each does first what it was given.
-    fn stop(self) {
-        self.log.end().close();
-        self.apply.end();
-    }
-}
-
-/// Log and state machine, with everything else that a job may need.
-struct Busy<'a> {
-    hands: &'a mut Hands,
-    handle: &'a Handle,
-}
-
-impl consensus::Hands for Busy<'_> {
-    /// A disk that fails ends the process.
+impl Executor for Workers {
+    /// A disk failure is fatal, so it is never returned.
     type Error = Infallible;
 
-    fn arrange(&mut self, on_one_thread: bool) -> Result<(), Infallible> {
-        if on_one_thread {
-            self.hands.log.take_back();
-            self.hands.apply.take_back();
+    fn set_inline(&mut self, inline: bool) -> Result<(), Infallible> {
+        if inline {
+            self.wal.move_inline();
+            self.apply.move_inline();
         } else {
-            self.hands.log.lend();
-            self.hands.apply.lend();
+            self.wal.move_to_thread();
+            self.apply.move_to_thread();
         }
         Ok(())
     }
 
-    fn work(&mut self, job: Job) -> Result<(), Infallible> {
-        let handle = self.handle;
+    fn execute(&mut self, job: Job) -> Result<(), Infallible> {
+        let handle = &self.handle;
         match job {
-            Job::Save(save) => {
-                handle.progress().add_unsynced(save.bytes);
-                if let Some(last) = save.entries.last() {
+            Job::Persist(request) => {
+                handle.progress().add_unsynced(request.bytes);
+                if let Some(last) = request.entries.last() {
                     handle.progress().set_log_end(RaftIndex(last.index));
                 }
-                self.log(LogJob::Save(save));
+                self.submit_to_wal(WalJob::Persist(request));
             }
-            Job::Record(snapshot) => {
+            Job::RecordSnapshot(snapshot) => {
                 if let Some(metadata) = &snapshot.metadata {
                     let (index, term) = (metadata.index, metadata.term);
                     tracing::info!(index, term, "recorded a Raft snapshot");
                 }
-                self.log(LogJob::Snapshot(snapshot));
+                self.submit_to_wal(WalJob::RecordSnapshot(snapshot));
             }
-            Job::Apply(entries) => self.apply(entries),
+            Job::Apply(entries) => self.submit_to_apply(entries),
             Job::Restore(snapshot) => self.restore(snapshot),
             Job::Send(messages) => peers::send(handle, messages),
             Job::Term(term) => handle.progress().set_term(term),
@@ -248,58 +240,66 @@ impl consensus::Hands for Busy<'_> {
     }
 }
 
-impl Busy<'_> {
-    /// Has the log changed: at once, if this thread has it.
-    fn log(&mut self, job: WalJob) {
-        match self.hands.log.own() {
-            Some(log) => log.run(self.handle, std::iter::once(job), |_| ()),
-            None => self.hands.log.give(job),
+impl Workers {
+    /// Runs a WAL job inline, or sends it to the WAL thread. After an inline job, [`Consensus::step`]
+    /// passes [`Input::Persisted`] to Raft itself.
+    fn submit_to_wal(&mut self, job: WalJob<RestoreSignal>) {
+        match self.wal.inline() {
+            Some(wal) => wal.run_jobs(&self.handle, std::iter::once(job), |_| ()),
+            None => self.wal.send(job),
         }
     }
 
-    fn apply(&mut self, entries: Vec<Entry>) {
+    /// Applies committed entries inline, or sends them to the apply thread.
+    fn submit_to_apply(&mut self, entries: Vec<Entry>) {
         if let Some(last) = entries.last() {
             self.handle.progress().set_committed(RaftIndex(last.index), Term(last.term));
         }
-        match self.hands.apply.own() {
+        match self.apply.inline() {
             None => {
                 self.handle.progress().add_unapplied(size_of_entries(&entries));
-                self.hands.apply.give(ApplyEvent::Committed(entries));
+                self.apply.send(ApplyJob::Apply(entries));
             }
-            Some(apply) => apply.apply_batch(self.handle, &entries),
+            Some(apply) => apply.apply_batch(&self.handle, &entries),
         }
     }
 
-    /// Raft takes a snapshot of the leader: first the log follows, then the store.
+    /// Installs a snapshot from the leader. The apply thread waits until the WAL has recorded it.
     fn restore(&mut self, snapshot: Box<Snapshot>) {
         let metadata = snapshot.metadata.as_ref();
         let (index, term) = metadata.map_or((0, 0), |metadata| (metadata.index, metadata.term));
         self.handle.progress().set_committed(RaftIndex(index), Term(term));
         self.handle.progress().set_log_end(RaftIndex(index));
-        let (saved, is_saved) = mpsc::channel();
-        self.log(LogJob::Restore(snapshot.clone(), saved));
-        self.hands.apply.give(ApplyEvent::Restore { snapshot, saved: is_saved });
+        let (signal, persisted) = mpsc::channel();
+        self.submit_to_wal(WalJob::Restore(snapshot.clone(), signal));
+        self.apply.send(ApplyJob::Restore { snapshot, persisted });
+    }
+
+    /// Waits for all jobs, stops both threads and closes the WAL.
+    fn stop(self) {
+        self.wal.stop().close();
+        self.apply.stop();
     }
 }
 
 fn leader_changed(handle: &Handle, leader: MemberId) {
     let before = handle.progress().leader();
     let leads = leader == handle.member();
-    handle.progress().set_leader(leader, leads.then(|| handle.clock().now_ms()));
+    handle.progress().set_leader(leader, leads.then(|| handle.status().clock().now_ms()));
     if leader == before {
         return;
     }
     if leader.0 != 0 {
         handle.observers().metrics().leader_changes.inc();
     }
-    say_who_leads(handle, before, leader);
+    log_leader_change(handle, before, leader);
     if !leads {
         handle.shared().lessor().lock().demote();
     }
 }
 
-/// Says in raft's own words whom this member follows.
-fn say_who_leads(handle: &Handle, before: MemberId, leader: MemberId) {
+/// Logs a leader change with the messages of etcd's Raft library.
+fn log_leader_change(handle: &Handle, before: MemberId, leader: MemberId) {
     let (member, term) = (handle.member(), handle.progress().term().0);
     if leader == member {
         tracing::info!(target: "logger:raft", "{member} became leader at term {term}");

@@ -1,5 +1,5 @@
 //! Databases of the leader in `member/snap` (`.snap.db`): which ones may go. Each is needed until the
-//! store has taken it over. (`.snap` files are the log's, `member_core::log`.)
+//! store has taken it over. (`.snap` files are the log's, `member_core::wal_writer`.)
 
 use std::{fs, io, path::Path, time::Duration};
 

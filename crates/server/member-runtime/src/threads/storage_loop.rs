@@ -1,5 +1,6 @@
-//! The storage thread: commits the window to the store every 100 ms, or at once when it is full,
-//! and takes the steps of a compaction in between.
+//! The storage thread. It commits the window to the backend every 100 ms, or immediately when the
+//! window is full, and runs compaction steps in between. Responses do not wait for it, because the WAL
+//! already holds every applied entry.
 
 use std::{
     sync::{Arc, mpsc},
@@ -17,29 +18,30 @@ use crate::{
     peers::receive::received_path, room, store_handle::StoreHandle,
 };
 
-/// Between two looks at the disks while nothing is committed: others fill them too.
+/// The interval at which free space is measured while idle, because other programs can fill the disks
+/// too.
 const IDLE_LOOK: Duration = Duration::from_secs(1);
-/// A commit that takes longer is worth a warning.
+/// A commit that takes longer than this is logged.
 const COMMIT_SLOW: Duration = Duration::from_secs(1);
 
 /// An event in the inbox of the storage thread.
 pub(crate) enum StorageEvent {
-    /// There is something in the window that no flush is planned for.
+    /// The window has received operations, and no flush is scheduled yet.
     Filled,
     /// The window has grown past its flush limit.
     Full,
-    /// A compaction was applied: remove what it drops.
+    /// A compaction was applied, and its revisions are to be removed.
     Compact,
-    /// Replace the store by a snapshot of the leader.
+    /// The backend is to be replaced with a snapshot from the leader.
     Restore {
-        /// The entry that the snapshot ends with.
+        /// The last entry in the snapshot.
         at: (RaftIndex, Term),
-        /// The rows of the v2 store that came with it.
+        /// The v2 rows that were sent with the snapshot.
         v2: Vec<Op>,
-        /// The answer: the keys that exist with a lease.
+        /// Receives the keys that are attached to leases.
         done: mpsc::Sender<Vec<(LeaseId, Bytes)>>,
     },
-    /// Commit what there is and end the thread.
+    /// The thread is to flush the window and exit.
     Stop,
 }
 
@@ -52,7 +54,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
         let look_at = Some(Instant::now() + IDLE_LOOK);
         inbox.drain(earliest(look_at, earliest(flush_at, step_at)), &mut batch);
         if is_due(look_at) {
-            refresh_size(handle);
+            refresh_size(handle.store());
         }
         let mut flush_now = false;
         let mut stop = false;
@@ -63,7 +65,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
                 }
                 StorageEvent::Full => flush_now = true,
                 StorageEvent::Compact => {
-                    // The first step waits for the mark of the compaction to be in the store.
+                    // The first step cannot run until the compaction is recorded in the backend.
                     flush_now = true;
                     // A new compaction must not postpone the next step of a running one.
                     step_at = step_at.or_else(|| first_step(handle));
@@ -78,7 +80,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
         }
         if flush_now || stop || is_due(flush_at) {
             flush_at = None;
-            flush(handle);
+            flush(handle.store());
         }
         if stop {
             return;
@@ -110,18 +112,18 @@ fn first_step(handle: &Handle) -> Option<Instant> {
 /// step, if any compaction is left.
 fn compaction_step(handle: &Handle) -> Option<Instant> {
     let began = Instant::now();
-    let step = parts(handle).compact(handle.limits().compaction_batch);
+    let step = parts(handle.store()).compact(handle.limits().compaction_batch);
     let step = step.unwrap_or_else(|error| fatal("failed to compact the backend", &error))?;
     let first = *handle.observers().metrics().compaction_began.lock().get_or_insert(began);
     if step.must_flush {
-        flush(handle);
+        flush(handle.store());
     }
     count_step(&handle.observers().metrics().compactions, began, step.removed);
     if let Some(revision) = step.finished {
         *handle.observers().metrics().compaction_began.lock() = None;
         let took = first.elapsed();
         handle.observers().metrics().compactions.total.observe(took.as_secs_f64() * 1000.0);
-        handle.compactions().finish(revision);
+        handle.store().compactions().finish(revision);
         tracing::info!(
             "compact-revision" = revision,
             took = %config::GoDuration::from(took),
@@ -133,7 +135,11 @@ fn compaction_step(handle: &Handle) -> Option<Instant> {
 }
 
 fn parts(handle: &StoreHandle) -> Parts<'_> {
-    Parts { store: handle.shared().store(), window: handle.window(), backend: &**handle.backend() }
+    Parts {
+        store: handle.status().shared().store(),
+        window: handle.window(),
+        backend: &**handle.backend(),
+    }
 }
 
 fn count_step(compactions: &Compactions, began: Instant, removed: usize) {
@@ -143,10 +149,10 @@ fn count_step(compactions: &Compactions, began: Instant, removed: usize) {
     compactions.last.set(now.as_secs() as i64);
 }
 
-/// Commits the window. Also called by those who must see the backend up to date (hashes, physical
-/// compactions).
+/// Commits the window to the backend and notifies the node thread. Other threads also call this when
+/// they need an up-to-date backend, for example to hash it.
 pub fn flush(handle: &StoreHandle) {
-    handle.progress().disarm_flush();
+    handle.status().progress().disarm_flush();
     let (began, bytes) = (Instant::now(), handle.window().pending_bytes());
     match room::keeper::while_full(handle, || parts(handle).flush()) {
         Ok(None) => {}
@@ -163,16 +169,16 @@ pub fn flush(handle: &StoreHandle) {
             handle.observers().metrics().backend_commit.observe(took);
             handle.observers().metrics().store.write.observe(took);
             let event = NodeEvent::Flushed { index: flushed.index, term: flushed.term };
-            handle.proposer().node().push_quietly(event);
+            handle.node_inbox().push_quietly(event);
         }
         Err(error) => fatal("failed to commit to the backend", &error),
     }
-    // A compaction's removals are committed without an index of their own.
+    // The size can change without a new entry, because compaction deletes rows in the background.
     refresh_size(handle);
 }
 
-/// Replaces the store by the database of a snapshot that has arrived. Nothing else writes
-/// meanwhile: the apply thread waits for the end of this, and the window is held.
+/// Replaces the backend with a received snapshot. Nothing else writes meanwhile, because the apply
+/// thread waits for this and the window is locked.
 fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId, Bytes)> {
     let (index, term) = at;
     let path = received_path(handle.snap_dir(), index);
@@ -185,22 +191,22 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     let bytes = std::fs::metadata(&path).map_or(0, |file| file.len());
     let mut spread = Spread::over(bytes);
     let imported = backend::image::import(&db).inspect(|op| {
-        handle.room().store_pulse().beat();
+        handle.store().room().store_pulse().beat();
         spread.pass(handle.progress().stopping(), op.as_ref().map_or(0, Op::bytes));
     });
     let store = handle.shared().store();
-    // The changes of a planned flush are dropped with the window: the next ones must plan their own.
+    // The window is discarded along with its scheduled flush, so later writes must schedule a new one.
     handle.progress().disarm_flush();
-    let replaced = parts(handle).install(at, imported, v2);
+    let replaced = parts(handle.store()).install(at, imported, v2);
     let replaced = replaced.unwrap_or_else(|error| broken(&error));
     if replaced.unfinished_compaction.is_none() {
-        handle.compactions().finish(store.compact_revision());
+        handle.store().compactions().finish(store.compact_revision());
     }
     snapshots::remove_covered(handle.snap_dir(), index);
-    handle.damaged().forget();
-    refresh_size(handle);
+    handle.store().damaged().forget();
+    refresh_size(handle.store());
     let event = NodeEvent::Flushed { index, term };
-    handle.proposer().node().push_quietly(event);
+    handle.node_inbox().push_quietly(event);
     tracing::info!(
         "snapshot-index" = index.0,
         revision = store.revision(),
@@ -209,7 +215,7 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     replaced.attachments
 }
 
-/// Reads the size of the store, for quota, status and metrics.
+/// Measures the backend's size for the quota, the status and the metrics.
 pub(crate) fn refresh_size(handle: &StoreHandle) {
     if let Err(error) = room::keeper::measure(handle) {
         fatal("failed to read the backend size", &error);

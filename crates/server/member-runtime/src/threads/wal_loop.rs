@@ -1,5 +1,5 @@
-//! The wal thread: runs the jobs of `member_core::log`. Everything that queued while one sync ran goes out
-//! with the next: one write, one fdatasync.
+//! The WAL thread, which runs a [`WalWriter`] and records its metrics. All entries that were queued
+//! during one sync share the next write and fdatasync (group commit).
 
 use std::{
     sync::mpsc,
@@ -8,93 +8,95 @@ use std::{
 
 use api::ids::RaftIndex;
 use config::GoDuration;
-use member_core::log::{Keep, Log, LogDone, LogJob, Purged};
+use member_core::wal_writer::{Keep, Purged, WalJob, WalStep, WalWriter};
 use wal::Wal;
 
-use super::{NodeEvent, loan::Borrower, snapshots, spread::Spread};
+use super::{NodeEvent, snapshots, spread::Spread, worker::WorkerThread};
 use crate::{fatal::fatal, handle::Handle};
 
-/// A change of the log. Of a snapshot of the leader the channel tells when the store may follow.
-pub(crate) type WalJob = LogJob<mpsc::Sender<()>>;
+/// Notifies the apply thread that the WAL has durably recorded a snapshot from the leader.
+pub(crate) type RestoreSignal = mpsc::Sender<()>;
 
-/// Bytes written to a segment from which on the next one is prepared.
+/// The next segment is prepared once this many bytes have been written to the current one.
 const PREPARE_AFTER_BYTES: u64 = 24 << 20;
-/// Bytes a second at which that is done: the log would have to grow by 30 MB/s to overtake it.
+/// The rate of that preparation in bytes per second. The WAL would have to grow by 30 MB/s to overtake
+/// it.
 const PREPARE_RATE: f64 = (48 << 20) as f64;
-/// With less room than two segments none is prepared: it would take what the store needs sooner.
+/// No segment is prepared with less free space than two segments, because the backend needs it sooner.
 const PREPARE_ROOM_BYTES: u64 = 128 << 20;
-/// A write and sync that takes longer is worth a warning.
+/// A write and sync that takes longer than this is logged.
 const SYNC_SLOW: Duration = Duration::from_secs(1);
 
-/// The log and what is under way with it.
-pub(crate) struct Logger {
-    log: Log<mpsc::Sender<()>>,
-    /// Bytes of the log when its last segment was begun.
+/// The state of the WAL worker.
+pub(crate) struct WalLoop {
+    writer: WalWriter<RestoreSignal>,
+    /// The number of bytes that had been written when the current segment was started.
     segment_began_at: u64,
     segments_cut: u64,
 }
 
-/// The wal thread.
-pub(crate) fn run(handle: &Handle, borrower: Borrower<Logger, WalJob>) {
-    borrower.run(|logger, batch| {
-        logger.run(handle, batch.drain(..).flatten(), |ready| {
-            handle.proposer().node().push_always(NodeEvent::Persisted { ready });
+/// Runs the WAL thread, which acknowledges each sync with [`NodeEvent::Persisted`].
+pub(crate) fn run(handle: &Handle, thread: WorkerThread<WalLoop, WalJob<RestoreSignal>>) {
+    thread.run(|wal, batch| {
+        wal.run_jobs(handle, batch.drain(..).flatten(), |ready| {
+            handle.node_inbox().push_always(NodeEvent::Persisted { ready });
         });
     });
 }
 
-impl Logger {
-    /// A log with nothing to be written.
-    pub(crate) fn new(handle: &Handle, wal: Wal) -> Logger {
+impl WalLoop {
+    /// Wraps an open WAL.
+    pub(crate) fn new(handle: &Handle, wal: Wal) -> WalLoop {
         let keep =
             Keep { segments: handle.limits().wals_max, snapshots: handle.limits().snapshots_max };
-        let log = Log::new(wal, handle.fs().clone(), handle.snap_dir().to_owned(), keep);
-        Logger { log, segment_began_at: 0, segments_cut: 0 }
+        let writer = WalWriter::new(wal, handle.fs().clone(), handle.snap_dir().to_owned(), keep);
+        WalLoop { writer, segment_began_at: 0, segments_cut: 0 }
     }
 
-    /// Does jobs. `saved` hears of each ready that is durable.
-    pub(crate) fn run(
+    /// Runs jobs to completion. After each group commit, it calls `on_persisted` with the number of the
+    /// last ready.
+    pub(crate) fn run_jobs(
         &mut self,
         handle: &Handle,
-        mut jobs: impl Iterator<Item = WalJob>,
-        saved: impl Fn(u64),
+        mut jobs: impl Iterator<Item = WalJob<RestoreSignal>>,
+        on_persisted: impl Fn(u64),
     ) {
         while let Some(done) = self.step(handle, &mut jobs) {
             match done {
-                LogDone::Saved { ready, .. } => saved(ready),
-                LogDone::Written | LogDone::Recorded => {}
-                LogDone::Released(index, purged) => {
-                    // The store is beyond it: databases that the leader sent before are history.
+                WalStep::Persisted { ready, .. } => on_persisted(ready),
+                WalStep::SnapshotFileWritten | WalStep::SnapshotRecorded => {}
+                WalStep::Released(index, purged) => {
+                    // The backend has passed this index, so snapshots received earlier are obsolete.
                     snapshots::remove_covered(handle.snap_dir(), index);
                     released(handle, index, &purged);
                 }
-                LogDone::Restored(index, purged, saved) => {
+                WalStep::Restored(index, purged, signal) => {
                     released(handle, index, &purged);
-                    let _stopping = saved.send(());
+                    let _stopping = signal.send(());
                 }
             }
         }
-        self.look_ahead(handle);
+        self.prepare_segment_if_due(handle);
     }
 
-    /// Takes a step of the log, and measures it.
+    /// Takes one step of the writer and records its metrics. A disk failure is fatal.
     fn step(
         &mut self,
         handle: &Handle,
-        jobs: &mut impl Iterator<Item = WalJob>,
-    ) -> Option<LogDone<mpsc::Sender<()>>> {
-        let log = &mut self.log;
-        log.hold_from(handle.progress().log_held_from());
-        let syncs = log.stats().syncs;
+        jobs: &mut impl Iterator<Item = WalJob<RestoreSignal>>,
+    ) -> Option<WalStep<RestoreSignal>> {
+        let writer = &mut self.writer;
+        writer.hold_from(handle.progress().log_held_from());
+        let syncs = writer.stats().syncs;
         let began = Instant::now();
-        let done = handle.room().log_pulse().during(|| log.step(jobs));
+        let done = handle.store().room().log_pulse().during(|| writer.step(jobs));
         let done = done.unwrap_or_else(|failed| fatal(failed.what, &failed.error))?;
         let elapsed = began.elapsed();
         let took = elapsed.as_secs_f64();
         match &done {
-            LogDone::Saved { bytes, .. } => {
+            WalStep::Persisted { bytes, .. } => {
                 handle.progress().remove_unsynced(*bytes);
-                let stats = log.stats();
+                let stats = writer.stats();
                 if stats.syncs > syncs {
                     warn_of_sync(elapsed);
                     handle.observers().metrics().wal_fsync.observe(took);
@@ -102,47 +104,48 @@ impl Logger {
                 handle.observers().metrics().store.wal_write.observe(took);
                 handle.observers().metrics().wal_bytes.set(stats.bytes as i64);
             }
-            LogDone::Written => {
+            WalStep::SnapshotFileWritten => {
                 handle.observers().metrics().snapshots.save.observe(took);
                 handle.observers().metrics().snapshots.fsync.observe(took);
             }
-            LogDone::Recorded | LogDone::Released(..) | LogDone::Restored(..) => {}
+            WalStep::SnapshotRecorded | WalStep::Released(..) | WalStep::Restored(..) => {}
         }
         Some(done)
     }
 
-    /// Has the next segment prepared when this one is well used.
-    fn look_ahead(&mut self, handle: &Handle) {
-        let stats = self.log.stats();
+    /// Starts preparing the next segment once enough of the current one is used.
+    fn prepare_segment_if_due(&mut self, handle: &Handle) {
+        let stats = self.writer.stats();
         if stats.segments_cut > self.segments_cut {
             self.segments_cut = stats.segments_cut;
             self.segment_began_at = stats.bytes;
         }
         if stats.bytes - self.segment_began_at > PREPARE_AFTER_BYTES
-            && handle.room().log_room() > PREPARE_ROOM_BYTES
+            && handle.store().room().log_room() > PREPARE_ROOM_BYTES
         {
-            prepare_segment(&mut self.log, handle);
+            prepare_segment(&mut self.writer, handle);
         }
     }
 
-    /// Writes what is left. Nothing is written after this.
+    /// Writes any buffered data and closes the WAL.
     pub(crate) fn close(self) {
-        if let Err(error) = self.log.close() {
+        if let Err(error) = self.writer.close() {
             tracing::warn!(%error, "failed to close the WAL");
         }
     }
 }
 
-/// Has the next segment made and filled with zeros aside, so that no save waits for it.
-fn prepare_segment(log: &mut Log<mpsc::Sender<()>>, handle: &Handle) {
-    let Some(preparation) = log.preparation() else { return };
+/// Creates and zero-fills the next segment on a background thread, so that no write has to wait for
+/// that.
+fn prepare_segment(writer: &mut WalWriter<RestoreSignal>, handle: &Handle) {
+    let Some(preparation) = writer.preparation() else { return };
     let handle = handle.clone();
     let work = move || {
         let mut spread = Spread::at_rate(PREPARE_RATE);
         let mut pause = |bytes| spread.pass(handle.progress().stopping(), bytes as usize);
         match preparation.run_in_pieces(&mut pause) {
-            Ok(segment) => handle.proposer().node().push_always(NodeEvent::Prepared(segment)),
-            // The save that fills the segment makes the next one itself, or fails as this did.
+            Ok(segment) => handle.node_inbox().push_always(NodeEvent::Prepared(segment)),
+            // The write that fills the current segment will create the next one itself, or fail.
             Err(error) => tracing::warn!(%error, "failed to prepare the next WAL segment"),
         }
     };
@@ -151,7 +154,7 @@ fn prepare_segment(log: &mut Log<mpsc::Sender<()>>, handle: &Handle) {
     }
 }
 
-/// A disk that takes so long endangers leadership.
+/// Warns of a slow sync, which can cost a leader its leadership.
 fn warn_of_sync(took: Duration) {
     if took > SYNC_SLOW {
         tracing::warn!(
@@ -162,7 +165,7 @@ fn warn_of_sync(took: Duration) {
     }
 }
 
-/// The log is opened at `index` from now on: databases of the leader from before it go, too.
+/// Logs a purge of the WAL, and deletes old snapshots received from the leader before `index`.
 fn released(handle: &Handle, index: RaftIndex, purged: &Purged) {
     let Purged { segments, snapshots, error } = purged;
     if segments + snapshots > 0 {

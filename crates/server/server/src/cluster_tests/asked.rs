@@ -193,7 +193,7 @@ async fn a_learner_serves_little_and_waits_for_its_vote() {
     .await;
     assert!(promoted.members.iter().all(|member| !member.is_learner));
     refused(rig.client(follower).await.member_promote(promote).await, Error::MemberNotLearner);
-    eventually("the new voter reads", || !rig.handle(3).is_learner()).await;
+    eventually("the new voter reads", || !rig.handle(3).status().is_learner()).await;
     assert!(read(false).await.is_ok());
     rig.end().await;
 }
@@ -255,7 +255,7 @@ async fn a_downgrade_lowers_the_version_until_it_is_taken_back() {
         let text = |version: Option<::membership::Version>| version.map(|v| v.to_string());
         (
             text(cluster).unwrap_or_default(),
-            text(storage::version(handle).unwrap()).unwrap_or_default(),
+            text(storage::version(handle.store()).unwrap()).unwrap_or_default(),
         )
     };
     let all_at = |version: &str| {

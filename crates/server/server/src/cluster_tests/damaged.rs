@@ -37,10 +37,11 @@ async fn a_damaged_row_fails_its_readers_and_not_the_member() {
     rig.try_start(1, settings).await.unwrap();
     rig.wait_ready().await;
     let handle = rig.handle(1).clone();
-    let recorded = || storage::version(&handle).unwrap().is_some_and(|version| version.minor == 7);
+    let recorded =
+        || storage::version(handle.store()).unwrap().is_some_and(|version| version.minor == 7);
     eventually("the store has its version", recorded).await;
     rig.put(1, "k", "1").await;
-    storage_loop::flush(&handle);
+    storage_loop::flush(handle.store());
     rig.damage(1, b"storageVersion");
 
     let services = MaintenanceService::from(&handle);
@@ -53,7 +54,7 @@ async fn a_damaged_row_fails_its_readers_and_not_the_member() {
     let version = rig.ask(1, Method::GET, "/version", b"").await.text();
     assert!(version.contains(r#""storage":"unknown""#), "{version}");
     // Monitors read the row, too.
-    eventually("the damage is told", || handle.damaged().reason().is_some()).await;
+    eventually("the damage is told", || handle.store().damaged().reason().is_some()).await;
     rig.put(1, "k", "2").await;
     assert_eq!(rig.value(1, "k").as_deref(), Some("2"));
     drop((services, handle));

@@ -320,8 +320,11 @@ impl Rig {
         let id = self.handle(number).member();
         for other in self.numbers().into_iter().filter(|other| *other != number) {
             let other = self.handle(other);
-            change(&other.network().transport().expect("it runs"), id);
-            change(&self.handle(number).network().transport().expect("it runs"), other.member());
+            change(&other.status().network().transport().expect("it runs"), id);
+            change(
+                &self.handle(number).status().network().transport().expect("it runs"),
+                other.member(),
+            );
         }
     }
 }

@@ -34,7 +34,7 @@ async fn fill(rig: &Rig, leader: usize) {
     let handle = rig.handle(leader);
     let trimmed = async {
         loop {
-            let inspection = handle.proposer().inspect().await.expect("it runs");
+            let inspection = handle.inspect_raft().await.expect("it runs");
             if inspection.status.first > first {
                 return;
             }
@@ -92,7 +92,7 @@ async fn a_running_member_takes_the_store_in_place() {
     rig.put(follower, "caught", "up").await;
     let applied = rig.handle(follower).progress().applied();
     eventually("changes after the replacement reach the store", || {
-        let view = rig.handle(follower).backend().read().unwrap();
+        let view = rig.handle(follower).store().backend().read().unwrap();
         let stored = backend::schema::read_consistent(&*view).unwrap();
         stored.is_some_and(|(index, _)| index >= applied)
     })
@@ -121,7 +121,7 @@ async fn a_start_finishes_what_a_crash_cut_off() {
     fill(&rig, rig.leader().await).await;
     let (leader, term) = (rig.leader().await, rig.handle(rig.leader().await).progress().term());
     let handle = rig.handle(leader).clone();
-    member_runtime::threads::storage_loop::flush(&handle);
+    member_runtime::threads::storage_loop::flush(handle.store());
     let (index, conf_state) = write_image(&handle, &rig.data_dir(follower).join("member/snap"));
     assert!(index > behind);
     drop(handle);
@@ -160,7 +160,7 @@ async fn a_start_finishes_what_a_crash_cut_off() {
 
 /// Writes the store of a member to where a snapshot of it would arrive.
 fn write_image(handle: &Handle, snap_dir: &std::path::Path) -> (RaftIndex, api::raftpb::ConfState) {
-    let view = handle.backend().read().unwrap();
+    let view = handle.store().backend().read().unwrap();
     let (index, _) = backend::schema::read_consistent(&*view).unwrap().unwrap();
     let mut file = Vec::new();
     Image::plan(&*view)

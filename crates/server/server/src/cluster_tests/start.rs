@@ -187,8 +187,8 @@ async fn the_first_write_is_never_stored_without_the_storage_version() {
     rig.try_start(1, settings).await.unwrap();
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
-    member_runtime::threads::storage_loop::flush(rig.handle(1));
-    let version = crate::cluster_version::storage::version(rig.handle(1)).unwrap();
+    member_runtime::threads::storage_loop::flush(rig.handle(1).store());
+    let version = crate::cluster_version::storage::version(rig.handle(1).store()).unwrap();
     assert_eq!(version, Some(member_runtime::versions::server().minor_only()));
     rig.end().await;
 }

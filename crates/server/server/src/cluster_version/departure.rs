@@ -11,7 +11,7 @@ use member_runtime::{handle::Handle, versions as decide};
 /// The downgrade itself may be over by then: a leader that runs etcd 3.5 ends it without waiting for the
 /// other members to be replaced.
 pub(crate) async fn follow(handle: Handle) -> Option<Version> {
-    let mut changes = handle.events().watch_cluster_version();
+    let mut changes = handle.status().events().watch_cluster_version();
     let mut seen = None;
     loop {
         seen = destination(&handle, seen);
@@ -40,7 +40,7 @@ pub(crate) fn export_if_due(handle: &Handle, files: &Files, seen: Option<Version
         "exporting the data dir for etcd; if this is interrupted, run etcdutl export"
     );
     let target = Target { release: Some(release), all_stopped: false };
-    let view = handle.backend().read().map_err(export::Error::from);
+    let view = handle.store().backend().read().map_err(export::Error::from);
     match view.and_then(|view| export::export(files, &*view, target, &mut |_, _| {})) {
         Ok(done) => tracing::info!(
             "target-version" = %release,

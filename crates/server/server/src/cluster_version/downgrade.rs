@@ -12,14 +12,24 @@ use api::{
 };
 use membership::{Downgrade, Version};
 
-use member_runtime::failure::Failure;
+use member_runtime::{failure::Failure, handle::Handle, member_status::MemberStatus};
 use member_runtime::{proposal::Proposer, reader::Reader, versions as decide};
 
-member_runtime::ports! {
-    /// The port that validates, begins and ends downgrades.
-    pub(crate) struct Downgrades {
-        proposer: Arc<Proposer>,
-        reader: Arc<Reader>,
+/// The port that validates, begins and ends downgrades.
+#[derive(Clone)]
+pub(crate) struct Downgrades {
+    status: Arc<MemberStatus>,
+    proposer: Arc<Proposer>,
+    reader: Arc<Reader>,
+}
+
+impl From<&Handle> for Downgrades {
+    fn from(handle: &Handle) -> Downgrades {
+        Downgrades {
+            status: handle.status().clone(),
+            proposer: handle.proposer().clone(),
+            reader: handle.reader().clone(),
+        }
     }
 }
 
@@ -38,7 +48,7 @@ pub(crate) async fn downgrade(
         }
     };
     let version = decide::shown(answered?);
-    Ok(DowngradeResponse { header: Some(ports.header(0)), version })
+    Ok(DowngradeResponse { header: Some(ports.status.header(0)), version })
 }
 
 /// Whether the cluster can go to this version; returns the one it has.
@@ -65,8 +75,8 @@ async fn enable(ports: &Downgrades, target: &str) -> Result<Version, Failure> {
 /// Ends a downgrade. That there is none is no failure to the client.
 async fn cancel(ports: &Downgrades) -> Result<Version, Failure> {
     let cancelled = async {
-        ports.reader().linearizable().await?;
-        if !ports.shared().membership().downgrade().enabled {
+        ports.reader.linearizable().await?;
+        if !ports.status.shared().membership().downgrade().enabled {
             return Err(Error::NoInflightDowngrade.into());
         }
         set(ports, None).await
@@ -82,7 +92,7 @@ pub(crate) async fn set(ports: &Downgrades, target: Option<Version>) -> Result<(
     let ver = target.map(|target| target.to_string()).unwrap_or_default();
     let downgrade_info_set = Some(DowngradeInfoSetRequest { enabled: target.is_some(), ver });
     ports
-        .proposer()
+        .proposer
         .propose(InternalRaftRequest { downgrade_info_set, ..Default::default() })
         .await?;
     Ok(())
@@ -93,15 +103,15 @@ fn parse(target: &str) -> Result<Version, Failure> {
 }
 
 fn cluster_version(ports: &Downgrades) -> Result<Version, Failure> {
-    let version = ports.shared().membership().cluster_version();
+    let version = ports.status.shared().membership().cluster_version();
     version.ok_or_else(|| Error::ClusterVersionUnavailable.into())
 }
 
 /// Judges a target by what the cluster has committed.
 async fn check(ports: &Downgrades, target: Version) -> Result<(), Failure> {
-    ports.reader().linearizable().await?;
+    ports.reader.linearizable().await?;
     let current = cluster_version(ports)?;
-    let under_way = ports.shared().membership().downgrade().clone();
+    let under_way = ports.status.shared().membership().downgrade().clone();
     Ok(judge(target, current, &under_way)?)
 }
 

@@ -14,7 +14,7 @@ use member_runtime::versions as decide;
 /// Decides the cluster version at the beginning of a leadership and each `interval` of it, until the
 /// member stops.
 pub(crate) async fn watch_cluster(handle: Handle, interval: Duration) {
-    let mut first_commit = handle.events().watch_first_commit();
+    let mut first_commit = handle.status().events().watch_first_commit();
     // Raft starts before this task, so the first commit may have happened already.
     if *first_commit.borrow() > 0 {
         first_commit.mark_changed();
@@ -25,7 +25,7 @@ pub(crate) async fn watch_cluster(handle: Handle, interval: Duration) {
             () = sleep(interval) => {}
             () = handle.progress().wait_stopping() => return,
         }
-        if handle.leads() {
+        if handle.status().leads() {
             update_cluster(&handle).await;
         }
     }
@@ -109,7 +109,7 @@ pub(crate) async fn watch_downgrade(handle: Handle, interval: Duration) {
             () = handle.progress().wait_stopping() => return,
         }
         let downgrade = handle.shared().membership().downgrade().clone();
-        if !handle.leads() || !downgrade.enabled {
+        if !handle.status().leads() || !downgrade.enabled {
             continue;
         }
         let Some(target) = Version::parse(&downgrade.target_version) else { continue };
@@ -126,9 +126,9 @@ pub(crate) async fn watch_downgrade(handle: Handle, interval: Duration) {
 /// Brings the storage version in line with the cluster version: at the start, on every change, and
 /// every `interval`.
 pub(crate) async fn watch_storage(handle: Handle, interval: Duration) {
-    let mut cluster_version = handle.events().watch_cluster_version();
+    let mut cluster_version = handle.status().events().watch_cluster_version();
     cluster_version.mark_changed();
-    let mut reported = storage::version(&handle).ok().flatten();
+    let mut reported = storage::version(handle.store()).ok().flatten();
     loop {
         tokio::select! {
             changed = cluster_version.changed() => changed.expect("the sender is in the handle"),
@@ -136,7 +136,8 @@ pub(crate) async fn watch_storage(handle: Handle, interval: Duration) {
             () = handle.progress().wait_stopping() => return,
         }
         let handle = handle.clone();
-        let done = executor::blocking(move || storage::follow_cluster(&handle, reported)).await;
+        let done =
+            executor::blocking(move || storage::follow_cluster(handle.store(), reported)).await;
         match done.expect("it does not panic") {
             Ok(version) => reported = version,
             Err(failure) => {

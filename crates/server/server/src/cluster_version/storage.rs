@@ -34,7 +34,7 @@ pub(crate) fn follow_cluster(
     handle: &StoreHandle,
     reported: Option<Version>,
 ) -> Result<Option<Version>, Failure> {
-    let cluster = handle.shared().membership().cluster_version();
+    let cluster = handle.status().shared().membership().cluster_version();
     let Some(cluster) = cluster.filter(|cluster| *cluster != decide::minimum()) else {
         return Ok(reported);
     };
@@ -60,14 +60,14 @@ pub(crate) fn follow_cluster(
         storage_loop::flush(handle);
     }
     tracing::info!("new-storage-version" = %target, "updated storage version");
-    let downgrade = handle.shared().membership().downgrade().clone();
+    let downgrade = handle.status().shared().membership().downgrade().clone();
     if downgrade.enabled && version(handle)? == Some(target) {
         tracing::info!(
             "target-version" = %target,
             "server-version" = api::version::SERVER,
             "The server is ready to downgrade"
         );
-        if let Err(error) = export::check_v2_keys(&handle.shared().v2(), target) {
+        if let Err(error) = export::check_v2_keys(&handle.status().shared().v2(), target) {
             tracing::warn!(%error, "the data dir cannot be exported for the target version yet");
         }
     }

@@ -1,5 +1,4 @@
-//! Unary calls whose message is there as a whole: [`Grpc::unary`] answers them without the bodies and
-//! layers of tonic.
+//! Runs a decoded unary call and encodes its response, without tonic's bodies and layers.
 
 use std::{future::Future, sync::Arc};
 
@@ -16,21 +15,22 @@ use member_runtime::{lists::Reservation, slow::Ends};
 
 use crate::services::KvService;
 
-/// A method of a service.
-pub(super) type Service<Q, A> = fn(KvService, Request<Q>) -> Serving<'static, Response<A>>;
+/// A method of the KV service.
+pub(super) type Service<Q, A> = fn(Arc<KvService>, Request<Q>) -> Serving<'static, Response<A>>;
 
-/// An answer as it goes out.
+/// An encoded response.
 pub(super) enum Answer {
-    /// A message behind its prefix, and headers beside gRPC's own.
+    /// A message with its gRPC length prefix, and any additional headers.
     Message(Bytes, HeaderMap),
-    /// A long one, in pieces.
+    /// A large message that is encoded in pieces while it is sent.
     Long(Pieces, HeaderMap),
-    /// A failure.
+    /// An error status.
     Failure(Status),
 }
 
 impl Grpc {
-    /// Answers a unary call of `path`, whose message had `bytes`.
+    /// Runs a unary call to `path` and encodes its response. `bytes` is the size of the request, for
+    /// the metrics.
     pub(super) fn unary<Q, A: Outgoing + Send + 'static>(
         self: &Arc<Self>,
         path: &'static str,

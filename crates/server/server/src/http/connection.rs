@@ -1,4 +1,4 @@
-//! Connections of a listener: accepted, with TLS or without, and drained at the end.
+//! Accepts client connections, performs their TLS handshakes, and drains them at shutdown.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -20,14 +20,16 @@ use crate::{
 /// How long connections may finish their requests once the member stops.
 const DRAIN: Duration = Duration::from_secs(7);
 
-/// Serves a listener until the member stops, then drains its connections, which live on `cores`.
+/// Serves a listener until the member stops, and then drains its connections. Each connection runs on
+/// one of the threads of `cores`.
 pub(crate) async fn serve(bound: Bound, handle: Handle, settings: HttpSettings, cores: Arc<Cores>) {
     let Bound { listener, acceptor, surface, address, connections_max } = bound;
     announce(handle.clone(), surface, &acceptor, address);
     let HttpSettings { connections: settings, access } = settings;
     let router = Router::new(surface, &handle, access);
     let free = Arc::new(Semaphore::new(connections_max));
-    // Both ends go with the connections: of the first, nothing is ever sent.
+    // Each connection holds a clone of `alive` and `cut`. Nothing is sent on `alive`, which only counts
+    // them.
     let (alive, mut all_gone) = mpsc::channel::<()>(1);
     let (cut_off, cut) = watch::channel(());
     loop {
@@ -68,18 +70,18 @@ pub(crate) async fn serve(bound: Bound, handle: Handle, settings: HttpSettings, 
     drop(alive);
     let _cut_off = tokio::time::timeout(DRAIN, all_gone.recv()).await;
     drop(cut_off);
-    // Those that were cut off are gone at once.
+    // Connections that were cut off close immediately.
     all_gone.recv().await;
 }
 
-/// A socket on its way to the thread that will own it.
+/// A socket that is being moved to the thread that will serve it.
 enum Moving {
     Tcp(std::net::TcpStream),
     Unix(std::os::unix::net::UnixStream),
 }
 
 impl Moving {
-    /// Takes it from the runtime of this thread.
+    /// Detaches the socket from this thread's runtime.
     fn new(socket: tls::Socket) -> io::Result<Moving> {
         match socket {
             tls::Socket::Tcp(stream) => stream.into_std().map(Moving::Tcp),
@@ -87,7 +89,7 @@ impl Moving {
         }
     }
 
-    /// Gives it to the runtime of this thread.
+    /// Registers the socket with this thread's runtime.
     fn arrive(self) -> io::Result<tls::Socket> {
         match self {
             Moving::Tcp(stream) => tokio::net::TcpStream::from_std(stream).map(tls::Socket::Tcp),
@@ -96,7 +98,7 @@ impl Moving {
     }
 }
 
-/// Says in the log, once clients are served, what is served here.
+/// Logs what this listener serves, once the member is ready for clients.
 fn announce(handle: Handle, surface: Surface, acceptor: &Acceptor, address: String) {
     let traffic = match surface {
         Surface::Client => "grpc+http",
@@ -138,7 +140,7 @@ async fn serve_connection(
     router.ends = Ends { remote, local: socket.local_address() };
     let accepted = tokio::select! {
         accepted = tokio::time::timeout(SILENCE, acceptor.accept(socket)) => accepted,
-        () = router.ports.progress().wait_stopping() => return,
+        () = router.ports.status.progress().wait_stopping() => return,
     };
     let (stream, identity) = match accepted {
         Ok(Ok(accepted)) => accepted,
@@ -158,25 +160,25 @@ async fn serve_connection(
     }
 }
 
-/// The settings of a connection to this surface.
+/// Returns the connection settings for a kind of listener.
 fn for_surface(settings: Settings, surface: Surface, is_tls: bool) -> Settings {
     let versions = match surface {
         Surface::Grpc => Versions::Http2,
-        // Without TLS, HTTP/2 is gRPC's alone.
+        // Without TLS, only gRPC uses HTTP/2.
         Surface::Http if !is_tls => Versions::Http1,
         _ => Versions::All,
     };
     let is_limited = match surface {
         Surface::Grpc => true,
-        // Behind TLS, and with other paths beside gRPC's, etcd's connections are those of Go's HTTP
-        // server, which has no such limit.
+        // etcd serves TLS connections that mix gRPC and HTTP with Go's HTTP server, which does not
+        // limit pings.
         Surface::Client => !is_tls,
         Surface::Http | Surface::Metrics => false,
     };
     Settings { versions, ping_min: settings.ping_min.filter(|_| is_limited), ..settings }
 }
 
-/// The client's name in its verified certificate.
+/// Returns the common name in the client's verified certificate.
 fn common_name(identity: &PeerIdentity) -> Option<CommonName> {
     identity.common_name().map(|name| CommonName(name.into()))
 }

@@ -1,4 +1,4 @@
-//! gRPC dispatch by service name, and what is checked before a call reaches its service.
+//! Dispatches gRPC calls by service name, and makes the checks that precede every call.
 
 use std::{
     future::{Future, ready},
@@ -36,7 +36,7 @@ use member_runtime::{
 
 use crate::services::{self, Health};
 
-/// The methods that answer with a stream.
+/// The methods that respond with a stream.
 const STREAMS: &[&str] = &[
     "/etcdserverpb.Watch/Watch",
     "/etcdserverpb.Lease/LeaseKeepAlive",
@@ -45,9 +45,10 @@ const STREAMS: &[&str] = &[
     "/v3electionpb.Election/Observe",
     "/grpc.health.v1.Health/Watch",
 ];
-/// The one method that is served before the member has joined a quorum: it tells why it has not.
+/// The only method that is served before the member has joined a quorum, because it reports why it has
+/// not.
 pub(super) const INSPECT: &str = "/oxetcdpb.Operations/Inspect";
-/// The methods that a learner serves; of ranges only serializable ones, which `kv` sees to.
+/// The methods that a learner serves. The KV service further limits ranges to serializable ones.
 const OF_LEARNERS: &[&str] = &[
     "/etcdserverpb.Maintenance/Status",
     "/etcdserverpb.Maintenance/Snapshot",
@@ -56,10 +57,10 @@ const OF_LEARNERS: &[&str] = &[
     INSPECT,
 ];
 
-/// The future of a service's answer.
+/// The future of a service's response.
 pub(super) type Serving<'a, A> = Pin<Box<dyn Future<Output = Result<A, Status>> + Send + 'a>>;
 
-/// Every service of one member.
+/// All gRPC services of one member.
 #[derive(Clone)]
 pub(crate) struct Grpc {
     kv: KvServer<services::KvService>,
@@ -73,7 +74,7 @@ pub(crate) struct Grpc {
     health: HealthServer<Health>,
     backup: BackupServer<services::BackupService>,
     operations: OperationsServer<services::OperationsService>,
-    pub(super) keys: services::KvService,
+    pub(super) keys: Arc<services::KvService>,
     receive_max: usize,
     status: Arc<MemberStatus>,
     pub(super) observers: Arc<Observers>,
@@ -91,7 +92,7 @@ macro_rules! server {
 }
 
 impl Grpc {
-    /// The services over `handle`.
+    /// Creates the services of a member.
     pub(crate) fn new(handle: &Handle) -> Grpc {
         let limit = handle.limits().grpc_bytes_max;
         Grpc {
@@ -106,14 +107,14 @@ impl Grpc {
             health: server!(HealthServer, Health(handle.status().clone()), limit),
             backup: server!(BackupServer, handle.into(), limit),
             operations: server!(OperationsServer, handle.into(), limit),
-            keys: handle.into(),
+            keys: Arc::new(handle.into()),
             receive_max: limit,
             status: handle.status().clone(),
-            observers: handle.into(),
+            observers: handle.observers().clone(),
         }
     }
 
-    /// Answers one call through tonic. It came over the connection with these ends.
+    /// Serves one call through tonic. `ends` holds the addresses of its connection.
     pub(crate) async fn call(&self, mut request: Request<Body>, ends: Ends) -> Response<Body> {
         answer_in_kind(request.headers_mut());
         let path = request.uri().path().to_owned();
@@ -136,10 +137,11 @@ impl Grpc {
         metrics.responses(call, response)
     }
 
-    /// Runs a call in etcd's order: it is counted and gets its span, is let in or
-    /// refused, and `work` has as long as the client waits. Unary calls that take long are logged.
+    /// Runs a call in etcd's order: it counts the call, starts its span, admits or rejects it, and runs
+    /// `work` under the client's deadline. Slow unary calls are logged.
     ///
-    /// All of this happens at once; what is awaited is the work alone, and holds no request.
+    /// The checks run synchronously, so the returned future contains only the work and no copy of the
+    /// request.
     pub(super) fn run<'a, Q, A: Send + 'a>(
         &self,
         path: &'a str,
@@ -180,13 +182,13 @@ impl Grpc {
         }
     }
 
-    /// Bytes of the largest message that is taken.
+    /// Returns the size of the largest message that is accepted.
     pub(super) fn receive_max(&self) -> usize {
         self.receive_max
     }
 
-    /// Checks a call before it reaches its service, in etcd's order. Returns the version that the
-    /// client says it has.
+    /// Checks a call before it reaches its service, in etcd's order. Returns the API version that the
+    /// client reports.
     fn admit<'a>(&self, path: &str, headers: &'a HeaderMap) -> Result<&'a str, Error> {
         if self.status.is_learner() && !OF_LEARNERS.contains(&path) {
             return Err(Error::NotSupportedForLearner);
@@ -222,8 +224,8 @@ impl Grpc {
     }
 }
 
-/// Lets only compressed requests get compressed answers, whichever encodings the client accepts, as
-/// etcd's gRPC library does.
+/// Compresses a response only if the request was compressed, regardless of the encodings that the
+/// client accepts. etcd's gRPC library does the same.
 fn answer_in_kind(headers: &mut HeaderMap) {
     const ACCEPTED: &str = "grpc-accept-encoding";
     let gzip = HeaderValue::from_static("gzip");
@@ -234,7 +236,7 @@ fn answer_in_kind(headers: &mut HeaderMap) {
     }
 }
 
-/// Whether a call wants a member that has a leader.
+/// Returns whether the call requires the member to have a leader.
 fn asks_for_leader(headers: &HeaderMap) -> bool {
     headers.get("hasleader").is_some_and(|value| value == "true")
 }

@@ -13,16 +13,28 @@ use mvcc::RangeQuery;
 use tonic::body::Body;
 
 use member_runtime::{
-    failure::Failure, observers::Observers, reader::Reader, store_handle::StoreHandle,
+    failure::Failure, handle::Handle, member_status::MemberStatus, observers::Observers,
+    reader::Reader, store_handle::StoreHandle,
 };
 use v2http::Form;
 
-member_runtime::ports! {
-    /// The ports that checks of health ask.
-    pub(crate) struct Probes {
-        observers: Arc<Observers>,
-        reader: Arc<Reader>,
-        store: StoreHandle,
+/// The ports that checks of health ask.
+#[derive(Clone)]
+pub(crate) struct Probes {
+    status: Arc<MemberStatus>,
+    observers: Arc<Observers>,
+    reader: Arc<Reader>,
+    store: StoreHandle,
+}
+
+impl From<&Handle> for Probes {
+    fn from(handle: &Handle) -> Probes {
+        Probes {
+            status: handle.status().clone(),
+            observers: handle.observers().clone(),
+            reader: handle.reader().clone(),
+            store: handle.store().clone(),
+        }
     }
 }
 
@@ -60,15 +72,17 @@ impl Check {
     async fn run(self, ports: &Probes) -> Result<(), String> {
         match self {
             Check::DataCorruption => {
-                let corrupt = ports.shared().alarms().has(AlarmType::Corrupt);
+                let corrupt = ports.status.shared().alarms().has(AlarmType::Corrupt);
                 if corrupt {
                     return Err("alarm activated: CORRUPT".to_owned());
                 }
-                ports.store().damaged().reason().map_or(Ok(()), Err)
+                ports.store.damaged().reason().map_or(Ok(()), Err)
             }
             Check::SerializableRead => probe(ports, true).await,
             Check::LinearizableRead => probe(ports, false).await,
-            Check::NonLearner if ports.is_learner() => Err("not supported for learner".to_owned()),
+            Check::NonLearner if ports.status.is_learner() => {
+                Err("not supported for learner".to_owned())
+            }
             Check::NonLearner => Ok(()),
         }
     }
@@ -140,7 +154,7 @@ async fn run_checks(ports: &Probes, kind: &str, checks: &[Check]) -> (String, bo
     for check in checks {
         let name = check.name();
         let result = check.run(ports).await;
-        ports.observers().metrics().checks.record(kind, name, result.is_ok());
+        ports.observers.metrics().checks.record(kind, name, result.is_ok());
         match result {
             Ok(()) => lines.push_str(&format!("[+]{name} ok\n")),
             Err(reason) => {
@@ -155,10 +169,10 @@ async fn run_checks(ports: &Probes, kind: &str, checks: &[Check]) -> (String, bo
 /// `/health`: alarms, then the leader, then a read.
 async fn health(ports: &Probes, query: &Form) -> Response<Body> {
     let Some(reason) = sickness(ports, query).await else {
-        ports.observers().metrics().health_success.inc();
+        ports.observers.metrics().health_success.inc();
         return reply(StatusCode::OK, TEXT, r#"{"health":"true","reason":""}"#);
     };
-    ports.observers().metrics().health_failures.inc();
+    ports.observers.metrics().health_failures.inc();
     let reason = reason.replace('\\', "\\\\").replace('"', "\\\"");
     let body = format!(r#"{{"health":"false","reason":"{reason}"}}"#);
     tracing::warn!(output = body, "status-code" = 503, "/health error");
@@ -169,18 +183,18 @@ async fn sickness(ports: &Probes, query: &Form) -> Option<String> {
     let serializable = query.get("serializable") == Some(b"true");
     let excluded = |name: &str| query.all("exclude").iter().any(|value| value == name.as_bytes());
     for (alarm, name) in [(AlarmType::Nospace, "NOSPACE"), (AlarmType::Corrupt, "CORRUPT")] {
-        if ports.shared().alarms().has(alarm) && !excluded(name) {
+        if ports.status.shared().alarms().has(alarm) && !excluded(name) {
             tracing::warn!(alarm = name, "serving /health false due to an alarm");
             return Some(format!("ALARM {name}"));
         }
     }
-    if let Some(reason) = ports.store().damaged().reason()
+    if let Some(reason) = ports.store.damaged().reason()
         && !excluded("CORRUPT")
     {
         tracing::warn!(reason, "serving /health false; the backend is corrupt");
         return Some(reason);
     }
-    if !serializable && ports.progress().leader() == MemberId(0) {
+    if !serializable && ports.status.progress().leader() == MemberId(0) {
         tracing::warn!("serving /health false; no leader");
         return Some("RAFT NO LEADER".to_owned());
     }
@@ -193,7 +207,7 @@ async fn sickness(ports: &Probes, query: &Form) -> Option<String> {
 async fn probe(ports: &Probes, serializable: bool) -> Result<(), String> {
     let read = async {
         if !serializable {
-            ports.reader().linearizable().await?;
+            ports.reader.linearizable().await?;
         }
         let request = RangeRequest {
             key: Bytes::from_static(b"\0"),
@@ -201,11 +215,11 @@ async fn probe(ports: &Probes, serializable: bool) -> Result<(), String> {
             keys_only: true,
             ..RangeRequest::default()
         };
-        ports.shared().store().range(&RangeQuery::from(&request))?;
+        ports.status.shared().store().range(&RangeQuery::from(&request))?;
         Ok::<(), Failure>(())
     };
     let told = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
-    let span = ports.observers().tracer().own("range", diagnostics::trace::range(&told));
+    let span = ports.observers.tracer().own("range", diagnostics::trace::range(&told));
     let read = diagnostics::trace::within(span, read).await;
     read.map_err(|failure: Failure| failure.message().to_owned())
 }

@@ -9,19 +9,28 @@ use http_server::{
     Incoming,
     reply::{go_error, method_not_allowed, reply},
 };
-use member_runtime::{metrics::exposition::Exposition, store_handle::StoreHandle};
+use member_runtime::{handle::Handle, metrics::exposition::Exposition, store_handle::StoreHandle};
 use tonic::body::Body;
 
 use super::health;
 
 use crate::{cluster_version::storage, listen::Surface};
 
-member_runtime::ports! {
-    /// The ports behind the plain paths.
-    pub(crate) struct Pages {
-        exposition: Exposition,
-        probes: health::Probes,
-        store: StoreHandle,
+/// The ports behind the plain paths.
+#[derive(Clone)]
+pub(crate) struct Pages {
+    exposition: Exposition,
+    probes: health::Probes,
+    store: StoreHandle,
+}
+
+impl From<&Handle> for Pages {
+    fn from(handle: &Handle) -> Pages {
+        Pages {
+            exposition: Exposition::from(handle),
+            probes: health::Probes::from(handle),
+            store: handle.store().clone(),
+        }
     }
 }
 
@@ -32,13 +41,13 @@ pub(crate) async fn route(
     request: Request<Incoming>,
 ) -> Response<Body> {
     let path = request.uri().path();
-    if let Some(response) = health::route(ports.probes(), &request).await {
+    if let Some(response) = health::route(&ports.probes, &request).await {
         return response;
     }
     match path {
         "/metrics" => {
             let kind = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
-            let text = member_runtime::metrics::exposition::text(ports.exposition());
+            let text = member_runtime::metrics::exposition::text(&ports.exposition);
             if takes_gzip(request.headers()) {
                 let mut response = reply(StatusCode::OK, kind, gzipped(&text));
                 let gzip = HeaderValue::from_static("gzip");
@@ -51,7 +60,7 @@ pub(crate) async fn route(
             if request.method() != Method::GET {
                 return method_not_allowed("GET");
             }
-            reply(StatusCode::OK, "application/json", version_json(ports.store()))
+            reply(StatusCode::OK, "application/json", version_json(&ports.store))
         }
         _ => go_error(StatusCode::NOT_FOUND, "404 page not found"),
     }
@@ -76,7 +85,8 @@ fn gzipped(text: &[u8]) -> Vec<u8> {
 
 /// The versions of server, cluster and storage.
 pub(crate) fn version_json(handle: &StoreHandle) -> String {
-    let cluster = handle.shared().membership().cluster_version().map(|version| version.to_string());
+    let cluster =
+        handle.status().shared().membership().cluster_version().map(|version| version.to_string());
     let cluster = cluster.as_deref().unwrap_or("not_decided");
     // Other members go by the versions of the server and the cluster, also where a row is damaged.
     let storage = storage::version(handle).ok().flatten().map(|version| version.to_string());

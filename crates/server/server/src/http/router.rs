@@ -1,4 +1,7 @@
-//! Sends requests to their services: gRPC, the gateway, the v2 API, plain paths.
+//! Routes client requests to gRPC, the JSON gateway, the v2 API or a plain HTTP handler.
+//!
+//! The HTTP/2 server first calls `method` to see whether a request has a fast path (`unary.rs`), as a
+//! put does. All other requests arrive in `route`.
 
 use std::sync::Arc;
 
@@ -16,15 +19,26 @@ use super::{
     grpc::{Grpc, INSPECT},
     plain, unary,
 };
-use member_runtime::{handle::Handle, slow::Ends, store_handle::StoreHandle};
+use member_runtime::{
+    handle::Handle, member_status::MemberStatus, slow::Ends, store_handle::StoreHandle,
+};
 
 use crate::listen::Surface;
 
-member_runtime::ports! {
-    /// The ports of the paths that belong to no service.
-    pub(super) struct Paths {
-        pages: plain::Pages,
-        store: StoreHandle,
+/// The ports that the router and the plain HTTP handlers use.
+pub(super) struct Paths {
+    pub(super) status: Arc<MemberStatus>,
+    pages: plain::Pages,
+    store: StoreHandle,
+}
+
+impl From<&Handle> for Paths {
+    fn from(handle: &Handle) -> Paths {
+        Paths {
+            status: handle.status().clone(),
+            pages: plain::Pages::from(handle),
+            store: handle.store().clone(),
+        }
     }
 }
 
@@ -32,32 +46,32 @@ member_runtime::ports! {
 #[derive(Clone)]
 pub(super) struct Router {
     pub(super) surface: Surface,
-    pub(super) ports: Paths,
+    pub(super) ports: Arc<Paths>,
     pub(super) grpc: Arc<Grpc>,
     pub(super) gateway: Option<Gateway>,
     pub(super) v2: Option<v2http::V2>,
     pub(super) access: Arc<Access>,
-    /// Of the connection that this one serves.
+    /// The addresses of the connection that this router serves.
     pub(super) ends: Ends,
 }
 
 impl Router {
-    /// Of one listener.
+    /// Creates the router of one listener.
     pub(super) fn new(surface: Surface, handle: &Handle, access: Access) -> Router {
         let grpc = Arc::new(Grpc::new(handle));
         let gateway = access.gateway.then(|| Gateway::new(handle.status().clone(), grpc.clone()));
         let v2 = access.v2.then(|| v2http::V2::new(handle.into(), access.cert_auth));
         let (access, ends) = (Arc::new(access), Ends::default());
-        Router { surface, ports: handle.into(), grpc, gateway, v2, access, ends }
+        Router { surface, ports: Arc::new(handle.into()), grpc, gateway, v2, access, ends }
     }
 
-    /// Answers a request of the client listener that is no gRPC.
+    /// Serves a client request that is not gRPC.
     async fn http(&self, mut request: Request<Incoming>) -> Response<Body> {
         if let Some(below) = request.uri().path().strip_prefix("/v3beta/") {
             let path = format!("/v3/{below}");
             *request.uri_mut() = with_path(request.uri(), &path);
         }
-        if let Some(refusal) = self.access.refuse(&self.ports, &request) {
+        if let Some(refusal) = self.access.refuse(&self.ports.status, &request) {
             return refusal;
         }
         let cors = self.access.cors_headers(request.headers());
@@ -79,7 +93,7 @@ impl Router {
         if let Some(clean) = clean.filter(|_| request.method() != Method::CONNECT) {
             return redirect(&with_path(request.uri(), &clean));
         }
-        let request = match debug::route(self.ports.store(), self.access.pprof, request).await {
+        let request = match debug::route(&self.ports.store, self.access.pprof, request).await {
             Ok(response) => return response,
             Err(request) => request,
         };
@@ -89,7 +103,7 @@ impl Router {
         }
         match &self.gateway {
             Some(gateway) if path.starts_with("/v3/") => gateway.route(request).await,
-            _ => plain::route(self.ports.pages(), self.surface, request).await,
+            _ => plain::route(&self.ports.pages, self.surface, request).await,
         }
     }
 }
@@ -99,12 +113,12 @@ impl Application for Router {
 
     async fn route(&self, request: Request<Incoming>) -> Response<Body> {
         if self.surface != Surface::Metrics
-            && !self.ports.progress().is_ready()
+            && !self.ports.status.progress().is_ready()
             && request.uri().path() != INSPECT
         {
             tokio::select! {
-                () = self.ports.progress().wait_ready() => {}
-                () = self.ports.progress().wait_stopping() => {}
+                () = self.ports.status.progress().wait_ready() => {}
+                () = self.ports.status.progress().wait_stopping() => {}
             }
         }
         let kind = request.headers().get(http::header::CONTENT_TYPE);
@@ -117,7 +131,7 @@ impl Application for Router {
                 self.grpc.call(request.map(Body::new), self.ends).await
             }
             Surface::Grpc => not_grpc(kind),
-            Surface::Metrics => plain::route(self.ports.pages(), self.surface, request).await,
+            Surface::Metrics => plain::route(&self.ports.pages, self.surface, request).await,
             Surface::Client | Surface::Http => self.http(request).await,
         }
     }
@@ -136,11 +150,11 @@ impl Application for Router {
 
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static {
         let ports = self.ports.clone();
-        async move { ports.progress().wait_stopping().await }
+        async move { ports.status.progress().wait_stopping().await }
     }
 }
 
-/// A URI with another path, and its query.
+/// Replaces the path of a URI and keeps its query.
 fn with_path(uri: &Uri, path: &str) -> Uri {
     let whole = match uri.query() {
         Some(query) => format!("{path}?{query}"),

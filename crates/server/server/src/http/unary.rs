@@ -1,8 +1,9 @@
-//! The busiest unary methods, answered without tonic: one message in, one out, both whole.
+//! The fast path for Range, Put, DeleteRange and Txn, which bypasses tonic.
 //!
-//! An unusual call (compressed, or with a message that is too large, broken or one of several) is left to
-//! tonic, which has the words for it; nothing has been done about the call until then. What both ways have
-//! in common is in `Grpc::run`.
+//! [`answer`] decodes the request, calls the KV service through `Grpc::unary`, and writes the response
+//! to the HTTP/2 stream. An unusual call, whose message is compressed, too large, malformed or not the
+//! only one, is passed unchanged to tonic, which produces the proper error. Both paths share the checks
+//! in `Grpc::run`.
 
 use std::{
     future::{Future, poll_fn},
@@ -25,10 +26,10 @@ use super::{
 };
 use crate::listen::Surface;
 
-/// A client that takes nothing of a long answer for this long keeps no other answer waiting.
+/// If a client reads nothing of a large response for this long, other responses stop waiting for it.
 const STALL: Duration = Duration::from_millis(50);
 
-/// The methods that are answered here.
+/// The methods that have a fast path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Method {
     Range,
@@ -50,7 +51,7 @@ impl Method {
     }
 }
 
-/// The method that a request calls, if it is answered here.
+/// Returns the method that a request calls, if it can take the fast path.
 pub(super) fn method(router: &Router, head: &Parts) -> Option<Method> {
     if !matches!(router.surface, Surface::Client | Surface::Grpc) {
         return None;
@@ -60,20 +61,24 @@ pub(super) fn method(router: &Router, head: &Parts) -> Option<Method> {
     let kind = head.headers.get(header::CONTENT_TYPE)?.as_bytes();
     let plain = kind == b"application/grpc" || kind == b"application/grpc+proto";
     let usual = plain && head.method == http::Method::POST;
-    (usual && router.ports.progress().is_ready()).then_some(method)
+    (usual && router.ports.status.progress().is_ready()).then_some(method)
 }
 
-/// Answers a call.
+/// Serves a call on the fast path.
 pub(super) fn answer(router: &Router, method: Method, call: Call) -> Next {
     match method {
-        Method::Range => {
-            serve(router, method, call, |kv, request| Box::pin(kv.serve_range(request)))
-        }
-        Method::Put => serve(router, method, call, |kv, request| Box::pin(kv.serve_put(request))),
-        Method::DeleteRange => {
-            serve(router, method, call, |kv, request| Box::pin(kv.serve_delete_range(request)))
-        }
-        Method::Txn => serve(router, method, call, |kv, request| Box::pin(kv.serve_txn(request))),
+        Method::Range => serve(router, method, call, |kv, request| {
+            Box::pin(async move { kv.serve_range(request).await })
+        }),
+        Method::Put => serve(router, method, call, |kv, request| {
+            Box::pin(async move { kv.serve_put(request).await })
+        }),
+        Method::DeleteRange => serve(router, method, call, |kv, request| {
+            Box::pin(async move { kv.serve_delete_range(request).await })
+        }),
+        Method::Txn => serve(router, method, call, |kv, request| {
+            Box::pin(async move { kv.serve_txn(request).await })
+        }),
     }
 }
 
@@ -92,26 +97,26 @@ where
     let (grpc, ends, path) = (router.grpc.clone(), router.ends, method.path());
     let metadata = MetadataMap::from_headers(head.headers);
     let request = Request::from_parts(metadata, head.extensions, message);
-    // A write surely waits; a read may be answered at once.
+    // A write always has to wait, but a read may complete on its first poll.
     let at_once = method == Method::Range;
     let work = grpc.unary(path, ends, request, bytes, service);
     let answered = Box::pin(tokio::task::unconstrained(async move {
         let mut work = pin!(work);
         let wanted = poll_fn(|cx| match work.as_mut().poll(cx) {
             Poll::Ready(answer) => Poll::Ready(Some(answer)),
-            // The client has lost interest: that drops the work.
+            // The client has cancelled the call, so the work is dropped.
             Poll::Pending if respond.poll_reset(cx).is_ready() => Poll::Ready(None),
             Poll::Pending => Poll::Pending,
         });
         if let Some(answer) = wanted.await {
-            // Fails only when the client has gone.
+            // This fails only if the client has disconnected.
             let _gone = send(&mut respond, answer).await;
         }
     }));
     if at_once { Next::AtOnce(answered) } else { Next::Work(answered) }
 }
 
-/// Sends the head of an answer with a message.
+/// Sends the headers of a successful response.
 fn begin(
     respond: &mut SendResponse<Payload>,
     mut headers: HeaderMap,
@@ -122,14 +127,14 @@ fn begin(
     respond.send_response(head, false)
 }
 
-/// Sends the end of such an answer.
+/// Sends the trailers of a successful response.
 fn end(mut stream: SendStream<Payload>) -> Result<(), h2::Error> {
     let mut trailers = HeaderMap::with_capacity(1);
     trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
     stream.send_trailers(trailers)
 }
 
-/// Waits as [`has_room`] does; others that wait for this answer to go out are told if it takes long.
+/// Waits for flow control capacity like [`has_room`], and releases other responses if this one stalls.
 async fn has_room_in_time(
     stream: &mut SendStream<Payload>,
     bytes: usize,

@@ -66,7 +66,7 @@ impl Warden {
     /// Goes on with a healing whose removal took effect after the member had given up waiting for it.
     pub(crate) fn removed(&self) {
         let handle = &self.handle;
-        if self.heals && handle.damaged().reason().is_some() {
+        if self.heals && handle.store().damaged().reason().is_some() {
             let has_heir =
                 healing::replacement(&handle.shared().membership(), handle.member()).is_some();
             if has_heir {
@@ -100,7 +100,7 @@ impl Warden {
         }
         away.retain(|peer| {
             peer.id != handle.member().0
-                && handle.active_since(api::ids::MemberId(peer.id)).is_none()
+                && handle.status().active_since(api::ids::MemberId(peer.id)).is_none()
         });
         let asked: Vec<_> =
             away.iter().map(|peer| ask::standing(handle.peers(), &peer.urls)).collect();
@@ -150,7 +150,7 @@ impl Warden {
         let mut handed: Option<Instant> = None;
         loop {
             sleep(LOOK).await;
-            let is_damaged = handle.damaged().reason().is_some();
+            let is_damaged = handle.store().damaged().reason().is_some();
             let old = match is_damaged {
                 true => Some(handle.member()),
                 false => healing::awaited_vote(&handle.shared().membership(), handle.member()),
@@ -162,7 +162,7 @@ impl Warden {
                     .extend(peer.urls);
             }
             let is_due = handed.is_none_or(|at| at.elapsed() > HAND_OVER_PAUSE);
-            if is_damaged && is_due && handle.leads() && !others.is_empty() {
+            if is_damaged && is_due && handle.status().leads() && !others.is_empty() {
                 handle.proposer().hand_over_leadership().await;
                 handed = Some(Instant::now());
             }

@@ -12,12 +12,20 @@ use tonic::{Request, Response, Status};
 use member_runtime::{
     auth::{Authenticator, Caller},
     failure::Failure,
+    handle::Handle,
+    member_status::MemberStatus,
 };
 
-member_runtime::ports! {
-    /// Serves `Auth`.
-    pub(crate) struct AuthService {
-        auth: Arc<Authenticator>,
+/// Serves `Auth`.
+#[derive(Clone)]
+pub(crate) struct AuthService {
+    status: Arc<MemberStatus>,
+    auth: Arc<Authenticator>,
+}
+
+impl From<&Handle> for AuthService {
+    fn from(handle: &Handle) -> AuthService {
+        AuthService { status: handle.status().clone(), auth: handle.auth().clone() }
     }
 }
 
@@ -32,9 +40,9 @@ macro_rules! raft {
 macro_rules! answered {
     ($self:ident, $request:ident, $field:ident, $applied:ident) => {{
         let (caller, request) = Caller::split($request);
-        match $self.auth().propose_as(&caller, raft!($field: request)).await? {
+        match $self.auth.propose_as(&caller, raft!($field: request)).await? {
             Applied::$applied(mut response) => {
-                $self.complete(&mut response.header);
+                $self.status.complete_header(&mut response.header);
                 Ok(Response::new(response))
             }
             other => unreachable!("{} was answered by {other:?}", stringify!($field)),
@@ -49,9 +57,9 @@ impl AuthService {
         caller: &Caller,
         request: InternalRaftRequest,
     ) -> Result<Option<ResponseHeader>, Failure> {
-        match self.auth().propose_as(caller, request).await? {
+        match self.auth.propose_as(caller, request).await? {
             Applied::AuthChange(mut header) => {
-                self.complete(&mut header);
+                self.status.complete_header(&mut header);
                 Ok(header)
             }
             other => unreachable!("a change of the auth store was answered by {other:?}"),
@@ -72,8 +80,8 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthenticateRequest>,
     ) -> Result<Response<pb::AuthenticateResponse>, Status> {
-        let mut response = self.auth().authenticate(request.into_inner()).await?;
-        self.complete(&mut response.header);
+        let mut response = self.auth.authenticate(request.into_inner()).await?;
+        self.status.complete_header(&mut response.header);
         Ok(Response::new(response))
     }
 
@@ -105,7 +113,7 @@ impl Auth for AuthService {
         let password = std::mem::take(&mut request.password);
         request.hashed_password.clear();
         if request.options.is_none_or(|options| !options.no_password) {
-            request.hashed_password = self.auth().hash_password(&caller, password).await?;
+            request.hashed_password = self.auth.hash_password(&caller, password).await?;
         }
         let name = request.name.clone();
         let header = self.change(&caller, raft!(auth_user_add: request)).await?;
@@ -131,7 +139,7 @@ impl Auth for AuthService {
         let (caller, mut request) = Caller::split(request);
         let password = std::mem::take(&mut request.password);
         if !password.is_empty() {
-            request.hashed_password = self.auth().hash_password(&caller, password).await?;
+            request.hashed_password = self.auth.hash_password(&caller, password).await?;
         }
         let name = request.name.clone();
         let header = self.change(&caller, raft!(auth_user_change_password: request)).await?;

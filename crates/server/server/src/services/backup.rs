@@ -15,14 +15,26 @@ use member_runtime::{
     backup::view,
     clock::unix_ms,
     failure::Failure,
+    handle::Handle,
+    member_status::MemberStatus,
 };
 use tonic::{Request, Response, Status};
 
-member_runtime::ports! {
-    /// Serves `Backup`.
-    pub(crate) struct BackupService {
-        auth: Arc<Authenticator>,
-        backup: Arc<OnceLock<view::Backup>>,
+/// Serves `Backup`.
+#[derive(Clone)]
+pub(crate) struct BackupService {
+    status: Arc<MemberStatus>,
+    auth: Arc<Authenticator>,
+    backup: Arc<OnceLock<view::Backup>>,
+}
+
+impl From<&Handle> for BackupService {
+    fn from(handle: &Handle) -> BackupService {
+        BackupService {
+            status: handle.status().clone(),
+            auth: handle.auth().clone(),
+            backup: handle.backup_slot().clone(),
+        }
     }
 }
 
@@ -36,11 +48,11 @@ impl Backup for BackupService {
         &self,
         request: Request<BackupStatusRequest>,
     ) -> Result<Response<BackupStatusResponse>, Status> {
-        self.auth().require_admin(&Caller::split(request).0).await?;
+        self.auth.require_admin(&Caller::split(request).0).await?;
         let backup = self.running()?;
         Ok(Response::new(BackupStatusResponse {
-            header: Some(self.header(0)),
-            leader: self.progress().leader().0,
+            header: Some(self.status.header(0)),
+            leader: self.status.progress().leader().0,
             ..status(backup.place(), backup.status())
         }))
     }
@@ -49,21 +61,21 @@ impl Backup for BackupService {
         &self,
         request: Request<MakeBaseRequest>,
     ) -> Result<Response<MakeBaseResponse>, Status> {
-        self.auth().require_admin(&Caller::split(request).0).await?;
+        self.auth.require_admin(&Caller::split(request).0).await?;
         let backup = self.running()?;
-        if self.progress().leader() != self.member() {
+        if self.status.progress().leader() != self.status.member() {
             return Err(Failure::from(Error::NotLeader).into());
         }
         let asked_ms = unix_ms();
         backup.make_base();
-        Ok(Response::new(MakeBaseResponse { header: Some(self.header(0)), asked_ms }))
+        Ok(Response::new(MakeBaseResponse { header: Some(self.status.header(0)), asked_ms }))
     }
 }
 
 impl BackupService {
     /// The backup of this member, if it has one.
     fn running(&self) -> Result<&view::Backup, Status> {
-        self.backup().get().ok_or_else(|| Status::failed_precondition(NO_BACKUP))
+        self.backup.get().ok_or_else(|| Status::failed_precondition(NO_BACKUP))
     }
 }
 

@@ -15,16 +15,29 @@ use tonic::{Request, Response, Status, metadata::MetadataMap};
 
 use member_runtime::{
     auth::{Authenticator, Caller},
+    handle::Handle,
+    member_status::MemberStatus,
     members::{self, Members},
     reader::Reader,
 };
 
-member_runtime::ports! {
-    /// Serves `Cluster`.
-    pub(crate) struct ClusterService {
-        auth: Arc<Authenticator>,
-        members: Members,
-        reader: Arc<Reader>,
+/// Serves `Cluster`.
+#[derive(Clone)]
+pub(crate) struct ClusterService {
+    status: Arc<MemberStatus>,
+    auth: Arc<Authenticator>,
+    members: Members,
+    reader: Arc<Reader>,
+}
+
+impl From<&Handle> for ClusterService {
+    fn from(handle: &Handle) -> ClusterService {
+        ClusterService {
+            status: handle.status().clone(),
+            auth: handle.auth().clone(),
+            members: Members::from(handle),
+            reader: handle.reader().clone(),
+        }
     }
 }
 
@@ -36,10 +49,10 @@ impl Cluster for ClusterService {
     ) -> Result<Response<MemberAddResponse>, Status> {
         let (caller, request) = Caller::split(request);
         let new = members::new_member(&request.peer_urls, request.is_learner)?;
-        self.auth().require_admin(&caller).await?;
-        let members = members::add(self.members(), &new).await?;
+        self.auth.require_admin(&caller).await?;
+        let members = members::add(&self.members, &new).await?;
         Ok(Response::new(MemberAddResponse {
-            header: Some(self.header_without_revision()),
+            header: Some(self.status.header_without_revision()),
             member: Some(new.to_proto()),
             members: to_proto(&members),
         }))
@@ -50,10 +63,10 @@ impl Cluster for ClusterService {
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.auth().require_admin(&caller).await?;
+        self.auth.require_admin(&caller).await?;
         let id = MemberId(request.id);
-        let members = members::remove(self.members(), id).await?;
-        let header = Some(self.header_without_revision());
+        let members = members::remove(&self.members, id).await?;
+        let header = Some(self.status.header_without_revision());
         Ok(Response::new(MemberRemoveResponse { header, members: to_proto(&members) }))
     }
 
@@ -62,10 +75,10 @@ impl Cluster for ClusterService {
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.auth().require_admin(&caller).await?;
+        self.auth.require_admin(&caller).await?;
         let members =
-            members::update(self.members(), MemberId(request.id), request.peer_urls).await?;
-        let header = Some(self.header_without_revision());
+            members::update(&self.members, MemberId(request.id), request.peer_urls).await?;
+        let header = Some(self.status.header_without_revision());
         Ok(Response::new(MemberUpdateResponse { header, members: to_proto(&members) }))
     }
 
@@ -75,13 +88,13 @@ impl Cluster for ClusterService {
     ) -> Result<Response<MemberListResponse>, Status> {
         let (caller, request) = Caller::split(request);
         if request.linearizable {
-            self.reader().linearizable().await?;
+            self.reader.linearizable().await?;
         }
-        self.auth().require_user(&caller).await?;
-        let membership = self.shared().membership();
+        self.auth.require_user(&caller).await?;
+        let membership = self.status.shared().membership();
         let members = membership.members().map(membership::Member::to_proto).collect();
         Ok(Response::new(MemberListResponse {
-            header: Some(self.header_without_revision()),
+            header: Some(self.status.header_without_revision()),
             members,
         }))
     }
@@ -92,10 +105,10 @@ impl Cluster for ClusterService {
     ) -> Result<Response<MemberPromoteResponse>, Status> {
         let token = token(request.metadata());
         let (caller, request) = Caller::split(request);
-        self.auth().require_admin(&caller).await?;
+        self.auth.require_admin(&caller).await?;
         let id = MemberId(request.id);
-        let members = members::promote(self.members(), id, token.as_ref()).await?;
-        let header = Some(self.header_without_revision());
+        let members = members::promote(&self.members, id, token.as_ref()).await?;
+        let header = Some(self.status.header_without_revision());
         Ok(Response::new(MemberPromoteResponse { header, members: to_proto(&members) }))
     }
 }

@@ -205,7 +205,7 @@ impl Observer {
     }
 
     async fn send(&self, revision: i64, kv: RawKeyValue) -> Result<(), Ended> {
-        let header = Some(self.ports.header(revision));
+        let header = Some(self.ports.status.header(revision));
         let leader = LeaderResponse { header, kv: Some(kv) };
         self.leaders.send(Ok(leader)).await.map_err(|_| Ended)
     }

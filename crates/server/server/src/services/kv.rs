@@ -1,4 +1,5 @@
-//! KV: reads from the shared store, writes through raft (`docs/internals/spec/grpc.md`, section 4).
+//! The KV service. Reads use the shared key space, and writes are proposed to Raft
+//! (`docs/internals/spec/grpc.md`, section 4).
 
 mod range_stream;
 
@@ -9,7 +10,7 @@ use api::{
     etcdserverpb::{
         CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse,
         InternalRaftRequest, PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest,
-        TxnResponse, kv_server::Kv, response_op::Response as OpAnswer,
+        TxnResponse, kv_server::Kv, response_op::Response as OpResponse,
     },
     range::KeyRange,
 };
@@ -23,7 +24,9 @@ use member_runtime::{
     auth::{Authenticator, Caller},
     describe,
     failure::Failure,
+    handle::Handle,
     lists::{RangeReaders, Reservation},
+    member_status::MemberStatus,
     observers::Observers,
     proposal::Proposal,
     reader::Reader,
@@ -31,40 +34,53 @@ use member_runtime::{
     store_handle::StoreHandle,
 };
 
-member_runtime::ports! {
-    /// Serves `KV`.
-    pub(crate) struct KvService {
-        auth: Arc<Authenticator>,
-        lists: Arc<RangeReaders>,
-        observers: Arc<Observers>,
-        reader: Arc<Reader>,
-        store: StoreHandle,
+/// Serves `KV`.
+#[derive(Clone)]
+pub(crate) struct KvService {
+    status: Arc<MemberStatus>,
+    auth: Arc<Authenticator>,
+    lists: Arc<RangeReaders>,
+    observers: Arc<Observers>,
+    reader: Arc<Reader>,
+    store: StoreHandle,
+}
+
+impl From<&Handle> for KvService {
+    fn from(handle: &Handle) -> KvService {
+        KvService {
+            status: handle.status().clone(),
+            auth: handle.auth().clone(),
+            lists: handle.lists().clone(),
+            observers: handle.observers().clone(),
+            reader: handle.reader().clone(),
+            store: handle.store().clone(),
+        }
     }
 }
 
-/// Ranges with a limit up to this are read by the threads that serve connections.
+/// Ranges with a limit up to this are read on the connection's own thread.
 const INLINE_KEYS_MAX: i64 = 1000;
 
-/// The methods that are also called without tonic: their futures own the service.
+/// The methods that both tonic and the fast path (`http/unary.rs`) call.
 impl KvService {
     /// Reads a range.
     pub(crate) async fn serve_range(
-        self,
+        &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
         let began = Instant::now();
         let (caller, request) = Caller::split(request);
-        if !request.serializable && self.is_learner() {
+        if !request.serializable && self.status.is_learner() {
             return Err(Failure::from(Error::NotSupportedForLearner).into());
         }
-        self.observers().metrics().ranges.inc();
+        self.observers.metrics().ranges.inc();
         validate::check_range(&request).map_err(Failure::from)?;
         slow::asks(|| Asked::Range(request.clone()));
         let span = diagnostics::trace::child("range", || diagnostics::trace::range(&request));
-        let answer = diagnostics::trace::within(span, read(&self, &caller, &request, began)).await;
+        let answer = diagnostics::trace::within(span, read(self, &caller, &request, began)).await;
         let error = answer.as_ref().err().map(|failure| failure.message());
         slow::warn_of_apply(
-            self.observers().slow_apply(),
+            self.observers.slow_apply(),
             "read-only range ",
             began.elapsed(),
             error,
@@ -89,19 +105,19 @@ impl KvService {
         Ok(response)
     }
 
-    /// Sets a key.
+    /// Checks the quota and the request, proposes the put, and waits until it is applied.
     pub(crate) async fn serve_put(
-        self,
+        &self,
         request: Request<PutRequest>,
     ) -> Result<Response<PutResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.store().check_quota(quota::put_cost(&request)).await?;
+        self.store.check_quota(quota::put_cost(&request)).await?;
         validate::check_put(&request).map_err(Failure::from)?;
         let span = diagnostics::trace::child("put", || diagnostics::trace::key_only(&request.key));
-        let proposal = self.auth().propose_as(&caller, Proposal::Put(request));
+        let proposal = self.auth.propose_as(&caller, Proposal::Put(request));
         match diagnostics::trace::within(span, proposal).await? {
             Applied::Put(mut response) => {
-                self.complete(&mut response.header);
+                self.status.complete_header(&mut response.header);
                 slow::answers(|| Answered {
                     count: 0,
                     bytes: response.encoded_len(),
@@ -115,17 +131,17 @@ impl KvService {
 
     /// Deletes keys.
     pub(crate) async fn serve_delete_range(
-        self,
+        &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let (caller, request) = Caller::split(request);
         validate::check_delete_range(&request).map_err(Failure::from)?;
         let span =
             diagnostics::trace::child("delete_range", || diagnostics::trace::deletion(&request));
-        let proposal = self.auth().propose_as(&caller, Proposal::DeleteRange(request));
+        let proposal = self.auth.propose_as(&caller, Proposal::DeleteRange(request));
         match diagnostics::trace::within(span, proposal).await? {
             Applied::DeleteRange(mut response) => {
-                self.complete(&mut response.header);
+                self.status.complete_header(&mut response.header);
                 slow::answers(|| Answered {
                     count: response.deleted,
                     bytes: response.encoded_len(),
@@ -137,14 +153,14 @@ impl KvService {
         }
     }
 
-    /// Does a transaction.
+    /// Runs a transaction. A read-only one is served locally instead of being proposed.
     pub(crate) async fn serve_txn(
-        self,
+        &self,
         request: Request<TxnRequest>,
     ) -> Result<Response<TxnResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.store().check_quota(quota::txn_cost(&request)).await?;
-        validate::check_txn(&request, self.limits().txn_ops_max).map_err(Failure::from)?;
+        self.store.check_quota(quota::txn_cost(&request)).await?;
+        validate::check_txn(&request, self.status.limits().txn_ops_max).map_err(Failure::from)?;
         let read_only = txn::is_read_only(&request);
         let span = diagnostics::trace::child("txn", || {
             diagnostics::trace::transaction(&request, read_only)
@@ -154,15 +170,11 @@ impl KvService {
             slow::asks(|| Asked::Reads(request.clone()));
             let asked = request.clone();
             let read =
-                diagnostics::trace::within(span, read_only_txn(&self, &caller, request)).await;
-            self.observers().metrics().observe_request(
-                "ReadonlyTxn",
-                read.is_ok(),
-                began.elapsed(),
-            );
+                diagnostics::trace::within(span, read_only_txn(self, &caller, request)).await;
+            self.observers.metrics().observe_request("ReadonlyTxn", read.is_ok(), began.elapsed());
             let error = read.as_ref().err().map(|failure| failure.message());
             slow::warn_of_apply(
-                self.observers().slow_apply(),
+                self.observers.slow_apply(),
                 "read-only txn ",
                 began.elapsed(),
                 error,
@@ -170,13 +182,13 @@ impl KvService {
             );
             read?
         } else {
-            let proposal = self.auth().propose_as(&caller, Proposal::Txn(request));
+            let proposal = self.auth.propose_as(&caller, Proposal::Txn(request));
             match diagnostics::trace::within(span, proposal).await? {
                 Applied::Txn(response) => response,
                 other => unreachable!("a transaction was answered by {other:?}"),
             }
         };
-        self.complete(&mut response.header);
+        self.status.complete_header(&mut response.header);
         slow::answers(|| Answered {
             count: 0,
             bytes: response.encoded_len(),
@@ -194,7 +206,7 @@ impl Kv for KvService {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
-        self.clone().serve_range(request).await
+        self.serve_range(request).await
     }
 
     async fn range_stream(
@@ -202,32 +214,32 @@ impl Kv for KvService {
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeStream>, Status> {
         let (caller, request) = Caller::split(request);
-        self.observers().metrics().ranges.inc();
+        self.observers.metrics().ranges.inc();
         validate::check_range(&request).map_err(Failure::from)?;
         validate::check_range_stream(&request).map_err(Failure::from)?;
         let span = diagnostics::trace::child("range_streaming", || {
             diagnostics::trace::range_stream(&request)
         });
         if !request.serializable {
-            self.reader().linearizable().await?;
+            self.reader.linearizable().await?;
         }
-        let who = self.auth().permitted(&caller, |permit| permit.range(&request)).await?;
+        let who = self.auth.permitted(&caller, |permit| permit.range(&request)).await?;
         Ok(Response::new(RangeStream::new(self.clone(), request, who, span)))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        self.clone().serve_put(request).await
+        self.serve_put(request).await
     }
 
     async fn delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        self.clone().serve_delete_range(request).await
+        self.serve_delete_range(request).await
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        self.clone().serve_txn(request).await
+        self.serve_txn(request).await
     }
 
     async fn compact(
@@ -235,30 +247,31 @@ impl Kv for KvService {
         request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.auth().require_admin(&caller).await?;
+        self.auth.require_admin(&caller).await?;
         let (physical, revision) = (request.physical, request.revision);
         let span =
             diagnostics::trace::child("compact", || diagnostics::trace::compaction(&request));
         let compaction = Some(request);
         let request = InternalRaftRequest { compaction, ..Default::default() };
-        // The span goes on until the store is compacted, if the client waits for that.
-        let proposal = self.auth().propose_as(&caller, request);
+        // For a physical compaction, the span continues until the history has been removed.
+        let proposal = self.auth.propose_as(&caller, request);
         let outcome = diagnostics::trace::within(span.clone(), proposal).await;
-        // A refused one waits too: for the compaction that made it superfluous.
+        // A request for an already compacted revision also waits, for the compaction that superseded
+        // it.
         let compacted = |failure: &Failure| failure.is(Error::Compacted);
         if physical && outcome.as_ref().err().is_none_or(compacted) {
-            let newest = self.shared().store().compact_revision();
+            let newest = self.status.shared().store().compact_revision();
             let awaited = if outcome.is_ok() { revision } else { newest };
             tokio::select! {
-                () = self.store().wait_compacted(awaited) => {}
-                () = self.progress().wait_stopping() => {
+                () = self.store.wait_compacted(awaited) => {}
+                () = self.status.progress().wait_stopping() => {
                     return Err(Failure::from(Error::Stopped).into());
                 }
             }
         }
         match outcome? {
             Applied::Compaction(mut response) => {
-                response.header = Some(self.header(0));
+                response.header = Some(self.status.header(0));
                 Ok(Response::new(response))
             }
             other => unreachable!("a compaction was answered by {other:?}"),
@@ -266,7 +279,8 @@ impl Kv for KvService {
     }
 }
 
-/// Reads a range for its caller, once a linearizable one may.
+/// Waits for a read index if the range is linearizable, checks the caller's permissions, and reads the
+/// range.
 async fn read(
     ports: &KvService,
     caller: &Caller,
@@ -274,22 +288,22 @@ async fn read(
     began: Instant,
 ) -> Result<(RangeResponse, Option<Reservation>), Failure> {
     if !request.serializable {
-        ports.reader().linearizable().await?;
+        ports.reader.linearizable().await?;
     }
-    let who = ports.auth().permitted(caller, |permit| permit.range(request)).await?;
+    let who = ports.auth.permitted(caller, |permit| permit.range(request)).await?;
     let reading = Instant::now();
     let answer = range(ports, request).await;
-    let requests = &ports.observers().metrics().requests;
+    let requests = &ports.observers.metrics().requests;
     requests.observe_range(answer.is_ok(), reading.elapsed());
-    ports.observers().metrics().observe_request("Range", answer.is_ok(), began.elapsed());
-    ports.auth().still_permitted(&who)?;
+    ports.observers.metrics().observe_request("Range", answer.is_ok(), began.elapsed());
+    ports.auth.still_permitted(&who)?;
     answer
 }
 
-/// The sizes of what a transaction read, in etcd's words.
+/// Formats the sizes of a transaction's reads as etcd's log does.
 fn sizes_of_reads(answer: &TxnResponse) -> String {
     let counts = answer.responses.iter().filter_map(|response| match &response.response {
-        Some(OpAnswer::ResponseRange(range)) => {
+        Some(OpResponse::ResponseRange(range)) => {
             Some(format!("range_response_count:{}", range.kvs.len()))
         }
         _ => None,
@@ -298,20 +312,20 @@ fn sizes_of_reads(answer: &TxnResponse) -> String {
     format!("responses:<{counts}> size:{}", answer.encoded_len())
 }
 
-/// Reads a range at the store's present state. A read at the current revision that a compaction
-/// overtakes is taken again: to its client it happened after the compaction.
+/// Reads a range from the current state. If a compaction overtakes a read of the current revision, the
+/// read is repeated, so that the client sees it as having happened after the compaction.
 async fn range(
     ports: &KvService,
     request: &RangeRequest,
 ) -> Result<(RangeResponse, Option<Reservation>), Failure> {
     let query = RangeQuery::from(request);
     let (answer, share) = if is_small(request) {
-        (ports.shared().store().range(&query)?, None)
+        (ports.status.shared().store().range(&query)?, None)
     } else {
-        Box::pin(ports.lists().range(ports.shared().store(), query)).await?
+        Box::pin(ports.lists.range(ports.status.shared().store(), query)).await?
     };
     let response = RangeResponse {
-        header: Some(ports.header(answer.revision)),
+        header: Some(ports.status.header(answer.revision)),
         kvs: answer.kvs,
         more: answer.more,
         count: answer.count,
@@ -319,7 +333,7 @@ async fn range(
     Ok((response, share))
 }
 
-/// Whether a range is surely answered in microseconds.
+/// Returns whether a range is small enough to be read on the connection's thread.
 fn is_small(request: &RangeRequest) -> bool {
     let single = request.range_end.is_empty();
     single || request.count_only || (1..=INLINE_KEYS_MAX).contains(&request.limit)
@@ -331,19 +345,19 @@ async fn read_only_txn(
     request: TxnRequest,
 ) -> Result<TxnResponse, Failure> {
     if !txn::is_serializable(&request) {
-        ports.reader().linearizable().await?;
+        ports.reader.linearizable().await?;
     }
-    let who = ports.auth().permitted(caller, |permit| permit.txn(&request)).await?;
-    let store = ports.shared().store().clone();
+    let who = ports.auth.permitted(caller, |permit| permit.txn(&request)).await?;
+    let store = ports.status.shared().store().clone();
     let read = executor::blocking(move || txn::read_only(&store, &request)).await;
-    ports.auth().still_permitted(&who)?;
+    ports.auth.still_permitted(&who)?;
     let read = read.map_err(|_| Failure::from(Error::Stopped))??;
-    ports.observers().metrics().ranges.inc_by(read.responses.len() as u64);
-    ports.observers().metrics().txns.inc_by(u64::from(read.responses.len() > 1));
+    ports.observers.metrics().ranges.inc_by(read.responses.len() as u64);
+    ports.observers.metrics().txns.inc_by(u64::from(read.responses.len() > 1));
     Ok(read)
 }
 
-/// The keys that a range names.
+/// Returns the key range of a request.
 pub(crate) fn key_range(request: &RangeRequest) -> KeyRange {
     KeyRange::new(request.key.clone(), request.range_end.clone())
 }
@@ -356,7 +370,7 @@ mod tests {
         size_of::<F>()
     }
 
-    /// They are made for every call, and what is large is moved about and allocated slowly.
+    /// These futures are allocated and moved for every call, which is slow if they are large.
     #[test]
     fn futures_of_busy_methods_are_small() {
         for (name, bytes) in [

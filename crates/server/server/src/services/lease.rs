@@ -26,20 +26,35 @@ use tonic::{Request, Response, Status, Streaming};
 use member_runtime::{
     auth::{Authenticator, Caller},
     failure::Failure,
+    handle::Handle,
     leases::{self, Leases, Queue, Renewed},
+    member_status::MemberStatus,
     observers::Observers,
     proposal::Proposer,
     store_handle::StoreHandle,
 };
 
-member_runtime::ports! {
-    /// Serves `Lease`.
-    pub(crate) struct LeaseService {
-        auth: Arc<Authenticator>,
-        leases: Leases,
-        observers: Arc<Observers>,
-        proposer: Arc<Proposer>,
-        store: StoreHandle,
+/// Serves `Lease`.
+#[derive(Clone)]
+pub(crate) struct LeaseService {
+    status: Arc<MemberStatus>,
+    auth: Arc<Authenticator>,
+    leases: Leases,
+    observers: Arc<Observers>,
+    proposer: Arc<Proposer>,
+    store: StoreHandle,
+}
+
+impl From<&Handle> for LeaseService {
+    fn from(handle: &Handle) -> LeaseService {
+        LeaseService {
+            status: handle.status().clone(),
+            auth: handle.auth().clone(),
+            leases: Leases::from(handle),
+            observers: handle.observers().clone(),
+            proposer: handle.proposer().clone(),
+            store: handle.store().clone(),
+        }
     }
 }
 
@@ -54,7 +69,7 @@ type Renewal = Result<(ResponseHeader, Vec<Renewed>), Failure>;
 ///
 /// A lease whose end is on its way holds up no other: its answer comes when that is decided.
 pub(crate) struct KeepAlives {
-    ports: LeaseService,
+    ports: Arc<LeaseService>,
     caller: Arc<Caller>,
     span: Option<Span>,
     requests: Streaming<LeaseKeepAliveRequest>,
@@ -79,7 +94,7 @@ impl KeepAlives {
             Poll::Ready(Some(Ok(request))) => self.queue.push(LeaseId(request.id)),
             Poll::Ready(None) => self.end = Some(Ok(())),
             Poll::Ready(Some(Err(status))) => {
-                let failures = &self.ports.observers().metrics().requests.stream_failures;
+                let failures = &self.ports.observers.metrics().requests.stream_failures;
                 failures.with_label_values(&["receive", "lease-keepalive"]).inc();
                 self.end = Some(Err(status));
             }
@@ -102,8 +117,8 @@ impl KeepAlives {
         }
         // With a span each renewal has one of its own.
         if self.span.is_none() {
-            let header = self.ports.header(0);
-            if let Some(renewed) = leases::renew_at_once(self.ports.leases(), &ids) {
+            let header = self.ports.status.header(0);
+            if let Some(renewed) = leases::renew_at_once(&self.ports.leases, &ids) {
                 self.queue.settle(header, &renewed);
                 return true;
             }
@@ -145,7 +160,7 @@ impl Stream for KeepAlives {
             if !this.queue.has_waiting() {
                 this.take_request(cx);
             }
-            if this.ports.progress().stopping() {
+            if this.ports.status.progress().stopping() {
                 this.ended = true;
             } else if !this.begin(cx) {
                 if this.queue.has_undecided() || this.end.is_none() {
@@ -169,18 +184,18 @@ impl Lease for LeaseService {
         request: Request<LeaseGrantRequest>,
     ) -> Result<Response<LeaseGrantResponse>, Status> {
         let (caller, mut request) = Caller::split(request);
-        self.store().check_quota(LEASE_COST).await?;
+        self.store.check_quota(LEASE_COST).await?;
         while request.id == 0 {
             // A positive id: the sign bit is cleared.
-            request.id = (self.proposer().next_id() & (u64::MAX >> 1)) as i64;
+            request.id = (self.proposer.next_id() & (u64::MAX >> 1)) as i64;
         }
         let span = diagnostics::trace::child("lease_grant", || diagnostics::trace::grant(&request));
-        self.auth().require_user(&caller).await?;
+        self.auth.require_user(&caller).await?;
         let lease_grant = Some(request);
         let request = InternalRaftRequest { lease_grant, ..Default::default() };
-        match diagnostics::trace::within(span, self.auth().propose_as(&caller, request)).await? {
+        match diagnostics::trace::within(span, self.auth.propose_as(&caller, request)).await? {
             Applied::LeaseGrant(mut response) => {
-                self.complete(&mut response.header);
+                self.status.complete_header(&mut response.header);
                 Ok(Response::new(response))
             }
             other => unreachable!("a grant was answered by {other:?}"),
@@ -194,12 +209,12 @@ impl Lease for LeaseService {
         let (caller, request) = Caller::split(request);
         let span =
             diagnostics::trace::child("lease_revoke", || diagnostics::trace::id_only(request.id));
-        self.auth().require_user(&caller).await?;
+        self.auth.require_user(&caller).await?;
         let lease_revoke = Some(request);
         let request = InternalRaftRequest { lease_revoke, ..Default::default() };
-        match diagnostics::trace::within(span, self.auth().propose_as(&caller, request)).await? {
+        match diagnostics::trace::within(span, self.auth.propose_as(&caller, request)).await? {
             Applied::LeaseRevoke(mut response) => {
-                self.complete(&mut response.header);
+                self.status.complete_header(&mut response.header);
                 Ok(Response::new(response))
             }
             other => unreachable!("a revoke was answered by {other:?}"),
@@ -211,10 +226,10 @@ impl Lease for LeaseService {
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<KeepAlives>, Status> {
         let (caller, requests) = Caller::split(request);
-        let ports = self.clone();
-        let stopping = Box::pin(async move { ports.progress().wait_stopping().await });
+        let status = self.status.clone();
+        let stopping = Box::pin(async move { status.progress().wait_stopping().await });
         Ok(Response::new(KeepAlives {
-            ports: self.clone(),
+            ports: Arc::new(self.clone()),
             caller: Arc::new(caller),
             span: diagnostics::trace::current(),
             requests,
@@ -232,10 +247,10 @@ impl Lease for LeaseService {
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        let seen = self.auth().may_see_lease(&caller, &request).await?;
-        let mut response = leases::time_to_live(self.leases(), request).await?;
-        self.auth().still_seen(seen)?;
-        response.header = Some(self.header(0));
+        let seen = self.auth.may_see_lease(&caller, &request).await?;
+        let mut response = leases::time_to_live(&self.leases, request).await?;
+        self.auth.still_seen(seen)?;
+        response.header = Some(self.status.header(0));
         Ok(Response::new(response))
     }
 
@@ -244,21 +259,21 @@ impl Lease for LeaseService {
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let (caller, _) = Caller::split(request);
-        let ids = self.shared().lessor().lock().leases();
-        self.auth().may_list_leases(&caller, &ids).await?;
+        let ids = self.status.shared().lessor().lock().leases();
+        self.auth.may_list_leases(&caller, &ids).await?;
         let leases = ids.into_iter().map(|id| LeaseStatus { id: id.0 }).collect();
-        Ok(Response::new(LeaseLeasesResponse { header: Some(self.header(0)), leases }))
+        Ok(Response::new(LeaseLeasesResponse { header: Some(self.status.header(0)), leases }))
     }
 }
 
 /// Renews leases, some of the first ones at least. The header is taken before the renewals, as in etcd.
-async fn keep_alive(ports: LeaseService, caller: Arc<Caller>, ids: Vec<LeaseId>) -> Renewal {
-    let header = ports.header(0);
+async fn keep_alive(ports: Arc<LeaseService>, caller: Arc<Caller>, ids: Vec<LeaseId>) -> Renewal {
+    let header = ports.status.header(0);
     let begin = |id: &LeaseId| {
         diagnostics::trace::child("lease_renew", || diagnostics::trace::id_only(id.0))
     };
     let _spans: Vec<Span> = ids.iter().map_while(begin).collect();
-    let who = ports.auth().identify(&caller).await?;
-    let permit = |id| ports.auth().may_renew(who.as_ref(), id);
-    Ok((header, leases::renew(ports.leases(), &ids, permit).await?))
+    let who = ports.auth.identify(&caller).await?;
+    let permit = |id| ports.auth.may_renew(who.as_ref(), id);
+    Ok((header, leases::renew(&ports.leases, &ids, permit).await?))
 }

@@ -26,6 +26,8 @@ use tonic::{Request, Response, Status};
 use member_runtime::{
     auth::{Authenticator, Caller},
     failure::Failure,
+    handle::Handle,
+    member_status::MemberStatus,
     observers::Observers,
     proposal::Proposer,
     room,
@@ -35,14 +37,27 @@ use member_runtime::{
 
 use crate::cluster_version::{self, downgrade};
 
-member_runtime::ports! {
-    /// Serves `Maintenance`.
-    pub(crate) struct MaintenanceService {
-        auth: Arc<Authenticator>,
-        downgrades: downgrade::Downgrades,
-        observers: Arc<Observers>,
-        proposer: Arc<Proposer>,
-        store: StoreHandle,
+/// Serves `Maintenance`.
+#[derive(Clone)]
+pub(crate) struct MaintenanceService {
+    status: Arc<MemberStatus>,
+    auth: Arc<Authenticator>,
+    downgrades: downgrade::Downgrades,
+    observers: Arc<Observers>,
+    proposer: Arc<Proposer>,
+    store: StoreHandle,
+}
+
+impl From<&Handle> for MaintenanceService {
+    fn from(handle: &Handle) -> MaintenanceService {
+        MaintenanceService {
+            status: handle.status().clone(),
+            auth: handle.auth().clone(),
+            downgrades: downgrade::Downgrades::from(handle),
+            observers: handle.observers().clone(),
+            proposer: handle.proposer().clone(),
+            store: handle.store().clone(),
+        }
     }
 }
 
@@ -61,8 +76,8 @@ impl Maintenance for MaintenanceService {
     ) -> Result<Response<AlarmResponse>, Status> {
         let (caller, request) = Caller::split(request);
         match AlarmAction::try_from(request.action) {
-            Ok(AlarmAction::Get) => self.auth().require_user(&caller).await?,
-            _ => self.auth().require_admin(&caller).await?,
+            Ok(AlarmAction::Get) => self.auth.require_user(&caller).await?,
+            _ => self.auth.require_admin(&caller).await?,
         }
         if AlarmAction::try_from(request.action).is_err() {
             // Real etcd crashes here; nothing of it reaches raft.
@@ -71,9 +86,9 @@ impl Maintenance for MaintenanceService {
         }
         let alarm = Some(request);
         let request = InternalRaftRequest { alarm, ..Default::default() };
-        match self.auth().propose_as(&caller, request).await? {
+        match self.auth.propose_as(&caller, request).await? {
             Applied::Alarm(mut response) => {
-                self.complete(&mut response.header);
+                self.status.complete_header(&mut response.header);
                 Ok(Response::new(response))
             }
             other => unreachable!("an alarm request was answered by {other:?}"),
@@ -84,9 +99,9 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusResponse>, Status> {
-        self.auth().require_user(&Caller::split(request).0).await?;
+        self.auth.require_user(&Caller::split(request).0).await?;
         // A view of the store waits for a disk that hangs, which the thread of connections must not.
-        let handle = self.store().clone();
+        let handle = self.store.clone();
         Ok(Response::new(blocking(move || Ok(status(&handle))).await?))
     }
 
@@ -97,23 +112,23 @@ impl Maintenance for MaintenanceService {
         request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
         let deadline = http_server::grpc::deadline(&request.metadata().clone().into_headers());
-        self.auth().require_admin(&Caller::split(request).0).await?;
+        self.auth.require_admin(&Caller::split(request).0).await?;
         let patience = deadline.map_or(UNTIL_THE_CLIENT_LEAVES, |deadline| deadline / 5 * 4);
-        room::defrag::request(self.store(), patience).await?;
-        Ok(Response::new(DefragmentResponse { header: Some(self.header(0)) }))
+        room::defrag::request(&self.store, patience).await?;
+        Ok(Response::new(DefragmentResponse { header: Some(self.status.header(0)) }))
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        self.auth().require_admin(&Caller::split(request).0).await?;
-        let handle = self.store().clone();
+        self.auth.require_admin(&Caller::split(request).0).await?;
+        let handle = self.store.clone();
         let began = Instant::now();
         let hash = blocking(move || {
             storage_loop::flush(&handle);
             Ok(backend::hash_all(&*handle.backend().read()?)?)
         })
         .await?;
-        self.observers().metrics().store.hash.observe(began.elapsed().as_secs_f64());
-        Ok(Response::new(HashResponse { header: Some(self.header(0)), hash }))
+        self.observers.metrics().store.hash.observe(began.elapsed().as_secs_f64());
+        Ok(Response::new(HashResponse { header: Some(self.status.header(0)), hash }))
     }
 
     async fn hash_kv(
@@ -121,13 +136,14 @@ impl Maintenance for MaintenanceService {
         request: Request<HashKvRequest>,
     ) -> Result<Response<HashKvResponse>, Status> {
         let (caller, HashKvRequest { revision }) = Caller::split(request);
-        self.auth().require_admin(&caller).await?;
-        let handle = self.store().clone();
+        self.auth.require_admin(&caller).await?;
+        let handle = self.store.clone();
         let began = Instant::now();
-        let hash = blocking(move || Ok(handle.shared().store().hash_kv(revision)?)).await?;
-        self.observers().metrics().store.hash_rev.observe(began.elapsed().as_secs_f64());
+        let hash =
+            blocking(move || Ok(handle.status().shared().store().hash_kv(revision)?)).await?;
+        self.observers.metrics().store.hash_rev.observe(began.elapsed().as_secs_f64());
         Ok(Response::new(HashKvResponse {
-            header: Some(self.header(0)),
+            header: Some(self.status.header(0)),
             hash: hash.hash,
             compact_revision: hash.compact_revision,
             hash_revision: hash.revision,
@@ -140,8 +156,8 @@ impl Maintenance for MaintenanceService {
     ) -> Result<Response<Snapshots>, Status> {
         // `etcdutl rebuild` asks for the v2 keys, too: a member cannot do without them.
         let with_v2 = request.metadata().contains_key("oxetcd-v2-keys");
-        self.auth().require_admin(&Caller::split(request).0).await?;
-        let messages = super::snapshot::stream(self.store(), with_v2).await;
+        self.auth.require_admin(&Caller::split(request).0).await?;
+        let messages = super::snapshot::stream(&self.store, with_v2).await;
         Ok(Response::new(Box::pin(messages)))
     }
 
@@ -150,12 +166,13 @@ impl Maintenance for MaintenanceService {
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.auth().require_admin(&caller).await?;
+        self.auth.require_admin(&caller).await?;
         let target = MemberId(request.target_id);
-        if self.progress().leader() != self.member() {
+        if self.status.progress().leader() != self.status.member() {
             return Err(Failure::from(Error::NotLeader).into());
         }
         let known = self
+            .status
             .shared()
             .membership()
             .members()
@@ -163,8 +180,8 @@ impl Maintenance for MaintenanceService {
         if !known {
             return Err(Failure::from(Error::BadLeaderTransferee).into());
         }
-        self.proposer().transfer_leader(target, UNTIL_THE_CLIENT_LEAVES).await?;
-        Ok(Response::new(MoveLeaderResponse { header: Some(self.header(0)) }))
+        self.proposer.transfer_leader(target, UNTIL_THE_CLIENT_LEAVES).await?;
+        Ok(Response::new(MoveLeaderResponse { header: Some(self.status.header(0)) }))
     }
 
     async fn downgrade(
@@ -172,8 +189,8 @@ impl Maintenance for MaintenanceService {
         request: Request<DowngradeRequest>,
     ) -> Result<Response<DowngradeResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.auth().require_admin(&caller).await?;
-        let answer = downgrade::downgrade(self.downgrades(), request).await?;
+        self.auth.require_admin(&caller).await?;
+        let answer = downgrade::downgrade(&self.downgrades, request).await?;
         Ok(Response::new(answer))
     }
 }
@@ -186,13 +203,13 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 pub(super) fn status(handle: &StoreHandle) -> StatusResponse {
-    let in_use = handle.progress().db_counted();
-    let leader = handle.progress().leader();
+    let in_use = handle.status().progress().db_counted();
+    let leader = handle.status().progress().leader();
     let mut errors = Vec::new();
     if leader == MemberId(0) {
         errors.push(Error::NoLeader.message().to_owned());
     }
-    errors.extend(handle.shared().alarms().texts());
+    errors.extend(handle.status().shared().alarms().texts());
     errors.extend(room::keeper::trouble(handle));
     let hanging: Vec<String> = room::stalls::troubles(handle).collect();
     let stored =
@@ -205,24 +222,24 @@ pub(super) fn status(handle: &StoreHandle) -> StatusResponse {
     });
     let storage_version = storage_version.map(|version| version.to_string()).unwrap_or_default();
     let downgrade_info = {
-        let membership = handle.shared().membership();
+        let membership = handle.status().shared().membership();
         let Downgrade { enabled, target_version } = membership.downgrade().clone();
         DowngradeInfo { enabled, target_version }
     };
     StatusResponse {
-        header: Some(handle.header(0)),
+        header: Some(handle.status().header(0)),
         version: version::SERVER.to_owned(),
         // Reports the size that the quota counts: free pages are used again, and cost nothing.
         db_size: in_use as i64,
         leader: leader.0,
-        raft_index: handle.progress().committed().0,
-        raft_term: handle.progress().term().0,
-        raft_applied_index: handle.progress().applied().0,
+        raft_index: handle.status().progress().committed().0,
+        raft_term: handle.status().progress().term().0,
+        raft_applied_index: handle.status().progress().applied().0,
         errors,
         db_size_in_use: in_use as i64,
-        is_learner: handle.is_learner(),
+        is_learner: handle.status().is_learner(),
         storage_version,
-        db_size_quota: handle.limits().quota_bytes,
+        db_size_quota: handle.status().limits().quota_bytes,
         downgrade_info: Some(downgrade_info),
     }
 }

@@ -17,6 +17,8 @@ use member_runtime::{
     auth::{Authenticator, Caller},
     backup::view,
     clock::unix_ms,
+    handle::Handle,
+    member_status::MemberStatus,
     oversight::Oversight,
     store_handle::StoreHandle,
 };
@@ -24,13 +26,25 @@ use tonic::{Request, Response, Status};
 
 use super::maintenance;
 
-member_runtime::ports! {
-    /// Serves `Operations`.
-    pub(crate) struct OperationsService {
-        auth: Arc<Authenticator>,
-        backup: Arc<OnceLock<view::Backup>>,
-        oversight: Arc<Oversight>,
-        store: StoreHandle,
+/// Serves `Operations`.
+#[derive(Clone)]
+pub(crate) struct OperationsService {
+    status: Arc<MemberStatus>,
+    auth: Arc<Authenticator>,
+    backup: Arc<OnceLock<view::Backup>>,
+    oversight: Arc<Oversight>,
+    store: StoreHandle,
+}
+
+impl From<&Handle> for OperationsService {
+    fn from(handle: &Handle) -> OperationsService {
+        OperationsService {
+            status: handle.status().clone(),
+            auth: handle.auth().clone(),
+            backup: handle.backup_slot().clone(),
+            oversight: handle.oversight().clone(),
+            store: handle.store().clone(),
+        }
     }
 }
 
@@ -41,24 +55,24 @@ impl Operations for OperationsService {
         request: Request<InspectRequest>,
     ) -> Result<Response<InspectResponse>, Status> {
         let caller = Caller::split(request).0;
-        self.auth().require_user(&caller).await?;
-        let is_admin = self.auth().require_admin(&caller).await.is_ok();
-        let store = self.store().clone();
+        self.auth.require_user(&caller).await?;
+        let is_admin = self.auth.require_admin(&caller).await.is_ok();
+        let store = self.store.clone();
         let status = maintenance::blocking(move || Ok(maintenance::status(&store))).await?;
-        let findings = self.oversight().findings();
-        let members = self.shared().membership().clone();
+        let findings = self.oversight.findings();
+        let members = self.status.shared().membership().clone();
         Ok(Response::new(InspectResponse {
             status: Some(status),
             members: members.members().map(membership::Member::to_proto).collect(),
-            replication: if self.leads() { findings.replication } else { Vec::new() },
-            autopilot: Some(self.oversight().policy(&members).to_proto()),
+            replication: if self.status.leads() { findings.replication } else { Vec::new() },
+            autopilot: Some(self.oversight.policy(&members).to_proto()),
             certificates: if is_admin { findings.certificates } else { Vec::new() },
-            damage: self.store().damaged().reason().unwrap_or_default(),
-            room_bytes: Some(self.progress().db_room()),
+            damage: self.store.damaged().reason().unwrap_or_default(),
+            room_bytes: Some(self.status.progress().db_room()),
             sync_ms: findings.sync_ms,
             unix_ms: unix_ms(),
             backup_failures: self
-                .backup()
+                .backup
                 .get()
                 .map_or(0, |backup| backup.status().failures_in_a_row),
         }))
@@ -69,7 +83,7 @@ impl Operations for OperationsService {
         request: Request<SetAutopilotRequest>,
     ) -> Result<Response<SetAutopilotResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        self.auth().require_admin(&caller).await?;
+        self.auth.require_admin(&caller).await?;
         let set = request.settings.clone().unwrap_or_default();
         for (name, ms) in [("dead-after", set.dead_after_ms), ("start-within", set.start_within_ms)]
         {
@@ -83,8 +97,8 @@ impl Operations for OperationsService {
         // a listing of alarms, which changes nothing.
         let (alarm, set_autopilot) = (Some(AlarmRequest::default()), Some(request));
         let request = InternalRaftRequest { alarm, set_autopilot, ..Default::default() };
-        self.auth().propose_as(&caller, request).await?;
-        let policy = self.oversight().policy(&self.shared().membership());
+        self.auth.propose_as(&caller, request).await?;
+        let policy = self.oversight.policy(&self.status.shared().membership());
         tracing::info!(
             enabled = policy.enabled,
             "dead-after-ms" = policy.dead_after_ms,
@@ -92,7 +106,7 @@ impl Operations for OperationsService {
             "permanent-learners" = policy.permanent_learners,
             "changed autopilot settings"
         );
-        let (header, settings) = (Some(self.header(0)), Some(policy.to_proto()));
+        let (header, settings) = (Some(self.status.header(0)), Some(policy.to_proto()));
         Ok(Response::new(SetAutopilotResponse { header, settings }))
     }
 }

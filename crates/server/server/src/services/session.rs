@@ -32,20 +32,34 @@ use watch::{
 use super::{KvService, LeaseService, watch::next_stream};
 use member_runtime::{
     auth::{Authenticator, Caller},
+    handle::Handle,
     inbox::Inbox,
+    member_status::MemberStatus,
     threads::{
         WatchCommand,
         outlet::{Item, Outlet},
     },
 };
 
-member_runtime::ports! {
-    /// Serves `Lock` and `Election`.
-    pub(crate) struct Sessions {
-        auth: Arc<Authenticator>,
-        kv: KvService,
-        lease: LeaseService,
-        watch: Arc<Inbox<WatchCommand>>,
+/// Serves `Lock` and `Election`.
+#[derive(Clone)]
+pub(crate) struct Sessions {
+    pub(super) status: Arc<MemberStatus>,
+    auth: Arc<Authenticator>,
+    kv: Arc<KvService>,
+    lease: Arc<LeaseService>,
+    watch: Arc<Inbox<WatchCommand>>,
+}
+
+impl From<&Handle> for Sessions {
+    fn from(handle: &Handle) -> Sessions {
+        Sessions {
+            status: handle.status().clone(),
+            auth: handle.auth().clone(),
+            kv: Arc::new(KvService::from(handle)),
+            lease: Arc::new(LeaseService::from(handle)),
+            watch: handle.watch().clone(),
+        }
     }
 }
 
@@ -77,23 +91,23 @@ impl Session {
             return Ok(given);
         }
         let grant = self.request(LeaseGrantRequest { ttl: LEASE_TTL_S, id: 0 });
-        Ok(self.services.lease().lease_grant(grant).await.map_err(inner)?.into_inner().id)
+        Ok(self.services.lease.lease_grant(grant).await.map_err(inner)?.into_inner().id)
     }
 
     /// Runs a transaction.
     pub(super) async fn txn(&self, txn: TxnRequest) -> Result<TxnResponse, Status> {
-        Ok(self.services.kv().txn(self.request(txn)).await.map_err(inner)?.into_inner())
+        Ok(self.services.kv.txn(self.request(txn)).await.map_err(inner)?.into_inner())
     }
 
     /// Reads keys.
     pub(super) async fn range(&self, range: RangeRequest) -> Result<RangeResponse, Status> {
-        Ok(self.services.kv().range(self.request(range)).await.map_err(inner)?.into_inner())
+        Ok(self.services.kv.range(self.request(range)).await.map_err(inner)?.into_inner())
     }
 
     /// Deletes a key; returns the header.
     pub(super) async fn delete(&self, key: Bytes) -> Result<Option<ResponseHeader>, Status> {
         let delete = DeleteRangeRequest { key, ..Default::default() };
-        let deleted = self.services.kv().delete_range(self.request(delete)).await.map_err(inner)?;
+        let deleted = self.services.kv.delete_range(self.request(delete)).await.map_err(inner)?;
         Ok(deleted.into_inner().header)
     }
 
@@ -125,7 +139,7 @@ impl Session {
         let caller = Caller::new(&self.metadata, &self.extensions);
         let judged = self
             .services
-            .auth()
+            .auth
             .permitted(&caller, |permit| permit.auth.check_read(permit.who, &range));
         judged.await.map_err(|failure| inner(failure.into()))?;
         Ok(LocalWatch::new(&self.services, range, from))
@@ -256,8 +270,8 @@ pub(super) struct LocalWatch {
 impl LocalWatch {
     fn new(ports: &Sessions, range: KeyRange, from: i64) -> LocalWatch {
         let stream = next_stream();
-        let (outlet, items) = Outlet::new(ports.limits().watch_stream_max);
-        ports.watch().push_always(WatchCommand::Open(stream, outlet.clone()));
+        let (outlet, items) = Outlet::new(ports.status.limits().watch_stream_max);
+        ports.watch.push_always(WatchCommand::Open(stream, outlet.clone()));
         let spec = WatcherSpec {
             range,
             start: Start::At(from),
@@ -268,7 +282,7 @@ impl LocalWatch {
             fragment: false,
         };
         let key = WatcherKey { stream, watch_id: 0 };
-        ports.watch().push_always(WatchCommand::Create(key, Box::new(spec)));
+        ports.watch.push_always(WatchCommand::Create(key, Box::new(spec)));
         LocalWatch { ports: ports.clone(), stream, outlet, items }
     }
 
@@ -278,10 +292,10 @@ impl LocalWatch {
         loop {
             let item = tokio::select! {
                 item = self.items.recv() => item.ok_or_else(lost)?,
-                () = self.ports.progress().wait_stopping() => return Err(lost()),
+                () = self.ports.status.progress().wait_stopping() => return Err(lost()),
             };
             if self.outlet.taken(&item, self.items.len()) {
-                self.ports.watch().push_always(WatchCommand::Room(self.stream));
+                self.ports.watch.push_always(WatchCommand::Room(self.stream));
             }
             match item {
                 Item::Delivery(Delivery::Events { header_revision, events, .. }) => {
@@ -301,7 +315,7 @@ impl LocalWatch {
 
 impl Drop for LocalWatch {
     fn drop(&mut self) {
-        self.ports.watch().push_always(WatchCommand::Close(self.stream));
+        self.ports.watch.push_always(WatchCommand::Close(self.stream));
     }
 }
 

@@ -170,7 +170,7 @@ fn send_view(
         "sending database snapshot to client"
     );
     let post = |remaining_bytes: u64, blob: Bytes| -> io::Result<()> {
-        let (header, version) = (Some(handle.header(0)), version.clone());
+        let (header, version) = (Some(handle.status().header(0)), version.clone());
         let mut message = Ok(SnapshotResponse { header, remaining_bytes, blob, version });
         let began = Instant::now();
         let why = loop {

@@ -34,7 +34,9 @@ use self::rights::Rights;
 use member_runtime::{
     auth::{Authenticator, Caller},
     failure::Failure,
+    handle::Handle,
     inbox::Inbox,
+    member_status::MemberStatus,
     metrics::sent::SentEvents,
     observers::Observers,
     threads::{
@@ -43,12 +45,23 @@ use member_runtime::{
     },
 };
 
-member_runtime::ports! {
-    /// Serves `Watch`.
-    pub(crate) struct WatchService {
-        auth: Arc<Authenticator>,
-        observers: Arc<Observers>,
-        watch: Arc<Inbox<WatchCommand>>,
+/// Serves `Watch`.
+#[derive(Clone)]
+pub(crate) struct WatchService {
+    status: Arc<MemberStatus>,
+    auth: Arc<Authenticator>,
+    observers: Arc<Observers>,
+    watch: Arc<Inbox<WatchCommand>>,
+}
+
+impl From<&Handle> for WatchService {
+    fn from(handle: &Handle) -> WatchService {
+        WatchService {
+            status: handle.status().clone(),
+            auth: handle.auth().clone(),
+            observers: handle.observers().clone(),
+            watch: handle.watch().clone(),
+        }
     }
 }
 
@@ -69,9 +82,9 @@ impl Watch for WatchService {
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<Responses>, Status> {
         let stream = next_stream();
-        let (outlet, items) = Outlet::new(self.limits().watch_stream_max);
+        let (outlet, items) = Outlet::new(self.status.limits().watch_stream_max);
         let (end, ended) = oneshot::channel();
-        self.watch().push_always(WatchCommand::Open(stream, outlet.clone()));
+        self.watch.push_always(WatchCommand::Open(stream, outlet.clone()));
         let (caller, requests) = Caller::split(request);
         let input = Input { caller, requests };
         let work = serve(self.clone(), stream, input, outlet.clone(), end);
@@ -83,7 +96,7 @@ impl Watch for WatchService {
             items,
             ended: Some(ended),
             fragments: VecDeque::new(),
-            sent: SentEvents::new(self.observers().metrics()),
+            sent: SentEvents::new(self.observers.metrics()),
         }))
     }
 }
@@ -105,7 +118,7 @@ async fn serve(
     let status = tokio::select! {
         status = serve_requests(&ports, stream, input, &outlet) => status,
         () = outlet.closed() => return,
-        () = ports.progress().wait_stopping() => Failure::from(Error::Stopped).into(),
+        () = ports.status.progress().wait_stopping() => Failure::from(Error::Stopped).into(),
     };
     let _gone = end.send(status);
 }
@@ -126,7 +139,7 @@ async fn serve_requests(
         let message = tokio::select! {
             message = requests.message() => message,
             lost = rights.lost(ports) => {
-                let revision = ports.shared().store().revision();
+                let revision = ports.status.shared().store().revision();
                 for (watch_id, refusal) in lost {
                     for action in state.forbid(watch_id, revision, refusal) {
                         spans.follow(&action, &None);
@@ -143,16 +156,16 @@ async fn serve_requests(
                 // The stream's credentials are judged at each watcher that it creates.
                 let creates = matches!(request.request_union, Some(RequestUnion::CreateRequest(_)));
                 let who = match creates {
-                    true => ports.auth().identify(&caller).await,
+                    true => ports.auth.identify(&caller).await,
                     false => Ok(None),
                 };
                 let known_as =
                     who.as_ref().ok().and_then(|who| who.as_ref()).map(|who| who.user.clone());
                 let user = known_as.unwrap_or_default();
-                let revision = ports.shared().store().revision();
+                let revision = ports.status.shared().store().revision();
                 let permit = |range: &KeyRange| {
                     let who = who.map_err(known)?.unwrap_or_default();
-                    let judged = ports.shared().auth().check_read(&who, range);
+                    let judged = ports.status.shared().auth().check_read(&who, range);
                     judged.map_err(|refusal| known(refusal.into()))
                 };
                 for action in state.handle(request, revision, permit) {
@@ -163,7 +176,7 @@ async fn serve_requests(
             }
             Ok(None) => std::future::pending().await,
             Err(status) => {
-                let failures = &ports.observers().metrics().requests.stream_failures;
+                let failures = &ports.observers.metrics().requests.stream_failures;
                 failures.with_label_values(&["receive", "watch"]).inc();
                 return status;
             }
@@ -212,14 +225,14 @@ async fn execute(ports: &WatchService, stream: StreamId, action: Action, outlet:
         }
         Action::Create { watch_id, spec } => {
             let key = WatcherKey { stream, watch_id };
-            ports.watch().push_always(WatchCommand::Create(key, Box::new(spec)));
+            ports.watch.push_always(WatchCommand::Create(key, Box::new(spec)));
             return;
         }
         Action::Cancel { watch_id } => {
             let key = WatcherKey { stream, watch_id };
-            ports.watch().push_always(WatchCommand::Cancel(key, done));
+            ports.watch.push_always(WatchCommand::Cancel(key, done));
         }
-        Action::Progress => ports.watch().push_always(WatchCommand::Progress(stream, done)),
+        Action::Progress => ports.watch.push_always(WatchCommand::Progress(stream, done)),
     }
     let _stopped = wait.await;
 }
@@ -241,20 +254,20 @@ pub(crate) struct Responses {
 impl Responses {
     fn complete(&self, mut response: WatchResponse) -> WatchResponse {
         let revision = response.header.map_or(0, |header| header.revision);
-        let mut header = self.ports.header_without_revision();
+        let mut header = self.ports.status.header_without_revision();
         header.revision = revision;
         response.header = Some(header);
         response
     }
 
     fn publish(&mut self) {
-        self.sent.publish(self.ports.observers().metrics());
+        self.sent.publish(self.ports.observers.metrics());
     }
 
     /// Turns a delivery into responses; the first is returned, the rest waits in `fragments`.
     fn unpack(&mut self, delivery: Delivery) -> WatchResponse {
         let fragmented = matches!(delivery, Delivery::Events { fragment: true, .. });
-        let metrics = self.ports.observers().metrics();
+        let metrics = self.ports.observers.metrics();
         let _timed = match &delivery {
             Delivery::Events { events, .. } => {
                 self.sent.add(events.len(), metrics);
@@ -267,7 +280,7 @@ impl Responses {
         if !fragmented {
             return whole;
         }
-        let limit = self.ports.limits().grpc_bytes_max;
+        let limit = self.ports.status.limits().grpc_bytes_max;
         self.fragments = response::fragment(whole, limit).into();
         self.fragments.pop_front().expect("a response has at least one part")
     }
@@ -296,7 +309,7 @@ impl Stream for Responses {
             }
         };
         if self.outlet.taken(&item, self.items.len()) {
-            self.ports.watch().push_always(WatchCommand::Room(self.stream));
+            self.ports.watch.push_always(WatchCommand::Room(self.stream));
         }
         Poll::Ready(Some(Ok(match item {
             Item::Damaged => {
@@ -307,12 +320,7 @@ impl Stream for Responses {
             Item::Reply(response) => {
                 let began = Instant::now();
                 let response = self.complete(*response);
-                self.ports
-                    .observers()
-                    .metrics()
-                    .sends
-                    .control
-                    .observe(began.elapsed().as_secs_f64());
+                self.ports.observers.metrics().sends.control.observe(began.elapsed().as_secs_f64());
                 response
             }
         })))
@@ -326,9 +334,9 @@ impl Drop for Responses {
         self.items.close();
         while let Ok(item) = self.items.try_recv() {
             if let Item::Delivery(Delivery::Events { events, .. }) = item {
-                self.ports.observers().metrics().events_taken.inc_by(events.len() as u64);
+                self.ports.observers.metrics().events_taken.inc_by(events.len() as u64);
             }
         }
-        self.ports.watch().push_always(WatchCommand::Close(self.stream));
+        self.ports.watch.push_always(WatchCommand::Close(self.stream));
     }
 }

@@ -19,6 +19,9 @@ use backend::{Bucket, Op};
 use bytes::Bytes;
 use membership::{Downgrade, Version};
 
+use api::raftpb::EntryType;
+use prost::Message as _;
+
 use super::*;
 use crate::harness::*;
 
@@ -354,7 +357,7 @@ fn entries_of_raft_itself_have_effects_only() {
     let old = InternalRaftRequest { id: 77, ..Default::default() };
     let applied = member.entry(EntryType::EntryNormal, old.encode_to_vec());
     assert_eq!(applied.request_id, 77);
-    assert_eq!(request_id(member.log.last().unwrap()), 77);
+    assert_eq!(Payload::decode(member.log.last().unwrap()).unwrap().request_id(), 77);
 }
 
 #[test]
@@ -474,10 +477,10 @@ fn panics(action: impl FnOnce() + std::panic::UnwindSafe, message: &str) {
 #[test]
 fn broken_invariants_stop_the_member_by_name() {
     let normal = EntryType::EntryNormal;
-    panics(|| drop(Member::new().entry(normal, vec![0xff])), "entry 1 is no request");
+    panics(|| drop(Member::new().entry(normal, vec![0xff])), "entry 1 is corrupt: no request");
     panics(
         || drop(Member::new().entry(EntryType::EntryConfChange, vec![0xff])),
-        "entry 1 is no conf change",
+        "entry 1 is corrupt: no conf change",
     );
     panics(
         || drop(Member::new().conf_change(&ConfChange { node_id: 3, ..ConfChange::default() })),

@@ -15,10 +15,10 @@ use api::{
 use apply::StateMachine;
 use backend::{Backend, Window, schema};
 use member_core::{
-    apply::Apply,
+    apply::Applier,
     consensus::Consensus,
-    log::Log,
     snapshots::{self, Cuts, Snapshots},
+    wal_writer::WalWriter,
 };
 use raft_node::{Node, Recovered, bootstrap_entries};
 use vfs::{Fs, fault::FaultFs};
@@ -27,9 +27,9 @@ use wal::Wal;
 use super::{
     checkpoints,
     disk::{Disk, Failing, with_import},
-    hands::{Hands, Rest},
     member::{Happened, Identity, KEEP, Live, snap_dir, wal_dir, wal_options},
     watching::Watching,
+    workers::{Environment, Workers},
 };
 
 /// An election timeout, in ticks of 100 ms.
@@ -90,15 +90,15 @@ impl Live {
             install_ms: identity.install_ms,
         };
         let snapshots = Snapshots::new(limits, conf_state, applied);
-        let hands = Hands {
-            log: Log::new(wal, fs, snap_dir(), KEEP),
-            apply: Apply::new(machine, (applied, applied_term), cuts),
-            on_one_thread: false,
+        let workers = Workers {
+            wal: WalWriter::new(wal, fs, snap_dir(), KEEP),
+            apply: Applier::new(machine, (applied, applied_term), cuts),
+            inline: false,
             writes: Vec::new(),
             commits: VecDeque::new(),
             vote: (0, 0),
             voted: false,
-            rest: Rest {
+            env: Environment {
                 watching: Watching::new(shared.store().revision(), identity.watch_batch),
                 identity,
                 shared,
@@ -119,7 +119,7 @@ impl Live {
         let consensus = Consensus::new(node, snapshots, ELECTION_MS, MANY_ENTRIES);
         Ok(Live {
             consensus,
-            hands,
+            workers,
             inputs: Vec::new(),
             is_busy: false,
             defragments: false,

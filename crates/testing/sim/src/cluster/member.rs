@@ -12,10 +12,10 @@ use backend::{Backend, Defragmented, Op, ReadTx, schema};
 use bytes::Bytes;
 use lease::LeaseAction;
 use member_core::{
-    apply::Answer,
+    apply::RequestResult,
     consensus::{Consensus, Ticked},
-    log::{Keep, LogError},
     store::Parts,
+    wal_writer::{Keep, WalError},
 };
 use mutants::{Mutant, is_on};
 use raft_node::Input;
@@ -23,7 +23,7 @@ use vfs::fault::{Fault, Operation};
 
 use super::{
     disk::Disk,
-    hands::{Commit, Hands, News},
+    workers::{Commit, News, Workers},
 };
 
 /// Small segments, so that cutting and purging happen all the time, also between a snapshot and the end.
@@ -49,7 +49,7 @@ pub(super) enum Happened {
     /// An entry was applied, with these changes of the store.
     Applied(Entry, Vec<Op>),
     /// A client that waits may have its answer.
-    Answered(Answer),
+    Answered(RequestResult),
     /// History up to this revision is to be removed.
     Compacted(i64),
     /// A snapshot was installed.
@@ -91,8 +91,8 @@ impl Happened {
 #[derive(Debug)]
 pub(super) struct Died(pub(super) String);
 
-impl From<LogError> for Died {
-    fn from(error: LogError) -> Died {
+impl From<WalError> for Died {
+    fn from(error: WalError) -> Died {
         Died(error.to_string())
     }
 }
@@ -131,7 +131,7 @@ pub(super) struct Identity {
 /// A member that runs.
 pub(super) struct Live {
     pub(super) consensus: Consensus,
-    pub(super) hands: Hands,
+    pub(super) workers: Workers,
     /// What waits for the one thread of a member that is alone.
     pub(super) inputs: Vec<Input>,
     /// Whether that has more to do before it takes them in.
@@ -156,17 +156,17 @@ pub(super) fn wal_options() -> wal::Options {
 impl Live {
     /// The last applied entry.
     pub(super) fn applied(&self) -> RaftIndex {
-        self.hands.apply.at().0
+        self.workers.apply.at().0
     }
 
     /// The state, for readers.
     pub(super) fn shared(&self) -> Shared {
-        self.hands.rest.shared.clone()
+        self.workers.env.shared.clone()
     }
 
     /// Whether it takes itself for the leader.
     pub(super) fn leads(&self) -> bool {
-        self.hands.rest.leads
+        self.workers.env.leads
     }
 
     pub(super) fn term(&self) -> Term {
@@ -175,22 +175,22 @@ impl Live {
 
     /// Whether the log's disk has work, or the thread that does everything.
     pub(super) fn must_write(&self) -> bool {
-        !self.hands.writes.is_empty() || !self.inputs.is_empty() || self.is_busy
+        !self.workers.writes.is_empty() || !self.inputs.is_empty() || self.is_busy
     }
 
     /// Whether the state machine has work.
     pub(super) fn must_apply(&self) -> bool {
-        !self.hands.commits.is_empty()
+        !self.workers.commits.is_empty()
     }
 
     /// Whether that is a whole store, which takes its time.
     pub(super) fn must_install(&self) -> bool {
-        matches!(self.hands.commits.front(), Some(Commit::Restore { .. }))
+        matches!(self.workers.commits.front(), Some(Commit::Restore { .. }))
     }
 
     /// Gives consensus something. Where one thread does everything it may have to wait for it.
     pub(super) fn handle(&mut self, input: Input, now_ms: u64) -> Result<(), Died> {
-        if self.hands.on_one_thread {
+        if self.workers.inline {
             self.inputs.push(input);
             return Ok(());
         }
@@ -201,9 +201,9 @@ impl Live {
     fn tell(&mut self, input: Input, now_ms: u64) {
         match input {
             Input::Tick => match self.consensus.tick(now_ms) {
-                Ticked::Passed | Ticked::Kept => {}
-                Ticked::HandingOver => self.hands.rest.happened.push(Happened::HandingOver),
-                Ticked::SteppedDown => self.hands.rest.happened.push(Happened::SteppedDown),
+                Ticked::Passed | Ticked::Skipped => {}
+                Ticked::HandingOver => self.workers.env.happened.push(Happened::HandingOver),
+                Ticked::SteppedDown => self.workers.env.happened.push(Happened::SteppedDown),
             },
             input => self.consensus.handle(input, now_ms),
         }
@@ -211,10 +211,10 @@ impl Live {
 
     /// Has everything done that follows from what has happened, unless that waits for the one thread.
     fn settle(&mut self, now_ms: u64) -> Result<(), Died> {
-        self.hands.rest.now_ms = now_ms;
-        while !self.hands.on_one_thread {
-            self.consensus.settle(now_ms, &mut self.hands)?;
-            if self.hands.rest.news.is_empty() {
+        self.workers.env.now_ms = now_ms;
+        while !self.workers.inline {
+            self.consensus.settle(now_ms, &mut self.workers)?;
+            if self.workers.env.news.is_empty() {
                 break;
             }
             self.hear(now_ms);
@@ -224,11 +224,11 @@ impl Live {
 
     /// Tells consensus what it has not been told yet.
     fn hear(&mut self, now_ms: u64) {
-        for news in std::mem::take(&mut self.hands.rest.news) {
+        for news in std::mem::take(&mut self.workers.env.news) {
             match news {
                 News::Input(input) => self.consensus.handle(input, now_ms),
-                News::Cut(snapshot) => self.consensus.cut(snapshot),
-                News::Stored(at) => self.consensus.stored(at, now_ms),
+                News::SnapshotCreated(snapshot) => self.consensus.snapshot_created(snapshot),
+                News::Flushed(at) => self.consensus.flushed(at, now_ms),
             }
         }
     }
@@ -238,7 +238,7 @@ impl Live {
         if let Some(database) = letter.database {
             let metadata = letter.message.snapshot.as_ref().and_then(|s| s.metadata.as_ref());
             let index = metadata.map_or(0, |metadata| metadata.index);
-            self.hands.rest.disk.received.insert(index, database);
+            self.workers.env.disk.received.insert(index, database);
         }
         self.handle(Input::Message(letter.message), now_ms)
     }
@@ -246,45 +246,45 @@ impl Live {
     /// The disk has done all that waits; what became durable is acknowledged. Or the one thread of a
     /// member that is alone goes on, as far as the next sync.
     pub(super) fn write(&mut self, now_ms: u64) -> Result<(), Died> {
-        self.hands.rest.now_ms = now_ms;
+        self.workers.env.now_ms = now_ms;
         if !self.is_busy {
             for input in std::mem::take(&mut self.inputs) {
                 self.tell(input, now_ms);
             }
             self.hear(now_ms);
         }
-        if self.hands.on_one_thread {
-            self.is_busy = self.consensus.step(now_ms, &mut self.hands)?;
+        if self.workers.inline {
+            self.is_busy = self.consensus.step(now_ms, &mut self.workers)?;
             return Ok(());
         }
         let consensus = &mut self.consensus;
-        let saved = |ready| consensus.handle(Input::Persisted { ready }, now_ms);
-        self.hands.write(saved)?;
+        let persisted = |ready| consensus.handle(Input::Persisted { ready }, now_ms);
+        self.workers.write(persisted)?;
         self.settle(now_ms)
     }
 
     /// The state machine does one piece of work.
     pub(super) fn apply(&mut self, now_ms: u64) -> Result<(), Died> {
-        self.hands.rest.now_ms = now_ms;
-        self.hands.apply();
+        self.workers.env.now_ms = now_ms;
+        self.workers.apply();
         self.settle(now_ms)
     }
 
     /// Takes a step of a compaction, a checkpoint and a defragmentation, if they are under way, and commits
     /// the window.
     pub(super) fn flush(&mut self, compaction_batch: usize, now_ms: u64) -> Result<(), Died> {
-        let step = self.hands.rest.parts().compact(compaction_batch)?;
+        let step = self.workers.env.parts().compact(compaction_batch)?;
         for _ in 0..compaction_batch % 4 {
-            let stepped = self.checkpointer.step(self.hands.rest.shared.store(), u64::MAX);
+            let stepped = self.checkpointer.step(self.workers.env.shared.store(), u64::MAX);
             stepped.map_err(|error| Died(error.to_string()))?;
         }
         // Stores here are too small for the server's threshold: every compaction counts as enough.
         self.defragments |= step.is_some_and(|step| step.finished.is_some());
         if self.defragments {
-            let step = self.hands.rest.backend.defragment(compaction_batch * COPIED_BYTES)?;
+            let step = self.workers.env.backend.defragment(compaction_batch * COPIED_BYTES)?;
             self.defragments = step != Defragmented::Done;
             if step == Defragmented::Swapped {
-                self.hands.rest.happened.push(Happened::Swapped);
+                self.workers.env.happened.push(Happened::Swapped);
             }
         }
         self.flush_store(now_ms)
@@ -292,16 +292,16 @@ impl Live {
 
     /// Commits the window.
     pub(super) fn flush_store(&mut self, now_ms: u64) -> Result<(), Died> {
-        self.hands.rest.flush()?;
+        self.workers.env.flush()?;
         self.settle(now_ms)
     }
 
     /// A client asks for a defragmentation: the window is committed out of turn, and a copy begins.
     pub(super) fn defragment(&mut self, now_ms: u64) -> Result<(), Died> {
         if is_on(Mutant::DefragIndex) {
-            let (index, term) = self.hands.apply.at();
+            let (index, term) = self.workers.apply.at();
             let index: Vec<Op> = schema::meta::put_consistent(index, term).into_iter().collect();
-            return Ok(self.hands.rest.backend.commit(&index)?);
+            return Ok(self.workers.env.backend.commit(&index)?);
         }
         self.defragments = true;
         self.flush_store(now_ms)
@@ -310,27 +310,27 @@ impl Live {
     /// What the lessor wants done.
     pub(super) fn tick_leases(&mut self, now_ms: u64) {
         let mut actions = Vec::new();
-        let rest = &mut self.hands.rest;
-        let mut lessor = rest.shared.lessor().lock();
+        let env = &mut self.workers.env;
+        let mut lessor = env.shared.lessor().lock();
         let Some(term) = lessor.primary_term() else { return };
         lessor.handle_tick(now_ms, &mut actions);
         drop(lessor);
         for action in actions {
             if let LeaseAction::Revoke(ids) = action {
                 let ids = ids.into_iter().map(|id| id.0).collect();
-                rest.happened.push(Happened::Expired(ids, term));
+                env.happened.push(Happened::Expired(ids, term));
             }
         }
     }
 
     /// The `nth` operation of this kind on the log's files fails, from now on.
     pub(super) fn plan_disk_failure(&mut self, operation: Operation, nth: u64, fault: Fault) {
-        self.hands.rest.faults.fail(operation, nth, fault);
+        self.workers.env.faults.fail(operation, nth, fault);
     }
 
     /// The next commit of the store finds no room.
     pub(super) fn fill_store(&mut self) {
-        self.hands.rest.backend.fill();
+        self.workers.env.backend.fill();
     }
 
     /// The log is being written when power goes, between any two of the steps that this takes: bytes
@@ -341,30 +341,30 @@ impl Live {
             self.plan_disk_failure(Operation::Sync, nth, Fault::Error(5));
             let _lost = self.write(now_ms);
         }
-        std::mem::take(&mut self.hands.rest.happened)
+        std::mem::take(&mut self.workers.env.happened)
     }
 
     /// Stops in order: everything that was given to log and state machine is done, and the store has it.
     pub(super) fn end(self, seed: u64, now_ms: u64) -> Ended {
-        let mut hands = self.hands;
-        hands.rest.now_ms = now_ms;
-        let done = hands.finish();
-        let applied = hands.apply.at().0;
-        let Hands { log, rest, .. } = hands;
-        let closed = log.close().map_err(|error| Died(error.to_string()));
+        let mut workers = self.workers;
+        workers.env.now_ms = now_ms;
+        let done = workers.finish();
+        let applied = workers.apply.at().0;
+        let Workers { wal, env, .. } = workers;
+        let closed = wal.close().map_err(|error| Died(error.to_string()));
         let applied = done.and(closed).map(|()| applied);
-        Ended { disk: rest.disk.after_crash(Some(seed)), happened: rest.happened, applied }
+        Ended { disk: env.disk.after_crash(Some(seed)), happened: env.happened, applied }
     }
 
     /// What a power loss leaves. Without a seed only the process ends: what it has written stays where
     /// it is, durable or not.
     pub(super) fn crash(self, seed: Option<u64>) -> Disk {
-        self.hands.rest.disk.after_crash(seed)
+        self.workers.env.disk.after_crash(seed)
     }
 
     /// What leases have left.
     pub(super) fn describe_leases(&self, now_ms: u64) -> String {
-        let lessor = self.hands.rest.shared.lessor().lock();
+        let lessor = self.workers.env.shared.lessor().lock();
         let left = |id: &api::ids::LeaseId| (id.0, lessor.time_to_live(*id, now_ms));
         let left: Vec<_> = lessor.leases().iter().map(left).collect();
         format!("primary {} leases {left:?}", lessor.is_primary())
@@ -372,14 +372,14 @@ impl Live {
 
     /// A hash over all buckets, of the last commit.
     pub(super) fn hash(&self) -> u32 {
-        backend::hash_all(&*view(&*self.hands.rest.backend))
+        backend::hash_all(&*view(&*self.workers.env.backend))
             .expect("a store that was written can be read")
     }
 
     /// Whether nothing waits for the store and nothing is being removed from it: then its hash is
     /// that of every member that has applied as much.
     pub(super) fn is_settled(&self) -> bool {
-        let Parts { store, window, .. } = self.hands.rest.parts();
+        let Parts { store, window, .. } = self.workers.env.parts();
         window.pending_ops() == 0 && store.compacting().is_none()
     }
 }

@@ -10,7 +10,6 @@ mod bucket;
 mod checkpoints;
 mod client;
 mod disk;
-mod hands;
 mod history;
 mod member;
 mod older;
@@ -20,6 +19,7 @@ mod snapshots;
 mod swarm;
 mod watcher;
 mod watching;
+mod workers;
 mod world;
 
 pub use self::{

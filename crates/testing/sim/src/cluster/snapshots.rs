@@ -8,11 +8,11 @@ use mutants::{Mutant, is_on};
 
 use super::{
     disk::{image_of, with_import},
-    hands::{Hands, News, Rest},
     member::{Died, Letter, view},
+    workers::{Environment, News, Workers},
 };
 
-impl Rest {
+impl Environment {
     /// A `MsgSnap` leaves with the store as it is now. When that cannot be committed the member stops,
     /// as the server does: nobody would ever tell raft what became of the message.
     pub(super) fn letter(&mut self, mut message: Message) -> Result<Letter, Died> {
@@ -43,24 +43,24 @@ impl Rest {
     }
 }
 
-impl Hands {
+impl Workers {
     /// Replaces the store, in place, by a received one.
     pub(super) fn install(&mut self, at: At) {
         let index = at.0.0;
-        let rest = &mut self.rest;
-        let received = rest.disk.received.get(&index);
+        let env = &mut self.env;
+        let received = env.disk.received.get(&index);
         let received =
             received.expect("a database is kept before its message is acted upon").clone();
         match is_on(Mutant::SecondSnapshotLost) {
-            true => rest.disk.received.clear(),
-            false => rest.disk.received.retain(|kept, _| *kept > index),
+            true => env.disk.received.clear(),
+            false => env.disk.received.retain(|kept, _| *kept > index),
         }
-        let replaced = with_import(&received, |rows| rest.parts().install(at, rows, Vec::new()));
+        let replaced = with_import(&received, |rows| env.parts().install(at, rows, Vec::new()));
         let replaced = replaced.expect("a database of another member is sound");
-        rest.disk.replaced = index;
-        rest.news.push(News::Stored(at));
-        let backend = rest.backend.clone();
-        let restored = self.apply.restore(at, &*backend, rest, || replaced.attachments);
+        env.disk.replaced = index;
+        env.news.push(News::Flushed(at));
+        let backend = env.backend.clone();
+        let restored = self.apply.restore(at, &*backend, env, || replaced.attachments);
         restored.expect("a database of another member is sound");
     }
 }

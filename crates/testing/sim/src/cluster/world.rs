@@ -181,7 +181,7 @@ impl World {
     fn membership<T: Default>(&self, of: impl Fn(&Membership) -> T) -> T {
         let live = self.slots.values().filter_map(|slot| slot.live.as_ref());
         let ahead = live.max_by_key(|live| live.applied());
-        ahead.map_or_else(T::default, |ahead| of(&ahead.hands.rest.shared.membership()))
+        ahead.map_or_else(T::default, |ahead| of(&ahead.workers.env.shared.membership()))
     }
 
     pub(super) fn slot(&mut self, id: u64) -> &mut Slot {

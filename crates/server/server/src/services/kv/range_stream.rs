@@ -85,7 +85,7 @@ impl Stream for RangeStream {
         let Some(reading) = &mut self.reading else {
             // All is sent: the client learns whether it still was allowed to see it, as in etcd.
             let who = self.who.take();
-            let refused = who.and_then(|who| self.ports.auth().still_permitted(&who).err());
+            let refused = who.and_then(|who| self.ports.auth.still_permitted(&who).err());
             return Poll::Ready(refused.map(|failure| Err(failure.into())));
         };
         let Poll::Ready(step) = reading.as_mut().poll(cx) else { return Poll::Pending };
@@ -107,7 +107,7 @@ impl Cursor {
     fn start(self) -> Reading {
         Box::pin(async move {
             let ports = self.ports.clone();
-            ports.lists().run(move || self.step()).await?
+            ports.lists.run(move || self.step()).await?
         })
     }
 
@@ -144,12 +144,12 @@ impl Cursor {
         let left = self.request.limit - self.sent;
         query.limit =
             if self.request.limit > 0 { left.min(self.chunk_keys) } else { self.chunk_keys };
-        Ok(self.ports.shared().store().range(&query)?)
+        Ok(self.ports.status.shared().store().range(&query)?)
     }
 
     fn last(&self, answer: RangeAnswer, more: bool) -> RangeResponse {
         RangeResponse {
-            header: Some(self.ports.header(self.header)),
+            header: Some(self.ports.status.header(self.header)),
             kvs: answer.kvs,
             more,
             count: self.count,
@@ -158,7 +158,7 @@ impl Cursor {
 
     /// Doubles a chunk that came out small, halves one that came out large.
     fn adapt(&mut self, bytes: usize) {
-        let target = self.ports.limits().request_bytes_max;
+        let target = self.ports.status.limits().request_bytes_max;
         if bytes < target / 2 {
             self.chunk_keys = self.chunk_keys.saturating_mul(2);
         } else if bytes > 2 * target {

@@ -23,7 +23,7 @@ pub(super) struct Rights {
 
 impl Rights {
     pub(super) fn new(ports: &WatchService) -> Rights {
-        let looks = ports.auth().ends_watches().then(|| interval(LOOK));
+        let looks = ports.auth.ends_watches().then(|| interval(LOOK));
         Rights { watchers: HashMap::new(), judged: (false, 0), looks }
     }
 
@@ -44,7 +44,7 @@ impl Rights {
         let Some(looks) = &mut self.looks else { return pending().await };
         loop {
             looks.tick().await;
-            let auth = ports.shared().auth();
+            let auth = ports.status.shared().auth();
             let now = (auth.is_enabled(), auth.revision());
             if std::mem::replace(&mut self.judged, now) == now {
                 continue;

@@ -80,7 +80,7 @@ impl World {
             Some(slot) if slot.life > 0 => member_of(it.id.0, it.is_learner),
             _ => Member { name: String::new(), ..it.clone() },
         };
-        let known = live.hands.rest.shared.membership();
+        let known = live.workers.env.shared.membership();
         let members =
             Membership::from_members(known.cluster_id(), 1, known.members().map(published));
         drop(known);

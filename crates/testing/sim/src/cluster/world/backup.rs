@@ -141,7 +141,7 @@ impl World {
         let hold = shipper.hold();
         backup.shippers.insert(member, shipper);
         if let Some(live) = &mut self.slot(member).live {
-            live.hands.log.hold_from(hold);
+            live.workers.wal.hold_from(hold);
         }
         self.after(SHIP_US, Event::Ship { member, life });
         if let Some(mean) = self.backup.as_ref().and_then(|backup| backup.troubles.loses_ms)
@@ -181,7 +181,7 @@ impl World {
             backup.may_have_gap = true;
         }
         let Some(live) = &mut self.slot(member).live else { return Ok(()) };
-        live.hands.log.hold_from(hold);
+        live.workers.wal.hold_from(hold);
         for request in requests {
             let number = request.number;
             match request.work {
@@ -263,9 +263,9 @@ impl World {
         bytes_max: usize,
     ) -> Result<Answer, String> {
         let Some(live) = &self.slots[&member].live else { return Ok(Answer::Gone) };
-        let applied = live.hands.apply.at();
-        let replaced = live.hands.rest.disk.replaced;
-        let fs = std::sync::Arc::new(live.hands.rest.disk.fs.clone());
+        let applied = live.workers.apply.at();
+        let replaced = live.workers.env.disk.replaced;
+        let fs = std::sync::Arc::new(live.workers.env.disk.fs.clone());
         let mut follower = Follower::new(fs, &wal_dir(), from);
         let is_damaged = self.slots[&member].damaged;
         let Some(backup) = &mut self.backup else { return Ok(Answer::Gone) };
@@ -300,9 +300,9 @@ impl Live {
     fn log_state(&self, time_ms: u64) -> LogState {
         let status = self.consensus.node().status();
         let positions = status.positions;
-        let rest = &self.hands.rest;
-        let knows_all = rest.shared.lessor().lock().primary_term() == Some(status.term);
-        let names = rest.disk.fs.list(&wal_dir()).unwrap_or_default();
+        let env = &self.workers.env;
+        let knows_all = env.shared.lessor().lock().primary_term() == Some(status.term);
+        let names = env.disk.fs.list(&wal_dir()).unwrap_or_default();
         let mut segments: Vec<&String> =
             names.iter().filter(|name| name.ends_with(".wal")).collect();
         segments.sort_unstable();
@@ -318,7 +318,7 @@ impl Live {
             readable: applied.min(positions.persisted),
             first: RaftIndex(first.unwrap_or(0)),
             applied,
-            revision: rest.shared.store().revision(),
+            revision: env.shared.store().revision(),
             log_bytes: segments.len() as u64 * crate::cluster::member::SEGMENT_BYTES,
         }
     }
@@ -326,11 +326,11 @@ impl Live {
     /// An image of the store as it is.
     fn make_base(&mut self, time_ms: u64, now_ms: u64) -> Result<(Base, Bytes), Died> {
         self.flush_store(now_ms)?;
-        let backend = self.hands.rest.backend.clone();
+        let backend = self.workers.env.backend.clone();
         let view = view(&*backend);
         let at = schema::read_consistent(&*view).expect("written by this member");
         let (index, term) = at.unwrap_or_default();
-        let revision = self.hands.rest.shared.store().revision();
+        let revision = self.workers.env.shared.store().revision();
         Ok((Base { index, term, revision, time_ms }, image_with_v2(&*view)))
     }
 }

@@ -162,7 +162,7 @@ impl World {
         request.header = Some(RequestHeader { id, username, auth_revision });
         self.history.by_id.insert(id, operation);
         let Some(live) = &mut self.slot(member).live else { return Ok(()) };
-        live.hands.rest.waiting.insert(id);
+        live.workers.env.waiting.insert(id);
         let data = request.encode_to_vec().into();
         self.feed(member, Input::Propose { ticket: id, data })
     }
@@ -197,7 +197,7 @@ impl World {
                 lease_revoke: Some(LeaseRevokeRequest { id: lease }),
                 ..InternalRaftRequest::default()
             };
-            live.hands.rest.waiting.insert(id);
+            live.workers.env.waiting.insert(id);
             let data = request.encode_to_vec().into();
             self.feed(member, Input::ProposeAsLeader { ticket: id, data, term })?;
         }

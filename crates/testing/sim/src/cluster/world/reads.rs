@@ -21,7 +21,7 @@ impl World {
     /// Waits for a round that begins after this call.
     pub(super) fn pass(&mut self, member: u64, waits: Waits) -> Result<(), String> {
         let live = self.slot(member).live.as_ref();
-        let alone = live.is_some_and(|live| live.hands.rest.serves_reads);
+        let alone = live.is_some_and(|live| live.workers.env.serves_reads);
         if alone {
             return self.answer_reader(member, waits, true);
         }

@@ -123,7 +123,7 @@ impl World {
 
 /// Returns what a loss of power would leave of a member, if that is the data dir of one.
 fn remains(slot: &Slot, seed: u64) -> Result<Option<(Standing, Disk)>, String> {
-    let running = slot.live.as_ref().map(|live| &live.hands.rest.disk);
+    let running = slot.live.as_ref().map(|live| &live.workers.env.disk);
     let Some(mut disk) = slot.disk.as_ref().or(running).map(|disk| disk.fork(seed)) else {
         return Ok(None);
     };

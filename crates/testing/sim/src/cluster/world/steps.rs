@@ -202,7 +202,7 @@ impl World {
             true => catch_unwind(AssertUnwindSafe(|| act(live)))
                 .unwrap_or_else(|_| Err(Died("stopped by damage".to_owned()))),
         };
-        let happened = std::mem::take(&mut live.hands.rest.happened);
+        let happened = std::mem::take(&mut live.workers.env.happened);
         if let Err(died) = outcome {
             self.told(member, happened)?;
             return self.died(member, &died);
@@ -263,7 +263,7 @@ impl World {
         let life = slot.life;
         let write = live.must_write() && !slot.writing;
         // Only who needs no other vote leads before its term is saved.
-        let unsaved = write && live.leads() && live.term().0 > live.hands.vote.0;
+        let unsaved = write && live.leads() && live.term().0 > live.workers.vote.0;
         let apply = live.must_apply() && !slot.applying;
         slot.writing |= write;
         slot.applying |= apply;
@@ -292,7 +292,7 @@ impl World {
         let now_ms = self.clock(member);
         self.slot(member).writing = false;
         self.attempt(member, |live| live.write(now_ms))?;
-        let voted = |live: &mut Live| std::mem::take(&mut live.hands.voted);
+        let voted = |live: &mut Live| std::mem::take(&mut live.workers.voted);
         let voted = self.slot(member).live.as_mut().is_some_and(voted);
         if voted && self.faulty && self.rng.random_range(0..1000) < self.swarm.vote_crashes {
             self.count("power losses after a vote");
@@ -368,12 +368,12 @@ impl World {
         let slot = self.slot(member);
         let Some(live) = &mut slot.live else { return };
         // A member may say that its store is damaged. Its client does not learn what became of it.
-        let damage = api::error::Error::Corrupt.message();
-        if slot.damaged && result.as_ref().is_err_and(|error| error.message() == damage) {
-            live.hands.rest.waiting.remove(&id);
+        let damage = api::error::Error::Corrupt;
+        if slot.damaged && result.as_ref().is_err_and(|error| error.is(damage)) {
+            live.workers.env.waiting.remove(&id);
             return;
         }
-        if live.hands.rest.waiting.remove(&id)
+        if live.workers.env.waiting.remove(&id)
             && let Some(operation) = self.history.by_id.get(&id).copied()
         {
             self.end(operation, history::Told::Changed(Box::new(result)));
@@ -382,7 +382,7 @@ impl World {
 
     pub(super) fn dropped(&mut self, member: u64, id: u64) {
         let Some(live) = &mut self.slot(member).live else { return };
-        if live.hands.rest.waiting.remove(&id)
+        if live.workers.env.waiting.remove(&id)
             && let Some(operation) = self.history.by_id.get(&id).copied()
         {
             self.end(operation, history::Told::Refused);

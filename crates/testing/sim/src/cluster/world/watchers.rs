@@ -21,8 +21,8 @@ use watch::delivery::StreamId;
 use super::{Event, World};
 use crate::{
     cluster::{
-        hands::Rest,
         watcher::{Segment, Watcher},
+        workers::Environment,
     },
     requests,
 };
@@ -77,7 +77,7 @@ impl World {
                 watcher.begin_again(back);
             }
             let stream = StreamId(at as u64);
-            let Rest { watching, shared, .. } = &mut live.hands.rest;
+            let Environment { watching, shared, .. } = &mut live.workers.env;
             if let Err(what) = watching.sync(shared.store()) {
                 return self.found_damage(member, &what);
             }

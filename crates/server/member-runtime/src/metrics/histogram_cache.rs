@@ -1,4 +1,5 @@
-//! The histograms of the busiest requests, found again without hashing labels.
+//! Caches the histograms of the most frequent requests, so that their labels need not be hashed each
+//! time.
 
 use std::sync::OnceLock;
 
@@ -6,12 +7,13 @@ use prometheus::{Histogram, HistogramVec};
 
 const NAMES: [&str; 5] = ["Put", "Txn", "Range", "DeleteRange", "ReadonlyTxn"];
 
-/// Histograms by request and success of one vector. A series is there from its first use on.
+/// The histograms of one vector, by request name and success. A series appears when it is first used.
 #[derive(Default)]
-pub(super) struct Busy([[OnceLock<Histogram>; 2]; NAMES.len()]);
+pub(super) struct HistogramCache([[OnceLock<Histogram>; 2]; NAMES.len()]);
 
-impl Busy {
-    /// The histogram of `name` in `of`, whose labels for it are `labels`.
+impl HistogramCache {
+    /// Records a duration in the histogram of `of` that has these `labels`. `name` and `success` are
+    /// its cache key.
     pub(super) fn observe(
         &self,
         of: &HistogramVec,
@@ -20,7 +22,7 @@ impl Busy {
         labels: &[&str],
         seconds: f64,
     ) {
-        match NAMES.iter().position(|busy| *busy == name) {
+        match NAMES.iter().position(|cached| *cached == name) {
             None => of.with_label_values(labels).observe(seconds),
             Some(at) => self.0[at][usize::from(success)]
                 .get_or_init(|| of.with_label_values(labels))
@@ -38,10 +40,10 @@ mod tests {
     #[test]
     fn every_request_is_counted_under_its_labels() {
         let vec = HistogramVec::new(HistogramOpts::new("a", "b"), &["type", "success"]).unwrap();
-        let busy = Busy::default();
+        let cache = HistogramCache::default();
         for (name, success) in [("Put", true), ("Put", true), ("Put", false), ("Alarm", true)] {
             let text = if success { "true" } else { "false" };
-            busy.observe(&vec, name, success, &[name, text], 0.5);
+            cache.observe(&vec, name, success, &[name, text], 0.5);
         }
         let count = |labels: &[&str]| vec.with_label_values(labels).get_sample_count();
         assert_eq!(count(&["Put", "true"]), 2);

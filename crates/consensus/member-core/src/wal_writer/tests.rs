@@ -10,7 +10,7 @@ use super::*;
 const WAL: &str = "/member/wal";
 const SNAP: &str = "/member/snap";
 
-fn log(fs: &MemFs, keep: Keep) -> Log<&'static str> {
+fn log(fs: &MemFs, keep: Keep) -> WalWriter<&'static str> {
     fs.create_dir_all(Path::new(SNAP)).unwrap();
     for dir in ["/", "/member"] {
         fs.sync_dir(Path::new(dir)).unwrap();
@@ -19,14 +19,19 @@ fn log(fs: &MemFs, keep: Keep) -> Log<&'static str> {
     let metadata = walpb::Metadata { node_id: 1, cluster_id: 7 };
     let fs: Arc<dyn Fs> = Arc::new(fs.clone());
     let wal = Wal::create(fs.clone(), Path::new(WAL), &metadata, options).unwrap();
-    Log::new(wal, fs, SNAP.into(), keep)
+    WalWriter::new(wal, fs, SNAP.into(), keep)
 }
 
-fn save(ready: u64, indexes: std::ops::RangeInclusive<u64>) -> LogJob<&'static str> {
+fn save(ready: u64, indexes: std::ops::RangeInclusive<u64>) -> WalJob<&'static str> {
     let commit = *indexes.end();
     let entry = |index| Entry { index, term: 1, data: vec![7; 100].into(), ..Entry::default() };
     let hard_state = Some(HardState { term: 1, vote: 1, commit });
-    LogJob::Save(Save { ready, hard_state, entries: indexes.map(entry).collect(), bytes: 1 })
+    WalJob::Persist(PersistRequest {
+        ready,
+        hard_state,
+        entries: indexes.map(entry).collect(),
+        bytes: 1,
+    })
 }
 
 fn snapshot(index: u64) -> Box<Snapshot> {
@@ -40,21 +45,21 @@ fn opened_at(fs: &MemFs) -> u64 {
     Wal::newest_snapshots(fs, Path::new(WAL)).unwrap().last().unwrap().index
 }
 
-fn name<T>(done: &LogDone<T>) -> &'static str {
+fn name<T>(done: &WalStep<T>) -> &'static str {
     match done {
-        LogDone::Saved { .. } => "saved",
-        LogDone::Written => "written",
-        LogDone::Recorded => "recorded",
-        LogDone::Released(..) => "released",
-        LogDone::Restored(..) => "restored",
+        WalStep::Persisted { .. } => "saved",
+        WalStep::SnapshotFileWritten => "written",
+        WalStep::SnapshotRecorded => "recorded",
+        WalStep::Released(..) => "released",
+        WalStep::Restored(..) => "restored",
     }
 }
 
 /// Takes all steps, and looks after each at what a loss of power would leave.
 fn run(
-    log: &mut Log<&'static str>,
+    log: &mut WalWriter<&'static str>,
     fs: &MemFs,
-    jobs: Vec<LogJob<&'static str>>,
+    jobs: Vec<WalJob<&'static str>>,
 ) -> Vec<(&'static str, u64)> {
     let mut jobs = jobs.into_iter();
     let mut steps = Vec::new();
@@ -73,7 +78,7 @@ fn readies_that_wait_share_one_sync() {
     let syncs = log.stats().syncs;
     let mut jobs = vec![save(1, 1..=1), save(2, 2..=2), save(3, 3..=3)].into_iter();
     let done = log.step(&mut jobs).unwrap();
-    assert!(matches!(done, Some(LogDone::Saved { ready: 3, bytes: 3 })));
+    assert!(matches!(done, Some(WalStep::Persisted { ready: 3, bytes: 3 })));
     assert_eq!(log.stats().syncs, syncs + 1);
     assert!(log.step(&mut jobs).unwrap().is_none());
 }
@@ -82,10 +87,10 @@ fn readies_that_wait_share_one_sync() {
 fn a_snapshot_is_recorded_after_older_readies_and_then_lets_files_go() {
     let fs = MemFs::new();
     let mut log = log(&fs, Keep { segments: 1, snapshots: 1 });
-    let jobs = vec![save(1, 1..=9), LogJob::Snapshot(snapshot(5)), save(2, 10..=20)];
+    let jobs = vec![save(1, 1..=9), WalJob::RecordSnapshot(snapshot(5)), save(2, 10..=20)];
     let steps = run(&mut log, &fs, jobs);
     assert_eq!(steps, [("saved", 0), ("written", 0), ("released", 5), ("saved", 5)]);
-    run(&mut log, &fs, vec![save(3, 21..=40), LogJob::Snapshot(snapshot(40))]);
+    run(&mut log, &fs, vec![save(3, 21..=40), WalJob::RecordSnapshot(snapshot(40))]);
     assert_eq!(
         fs.list(Path::new(SNAP)).unwrap(),
         [wal::snap::name(api::ids::Term(1), RaftIndex(40))]
@@ -98,15 +103,20 @@ fn a_snapshot_is_recorded_after_older_readies_and_then_lets_files_go() {
 fn the_store_follows_the_leader_only_when_the_log_is_sure_to() {
     let fs = MemFs::new();
     let mut log = log(&fs, Keep { segments: 1, snapshots: 1 });
-    let jobs = vec![save(1, 1..=3), LogJob::Restore(snapshot(50), "store")];
+    let jobs = vec![save(1, 1..=3), WalJob::Restore(snapshot(50), "store")];
     assert_eq!(run(&mut log, &fs, jobs), [("saved", 0), ("written", 0), ("recorded", 0)]);
     assert!(log.restoring.is_some());
     let hard_state = Some(HardState { term: 1, vote: 1, commit: 50 });
-    let mut jobs = vec![LogJob::Save(Save { ready: 2, hard_state, entries: Vec::new(), bytes: 0 })]
-        .into_iter();
-    assert!(matches!(log.step(&mut jobs).unwrap(), Some(LogDone::Saved { ready: 2, .. })));
+    let mut jobs = vec![WalJob::Persist(PersistRequest {
+        ready: 2,
+        hard_state,
+        entries: Vec::new(),
+        bytes: 0,
+    })]
+    .into_iter();
+    assert!(matches!(log.step(&mut jobs).unwrap(), Some(WalStep::Persisted { ready: 2, .. })));
     let done = log.step(&mut jobs).unwrap();
-    assert!(matches!(done, Some(LogDone::Restored(RaftIndex(50), _, "store"))));
+    assert!(matches!(done, Some(WalStep::Restored(RaftIndex(50), _, "store"))));
     for seed in 0..20 {
         assert_eq!(opened_at(&fs.crash_clone(seed)), 50);
     }

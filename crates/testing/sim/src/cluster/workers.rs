@@ -1,5 +1,5 @@
-//! What does the jobs of a simulated member's consensus: its log and its state machine, on a simulated
-//! disk, and everything around them.
+//! The simulator's [`consensus::Executor`] and [`ApplyHooks`]. They run a member's WAL and state
+//! machine on a simulated disk, and correspond to `Workers` and `MemberHooks` in the server.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -11,14 +11,14 @@ use api::{
     ids::{MemberId, RaftIndex, Term},
     raftpb::{Entry, Snapshot},
 };
-use apply::{Applied, Context, Effect, Shared};
+use apply::{Applied, Context, Effect, Payload, RequestKind, Shared};
 use backend::{Op, Window};
 use member_core::{
-    apply::{Answer, Apply, Around, At},
+    apply::{Applier, ApplyHooks, At, RequestResult},
     consensus::{self, Job},
-    log::{Log, LogDone, LogJob, Save},
     snapshots,
     store::Parts,
+    wal_writer::{PersistRequest, WalJob, WalStep, WalWriter},
 };
 use raft_node::{Input, Refusal, Role};
 use vfs::fault::FaultFs;
@@ -29,23 +29,24 @@ use super::{
     watching::Watching,
 };
 
-/// Log and state machine, each with a thread of its own unless the member is alone.
-pub(super) struct Hands {
-    pub(super) log: Log<()>,
-    pub(super) apply: Apply,
-    pub(super) rest: Rest,
-    pub(super) on_one_thread: bool,
-    /// What waits for the log's disk.
-    pub(super) writes: Vec<LogJob<()>>,
-    /// What waits for the state machine.
+/// The WAL and the state machine. Unless they run inline, each has a queue that stands in for its
+/// thread.
+pub(super) struct Workers {
+    pub(super) wal: WalWriter<()>,
+    pub(super) apply: Applier,
+    pub(super) env: Environment,
+    pub(super) inline: bool,
+    /// The jobs that wait for the WAL.
+    pub(super) writes: Vec<WalJob<()>>,
+    /// The jobs that wait for the state machine.
     pub(super) commits: VecDeque<Commit>,
-    /// Term and vote as saved last, and whether they are news.
+    /// The last persisted term and vote. `voted` is set when they change.
     pub(super) vote: (u64, u64),
     pub(super) voted: bool,
 }
 
-/// Everything around them.
-pub(super) struct Rest {
+/// The remaining state of a simulated member: its disk, backend, watchers and waiting clients.
+pub(super) struct Environment {
     pub(super) identity: Identity,
     pub(super) shared: Shared,
     pub(super) faults: FaultFs,
@@ -53,59 +54,59 @@ pub(super) struct Rest {
     pub(super) backend: Arc<Failing>,
     pub(super) window: Window,
     pub(super) watching: Watching,
-    /// The ids of requests whose clients wait here.
+    /// The IDs of the requests whose clients wait at this member.
     pub(super) waiting: BTreeSet<u64>,
     pub(super) term: Term,
     pub(super) leader: MemberId,
     pub(super) leads: bool,
-    /// Whether reads ask nobody.
+    /// Whether reads are served without a ReadIndex round.
     pub(super) serves_reads: bool,
-    /// What consensus has not been told yet.
+    /// The events that have not been passed to `Consensus` yet.
     pub(super) news: Vec<News>,
     pub(super) happened: Vec<Happened>,
     /// The member's clock.
     pub(super) now_ms: u64,
 }
 
-/// What other parts of a member tell its consensus.
+/// An event for `Consensus` from another part of the member.
 #[expect(clippy::large_enum_variant, reason = "there are a few of them at a time")]
 pub(super) enum News {
     Input(Input),
-    Cut(Box<Snapshot>),
-    Stored(At),
+    SnapshotCreated(Box<Snapshot>),
+    Flushed(At),
 }
 
-/// Work of the state machine, in order.
+/// A job for the state machine.
 pub(super) enum Commit {
     Entries(Vec<Entry>),
-    /// A snapshot of the leader that ends here; ready once the log has it.
+    /// A snapshot from the leader that ends at `at`. It is `ready` once the WAL has recorded it.
     Restore {
         at: At,
         ready: bool,
     },
 }
 
-impl Around for Rest {
-    fn context(&mut self, entry: &Entry) -> Context {
-        let has_waiter = self.waiting.contains(&apply::request_id(entry));
+impl ApplyHooks for Environment {
+    fn context(&mut self, payload: &Payload) -> Context {
+        let has_waiter = self.waiting.contains(&payload.request_id());
         Context { now_ms: self.now_ms, has_waiter, size_in_use: 0, unix_ns: 0 }
     }
 
-    fn look(&mut self, entry: &Entry, applied: &Applied) {
+    fn observe(&mut self, entry: &Entry, _: Option<RequestKind>, applied: &Applied) {
         self.happened.push(Happened::Applied(entry.clone(), applied.ops.clone()));
     }
 
-    fn store(&mut self, ops: Vec<Op>, at: At) {
+    fn buffer_ops(&mut self, ops: Vec<Op>, at: At) {
         self.window.append(ops, at, self.shared.store().revision());
     }
 
-    fn carry_out(&mut self, effect: Effect) {
+    fn run_effect(&mut self, effect: Effect) {
         match effect {
             Effect::ConfChange(change) => {
                 self.news.push(News::Input(Input::ApplyConfChange { change }));
             }
             Effect::LeaderElected { term } => {
-                // Its leader is the one to expire leases.
+                // The leader of this term becomes responsible for lease expiry.
                 if self.leads && self.term == term {
                     self.shared.lessor().lock().promote(term, 1000, self.now_ms);
                 }
@@ -119,37 +120,37 @@ impl Around for Rest {
 
     fn members_replaced(&mut self) {}
 
-    fn applied(&mut self, index: RaftIndex) {
+    fn set_applied(&mut self, index: RaftIndex) {
         self.news.push(News::Input(Input::Applied { index }));
     }
 
-    fn notify(&mut self, changes: Vec<Changes>) {
+    fn notify_watchers(&mut self, changes: Vec<Changes>) {
         self.watching.changed(&changes, self.shared.store());
     }
 
-    fn answer(&mut self, answers: impl ExactSizeIterator<Item = Answer>) {
-        self.happened.extend(answers.map(Happened::Answered));
+    fn respond(&mut self, results: impl ExactSizeIterator<Item = RequestResult>) {
+        self.happened.extend(results.map(Happened::Answered));
     }
 
-    fn cut(&mut self, at: At) {
-        self.news.push(News::Cut(snapshots::cut(&self.shared, at)));
+    fn create_snapshot(&mut self, at: At) {
+        self.news.push(News::SnapshotCreated(snapshots::cut(&self.shared, at)));
     }
 
-    fn restored(&mut self) {
+    fn history_replaced(&mut self) {
         self.watching.replaced(self.shared.store());
         self.happened.push(Happened::Restored);
     }
 }
 
-impl consensus::Hands for Hands {
+impl consensus::Executor for Workers {
     type Error = Died;
 
-    fn arrange(&mut self, on_one_thread: bool) -> Result<(), Died> {
-        self.on_one_thread = on_one_thread;
-        if on_one_thread {
-            let mut saved = 0;
-            self.write(|ready| saved = ready)?;
-            self.rest.news.push(News::Input(Input::Persisted { ready: saved }));
+    fn set_inline(&mut self, inline: bool) -> Result<(), Died> {
+        self.inline = inline;
+        if inline {
+            let mut persisted = 0;
+            self.write(|ready| persisted = ready)?;
+            self.env.news.push(News::Input(Input::Persisted { ready: persisted }));
             while !self.commits.is_empty() {
                 self.apply();
             }
@@ -157,13 +158,15 @@ impl consensus::Hands for Hands {
         Ok(())
     }
 
-    fn work(&mut self, job: Job) -> Result<(), Died> {
+    fn execute(&mut self, job: Job) -> Result<(), Died> {
         match job {
-            Job::Save(save) => self.log(LogJob::Save(save))?,
-            Job::Record(snapshot) => self.log(LogJob::Snapshot(snapshot))?,
+            Job::Persist(request) => self.submit_to_wal(WalJob::Persist(request))?,
+            Job::RecordSnapshot(snapshot) => {
+                self.submit_to_wal(WalJob::RecordSnapshot(snapshot))?
+            }
             Job::Apply(entries) => {
                 self.commits.push_back(Commit::Entries(entries));
-                if self.on_one_thread {
+                if self.inline {
                     self.apply();
                 }
             }
@@ -171,75 +174,77 @@ impl consensus::Hands for Hands {
                 let metadata = snapshot.metadata.clone().unwrap_or_default();
                 let at = (RaftIndex(metadata.index), Term(metadata.term));
                 self.commits.push_back(Commit::Restore { at, ready: false });
-                self.log(LogJob::Restore(snapshot, ()))?;
+                self.submit_to_wal(WalJob::Restore(snapshot, ()))?;
             }
             Job::Send(messages) => {
                 let mut letters = Vec::with_capacity(messages.len());
                 for message in messages {
-                    letters.push(self.rest.letter(message)?);
+                    letters.push(self.env.letter(message)?);
                 }
-                self.rest.happened.push(Happened::Send(letters));
+                self.env.happened.push(Happened::Send(letters));
             }
-            Job::Term(term) => self.rest.term = term,
-            Job::Leader(leader, role) => self.rest.leader_changed(leader, role),
+            Job::Term(term) => self.env.term = term,
+            Job::Leader(leader, role) => self.env.leader_changed(leader, role),
             Job::ReadReady(id, index) => {
-                self.rest.happened.push(Happened::ReadReady { id, index });
+                self.env.happened.push(Happened::ReadReady { id, index });
             }
-            Job::Dropped(ticket) => self.rest.happened.push(Happened::Dropped(ticket)),
+            Job::Dropped(ticket) => self.env.happened.push(Happened::Dropped(ticket)),
             Job::Refused(_, refusal @ Refusal::LogLost) => panic!("{refusal}"),
             Job::Refused(..) => {}
             Job::ServesReads(serves) => {
-                self.rest.serves_reads = serves;
-                self.rest.happened.extend(serves.then_some(Happened::ServesReads));
+                self.env.serves_reads = serves;
+                self.env.happened.extend(serves.then_some(Happened::ServesReads));
             }
         }
         Ok(())
     }
 }
 
-impl Hands {
-    /// Leaves a job to the log's thread, or does it at once.
-    fn log(&mut self, job: LogJob<()>) -> Result<(), Died> {
+impl Workers {
+    /// Queues a WAL job, and runs it immediately in the inline mode.
+    fn submit_to_wal(&mut self, job: WalJob<()>) -> Result<(), Died> {
         self.writes.push(job);
-        if self.on_one_thread { self.write(|_| ()) } else { Ok(()) }
+        if self.inline { self.write(|_| ()) } else { Ok(()) }
     }
 
-    /// The disk does all that waits. `saved` hears of readies that are durable.
-    pub(super) fn write(&mut self, mut saved: impl FnMut(u64)) -> Result<(), Died> {
+    /// Runs all queued WAL jobs, and calls `persisted` after each group commit.
+    pub(super) fn write(&mut self, mut persisted: impl FnMut(u64)) -> Result<(), Died> {
         let jobs = std::mem::take(&mut self.writes);
         for job in &jobs {
-            if let LogJob::Save(Save { hard_state: Some(state), .. }) = job {
+            if let WalJob::Persist(PersistRequest { hard_state: Some(state), .. }) = job {
                 let vote = (state.term, state.vote);
                 self.voted |= std::mem::replace(&mut self.vote, vote) != vote;
             }
         }
         let mut jobs = jobs.into_iter();
-        while let Some(done) = self.log.step(&mut jobs)? {
+        while let Some(done) = self.wal.step(&mut jobs)? {
             match done {
-                LogDone::Saved { ready, .. } => saved(ready),
-                LogDone::Restored(index, ..) => {
+                WalStep::Persisted { ready, .. } => persisted(ready),
+                WalStep::Restored(index, ..) => {
                     for commit in &mut self.commits {
                         if let Commit::Restore { at, ready } = commit {
                             *ready |= at.0 == index;
                         }
                     }
                 }
-                LogDone::Written | LogDone::Recorded | LogDone::Released(..) => {}
+                WalStep::SnapshotFileWritten
+                | WalStep::SnapshotRecorded
+                | WalStep::Released(..) => {}
             }
         }
         Ok(())
     }
 
-    /// Does everything that can be done without consensus.
+    /// Finishes all work that needs no further input from Raft.
     pub(super) fn finish(&mut self) -> Result<(), Died> {
         self.write(|_| ())?;
         while !matches!(self.commits.front(), None | Some(Commit::Restore { ready: false, .. })) {
             self.apply();
         }
-        self.rest.flush()
+        self.env.flush()
     }
 
-    /// The state machine does one piece of work.
+    /// Runs the next job of the state machine.
     pub(super) fn apply(&mut self) {
         match self.commits.front() {
             None | Some(Commit::Restore { ready: false, .. }) => {}
@@ -249,13 +254,13 @@ impl Hands {
             }
             Some(Commit::Entries(_)) => {
                 let Some(Commit::Entries(entries)) = self.commits.pop_front() else { return };
-                self.apply.run(&entries, &mut self.rest);
+                self.apply.run(&entries, &mut self.env);
             }
         }
     }
 }
 
-impl Rest {
+impl Environment {
     fn leader_changed(&mut self, leader: MemberId, role: Role) {
         self.leads = role == Role::Leader;
         if std::mem::replace(&mut self.leader, leader) != leader {
@@ -270,10 +275,10 @@ impl Rest {
         Parts { store: self.shared.store(), window: &self.window, backend: &*self.backend }
     }
 
-    /// Commits the window; what the store has by then may let the log go.
+    /// Commits the window to the backend and reports that to `Consensus`.
     pub(super) fn flush(&mut self) -> Result<(), Died> {
         let flushed = self.parts().flush()?;
-        self.news.extend(flushed.map(|flushed| News::Stored((flushed.index, flushed.term))));
+        self.news.extend(flushed.map(|flushed| News::Flushed((flushed.index, flushed.term))));
         Ok(())
     }
 }

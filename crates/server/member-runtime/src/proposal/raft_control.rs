@@ -1,7 +1,7 @@
-//! Requests to consensus itself: changes of members, transfer of leadership, how far
-//! followers are (`docs/internals/spec/raft-server.md`, sections 6 and 7).
+//! Membership changes and leadership transfers (`docs/internals/spec/raft-server.md`, sections 6 and
+//! 7).
 //!
-//! Nothing here checks whether a change is wise: the callers do, in etcd's order.
+//! Nothing here validates a change. The callers do that, in etcd's order.
 
 use std::time::Duration;
 
@@ -12,20 +12,20 @@ use api::{
 };
 use apply::Response;
 use membership::Member;
-use tokio::{
-    sync::oneshot,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
+use super::Proposer;
 use crate::{
     failure::Failure,
-    proposal::Proposer,
-    threads::{NodeEvent, events::Inspection},
+    threads::{
+        NodeEvent,
+        events::{self, Inspection},
+    },
 };
 
 impl Proposer {
-    /// Takes a change of members through raft and returns the members after it. The change's id is
-    /// set here. A leader that is to be removed hands over first.
+    /// Proposes a membership change and returns the members after it. The change's ID is assigned here.
+    /// A leader that is about to be removed transfers leadership first.
     pub async fn propose_conf_change(
         &self,
         mut change: ConfChange,
@@ -37,14 +37,14 @@ impl Proposer {
         if change.r#type() == ConfChangeType::ConfChangeRemoveNode
             && change.node_id == self.status().member().0
         {
-            // Otherwise the others would miss their leader for an election timeout.
+            // Otherwise the cluster would have no leader for an election timeout.
             self.hand_over_leadership().await;
         }
         self.change_members(change.id, NodeEvent::ProposeConfChange { change }).await
     }
 
-    /// Makes a change that this leader decided on when its status was `seen`. Fails with "too many
-    /// requests" if the term or the members have changed since, or are changing.
+    /// Proposes a change that this leader decided on when its status was `seen`. Fails with "too many
+    /// requests" if the term or the membership has changed since, or is changing.
     pub async fn change_as_leader(
         &self,
         mut change: ConfChange,
@@ -57,15 +57,15 @@ impl Proposer {
 
     async fn change_members(&self, id: u64, event: NodeEvent) -> Result<Vec<Member>, Failure> {
         let sent = self.wait_for(id);
-        self.node().push_always(event);
+        self.node_inbox.push_always(event);
         match self.outcome(sent).await? {
             Response::Members(members) => Ok(members),
             other => panic!("a change of members is answered with members: {other:?}"),
         }
     }
 
-    /// Hands leadership to `target` and waits until it leads, as this member hears of it; within
-    /// `limit`. The caller has checked that the target votes.
+    /// Transfers leadership to `target`, and waits up to `limit` until this member sees it as the
+    /// leader. The caller must have checked that the target is a voter.
     pub async fn transfer_leader(&self, target: MemberId, limit: Duration) -> Result<(), Failure> {
         let from = self.status().progress().leader();
         tracing::info!(
@@ -74,7 +74,7 @@ impl Proposer {
             "transferee-member-id" = %target,
             "leadership transfer starting"
         );
-        self.node().push_always(NodeEvent::TransferLeader { target });
+        self.node_inbox.push_always(NodeEvent::TransferLeader { target });
         let arrived = self.status().progress().wait_leader(|leader| leader == target);
         if timeout(limit, arrived).await.is_err() {
             let message = "etcdserver: request timed out, leader transfer took too long".into();
@@ -89,8 +89,8 @@ impl Proposer {
         Ok(())
     }
 
-    /// Before a member stops: leadership goes to the voter that has been connected for longest.
-    /// Failing that is only logged, the others will elect somebody.
+    /// Transfers leadership to the voter that has been connected longest, before this member stops. A
+    /// failure is only logged, because the others will hold an election.
     pub async fn hand_over_leadership(&self) {
         if self.status().progress().leader() != self.status().member() {
             return;
@@ -102,22 +102,22 @@ impl Proposer {
         }
         let others = voters.into_iter().filter(|id| *id != self.status().member());
         let connected = others.filter_map(|id| Some((self.status().active_since(id)?, id)));
-        let Some((_, heir)) = connected.min() else {
+        let Some((_, transferee)) = connected.min() else {
             let error = Error::UnhealthyCluster.message();
             tracing::warn!("local-member-id" = %self.status().member(), error, "leadership transfer failed");
             return;
         };
-        // Raft gives it up by then; an heir that goes away itself is not waited for.
+        // Raft abandons the transfer by this time. A transferee that disconnects is not waited for.
         let limit = self.status().limits().election_timeout + self.status().limits().heartbeat;
         let gone = async {
-            while self.status().active_since(heir).is_some() {
+            while self.status().active_since(transferee).is_some() {
                 sleep(self.status().limits().heartbeat).await;
             }
             let message = Error::UnhealthyCluster.message().into();
             Err(Failure::new(Code::Unavailable, message))
         };
         let transferred = tokio::select! {
-            transferred = self.transfer_leader(heir, limit) => transferred,
+            transferred = self.transfer_leader(transferee, limit) => transferred,
             gone = gone => gone,
         };
         if let Err(failure) = transferred {
@@ -126,10 +126,8 @@ impl Proposer {
         }
     }
 
-    /// How consensus stands at the moment; `None` once the member has stopped.
+    /// Returns the current Raft state, on which a membership change can be decided.
     pub async fn inspect(&self) -> Option<Inspection> {
-        let (sender, receiver) = oneshot::channel();
-        self.node().push_always(NodeEvent::Inspect(sender));
-        receiver.await.ok()
+        events::inspect(&self.node_inbox).await
     }
 }

@@ -1,0 +1,73 @@
+//! Decides whether the node thread persists and applies entries itself.
+//!
+//! For a single write, waking other threads would be most of the cost, so a lightly loaded single
+//! member runs inline. Large batches take longer, and separate threads can then persist one batch while
+//! they apply another.
+
+/// The number of light steps before the member returns to the inline mode. Each switch costs a wake-up.
+const CALM_STEPS: u32 = 64;
+
+/// The current mode and the recent load.
+pub(super) struct InlinePolicy {
+    /// A step with this many entries or more is heavy.
+    entries_max: usize,
+    /// The number of light steps since the last heavy one.
+    calm: u32,
+    /// Whether the inline mode was chosen last.
+    chosen: Option<bool>,
+}
+
+impl InlinePolicy {
+    pub(super) fn new(entries_max: usize) -> InlinePolicy {
+        InlinePolicy { entries_max, calm: 0, chosen: None }
+    }
+
+    /// Returns whether jobs run inline. This is `false` before the first choice.
+    pub(super) fn is_inline(&self) -> bool {
+        self.chosen == Some(true)
+    }
+
+    /// Chooses the mode for a step with `entries` new entries, and returns it if it has changed.
+    /// `is_idle` means that the other threads have finished all their jobs.
+    pub(super) fn choose(
+        &mut self,
+        has_others: bool,
+        entries: usize,
+        is_idle: bool,
+    ) -> Option<bool> {
+        if has_others || entries >= self.entries_max {
+            self.calm = 0;
+        } else if is_idle {
+            self.calm = self.calm.saturating_add(1);
+        }
+        let enough = if self.chosen == Some(false) { CALM_STEPS } else { 1 };
+        let choice = self.calm >= enough;
+        (self.chosen.replace(choice) != Some(choice)).then_some(choice)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_entries_at_once_go_to_other_threads_until_it_has_been_calm_for_long() {
+        let mut policy = InlinePolicy::new(10);
+        assert_eq!(policy.choose(false, 9, true), Some(true));
+        assert_eq!(policy.choose(false, 9, true), None);
+        assert_eq!(policy.choose(false, 10, true), Some(false));
+        for _ in 1..CALM_STEPS {
+            assert_eq!(policy.choose(false, 1, true), None);
+        }
+        assert_eq!(policy.choose(false, 1, false), None, "the others are still at work");
+        assert_eq!(policy.choose(false, 1, true), Some(true));
+    }
+
+    #[test]
+    fn a_member_with_others_never_does_everything_on_one_thread() {
+        let mut policy = InlinePolicy::new(10);
+        assert_eq!(policy.choose(true, 0, true), Some(false));
+        assert!((0..2 * CALM_STEPS).all(|_| policy.choose(true, 0, true).is_none()));
+        assert!(!policy.is_inline());
+    }
+}

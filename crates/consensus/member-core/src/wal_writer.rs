@@ -1,0 +1,293 @@
+//! Writes entries and snapshots to the WAL in an order that can be recovered after any crash.
+//!
+//! A *ready* is one numbered batch of Raft's output. Each job produces these steps:
+//!
+//! ```text
+//! Persist (any number)   one write and sync -> Persisted
+//! RecordSnapshot         .snap file -> SnapshotFileWritten, WAL record -> Released
+//! Restore                .snap file -> SnapshotFileWritten, WAL record -> SnapshotRecorded
+//!   and the next Persist one write and sync -> Persisted, sync -> Restored
+//! ```
+//!
+//! Each step changes the disk once, so that the simulator can crash a member between any two of them.
+//!
+//! Invariants:
+//! - Jobs become durable in the order in which they were submitted.
+//! - A snapshot record is durable before any file that it supersedes is deleted.
+//! - The backend installs a snapshot from the leader only when a restart would open the WAL at that
+//!   snapshot. The record takes effect only with the commit index of the following ready.
+
+use std::{error::Error, fmt, path::PathBuf, sync::Arc};
+
+use api::{
+    ids::RaftIndex,
+    raftpb::{Entry, HardState, Snapshot},
+    walpb,
+};
+use mutants::{Mutant, is_on};
+use vfs::Fs;
+use wal::{Preparation, Prepared, Stats, Wal};
+
+/// The part of a Raft ready that must be made durable.
+#[derive(Debug)]
+pub struct PersistRequest {
+    /// The number of the ready.
+    pub ready: u64,
+    /// The term, vote and commit index, if one of them has changed.
+    pub hard_state: Option<HardState>,
+    /// The entries to append.
+    pub entries: Vec<Entry>,
+    /// The total size of the entries' data.
+    pub bytes: usize,
+}
+
+/// A job for the [`WalWriter`]. The token `T` is returned when a restore has finished.
+pub enum WalJob<T> {
+    /// Persist a ready.
+    Persist(PersistRequest),
+    /// Record a local Raft snapshot. The backend already contains everything up to it.
+    RecordSnapshot(Box<Snapshot>),
+    /// Restart the WAL after a snapshot from the leader. Raft's next ready must follow this job.
+    Restore(Box<Snapshot>, T),
+    /// Accept the next segment, which was prepared in the background.
+    Prepared(Prepared),
+}
+
+/// A completed step of the [`WalWriter`].
+pub enum WalStep<T> {
+    /// Everything up to this ready is durable.
+    Persisted {
+        /// The last of the readies that shared this sync.
+        ready: u64,
+        /// The total size of their entries' data.
+        bytes: usize,
+    },
+    /// The `.snap` file of a snapshot is durable.
+    SnapshotFileWritten,
+    /// A snapshot from the leader is recorded in the WAL. It takes effect with the next ready.
+    SnapshotRecorded,
+    /// A restart will open the WAL at this snapshot, so earlier segments are no longer needed.
+    Released(RaftIndex, Purged),
+    /// A snapshot from the leader has taken effect in the WAL, and the backend may now install it.
+    Restored(RaftIndex, Purged, T),
+}
+
+/// The old files that were deleted after a snapshot.
+#[derive(Debug, Default)]
+pub struct Purged {
+    /// The number of WAL segments.
+    pub segments: usize,
+    /// The number of `.snap` files.
+    pub snapshots: usize,
+    /// The error that stopped the purge. It is tried again after the next snapshot.
+    pub error: Option<Box<dyn Error + Send + Sync>>,
+}
+
+/// The number of files of each kind to retain. 0 retains all of them.
+#[derive(Clone, Copy, Debug)]
+pub struct Keep {
+    /// The number of WAL segments.
+    pub segments: usize,
+    /// The number of `.snap` files.
+    pub snapshots: usize,
+}
+
+/// A disk failure. Nothing may be written to the WAL afterwards, and the member must stop.
+#[derive(Debug)]
+pub struct WalError {
+    /// The operation that failed.
+    pub what: &'static str,
+    /// The cause of the failure.
+    pub error: Box<dyn Error + Send + Sync>,
+}
+
+impl fmt::Display for WalError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.what, self.error)
+    }
+}
+
+impl Error for WalError {}
+
+trait Attempt<T> {
+    fn attempt(self, what: &'static str) -> Result<T, WalError>;
+}
+
+impl<T, E: Error + Send + Sync + 'static> Attempt<T> for Result<T, E> {
+    fn attempt(self, what: &'static str) -> Result<T, WalError> {
+        self.map_err(|error| WalError { what, error: error.into() })
+    }
+}
+
+/// Executes [`WalJob`]s on a member's WAL and its `.snap` files.
+pub struct WalWriter<T> {
+    wal: Wal,
+    fs: Arc<dyn Fs>,
+    snap_dir: PathBuf,
+    keep: Keep,
+    /// The readies that will share the next sync.
+    batch: Batch,
+    /// The next step of the current job.
+    next: Option<NextStep<T>>,
+    /// The snapshot from the leader that takes effect with the next ready.
+    restoring: Option<(RaftIndex, T)>,
+}
+
+/// The next step of a job that has several.
+enum NextStep<T> {
+    Write(Box<Snapshot>, Option<T>),
+    Record(walpb::Snapshot, Option<T>),
+    Follow(RaftIndex, T),
+}
+
+#[derive(Default)]
+struct Batch {
+    ready: Option<u64>,
+    hard_state: Option<HardState>,
+    entries: Vec<Entry>,
+    bytes: usize,
+}
+
+impl Batch {
+    fn add(&mut self, request: PersistRequest) {
+        let PersistRequest { ready, hard_state, entries, bytes } = request;
+        self.ready = Some(ready);
+        self.bytes += bytes;
+        if hard_state.is_some() {
+            self.hard_state = hard_state;
+        }
+        if self.entries.is_empty() {
+            self.entries = entries;
+        } else {
+            self.entries.extend(entries);
+        }
+    }
+}
+
+impl<T> WalWriter<T> {
+    /// Creates a writer without pending work. The directory `snap_dir` must exist.
+    pub fn new(wal: Wal, fs: Arc<dyn Fs>, snap_dir: PathBuf, keep: Keep) -> WalWriter<T> {
+        let (batch, next, restoring) = (Batch::default(), None, None);
+        WalWriter { wal, fs, snap_dir, keep, batch, next, restoring }
+    }
+
+    /// Takes the next step, or returns `None` when all jobs are finished. Consecutive
+    /// [`WalJob::Persist`] jobs share one write and one sync (group commit). After an error the member
+    /// must stop.
+    pub fn step(
+        &mut self,
+        jobs: &mut impl Iterator<Item = WalJob<T>>,
+    ) -> Result<Option<WalStep<T>>, WalError> {
+        if let Some(next) = self.next.take() {
+            return self.resume(next).map(Some);
+        }
+        for job in jobs {
+            let next = match job {
+                WalJob::Prepared(prepared) => {
+                    self.wal.prepared(prepared);
+                    continue;
+                }
+                WalJob::Persist(request) => {
+                    self.batch.add(request);
+                    let Some((index, token)) = self.restoring.take() else { continue };
+                    NextStep::Follow(index, token)
+                }
+                WalJob::RecordSnapshot(snapshot) => NextStep::Write(snapshot, None),
+                WalJob::Restore(snapshot, token) => NextStep::Write(snapshot, Some(token)),
+            };
+            // Earlier readies must be durable first.
+            let Some(persisted) = self.persist()? else { return self.resume(next).map(Some) };
+            self.next = Some(next);
+            return Ok(Some(persisted));
+        }
+        self.persist()
+    }
+
+    /// Returns the WAL's counters since it was opened.
+    pub fn stats(&self) -> Stats {
+        self.wal.stats()
+    }
+
+    /// Returns the task that prepares the next segment, unless that has been started already.
+    pub fn preparation(&mut self) -> Option<Preparation> {
+        self.wal.preparation()
+    }
+
+    /// Retains this entry and all later ones, even if a restart would not need them, because a backup
+    /// has not uploaded them yet. `None` removes the hold.
+    pub fn hold_from(&mut self, index: Option<RaftIndex>) {
+        self.wal.hold_from(index);
+    }
+
+    /// Writes and syncs any buffered data, and closes the WAL.
+    pub fn close(self) -> Result<(), wal::Error> {
+        self.wal.close()
+    }
+
+    fn persist(&mut self) -> Result<Option<WalStep<T>>, WalError> {
+        let Some(ready) = self.batch.ready else { return Ok(None) };
+        let Batch { hard_state, entries, bytes, .. } = std::mem::take(&mut self.batch);
+        let written = self.wal.save(hard_state.as_ref(), &entries);
+        written.attempt("failed to write to the WAL")?;
+        Ok(Some(WalStep::Persisted { ready, bytes }))
+    }
+
+    fn resume(&mut self, next: NextStep<T>) -> Result<WalStep<T>, WalError> {
+        match next {
+            NextStep::Write(snapshot, token) => {
+                wal::snap::save(&*self.fs, &self.snap_dir, &snapshot)
+                    .attempt("failed to write a snapshot file")?;
+                let metadata = snapshot.metadata.unwrap_or_default();
+                let (index, term, conf_state) =
+                    (metadata.index, metadata.term, metadata.conf_state);
+                let record = walpb::Snapshot { index, term, conf_state };
+                self.next = Some(NextStep::Record(record, token));
+                Ok(WalStep::SnapshotFileWritten)
+            }
+            NextStep::Record(record, token) => {
+                self.wal
+                    .save_snapshot(&record)
+                    .attempt("failed to record a snapshot in the WAL")?;
+                let index = RaftIndex(record.index);
+                let Some(token) = token else {
+                    return Ok(WalStep::Released(index, self.release(index)));
+                };
+                self.restoring = Some((index, token));
+                Ok(WalStep::SnapshotRecorded)
+            }
+            NextStep::Follow(index, token) => {
+                // A ready that only changes the commit index is written without a sync.
+                self.wal.sync().attempt("failed to sync the WAL")?;
+                Ok(WalStep::Restored(index, self.release(index), token))
+            }
+        }
+    }
+
+    /// Deletes the files that are not needed to open the WAL at `index`.
+    fn release(&mut self, index: RaftIndex) -> Purged {
+        let beyond = is_on(Mutant::LogReleasedBeyondStore);
+        self.wal.release_to(if beyond { RaftIndex(u64::MAX) } else { index });
+        let mut purged = Purged::default();
+        if let Err(error) = self.purge(&mut purged) {
+            purged.error = Some(error);
+        }
+        purged
+    }
+
+    fn purge(&mut self, purged: &mut Purged) -> Result<(), Box<dyn Error + Send + Sync>> {
+        if self.keep.snapshots > 0 {
+            for name in wal::snap::list(&*self.fs, &self.snap_dir)?.iter().skip(self.keep.snapshots)
+            {
+                self.fs.remove(&self.snap_dir.join(name))?;
+                purged.snapshots += 1;
+            }
+        }
+        if self.keep.segments > 0 {
+            purged.segments = self.wal.purge(self.keep.segments)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;
