@@ -1,4 +1,4 @@
-//! Reads the standing of a stopped member from its files.
+//! Reads the Raft state of a stopped member from its files.
 
 use std::{fs::File, path::Path, sync::Arc};
 
@@ -10,23 +10,51 @@ use backend::{
 use repair::standing::{Fault, Standing};
 use vfs::os::OsFs;
 
-use crate::place::Held;
+use crate::place::{Held, flock};
 
 impl Held {
-    /// Keeps a member from opening the store while the answer lives. Fails if one runs on it.
+    /// Keeps oxetcd and etcd from opening the backend while the result lives. Fails if one of them is running.
     pub fn lock_store(&self) -> Result<Option<File>, backend::Error> {
-        let store = self.dir.store();
-        store.is_dir().then(|| engine::hold(&store)).transpose()
+        let (store, db) = (self.dir.store(), self.dir.snap().join(engine::DB_NAME));
+        if store.is_dir() {
+            return engine::hold(&store).map(Some);
+        }
+        // etcd cannot be running on a file that is missing or cannot be opened.
+        match flock(&db, libc::LOCK_NB) {
+            Ok(None) => Err(backend::Error::Locked(db)),
+            lock => Ok(lock.ok().flatten()),
+        }
     }
 
-    /// Reads the log and every page and row of the store. Returns `None` if a member runs on them.
+    /// Reads the WAL and every page and row of the backend. Returns `None` if a member is running on them.
     pub fn examine(&self) -> Result<Option<Standing>> {
         match self.lock_store() {
             Err(backend::Error::Locked(_)) => return Ok(None),
             lock => drop(lock?),
         }
-        examine(&self.dir.wal, &self.dir.member().join("snap")).map(Some)
+        examine(&self.dir.wal, &self.dir.snap()).map(Some)
     }
+
+    /// Describes what a recovery would do with each corrupt row of a stopped member. Fails if the corruption
+    /// is of a kind that dropping rows does not repair.
+    pub fn corrupt_rows(&self) -> Result<Vec<String>> {
+        let backend = open_checked(&self.dir.store())?;
+        Ok(repair::salvage::survey(&backend)?.rows)
+    }
+}
+
+/// Opens a backend after checking its pages, because the engine follows a corrupt page wherever it leads.
+pub(crate) fn open_checked(store: &Path) -> Result<LmdbBackend> {
+    if let Some(what) = corrupt_page(store)? {
+        anyhow::bail!("the backend is corrupt: {what}");
+    }
+    Ok(LmdbBackend::open(store, LmdbOptions::default())?)
+}
+
+fn corrupt_page(store: &Path) -> Result<Option<String>> {
+    let (_lock, mut page) = (engine::hold(store)?, None);
+    engine::check_pages(store, &mut |what| page = Some(what))?;
+    Ok(page)
 }
 
 pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<Standing> {
@@ -39,7 +67,7 @@ pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<Standing> {
     } else if Adoption::is_due(snap) || snap.join(engine::DB_NAME).exists() {
         standing.note(Fault::Unopened);
     } else {
-        // A log that still has its first entry makes the store anew.
+        // A WAL that still has its first entry rebuilds the backend.
         standing.read_store(Arc::new(MemBackend::new()), first)?;
     }
     let is_behind = standing.revision > 0 && standing.applied < first;
@@ -50,11 +78,7 @@ pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<Standing> {
 }
 
 fn read_store(standing: &mut Standing, store: &Path, first: u64) -> Result<()> {
-    // The engine follows what stands on a damaged page, wherever that leads.
-    let (lock, mut page) = (engine::hold(store)?, None);
-    engine::check_pages(store, &mut |what| page = Some(what))?;
-    drop(lock);
-    if let Some(what) = page {
+    if let Some(what) = corrupt_page(store)? {
         standing.note(Fault::Files(format!("its backend is corrupt: {what}")));
         return Ok(());
     }

@@ -1,14 +1,24 @@
-//! A member's data dir as a whole: examined, and exchanged for another in a way that any crash leaves
-//! finishable. The server does that before it starts, and `etcdutl` for a stopped member.
+//! A member's data dir as a whole: inspection, the checks before a repair, and replacement in a way that
+//! can be completed after any crash. The server uses it before it starts, and `etcdutl` for a stopped member.
 //!
-//! **Invariant:** nothing that a member has had is deleted or overwritten here; it gets another name.
+//! **Invariants**
+//! - A member's data is never deleted or overwritten here. It is renamed.
+//! - Every check runs, and every new file is complete, before the first step that cannot be undone.
+//! - A new file belongs to the member's user from the moment that it exists.
 
 mod examine;
 mod notes;
+mod owner;
 mod place;
+mod preflight;
+mod record;
 mod recover;
 mod swap;
 
 pub use notes::{Failure, Note, Roster, Superseded};
-pub use place::{DataDir, Held};
+pub use owner::{Acting, create_files_as_owner, create_files_like};
+pub use place::{DataDir, Held, shell_word};
+pub use preflight::Repair;
+pub use record::{Record, TlsFiles};
+pub use recover::DroppedRows;
 pub use swap::Staged;

@@ -1,6 +1,11 @@
 //! Small JSON files that a member and the tools leave for each other. Those below `member` go aside with it.
 
-use std::{fs, io::ErrorKind, path::PathBuf};
+use std::{
+    fs,
+    io::{ErrorKind, Read, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context, Result};
 use repair::{plan::Order, standing::Peer};
@@ -50,12 +55,7 @@ impl DataDir {
 
     /// Reads a note, if it is there.
     pub fn read<N: Note>(&self) -> Result<Option<N>> {
-        let path = self.path_of::<N>();
-        match fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            json => serde_json::from_slice(&json.at("read", &path)?)
-                .with_context(|| format!("read {}", path.display())),
-        }
+        read_json(&self.path_of::<N>())
     }
 
     /// Returns the roster; an empty one if it is missing or damaged, for it is only a hint.
@@ -65,12 +65,7 @@ impl DataDir {
 
     /// Writes a note durably, as a whole or not at all.
     pub fn write<N: Note>(&self, note: &N) -> Result<()> {
-        let path = self.path_of::<N>();
-        let temporary = with_suffix(&path, "tmp");
-        fs::write(&temporary, serde_json::to_vec(note)?).at("write", &temporary)?;
-        self.give_to_owner(&temporary)?;
-        sync(&temporary)?;
-        rename(&temporary, &path)
+        write_json(&self.path_of::<N>(), note)
     }
 
     /// Removes a note durably, if it is there.
@@ -83,4 +78,30 @@ impl DataDir {
             }
         }
     }
+}
+
+/// The most bytes of a note that are read.
+const NOTE_BYTES_MAX: u64 = 16 << 20;
+
+/// Reads a JSON file, if it exists. A link is refused, and a pipe does not block.
+pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
+    let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK;
+    let file = match fs::File::options().read(true).custom_flags(flags).open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        file => file.at("read", path)?,
+    };
+    let mut json = Vec::new();
+    file.take(NOTE_BYTES_MAX).read_to_end(&mut json).at("read", path)?;
+    serde_json::from_slice(&json).with_context(|| format!("read {}", path.display()))
+}
+
+/// Replaces a JSON file durably and atomically.
+pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {
+    let (temporary, json) = (with_suffix(path, "tmp"), serde_json::to_vec(value)?);
+    // If a leftover cannot be removed, creating the file reports it.
+    let _ = fs::remove_file(&temporary);
+    let file = fs::File::options().write(true).create_new(true).mode(0o644).open(&temporary);
+    let written = file.and_then(|mut file| file.write_all(&json).and_then(|()| file.sync_all()));
+    written.at("write", &temporary)?;
+    rename(&temporary, path)
 }

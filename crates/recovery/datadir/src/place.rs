@@ -1,20 +1,26 @@
-//! The folders of a member, and the lock that keeps two repairs apart.
+//! The directories of a member, and the lock that keeps two repairs apart.
 
 use std::{
+    ffi::CString,
     fs::{self, File},
     io,
-    os::{fd::AsRawFd, unix::fs::MetadataExt},
+    os::{fd::AsRawFd, unix::ffi::OsStrExt},
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, Result};
 use backend::engine::STORE_NAME;
 
-/// The folders of a member.
+/// The WAL directory of a member without `--wal-dir`.
+pub(crate) const DEFAULT_WAL: &str = "member/wal";
+
+/// The directories of a member.
 #[derive(Clone, Debug)]
 pub struct DataDir {
     pub(crate) root: PathBuf,
     pub(crate) wal: PathBuf,
+    /// Whether the caller specified the WAL directory, as opposed to the default or the member's record.
+    pub(crate) is_wal_named: bool,
 }
 
 /// A data dir that no other process repairs or begins to start on while this lives.
@@ -23,14 +29,16 @@ pub struct Held {
     _lock: File,
 }
 
+/// Makes a path absolute without following links.
+pub(crate) fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).components().collect()
+}
+
 impl DataDir {
-    /// Names the folders as `--data-dir` and `--wal-dir` do.
+    /// Names the directories as the server's `--data-dir` and `--wal-dir` do.
     pub fn new(root: &Path, wal: Option<&Path>) -> DataDir {
-        let plain = |path: &Path| -> PathBuf {
-            std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).components().collect()
-        };
-        let root = plain(root);
-        DataDir { wal: wal.map_or_else(|| root.join("member/wal"), plain), root }
+        let (root, is_wal_named) = (absolute(root), wal.is_some());
+        DataDir { wal: wal.map_or_else(|| root.join(DEFAULT_WAL), absolute), root, is_wal_named }
     }
 
     /// Returns the data dir itself.
@@ -38,9 +46,14 @@ impl DataDir {
         &self.root
     }
 
-    /// Returns the folder of the log.
+    /// Returns the WAL directory.
     pub fn wal(&self) -> &Path {
         &self.wal
+    }
+
+    /// Returns `member/snap`.
+    pub fn snap(&self) -> PathBuf {
+        self.root.join("member/snap")
     }
 
     pub(crate) fn member(&self) -> PathBuf {
@@ -48,36 +61,71 @@ impl DataDir {
     }
 
     pub(crate) fn store(&self) -> PathBuf {
-        self.root.join("member/snap").join(STORE_NAME)
+        self.snap().join(STORE_NAME)
     }
 
-    /// Waits for the lock. It is on the folder: a file would keep a restore from taking it for empty.
-    pub(crate) fn lock(&self) -> Result<Held> {
-        let lock = File::open(&self.root).at("open", &self.root)?;
-        // SAFETY: the descriptor is open for the whole call.
-        if unsafe { libc::flock(lock.as_raw_fd(), libc::LOCK_EX) } != 0 {
-            return Err(io::Error::last_os_error()).at("lock", &self.root);
+    /// Returns the complete `etcdutl` command line that runs `words` on this member.
+    pub fn command(&self, words: &str) -> String {
+        let quoted = |path: &Path| shell_word(&path.to_string_lossy());
+        let mut command = format!("etcdutl {words} --data-dir {}", quoted(&self.root));
+        if self.is_wal_named && self.wal != self.root.join(DEFAULT_WAL) {
+            command += &format!(" --wal-dir {}", quoted(&self.wal));
         }
-        Ok(Held { dir: self.clone(), _lock: lock })
+        command
     }
 
-    /// Gives what root has made to the user that the member runs as.
-    pub(crate) fn give_to_owner(&self, path: &Path) -> Result<()> {
-        let made = fs::symlink_metadata(path).at("stat", path)?;
-        let Ok(owner) = fs::metadata(self.member()) else { return Ok(()) };
-        if made.uid() != 0 || owner.uid() == 0 {
-            return Ok(());
-        }
-        if made.is_dir() {
-            for entry in fs::read_dir(path).at("list", path)? {
-                self.give_to_owner(&entry.at("list", path)?.path())?;
-            }
-        }
-        std::os::unix::fs::lchown(path, Some(owner.uid()), Some(owner.gid())).at("chown", path)
+    /// Takes the lock with these `flock` flags. It is on the directory, because a lock file would keep a
+    /// restore from accepting the directory as empty.
+    pub(crate) fn lock(&self, flags: i32) -> Result<Option<Held>> {
+        let lock = flock(&self.root, flags).at("lock", &self.root)?;
+        Ok(lock.map(|lock| Held { dir: self.clone(), _lock: lock }))
     }
 }
 
-/// Adds the action and the path to an error of the system.
+/// Locks a file exclusively. Returns `None` if it is locked and `flags` has `LOCK_NB`.
+pub(crate) fn flock(path: &Path, flags: i32) -> io::Result<Option<File>> {
+    let file = File::open(path)?;
+    // SAFETY: the descriptor is open for the whole call.
+    if unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | flags) } == 0 {
+        return Ok(Some(file));
+    }
+    let error = io::Error::last_os_error();
+    if error.kind() == io::ErrorKind::WouldBlock { Ok(None) } else { Err(error) }
+}
+
+/// Quotes a word for a POSIX shell, if it needs that.
+pub fn shell_word(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-+=/.,:@%".contains(c);
+    match !word.is_empty() && word.chars().all(is_plain) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
+
+/// Returns whether this thread has the permissions in `mode` for a path.
+pub(crate) fn is_accessible(path: &Path, mode: i32) -> bool {
+    let Ok(path) = CString::new(path.as_os_str().as_bytes()) else { return false };
+    // SAFETY: the path ends with a zero byte and outlives the call.
+    unsafe { libc::faccessat(libc::AT_FDCWD, path.as_ptr(), mode, libc::AT_EACCESS) == 0 }
+}
+
+/// Lists a path and everything below it that can be read. Links are not followed.
+pub(crate) fn files_below(top: PathBuf) -> impl Iterator<Item = (PathBuf, fs::Metadata)> {
+    let mut pending = vec![top];
+    std::iter::from_fn(move || {
+        loop {
+            let path = pending.pop()?;
+            let Ok(file) = path.symlink_metadata() else { continue };
+            if file.is_dir() {
+                let entries = fs::read_dir(&path).into_iter().flatten().flatten();
+                pending.extend(entries.map(|entry| entry.path()));
+            }
+            return Some((path, file));
+        }
+    })
+}
+
+/// Adds the action and the path to a system error.
 pub(crate) trait At<T> {
     fn at(self, action: &str, path: &Path) -> Result<T>;
 }
@@ -92,7 +140,7 @@ pub(crate) fn sync(path: &Path) -> Result<()> {
     File::open(path).and_then(|file| file.sync_all()).at("sync", path)
 }
 
-/// Renames within one folder, durably.
+/// Renames within one directory, durably.
 pub(crate) fn rename(from: &Path, to: &Path) -> Result<()> {
     fs::rename(from, to).at("rename", from)?;
     to.parent().map_or(Ok(()), sync)
@@ -102,4 +150,9 @@ pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(format!(".{suffix}"));
     name.into()
+}
+
+/// Returns the name under which the replacement of a directory is prepared.
+pub(crate) fn staged(dir: &Path) -> PathBuf {
+    with_suffix(dir, "staged")
 }

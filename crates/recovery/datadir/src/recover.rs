@@ -1,65 +1,101 @@
-//! Makes the folders of a survivor's new cluster, and those of a damaged member's heir.
+//! Builds the directories of a recovered cluster's first member, and those of a replacement member.
 
-use std::{fs, sync::Arc};
+use std::{fs, io, os::unix::fs::OpenOptionsExt, path::Path, sync::Arc};
 
 use anyhow::{Result, bail, ensure};
 use api::walpb::Metadata;
-use backend::engine::{DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME};
+use backend::{
+    Backend,
+    engine::{DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
+};
 use repair::{
     plan::Order,
     refound::{NewLog, refound},
-    standing::{Log, Standing},
+    standing::{Fault, Log, Standing},
 };
+use serde::{Deserialize, Serialize};
 use vfs::os::OsFs;
-use wal::Wal;
 
 use crate::{
-    examine::examine,
-    place::{At, Held, sync},
+    examine::{examine, open_checked},
+    notes::{Note, Roster},
+    place::{At, Held},
+    preflight::Repair,
+    swap::{Staged, wal_options},
 };
 
-/// One short segment is written: nothing is won by filling it ahead.
-fn log_options() -> wal::Options {
-    wal::Options { zero_fill: false, ..wal::Options::default() }
+/// The corrupt rows that a recovery has dropped or rebuilt, with one sentence for each.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct DroppedRows(pub Vec<String>);
+
+impl Note for DroppedRows {
+    const PATH: &str = "member/oxetcd.dropped-rows";
 }
 
-fn sound(standing: Standing) -> Result<Standing> {
+fn intact(standing: Standing) -> Result<Standing> {
     match &standing.fault {
         Some(fault) => bail!("cannot recover from the surviving member: {fault}"),
         None => Ok(standing),
     }
 }
 
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let mut source = fs::File::options().read(true).custom_flags(libc::O_NOFOLLOW).open(from)?;
+    let mut target = fs::File::options().write(true).create_new(true).mode(0o600).open(to)?;
+    io::copy(&mut source, &mut target)?;
+    target.sync_all()
+}
+
 impl Held {
-    /// Carries out an order on a copy of the store, which is read in full before and after. Returns the
-    /// standing of the new member, and where the old data is.
+    /// Performs a recovery on a copy of the backend, which is read in full before and after. Returns the
+    /// Raft state of the new member, and where the old data is.
     pub fn recover(&self, order: &Order) -> Result<(Standing, String)> {
         let _stopped = self.lock_store()?;
-        let staged = self.stage()?;
+        let staged = self.prepare(Repair::Recover)?;
         let (snap, wal) = (staged.snap(), staged.wal());
         let store = snap.join(STORE_NAME);
         fs::create_dir(&store).at("mkdir", &store)?;
-        let copy = store.join(DATA_NAME);
-        fs::copy(self.dir.store().join(DATA_NAME), &copy).at("copy the backend to", &copy)?;
-        sync(&copy)?;
-        let old = sound(examine(&self.dir.wal, &snap)?)?;
-        let is_meant = (old.cluster, old.member) == (order.cluster, order.survivor.id);
-        ensure!(is_meant, "the recovery plan is for another member; run `etcdutl recover` again");
+        let data = store.join(DATA_NAME);
+        copy(&self.dir.store().join(DATA_NAME), &data).at("copy the backend to", &data)?;
+        let mut old = examine(&self.dir.wal, &snap)?;
+        if matches!(old.fault, Some(Fault::Rows(_) | Fault::Files(_))) {
+            let backend = open_checked(&store)?;
+            let salvage = repair::salvage::survey(&backend)?;
+            backend.commit(&salvage.ops)?;
+            drop(backend);
+            staged.write(&DroppedRows(salvage.rows))?;
+            old = examine(&self.dir.wal, &snap)?;
+        }
+        let old = intact(old)?;
+        ensure!(
+            (old.cluster, old.member) == (order.cluster, order.survivor.id),
+            "the recovery plan is for another member: run `{}` again",
+            self.dir.command("recover")
+        );
 
         let log = Log::read(&OsFs, &self.dir.wal)?;
         let backend = Arc::new(LmdbBackend::open(&store, LmdbOptions::default())?);
         let new =
-            NewLog { fs: Arc::new(OsFs), wal_dir: &wal, snap_dir: &snap, options: log_options() };
+            NewLog { fs: Arc::new(OsFs), wal_dir: &wal, snap_dir: &snap, options: wal_options() };
         refound(order, &log, backend, new)?;
-        let standing = sound(examine(&wal, &snap)?)?;
+        let standing = intact(examine(&wal, &snap)?)?;
         Ok((standing, staged.swap("before-recovery")?))
     }
 
-    /// Sets everything aside for the empty log of a new member. Returns where the old data is.
-    pub fn begin_anew(&self, owner: &Metadata) -> Result<String> {
-        let _stopped = self.lock_store()?;
-        let staged = self.stage()?;
-        Wal::create(Arc::new(OsFs), &staged.wal(), owner, log_options())?.close()?;
-        staged.swap("damaged")
+    /// Prepares and performs [`Staged::begin_anew`] in one step.
+    pub fn begin_anew(&self, ids: &Metadata) -> Result<String> {
+        self.prepare(Repair::Heal)?.begin_anew(ids, &Roster(self.dir.roster()), "damaged")
+    }
+}
+
+impl Staged {
+    /// Replaces the member with a new one that has these IDs and an empty WAL. Returns where the old data
+    /// is, or an empty string if there was none.
+    pub fn begin_anew(self, ids: &Metadata, roster: &Roster, label: &str) -> Result<String> {
+        let store = self.0.store();
+        let _stopped = store.is_dir().then(|| backend::engine::hold(&store)).transpose()?;
+        self.create_wal(ids)?.close()?;
+        self.write(roster)?;
+        self.swap(label)
     }
 }

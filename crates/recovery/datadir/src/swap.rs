@@ -1,32 +1,36 @@
-//! Exchanges a member's folders for new ones.
+//! Replaces a member's directories with new ones.
 //!
-//! The new folders are made beside the old ones and synced. A journal then decides the exchange: before it
-//! the old member is untouched, and after it the next process to hold the data dir finishes the renames.
+//! The new directories are staged alongside the old ones and synced. Writing a journal then commits the swap:
+//! before that the old member is untouched, and after it the next process to hold the data dir completes the
+//! renames.
 
 use std::{
     fs,
-    os::unix::fs::{DirBuilderExt, MetadataExt},
+    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use api::walpb::Metadata;
 use repair::plan::Order;
 use serde::{Deserialize, Serialize};
+use vfs::os::OsFs;
+use wal::Wal;
 
 use crate::{
-    notes::Note,
-    place::{At, DataDir, Held, rename, sync, with_suffix},
+    notes::{Note, write_json},
+    place::{At, DataDir, Held, rename, staged, sync, with_suffix},
+    preflight::Repair,
+    record::inode,
 };
 
-/// The suffix of folders that are being made.
-const STAGED: &str = "staged";
-
-/// A decided exchange. It names no paths: a container sees others than its host.
+/// A committed swap. It names no paths, because a container sees different ones than its host.
 #[derive(Serialize, Deserialize)]
 struct Journal {
-    /// The suffix that the old folders get.
+    /// The suffix that the old directories get.
     aside: String,
-    /// Two with a log outside of the data dir, else one.
+    /// The number of directories: two if the WAL is outside `member`, and otherwise one.
     folders: usize,
 }
 
@@ -34,128 +38,171 @@ impl Note for Journal {
     const PATH: &str = "oxetcd.swap";
 }
 
-/// New folders that are being filled. Dropped before [`Staged::swap`], they are removed.
-pub struct Staged<'a>(&'a DataDir);
+/// New directories that are being filled. They are removed if this is dropped before [`Staged::swap`]. The
+/// data dir must stay held for as long as this lives.
+pub struct Staged(pub(crate) DataDir);
+
+/// The options for a new WAL. It gets one short segment, so filling it ahead gains nothing.
+pub(crate) fn wal_options() -> wal::Options {
+    wal::Options { zero_fill: false, ..wal::Options::default() }
+}
 
 impl DataDir {
-    /// Waits until no other process repairs the data dir, and finishes an interrupted exchange.
+    /// Waits until no other process repairs the data dir, and completes an interrupted swap.
     pub fn hold(&self) -> Result<Held> {
-        let held = self.lock()?;
+        let held = self.lock(0)?.context("the lock was not granted")?;
         self.finish_swap()?;
         Ok(held)
     }
 
-    /// Tells whether a repair is ordered or half done: a member must not start before it has seen to that.
+    /// Like [`DataDir::hold`], but returns `None` instead of waiting.
+    pub fn try_hold(&self) -> Result<Option<Held>> {
+        self.lock(libc::LOCK_NB)?.map(|held| self.finish_swap().map(|()| held)).transpose()
+    }
+
+    /// Returns whether a repair is requested or half done. A member must deal with it before it starts.
     pub fn is_in_repair(&self) -> bool {
         self.path_of::<Journal>().exists() || self.path_of::<Order>().exists()
     }
 
-    fn folders(&self) -> Vec<PathBuf> {
-        let apart = Some(self.wal.clone()).filter(|wal| !wal.starts_with(self.member()));
-        apart.into_iter().chain([self.member()]).collect()
+    /// Returns the directories that a swap replaces, in order.
+    pub(crate) fn directories(&self) -> Vec<PathBuf> {
+        let separate = Some(self.wal.clone()).filter(|wal| !wal.starts_with(self.member()));
+        separate.into_iter().chain([self.member()]).collect()
     }
 
     fn finish_swap(&self) -> Result<()> {
         let Some(journal) = self.read::<Journal>()? else { return Ok(()) };
+        let root = self.root.display();
         ensure!(
-            journal.folders == self.folders().len(),
-            "a repair of {} was interrupted: to finish it, pass the same --wal-dir as before",
-            self.root.display()
+            journal.folders == self.directories().len(),
+            "a repair of {root} was interrupted: to complete it, specify the same --wal-dir as before"
         );
-        for folder in self.folders() {
-            let staged = with_suffix(&folder, STAGED);
-            if staged.exists() {
-                if folder.exists() {
-                    rename(&folder, &with_suffix(&folder, &journal.aside))?;
-                }
-                rename(&staged, &folder)?;
+        ensure!(!journal.aside.contains('/'), "{root}/{} is invalid", Journal::PATH);
+        let replace = |dir: &PathBuf| {
+            if dir.exists() {
+                rename(dir, &with_suffix(dir, &journal.aside))?;
             }
-        }
+            rename(&staged(dir), dir)
+        };
+        let mut pending = self.directories().into_iter().filter(|dir| staged(dir).exists());
+        pending.try_for_each(|dir| replace(&dir)).with_context(|| {
+            format!(
+                "failed to complete the repair that {root}/{} records (run the etcdutl command \
+                 again as root)",
+                Journal::PATH
+            )
+        })?;
         self.remove::<Journal>()
     }
 
     fn clear_staged(&self) -> Result<()> {
-        let staged = self.folders().into_iter().map(|folder| with_suffix(&folder, STAGED));
-        let mut left = staged.filter(|staged| staged.exists());
-        left.try_for_each(|staged| fs::remove_dir_all(&staged).at("remove", &staged))
+        let names = |dir: PathBuf| [with_suffix(&staged(&dir), "tmp"), staged(&dir)];
+        let mut left = self.directories().into_iter().flat_map(names).filter(|dir| dir.exists());
+        left.try_for_each(|dir| fs::remove_dir_all(&dir).at("remove", &dir))
     }
 }
 
 impl Held {
-    /// Refuses folders that a rename would fail on, or would move to another disk.
+    /// Refuses directories that cannot be renamed. [`DataDir::preflight`] includes this check.
     pub fn check_exchangeable(&self) -> Result<()> {
-        for folder in [self.dir.member(), self.dir.wal.clone()] {
-            let folder: PathBuf = folder.components().collect();
-            let Ok(own) = folder.symlink_metadata() else { continue };
-            ensure!(
-                !own.is_symlink()
-                    && own.dev() == folder.join("..").metadata().at("stat", &folder)?.dev(),
-                "cannot replace {} because it is a link or a mount point: move its files to a regular directory",
-                folder.display()
-            );
-        }
-        Ok(())
+        self.dir.check_renames(Repair::Heal)
     }
 
-    /// Begins new folders, with an empty `snap`.
-    pub fn stage(&self) -> Result<Staged<'_>> {
-        self.check_exchangeable()?;
+    /// Runs the preflight checks and creates the new directories, with an empty `snap`. For a repair that
+    /// changes the membership, it also creates a trial WAL, which reserves the space of the real one.
+    pub fn prepare(&self, repair: Repair) -> Result<Staged> {
+        self.dir.preflight(repair)?;
         self.dir.clear_staged()?;
-        let staged = Staged(&self.dir);
+        let staged = Staged(self.dir.clone());
         let snap = staged.snap();
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&snap).at("mkdir", &snap)?;
+        if repair != Repair::Recover {
+            staged.create_wal(&Metadata::default())?.close()?;
+        }
         Ok(staged)
     }
 }
 
-impl Staged<'_> {
+impl Staged {
     fn place_of(&self, path: &Path) -> PathBuf {
         match path.strip_prefix(self.0.member()) {
-            Ok(within) => with_suffix(&self.0.member(), STAGED).join(within),
-            Err(_) => with_suffix(path, STAGED),
+            Ok(within) => staged(&self.0.member()).join(within),
+            Err(_) => staged(path),
         }
     }
 
     /// Returns the new `member/snap`.
     pub fn snap(&self) -> PathBuf {
-        self.place_of(&self.0.member().join("snap"))
+        self.place_of(&self.0.snap())
     }
 
-    /// Returns the place of the new log.
+    /// Returns the new WAL directory.
     pub fn wal(&self) -> PathBuf {
         self.place_of(&self.0.wal)
     }
 
-    /// Puts the new folders, whose files are synced, in place. Returns where the old ones are now: their
-    /// names end in `label`, and in a number if that is taken.
+    /// Creates the new member's WAL, in place of the trial one.
+    pub fn create_wal(&self, ids: &Metadata) -> Result<Wal> {
+        let dir = self.wal();
+        if dir.exists() {
+            fs::remove_dir_all(&dir).at("remove", &dir)?;
+        }
+        Ok(Wal::create(Arc::new(OsFs), &dir, ids, wal_options())?)
+    }
+
+    /// Writes a note that belongs in the new `member` directory.
+    pub fn write<N: Note>(&self, note: &N) -> Result<()> {
+        write_json(&self.place_of(&self.0.path_of::<N>()), note)
+    }
+
+    /// Puts the new directories, whose files are synced, in place. Returns where the old ones are now: their
+    /// names end in `label`, followed by a number if that name is taken.
     pub fn swap(self, label: &str) -> Result<String> {
-        let aside = self.decide(label)?;
-        self.0.finish_swap()?;
-        let name = |folder: &PathBuf| with_suffix(folder, &aside).display().to_string();
-        Ok(self.0.folders().iter().rev().map(name).collect::<Vec<_>>().join(" and "))
+        let (aside, dirs) = (self.decide(label)?, self.0.directories());
+        let moved =
+            || dirs.iter().rev().map(|dir| with_suffix(dir, &aside)).filter(|dir| dir.exists());
+        if let Err(error) = self.0.finish_swap() {
+            if moved().next().is_none() && dirs.iter().all(|dir| staged(dir).exists()) {
+                // The first rename failed, so the member can still start as it was.
+                self.0.remove::<Journal>()?;
+                anyhow::bail!(
+                    "failed to rename {}, and the member's files are unchanged: {}",
+                    dirs[0].display(),
+                    error.root_cause()
+                );
+            }
+            return Err(error);
+        }
+        Ok(moved().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(" and "))
     }
 
     fn decide(&self, label: &str) -> Result<String> {
-        let folders = self.0.folders();
+        if let Some(mut record) = self.0.record() {
+            if record.wal_dir_inode == inode(&self.0.wal) {
+                record.wal_dir_inode = inode(&self.wal());
+            }
+            self.write(&record)?;
+        }
+        let dirs = self.0.directories();
         sync(&self.snap())?;
-        for staged in folders.iter().map(|folder| with_suffix(folder, STAGED)) {
-            self.0.give_to_owner(&staged)?;
-            sync(&staged)?;
-            staged.parent().map_or(Ok(()), sync)?;
+        for dir in dirs.iter().map(|dir| staged(dir)) {
+            sync(&dir)?;
+            dir.parent().map_or(Ok(()), sync)?;
         }
         let mut suffixes =
             [label.to_owned()].into_iter().chain((1..).map(|n| format!("{label}.{n}")));
-        let is_free = |aside: &String| folders.iter().all(|old| !with_suffix(old, aside).exists());
+        let is_free = |aside: &String| dirs.iter().all(|old| !with_suffix(old, aside).exists());
         let aside = suffixes.find(is_free).expect("some number is free");
-        self.0.write(&Journal { aside: aside.clone(), folders: folders.len() })?;
+        self.0.write(&Journal { aside: aside.clone(), folders: dirs.len() })?;
         Ok(aside)
     }
 }
 
-impl Drop for Staged<'_> {
+impl Drop for Staged {
     fn drop(&mut self) {
         if matches!(self.0.path_of::<Journal>().try_exists(), Ok(false)) {
-            // The failure before matters more than one of tidying up.
+            // The earlier failure matters more than one during cleanup.
             let _ = self.0.clear_staged();
         }
     }
@@ -165,26 +212,26 @@ impl Drop for Staged<'_> {
 mod tests {
     use super::*;
 
-    fn fill(folders: [&Path; 2], text: &str) {
-        for folder in folders {
-            fs::create_dir_all(folder).unwrap();
-            fs::write(folder.join("file"), text).unwrap();
+    fn fill(dirs: [&Path; 2], text: &str) {
+        for dir in dirs {
+            fs::create_dir_all(dir).unwrap();
+            fs::write(dir.join("file"), text).unwrap();
         }
     }
 
     #[test]
-    fn a_log_behind_a_link_is_refused_before_anything_changes() {
+    fn a_wal_behind_a_link_is_refused_before_anything_changes() {
         let top = tempfile::tempdir().unwrap();
         let (root, wal) = (top.path().join("data"), top.path().join("log"));
         fill([&root.join("member/snap"), &wal], "old");
         std::os::unix::fs::symlink(&wal, root.join("member/wal")).unwrap();
         let dir = DataDir::new(&root, None);
-        let refusal = dir.hold().unwrap().stage().err().unwrap();
+        let refusal = dir.hold().unwrap().prepare(Repair::Recover).err().unwrap();
         assert!(refusal.to_string().contains("is a link") && !dir.is_in_repair());
     }
 
     #[test]
-    fn an_exchange_that_stops_after_any_rename_is_finished_by_the_next_process() {
+    fn a_swap_that_stops_after_any_rename_is_finished_by_the_next_process() {
         for done in 0..=4 {
             let top = tempfile::tempdir().unwrap();
             let (root, wal) = (top.path().join("data"), top.path().join("log/"));
@@ -192,11 +239,11 @@ mod tests {
             fs::create_dir(root.join("member.was")).unwrap();
             let dir = DataDir::new(&root, Some(&wal));
             let held = dir.hold().unwrap();
-            let staged = held.stage().unwrap();
+            let staged = held.prepare(Repair::Recover).unwrap();
             fill([&staged.snap(), &staged.wal()], "new");
             let aside = staged.decide("was").unwrap();
-            let renames = dir.folders().into_iter().flat_map(|old| {
-                [(old.clone(), with_suffix(&old, &aside)), (with_suffix(&old, STAGED), old)]
+            let renames = dir.directories().into_iter().flat_map(|old| {
+                [(old.clone(), with_suffix(&old, &aside)), (super::staged(&old), old)]
             });
             renames.take(done).for_each(|(from, to)| fs::rename(from, to).unwrap());
             drop(staged);
@@ -205,9 +252,26 @@ mod tests {
             assert!(DataDir::new(&root, None).hold().is_err() && dir.is_in_repair());
             dir.hold().unwrap();
             let texts = ["data/member/snap", "log", "data/member.was.1/snap", "log.was.1"]
-                .map(|folder| fs::read_to_string(top.path().join(folder).join("file")).unwrap());
+                .map(|dir| fs::read_to_string(top.path().join(dir).join("file")).unwrap());
             assert_eq!(texts, ["new", "new", "old", "old"]);
             assert!(!dir.is_in_repair());
         }
+    }
+
+    #[test]
+    fn an_empty_data_dir_gets_a_wal_and_a_roster_in_one_step() {
+        let top = tempfile::tempdir().unwrap();
+        let dir = DataDir::new(top.path(), None);
+        let held = dir.hold().unwrap();
+        assert!(dir.try_hold().unwrap().is_none());
+        drop(held.prepare(Repair::Heal).unwrap());
+        assert_eq!(fs::read_dir(top.path()).unwrap().count(), 0);
+
+        let ids = api::walpb::Metadata { node_id: 1, cluster_id: 2 };
+        let roster = crate::Roster(vec![Default::default()]);
+        let staged = held.prepare(Repair::Heal).unwrap();
+        assert_eq!(staged.begin_anew(&ids, &roster, "damaged").unwrap(), "");
+        assert_eq!(Wal::owner(&OsFs, dir.wal()).unwrap(), ids);
+        assert_eq!(dir.roster(), roster.0);
     }
 }

@@ -18,6 +18,7 @@ pub mod plan;
 pub mod record;
 pub mod refound;
 pub mod rejoin;
+pub mod salvage;
 pub mod standing;
 mod types;
 

@@ -21,6 +21,7 @@ mod monitors;
 mod peer_http;
 mod peer_listener;
 mod publish;
+mod record;
 mod services;
 mod settings;
 mod startup_log;
@@ -60,6 +61,7 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
         Ok((config, _logger)) => config,
         Err(status) => return ExitCode::from(u8::try_from(status).unwrap_or(1)),
     };
+    datadir::create_files_as_owner(config.data_dir().as_ref());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let result = runtime
         .context("failed to start the runtime")

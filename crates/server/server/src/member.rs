@@ -60,6 +60,7 @@ impl Member {
             "starting etcd server"
         );
         mending::introduce(settings, &mut parts);
+        crate::record::write(settings);
         let options = options(settings, dial);
         let handle = running::handle(&options, &parts, client)?;
         handle.store().damaged().add(is_damaged.into());

@@ -46,7 +46,7 @@ pub fn replace(config: &Rebuild) -> Result<String, Failure> {
     let leaving =
         Leaving { dir: &dir, member, urls: &config.peer_urls, as_learner: recovered.is_some() };
 
-    let staged = held.stage().map_err(chain)?;
+    let staged = held.prepare(datadir::Repair::Replace { snapshot_bytes: 0 }).map_err(chain)?;
     let (id, image) = make(config, cluster, &leaving, &staged)?;
     let (label, next) = match recovered {
         Some(_) => (

@@ -1,0 +1,260 @@
+//! Lets root work on a data dir as the user that owns it.
+//!
+//! Linux gives each thread a file system identity, which decides who owns a new file and which files the
+//! thread may open. Threads inherit it from the thread that starts them. Changing that identity, instead of
+//! calling `chown` afterwards, leaves no moment at which a crash could lock the member out of its files.
+//!
+//! The owner is always taken from the file system, never from the contents of a file.
+
+use std::{
+    fs, io,
+    marker::PhantomData,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::place::{DataDir, files_below, is_accessible, staged};
+
+const CAP_DAC_OVERRIDE: u32 = 1 << 1;
+const CAP_DAC_READ_SEARCH: u32 = 1 << 2;
+/// The capabilities that bypass file permissions: `CAP_CHOWN` to `CAP_FSETID`.
+const FILE_CAPABILITIES: u32 = 0b1_1111;
+/// `CAP_SETGID` and `CAP_SETUID`.
+const SWITCH_CAPABILITIES: u32 = 0b11 << 6;
+const CAPABILITY_VERSION_3: u32 = 0x2008_0522;
+/// The most supplementary groups that are read.
+const GROUPS_MAX: usize = 65_536;
+
+/// The kernel's `__user_cap_data_struct`.
+#[derive(Clone, Copy, Default)]
+#[repr(C)]
+struct Capabilities {
+    effective: u32,
+    permitted: u32,
+    inheritable: u32,
+}
+
+/// The file system identity of a thread.
+#[derive(Clone)]
+struct Identity {
+    uid: u32,
+    gid: u32,
+    groups: Vec<u32>,
+    capabilities: [Capabilities; 2],
+}
+
+fn checked(result: libc::c_long) -> io::Result<()> {
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
+impl Identity {
+    fn current() -> io::Result<Identity> {
+        let (mut header, mut capabilities) =
+            ([CAPABILITY_VERSION_3, 0], [Capabilities::default(); 2]);
+        let mut groups = vec![0; GROUPS_MAX];
+        // SAFETY: the buffers have the sizes that the calls expect. An invalid ID makes `setfsuid` and
+        // `setfsgid` return the current one without changing it.
+        unsafe {
+            checked(libc::syscall(libc::SYS_capget, &raw mut header, &raw mut capabilities))?;
+            let count = libc::getgroups(GROUPS_MAX as i32, groups.as_mut_ptr());
+            checked(count.into())?;
+            groups.truncate(count as usize);
+            let (uid, gid) = (libc::setfsuid(u32::MAX) as u32, libc::setfsgid(u32::MAX) as u32);
+            Ok(Identity { uid, gid, groups, capabilities })
+        }
+    }
+
+    fn assume(&self) -> io::Result<()> {
+        let mut header = [CAPABILITY_VERSION_3, 0];
+        // SAFETY: the buffers outlive the calls. The C library's `setgroups` would change every thread.
+        unsafe {
+            let dumpable = libc::prctl(libc::PR_GET_DUMPABLE);
+            checked(libc::syscall(libc::SYS_setgroups, self.groups.len(), self.groups.as_ptr()))?;
+            libc::setfsgid(self.gid);
+            libc::setfsuid(self.uid);
+            checked(libc::syscall(
+                libc::SYS_capset,
+                &raw mut header,
+                &raw const self.capabilities,
+            ))?;
+            // The change has disabled core dumps.
+            libc::prctl(libc::PR_SET_DUMPABLE, dumpable as libc::c_ulong);
+            if libc::setfsuid(u32::MAX) as u32 != self.uid {
+                return Err(io::ErrorKind::PermissionDenied.into());
+            }
+        }
+        Ok(())
+    }
+
+    fn has(&self, capabilities: u32) -> bool {
+        self.capabilities[0].permitted & capabilities == capabilities
+    }
+}
+
+/// A changed file system identity of this thread. Dropping it restores the previous one.
+#[must_use = "the identity is restored when this is dropped"]
+pub struct Acting {
+    before: Option<Identity>,
+    _same_thread: PhantomData<*const ()>,
+}
+
+impl Acting {
+    const UNCHANGED: Acting = Acting { before: None, _same_thread: PhantomData };
+
+    fn switch(change: impl FnOnce(&mut Identity)) -> io::Result<Acting> {
+        let mut identity = Identity::current()?;
+        let acting = Acting { before: Some(identity.clone()), _same_thread: PhantomData };
+        change(&mut identity);
+        identity.assume().map(|()| acting)
+    }
+}
+
+impl Drop for Acting {
+    fn drop(&mut self) {
+        if let Some(before) = &self.before {
+            // This fails only if the switch failed in the same way, and that has been reported.
+            let _ = before.assume();
+        }
+    }
+}
+
+/// The user and group that own a member's files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Owner {
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
+}
+
+/// Returns the user and group that this process runs as.
+pub(crate) fn caller() -> Owner {
+    // SAFETY: the calls take no arguments and cannot fail.
+    unsafe { Owner { uid: libc::geteuid(), gid: libc::getegid() } }
+}
+
+fn can_switch() -> bool {
+    caller().uid == 0 && Identity::current().is_ok_and(|own| own.has(SWITCH_CAPABILITIES))
+}
+
+impl Owner {
+    /// Returns the owner of a path. Only root's links are followed: a user cannot pose as another with one.
+    pub(crate) fn of(path: &Path) -> Option<Owner> {
+        let own = fs::symlink_metadata(path).ok()?;
+        let file = if own.uid() == 0 { fs::metadata(path).ok()? } else { own };
+        Some(Owner { uid: file.uid(), gid: file.gid() })
+    }
+
+    /// Becomes this owner, and keeps only these of root's file capabilities.
+    fn act(self, kept: u32) -> io::Result<Acting> {
+        let groups = (kept & CAP_DAC_OVERRIDE == 0).then(|| self.groups());
+        Acting::switch(|identity| {
+            (identity.uid, identity.gid) = (self.uid, self.gid);
+            if let Some(groups) = groups {
+                identity.groups = groups;
+            }
+            let own = &mut identity.capabilities[0];
+            own.effective = own.effective & !FILE_CAPABILITIES | own.permitted & kept;
+        })
+    }
+
+    /// Returns the groups of the user's account, if this machine has one.
+    fn groups(self) -> Vec<u32> {
+        let (mut text, mut groups) = (vec![0; 16 << 10], vec![0; GROUPS_MAX]);
+        let (mut found, mut count) = (std::ptr::null_mut(), GROUPS_MAX as i32);
+        // SAFETY: a `passwd` may be all zeros, each buffer is passed with its size, and the name points
+        // into `text`, which outlives its use.
+        let is_listed = unsafe {
+            let mut user: libc::passwd = std::mem::zeroed();
+            libc::getpwuid_r(self.uid, &mut user, text.as_mut_ptr(), text.len(), &mut found);
+            !found.is_null()
+                && libc::getgrouplist(user.pw_name, user.pw_gid, groups.as_mut_ptr(), &mut count)
+                    >= 0
+        };
+        groups.truncate(if is_listed { count as usize } else { 0 });
+        groups
+    }
+}
+
+/// Makes root create files as the owner of `path`, while it keeps its own permissions. Does nothing for
+/// other users, or if `path` does not exist.
+pub fn create_files_like(path: &Path) -> Acting {
+    let can_bypass = || Identity::current().is_ok_and(|own| own.has(CAP_DAC_OVERRIDE));
+    let owner = Owner::of(path).filter(|owner| owner.uid != 0 && can_switch() && can_bypass());
+    owner.and_then(|owner| owner.act(FILE_CAPABILITIES).ok()).unwrap_or(Acting::UNCHANGED)
+}
+
+/// Like [`create_files_like`] for the member in a data dir, and permanently. A server calls it before it
+/// starts its threads, so that a start as root does not lock out the user that normally runs the member.
+pub fn create_files_as_owner(data_dir: &Path) {
+    if let Some(member) = DataDir::new(data_dir, None).owned_directory() {
+        create_files_like(&member).before = None;
+    }
+}
+
+impl DataDir {
+    /// Returns `member`, or its replacement while an interrupted swap has left none.
+    fn owned_directory(&self) -> Option<PathBuf> {
+        [self.member(), staged(&self.member())]
+            .into_iter()
+            .find(|dir| dir.is_symlink() || dir.exists())
+    }
+
+    pub(crate) fn owner(&self) -> Option<Owner> {
+        Owner::of(&self.owned_directory().unwrap_or_else(|| self.root.clone()))
+    }
+
+    /// Makes root work as the member's user, so that files get their final owner and nothing in the data
+    /// dir can lead root to a file that this user could not change. Refuses any other user whose files the
+    /// member could not open.
+    pub fn act_as_owner(&self) -> Result<Acting> {
+        let Some(owner) = self.owner().filter(|owner| owner.uid != caller().uid) else {
+            return Ok(Acting::UNCHANGED);
+        };
+        let root = self.root.display();
+        if !can_switch() {
+            // A member may reach its files through their group, as on OpenShift.
+            let runs_as = self.record().map_or(caller().uid, |record| record.uid);
+            ensure!(
+                runs_as == caller().uid,
+                "the member in {root} runs as user {runs_as}: run this command as that user or as root"
+            );
+            return Ok(Acting::UNCHANGED);
+        }
+        let switched = self.capabilities_needed(owner).and_then(|kept| owner.act(kept));
+        switched.with_context(|| format!("failed to act as user {}, who owns {root}", owner.uid))
+    }
+
+    /// Returns the privileges without which the owner could not use the paths that root has specified.
+    fn capabilities_needed(&self, owner: Owner) -> io::Result<u32> {
+        let named = self.is_wal_named.then_some(&self.wal);
+        let is_roots =
+            |file: &fs::Metadata| file.uid() == 0 && (file.is_dir() || file.nlink() == 1);
+        // Left by a member that ran as root, or by a tool of an earlier release.
+        let trees = [self.member(), staged(&self.member())].into_iter().chain(named.cloned());
+        let has_files_of_root = trees.flat_map(files_below).any(|(_, file)| is_roots(&file));
+
+        let parents = named.and_then(|wal| wal.parent()).into_iter().chain([&*self.root]);
+        let is_foreign = |dir: &&Path| Owner::of(dir).is_some_and(|other| other.uid != owner.uid);
+        let foreign_parents: Vec<&Path> = parents.filter(is_foreign).collect();
+        let foreign_ancestors: Vec<&Path> = self.root.ancestors().filter(is_foreign).collect();
+        let can_search = Identity::current()?.has(CAP_DAC_READ_SEARCH);
+        let _owner = owner.act(0)?;
+        let is_hidden = !foreign_ancestors.iter().all(|dir| is_accessible(dir, libc::X_OK));
+        let is_read_only = !foreign_parents.iter().all(|dir| is_accessible(dir, libc::W_OK));
+        Ok(match (has_files_of_root || is_read_only, is_hidden) {
+            (false, false) => 0,
+            // A container's volume, seen from its host.
+            (false, true) if can_search => CAP_DAC_READ_SEARCH,
+            _ => FILE_CAPABILITIES,
+        })
+    }
+
+    /// Makes root use exactly the permissions of the member's user, to open files that the member has named.
+    pub fn act_strictly_as_owner(&self) -> Result<Acting> {
+        match self.owner().filter(|owner| owner.uid != 0 && can_switch()) {
+            Some(owner) => Ok(owner.act(0)?),
+            None => Ok(Acting::UNCHANGED),
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! The checks that every repair passes before it changes anything: links and mounts, permissions, and
+//! free space. Locks are taken by [`DataDir::hold`] and [`crate::Held::lock_store`].
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Result, bail, ensure};
+use backend::engine::{DATA_NAME, DB_NAME, disk_room};
+
+use crate::place::{At, DataDir, files_below, is_accessible, shell_word, staged};
+
+/// Free space for marker files, `.snap` files and directories.
+const SMALL_FILES_BYTES: u64 = 1_000_000;
+
+/// An operation on a data dir.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Repair {
+    /// Starts a new cluster from a copy of the backend.
+    Recover,
+    /// Replaces the backend with a peer's snapshot, and keeps the WAL.
+    Rebuild {
+        /// The size of the snapshot.
+        snapshot_bytes: u64,
+    },
+    /// Replaces the member with a new one that starts from a peer's snapshot.
+    Replace {
+        /// The size of the snapshot.
+        snapshot_bytes: u64,
+    },
+    /// Replaces the member with an empty one that receives its data from the leader.
+    Heal,
+    /// Converts the backend to etcd's format.
+    Export {
+        /// The size of etcd's database file.
+        database_bytes: u64,
+    },
+}
+
+impl Repair {
+    /// Returns whether `member` and the WAL directory are replaced as a whole.
+    fn swaps(self) -> bool {
+        !matches!(self, Repair::Rebuild { .. } | Repair::Export { .. })
+    }
+
+    /// Returns the space that is needed for the backend and for the WAL, until the member serves again.
+    fn bytes(self, backend: u64) -> [u64; 2] {
+        let segment = wal::Options::default().segment_bytes;
+        // A snapshot is deleted only after it has been loaded, and a running member has a spare segment.
+        match self {
+            Repair::Recover => [backend, segment],
+            Repair::Rebuild { snapshot_bytes } => [snapshot_bytes.saturating_mul(2), 0],
+            Repair::Replace { snapshot_bytes } => [snapshot_bytes.saturating_mul(2), 2 * segment],
+            Repair::Heal => [backend.saturating_mul(2), 2 * segment],
+            Repair::Export { database_bytes } => [database_bytes, 0],
+        }
+    }
+}
+
+fn parent(dir: &Path) -> &Path {
+    dir.parent().unwrap_or(dir)
+}
+
+fn megabytes(bytes: u64) -> u64 {
+    bytes.div_ceil(1_000_000)
+}
+
+impl DataDir {
+    /// Checks that a repair can be completed. It changes nothing and takes no lock, so a running member can
+    /// call it too.
+    pub fn preflight(&self, repair: Repair) -> Result<()> {
+        self.check_renames(repair)?;
+        self.check_permissions(repair)?;
+        self.check_space(repair, disk_room)
+    }
+
+    pub(crate) fn check_renames(&self, repair: Repair) -> Result<()> {
+        let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
+        let renamed =
+            if repair.swaps() { vec![self.member(), self.wal.clone()] } else { vec![self.store()] };
+        for dir in renamed {
+            let Ok(own) = dir.symlink_metadata() else { continue };
+            let path = dir.display();
+            if own.is_symlink() {
+                ensure!(
+                    !repair.swaps(),
+                    "cannot replace {path} because it is a link: stop the member and move the \
+                     directory here, or, for a WAL, specify the link's target with --wal-dir"
+                );
+                continue;
+            }
+            // A bind mount can have the device number of its parent.
+            let is_mounted = own.dev() != parent(&dir).metadata().at("stat", parent(&dir))?.dev()
+                || is_mount_point(&mounts, &dir.canonicalize().at("resolve", &dir)?);
+            ensure!(
+                !is_mounted,
+                "cannot replace {path} because it is a mount point: stop the member, move the \
+                 files into a subdirectory of the volume, and mount the volume one level higher"
+            );
+        }
+        Ok(())
+    }
+
+    fn check_permissions(&self, repair: Repair) -> Result<()> {
+        let mut changed = vec![self.snap(), self.wal.clone()];
+        if repair.swaps() {
+            changed = self.directories().iter().map(|dir| parent(dir).to_owned()).collect();
+            let left = self.directories().into_iter().flat_map(|dir| files_below(staged(&dir)));
+            changed.extend(left.filter(|(_, file)| file.is_dir()).map(|(path, _)| path));
+        }
+        let is_denied =
+            |dir: &&PathBuf| dir.exists() && !is_accessible(dir, libc::W_OK | libc::X_OK);
+        let Some(dir) = changed.iter().find(is_denied) else { return Ok(()) };
+        let (path, uid) = (shell_word(&dir.to_string_lossy()), self.owner().map_or(0, |o| o.uid));
+        if dir == parent(&self.wal) && !dir.starts_with(&self.root) {
+            bail!(
+                "cannot replace the WAL directory because user {uid} cannot write to its parent \
+                 {path}: make that directory writable, or run etcdutl as root with --wal-dir {}",
+                shell_word(&self.wal.to_string_lossy())
+            );
+        }
+        bail!(
+            "cannot write to {path}: make sure that its file system is not read-only, and run \
+             `chown -R {uid} {path} && chmod -R u+rwX {path}`"
+        )
+    }
+
+    fn check_space(&self, repair: Repair, free: impl Fn(&Path) -> Option<u64>) -> Result<()> {
+        let files = [self.store().join(DATA_NAME), self.snap().join(DB_NAME)];
+        let backend = files.iter().find_map(|file| file.metadata().ok()).map_or(0, |f| f.len());
+        let [backend, wal] = repair.bytes(backend);
+        // What an interrupted attempt has left is removed first.
+        let places = match repair {
+            Repair::Rebuild { .. } => vec![(self.snap().join("tmp-rebuild"), backend)],
+            Repair::Export { .. } => vec![(self.snap().join("tmp-export-db"), backend)],
+            _ => vec![(staged(&self.member()), backend), (staged(&self.wal), wal)],
+        };
+        let mut disks: BTreeMap<u64, (&Path, u64)> = BTreeMap::new();
+        for (place, bytes) in &places {
+            let Some(dir) = parent(place).ancestors().find(|dir| dir.exists()) else { continue };
+            let left: u64 = files_below(place.clone()).map(|(_, file)| file.blocks() * 512).sum();
+            let device = dir.metadata().at("stat", dir)?.dev();
+            let (_, needed) = disks.entry(device).or_insert((dir, SMALL_FILES_BYTES));
+            *needed = needed.saturating_add(bytes.saturating_sub(left));
+        }
+        for (dir, needed) in disks.into_values() {
+            if let Some(free) = free(dir).filter(|free| *free < needed) {
+                bail!(
+                    "not enough free space in {}: {} MB are needed and {} MB are free; enlarge \
+                     the disk or free {} MB{}",
+                    dir.display(),
+                    megabytes(needed),
+                    free / 1_000_000,
+                    megabytes(needed - free),
+                    self.old_copies()
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Names the data that earlier repairs have set aside, as the end of a sentence.
+    fn old_copies(&self) -> String {
+        let is_old = |path: &PathBuf| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            [".damaged", ".before-recovery", ".exported", ".adopted"]
+                .iter()
+                .any(|s| name.contains(s))
+        };
+        let entries = [self.root.clone(), self.snap()].map(fs::read_dir).into_iter().flatten();
+        let old = entries.flatten().flatten().map(|entry| entry.path()).filter(is_old);
+        let old: Vec<String> = old.map(|path| path.display().to_string()).collect();
+        match old.is_empty() {
+            true => String::new(),
+            false => format!(
+                ", for example by moving the old data in {} to another disk",
+                old.join(" and ")
+            ),
+        }
+    }
+}
+
+/// Looks for a path in the text of `/proc/self/mountinfo`.
+fn is_mount_point(mounts: &[u8], path: &Path) -> bool {
+    let mut escaped = Vec::new();
+    for &byte in path.as_os_str().as_encoded_bytes() {
+        match byte {
+            b' ' | b'\t' | b'\n' | b'\\' => escaped.extend(format!("\\{byte:03o}").bytes()),
+            _ => escaped.push(byte),
+        }
+    }
+    let mut lines = mounts.split(|byte| *byte == b'\n');
+    lines.any(|line| line.split(|byte| *byte == b' ').nth(4) == Some(&escaped))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bind_mount_is_recognized_by_its_path() {
+        let mounts = b"36 35 98:0 /a /var/lib/my\\040etcd/member rw - ext4 /dev/sda1 rw\n";
+        assert!(is_mount_point(mounts, Path::new("/var/lib/my etcd/member")));
+        assert!(!is_mount_point(mounts, Path::new("/var/lib/my etcd")));
+        assert!(!is_mount_point(mounts, Path::new("/a")));
+    }
+
+    #[test]
+    fn the_needs_of_backend_and_wal_add_up_on_one_disk() {
+        let top = tempfile::tempdir().unwrap();
+        let dir = DataDir::new(&top.path().join("data"), Some(&top.path().join("wal")));
+        fs::create_dir_all(dir.store()).unwrap();
+        fs::create_dir(dir.root.join("member.damaged")).unwrap();
+        fs::File::create(dir.store().join(DATA_NAME)).unwrap().set_len(50_000_000).unwrap();
+        dir.check_space(Repair::Heal, |_| Some(229_000_000)).unwrap();
+        dir.check_space(Repair::Recover, |_| Some(115_000_000)).unwrap();
+        let refusal = dir.check_space(Repair::Heal, |_| Some(200_000_000)).unwrap_err().to_string();
+        for text in ["229 MB are needed and 200 MB are free", "free 29 MB", "member.damaged"] {
+            assert!(refusal.contains(text), "{refusal}");
+        }
+    }
+}

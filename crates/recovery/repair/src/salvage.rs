@@ -1,0 +1,169 @@
+//! Makes a backend with corrupt rows usable for a recovery, at the cost of those rows.
+//!
+//! Each revision has two rows, the key-value and its record in the revision index, so one of them usually
+//! identifies or rebuilds the other. A key whose current value is corrupt is deleted, because dropping only
+//! the row would bring back its previous value.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
+
+use api::kv::KeyValue;
+use backend::{
+    Backend, Bucket, Damage, Op,
+    image::key_value,
+    schema::{key, revision},
+};
+use bytes::Bytes;
+use prost::Message;
+
+/// The changes that remove all corrupt rows.
+#[derive(Debug, Default)]
+pub struct Salvage {
+    /// The changes, to be committed to a copy of the backend.
+    pub ops: Vec<Op>,
+    /// One sentence for each row, which names it and what is lost.
+    pub rows: Vec<String>,
+}
+
+/// The reason why a backend cannot be salvaged.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The cluster depends on the row, or the extent of the corruption is unknown.
+    #[error("the corrupt data at {0} cannot be dropped")]
+    Essential(Damage),
+    /// The backend failed.
+    #[error(transparent)]
+    Backend(#[from] backend::Error),
+}
+
+/// Reads every row, and decides what becomes of the corrupt ones. It changes nothing.
+pub fn survey(backend: &dyn Backend) -> Result<Salvage, Error> {
+    let mut corrupt = BTreeSet::new();
+    for bucket in Bucket::ALL {
+        corrupt.extend(scan(backend, bucket, &mut |_, _| {})?);
+    }
+    let mut salvage = Salvage::default();
+    // The keys whose values are lost, by the row's key.
+    let mut lost = BTreeMap::new();
+    for row in &corrupt {
+        let stored = Bytes::from(row.key.clone());
+        let delete = Op::Delete { bucket: row.bucket, key: stored.clone() };
+        let other = match row.bucket {
+            Bucket::Key => Bucket::Revision,
+            Bucket::Revision => Bucket::Key,
+            _ if is_dispensable(row) => {
+                salvage.add(row, "dropped", [delete]);
+                continue;
+            }
+            _ => return Err(Error::Essential(row.clone())),
+        };
+        if corrupt.contains(&Damage { bucket: other, key: row.key.clone() }) {
+            let outcome = "dropped; its key is unknown, and may return to its previous value";
+            salvage.add(row, outcome, [delete]);
+            continue;
+        }
+        // Without a partner, the row's own key is corrupt.
+        let unknown = || Error::Essential(row.clone());
+        let partner = backend.read()?.get(other, &stored)?.map(backend::to_bytes);
+        let partner = partner.ok_or_else(unknown)?;
+        if other == Bucket::Key {
+            let (_, _, kv) = key_value(&stored, &partner)?;
+            let KeyValue { create_revision, version, lease, .. } = kv;
+            let record = revision::Record { key: &kv.key, create_revision, version, lease };
+            salvage.add(row, "rebuilt without loss", [revision::put(&stored, &record)]);
+        } else {
+            let record = revision::decode(&partner).ok_or_else(unknown)?;
+            lost.insert(row, record.key.to_vec());
+        }
+    }
+    let newest = newest_rows(backend, lost.values(), &salvage.ops)?;
+    for (row, name) in &lost {
+        let (at, is_deletion) = key::decode(&row.key).ok_or(Error::Essential((*row).clone()))?;
+        let (shown, removed) = (name.escape_ascii(), key::delete(at, is_deletion));
+        if is_deletion {
+            salvage.add(row, "rebuilt without loss", tombstone(at, name));
+        } else if newest[name] == row.key {
+            let outcome =
+                format!("the current value of key \"{shown}\" is lost, and the key is deleted");
+            salvage.add(row, &outcome, removed.into_iter().chain(tombstone(at, name)));
+        } else {
+            salvage.add(row, &format!("an old value of key \"{shown}\" is lost"), removed);
+        }
+    }
+    Ok(salvage)
+}
+
+impl Salvage {
+    fn add(&mut self, row: &Damage, outcome: &str, ops: impl IntoIterator<Item = Op>) {
+        self.rows.push(format!("{row}: {outcome}"));
+        self.ops.extend(ops);
+    }
+}
+
+/// Returns whether a cluster works without a row that is not part of the key space.
+fn is_dispensable(row: &Damage) -> bool {
+    match row.bucket {
+        // Without them, nobody could administer a cluster that has authentication enabled.
+        Bucket::AuthUsers | Bucket::AuthRoles => row.key != b"root",
+        Bucket::Lease | Bucket::Alarm | Bucket::Members | Bucket::Checkpoint => true,
+        _ => false,
+    }
+}
+
+fn tombstone(at: api::ids::Revision, name: &[u8]) -> [Op; 2] {
+    let stored = key::RevisionKey::new(at, true).to_bytes();
+    let kv = KeyValue { key: name.to_vec().into(), ..KeyValue::default() };
+    let record = revision::Record { key: name, create_revision: 0, version: 0, lease: 0 };
+    [key::put(&stored, kv.encode_to_vec().into()), revision::put(&stored, &record)]
+}
+
+/// Returns the last row of each of these keys, counting the index records that `rebuilt` restores.
+fn newest_rows<'a>(
+    backend: &dyn Backend,
+    names: impl Iterator<Item = &'a Vec<u8>>,
+    rebuilt: &[Op],
+) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Error> {
+    let mut newest: BTreeMap<_, _> = names.map(|name| (name.clone(), Vec::new())).collect();
+    let mut visit = |stored: &[u8], value: &[u8]| {
+        let last = revision::decode(value).and_then(|record| newest.get_mut(record.key));
+        if let Some(last) = last.filter(|last| last[..] < *stored) {
+            *last = stored.to_vec();
+        }
+    };
+    scan(backend, Bucket::Revision, &mut visit)?;
+    for op in rebuilt {
+        if let Op::Put { bucket: Bucket::Revision, key, value } = op {
+            visit(key, value);
+        }
+    }
+    Ok(newest)
+}
+
+/// Visits the intact rows of a bucket, and returns the corrupt ones.
+fn scan(
+    backend: &dyn Backend,
+    bucket: Bucket,
+    visit: &mut dyn FnMut(&[u8], &[u8]),
+) -> Result<Vec<Damage>, Error> {
+    let (mut corrupt, mut from) = (Vec::new(), Vec::new());
+    loop {
+        let scanned = backend.read()?.scan(bucket, &from, &mut |key, value| {
+            visit(key, value);
+            ControlFlow::Continue(())
+        });
+        match scanned {
+            Ok(()) => return Ok(corrupt),
+            // An unreadable page is reported at the start of the scan, and hides the rows after it.
+            Err(backend::Error::Damaged(row)) if row.key <= from => {
+                return Err(Error::Essential(row));
+            }
+            Err(backend::Error::Damaged(row)) => {
+                from = [&row.key[..], &[0]].concat();
+                corrupt.push(row);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! Records the member's WAL directory and certificate paths in its data dir, where `etcdutl` finds them.
+
+use std::path::PathBuf;
+
+use config::TlsConfig;
+use datadir::{DataDir, TlsFiles};
+
+use crate::settings::Settings;
+
+/// Writes the record. A member can run without it, so a failure is only logged.
+pub(crate) fn write(settings: &Settings) {
+    let dir = DataDir::new(&settings.data_dir, Some(&settings.wal_dir));
+    let (peer, client) = (settings.config.peer_tls(), settings.config.client_tls());
+    if let Err(error) = dir.write_record(files(peer), files(client)) {
+        tracing::warn!(
+            error = %format!("{error:#}"),
+            "failed to record the member's settings; etcdutl will need --wal-dir and certificate flags"
+        );
+    }
+}
+
+fn files(tls: &TlsConfig) -> TlsFiles {
+    let path = |text: &String| (!text.is_empty()).then(|| PathBuf::from(text));
+    let dialing = path(&tls.client_cert_file).zip(path(&tls.client_key_file));
+    let serving = path(&tls.cert_file).zip(path(&tls.key_file));
+    if tls.auto_tls && serving.is_none() {
+        return TlsFiles { auto_tls: true, ..TlsFiles::default() };
+    }
+    TlsFiles { ca: path(&tls.trusted_ca_file), key_pair: dialing.or(serving), auto_tls: false }
+}
