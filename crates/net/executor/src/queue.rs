@@ -1,16 +1,16 @@
-//! Jobs that other threads have for the tasks of a thread.
+//! Delivers results from other threads to the tasks of a connection thread.
 //!
-//! They come a batch at a time: the thread is woken once for all of it, and wakes its tasks itself.
+//! Results arrive in batches. The thread is woken once per batch and then wakes its own tasks.
 
 use std::{cell::RefCell, fmt, sync::Arc};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Runs on the thread that it is queued for.
+/// A closure that runs on the thread for which it is queued.
 type Job = Box<dyn FnOnce() + Send>;
 
-/// The jobs that other threads have for one that serves connections.
+/// The jobs that other threads have queued for one connection thread.
 #[derive(Default)]
 pub struct ThreadQueue {
     jobs: Mutex<Vec<Job>>,
@@ -21,7 +21,7 @@ thread_local! {
     static OWN: RefCell<Option<Arc<ThreadQueue>>> = const { RefCell::new(None) };
 }
 
-/// Gives this thread a queue; the caller has to run it.
+/// Creates this thread's queue. The caller must run it.
 pub(crate) fn open_here() -> Arc<ThreadQueue> {
     let queue = Arc::new(ThreadQueue::default());
     OWN.set(Some(queue.clone()));
@@ -29,7 +29,7 @@ pub(crate) fn open_here() -> Arc<ThreadQueue> {
 }
 
 impl ThreadQueue {
-    /// The queue of the present thread, if it serves connections.
+    /// Returns the current thread's queue, if it is a connection thread.
     pub fn current() -> Option<Arc<ThreadQueue>> {
         OWN.with_borrow(Clone::clone)
     }
@@ -42,7 +42,7 @@ impl ThreadQueue {
         }
     }
 
-    /// Runs what is queued, for ever.
+    /// Runs queued jobs. Never returns.
     pub(crate) async fn run(&self) {
         loop {
             self.has_jobs.notified().await;
@@ -60,7 +60,7 @@ impl fmt::Debug for ThreadQueue {
     }
 }
 
-/// Items for waiting tasks, sorted by the thread that each task is on.
+/// Items for waiting tasks, grouped by the thread of each task.
 #[derive(Debug)]
 pub struct JobBatch<T>(Vec<(Option<Arc<ThreadQueue>>, Vec<T>)>);
 
@@ -71,7 +71,7 @@ impl<T> Default for JobBatch<T> {
 }
 
 impl<T: Send + 'static> JobBatch<T> {
-    /// Adds an item for the thread with this queue; without one, for any thread.
+    /// Adds an item for the thread that owns this queue, or for any thread if there is no queue.
     pub fn add(&mut self, thread: Option<Arc<ThreadQueue>>, item: T) {
         let address = |queue: &Option<Arc<ThreadQueue>>| queue.as_ref().map(Arc::as_ptr);
         match self.0.iter_mut().find(|(known, _)| address(known) == address(&thread)) {
@@ -80,8 +80,8 @@ impl<T: Send + 'static> JobBatch<T> {
         }
     }
 
-    /// Calls `each` with every item, on the item's thread. A single one is handled here: that wakes
-    /// the thread as a job would, and its task does not wait for two turns.
+    /// Calls `each` with every item, on the item's thread. If a thread has only one item, it is handled
+    /// here instead: that costs the same wake-up, and its task runs one turn earlier.
     pub fn deliver(self, each: fn(T)) {
         let here = ThreadQueue::current();
         for (thread, items) in self.0 {

@@ -7,34 +7,35 @@ use tonic::body::Body;
 
 use crate::{body::Incoming, h2::call::Call};
 
-/// Answers the requests of connections. Each connection has a clone of its own.
+/// Responds to the requests of connections. Each connection has its own clone.
 pub trait Application: Clone + Send + Sync + Unpin + 'static {
-    /// A unary method of gRPC that [`Application::answer`] takes.
+    /// A unary gRPC method that [`Application::answer`] serves.
     type Method: Copy + Send + Unpin;
 
-    /// Answers a request.
+    /// Responds to a request.
     fn route(&self, request: Request<Incoming>) -> impl Future<Output = Response<Body>> + Send;
 
-    /// The unary method that a request calls, if it is one that is answered without gRPC's general
-    /// layers. Any other request goes to [`Application::route`].
+    /// Returns the unary method that a request calls, if it has a fast path that bypasses the general
+    /// gRPC layers. Any other request goes to [`Application::route`].
     fn method(&self, head: &Parts) -> Option<Self::Method>;
 
-    /// Bytes of the largest message that such a method takes.
+    /// Returns the size of the largest message that the fast path accepts.
     fn receive_max(&self) -> usize;
 
-    /// Answers a call of such a method, whose message has come.
+    /// Serves a call on the fast path, once its message has arrived.
     fn answer(&self, method: Self::Method, call: Call) -> Next;
 
-    /// Ends when no more requests are to be taken: those under way are answered, then connections end.
+    /// Resolves when the server shuts down. Requests in flight are finished, and then connections
+    /// close.
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static;
 }
 
-/// How a call is answered.
+/// The way in which a call is served.
 pub enum Next {
-    /// By this, maybe as soon as it is polled.
+    /// This future serves it and may complete on its first poll.
     AtOnce(Pin<Box<dyn Future<Output = ()> + Send>>),
-    /// By this, later.
+    /// This future serves it and will have to wait.
     Work(Pin<Box<dyn Future<Output = ()> + Send>>),
-    /// By [`Application::route`]: something about it is unusual.
+    /// [`Application::route`] serves it, because it does not qualify for the fast path.
     Route(Box<Call>),
 }

@@ -1,4 +1,4 @@
-//! A connection, from its first byte on: which HTTP its client speaks, and who goes on with it.
+//! Detects a connection's HTTP version and passes it to the server for that version.
 
 use std::{fmt, io, net::SocketAddr, time::Duration};
 
@@ -14,33 +14,33 @@ use crate::{
     refusal,
 };
 
-/// Which versions of HTTP a client may speak.
+/// The HTTP versions that a client may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Versions {
     /// HTTP/1 and HTTP/2.
     All,
-    /// HTTP/1 alone.
+    /// Only HTTP/1.
     Http1,
-    /// HTTP/2 alone.
+    /// Only HTTP/2.
     Http2,
 }
 
-/// How a connection is served.
+/// The settings of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// Versions of HTTP that the client may speak.
+    /// The HTTP versions that the client may use.
     pub versions: Versions,
-    /// Streams of HTTP/2 that may be open.
+    /// The limit on open HTTP/2 streams.
     pub concurrent_streams_max: u32,
-    /// Time without a byte before the client is pinged; `None` for never.
+    /// The idle time after which the client is pinged, or `None` to never ping it.
     pub ping_interval: Option<Duration>,
-    /// Time that a ping may go unanswered.
+    /// The time within which the client must respond to a ping.
     pub ping_timeout: Duration,
-    /// Time between two pings of the client; `None` for no limit.
+    /// The minimum interval between the client's pings, or `None` for no limit.
     pub ping_min: Option<Duration>,
 }
 
-/// Why a connection ended early.
+/// The reason why a connection closed early.
 #[derive(Debug)]
 pub enum Broken {
     /// An HTTP/1 protocol or connection error.

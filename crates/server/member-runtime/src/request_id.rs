@@ -1,26 +1,26 @@
-//! Ids of requests, unique over members and restarts.
+//! Generates request IDs that are unique across members and restarts.
 //!
-//! As etcd makes them: two bytes of the member id, five of the start time in milliseconds, one
-//! counter byte that carries into the time.
+//! As in etcd, an ID consists of two bytes of the member ID, five bytes of the start time in
+//! milliseconds, and a counter byte that carries into the time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use api::ids::MemberId;
 
-/// A generator of request ids.
+/// A generator of request IDs.
 pub(crate) struct RequestIds {
     prefix: u64,
     suffix: AtomicU64,
 }
 
 impl RequestIds {
-    /// A generator seeded by the member and the wall clock in Unix milliseconds.
+    /// Creates a generator from the member ID and the Unix time in milliseconds.
     pub(crate) fn new(member: MemberId, unix_ms: u64) -> RequestIds {
         const TIME_BITS: u64 = (1 << 40) - 1;
         RequestIds { prefix: member.0 << 48, suffix: AtomicU64::new((unix_ms & TIME_BITS) << 8) }
     }
 
-    /// The next id; never 0 in practice, never repeated within 2^48 calls.
+    /// Returns the next ID. It is never 0 in practice, and does not repeat within 2^48 calls.
     pub(crate) fn next(&self) -> u64 {
         const SUFFIX_BITS: u64 = (1 << 48) - 1;
         let suffix = self.suffix.fetch_add(1, Ordering::Relaxed) + 1;

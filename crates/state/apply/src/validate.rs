@@ -1,5 +1,5 @@
-//! Validates a request before it is proposed or read, in etcd's order, so that a request
-//! with several faults is answered with the same one (`docs/internals/spec/grpc.md`, sections 4.2 to 4.4).
+//! Validates a request before it is proposed or read. The checks run in etcd's order, so that a request
+//! with several faults gets the same error (`docs/internals/spec/grpc.md`, sections 4.2 to 4.4).
 
 mod overlap;
 
@@ -14,8 +14,8 @@ use api::{
 
 use crate::ApplyError;
 
-/// How deep transactions may be nested. Deeper ones could be decoded as requests but not as raft
-/// entries, which wrap them once more: the decoder follows 100 levels.
+/// The nesting limit of transactions. The decoder follows 100 levels, so deeper ones could be decoded
+/// as requests but not as Raft entries, which add a level.
 const TXN_DEPTH_MAX: usize = 49;
 
 /// Checks a range.
@@ -31,7 +31,7 @@ pub fn check_range(request: &RangeRequest) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks a range that is answered as a stream.
+/// Checks a range whose response is streamed.
 pub fn check_range_stream(request: &RangeRequest) -> Result<(), ApplyError> {
     check_range(request)?;
     let unsupported = |what: &str| {
@@ -85,7 +85,8 @@ pub fn check_txn(request: &TxnRequest, max_ops: usize) -> Result<(), Error> {
     overlap::check(&request.failure)
 }
 
-/// Each level may hold as many operations as the levels around it have left.
+/// Checks one level of a transaction, which may use as many operations as the enclosing levels have
+/// left.
 fn check_ops(request: &TxnRequest, budget: usize, depth: usize) -> Result<(), Error> {
     let widest = request.compare.len().max(request.success.len()).max(request.failure.len());
     let Some(left) = budget.checked_sub(widest) else { return Err(Error::TooManyOps) };

@@ -1,10 +1,10 @@
-//! The write-behind buffer between apply and the backend.
+//! The window, which is the write-behind buffer between the state machine and the backend.
 //!
 //! Invariants:
-//! - What is flushed is a prefix of what was appended, and it carries the consistent index and term
-//!   of its last entry in the same transaction (etcd's rule since 3.5.3: index and data never part).
+//! - A flush commits a prefix of the appended operations, in the same transaction as the index and term
+//!   of its last entry (the consistent index). etcd has had the same rule since 3.5.3.
 //! - Operations count as pending until their commit has returned.
-//! - A failed flush puts everything back as it was. The caller stops the member.
+//! - A failed flush leaves the window as it was.
 
 use std::{
     mem,
@@ -17,11 +17,11 @@ use parking_lot::Mutex;
 
 use crate::{Backend, Bucket, Error, Op, schema::meta};
 
-/// Changes that apply has made and the backend does not have yet.
+/// The operations that have been applied but not yet committed to the backend.
 #[derive(Default)]
 pub struct Window {
     pending: Mutex<Pending>,
-    /// Held for a whole flush: flushes go one after another.
+    /// This is held during a whole flush, so that flushes do not overlap.
     flush: Mutex<()>,
     bytes: AtomicUsize,
     ops: AtomicUsize,
@@ -30,9 +30,9 @@ pub struct Window {
 #[derive(Default)]
 struct Pending {
     ops: Vec<Op>,
-    /// Where the last entry stands; `None` before the first.
+    /// The position of the last appended entry, or `None` before the first.
     last: Option<Flushed>,
-    /// Whether `last` is not flushed yet.
+    /// Whether `last` has not been flushed yet.
     moved: bool,
 }
 
@@ -43,18 +43,18 @@ pub struct Flushed {
     pub index: RaftIndex,
     /// The term of that entry.
     pub term: Term,
-    /// The main revision of the store after that entry.
+    /// The revision of the key space after that entry.
     pub revision: i64,
 }
 
 impl Window {
-    /// An empty window.
+    /// Creates an empty window.
     pub fn new() -> Window {
         Window::default()
     }
 
-    /// Adds the changes of an apply batch. `at` is its last entry and `revision` the store's current
-    /// main revision after it. Without changes it still moves the consistent index.
+    /// Appends the operations of an applied batch. `at` is its last entry, and `revision` is the
+    /// revision after it. The consistent index advances even if there are no operations.
     pub fn append(&self, ops: Vec<Op>, at: (RaftIndex, Term), revision: i64) {
         let (index, term) = at;
         self.bytes.fetch_add(ops.iter().map(Op::bytes).sum(), Ordering::Relaxed);
@@ -67,26 +67,27 @@ impl Window {
         pending.add(ops);
     }
 
-    /// Adds changes that belong to no entry: those of a compaction. Any thread.
+    /// Appends operations that belong to no entry, such as those of a compaction. Any thread may call
+    /// this.
     pub fn append_background(&self, ops: Vec<Op>) {
         self.bytes.fetch_add(ops.iter().map(Op::bytes).sum(), Ordering::Relaxed);
         self.ops.fetch_add(counted(&ops), Ordering::Relaxed);
         self.pending.lock().add(ops);
     }
 
-    /// Bytes of keys and values that are not committed yet.
+    /// Returns the size of the keys and values that are not committed yet.
     pub fn pending_bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Count of changes that are not committed yet, as etcd counts them: those of bucket `revision`,
-    /// which it does not have, come each with one of bucket `key` and do not count.
+    /// Returns the number of uncommitted operations as etcd would count them. etcd has no `revision`
+    /// bucket, so its rows, which each accompany a row of the `key` bucket, are not counted.
     pub fn pending_ops(&self) -> usize {
         self.ops.load(Ordering::Relaxed)
     }
 
-    /// Commits everything appended so far, with its consistent index and term, as one transaction.
-    /// `None` when no entry is new; background changes are committed nevertheless.
+    /// Commits everything appended so far, with the consistent index and term, as one transaction.
+    /// Returns `None` if there was no new entry, although background operations are still committed.
     pub fn flush(&self, backend: &dyn Backend) -> Result<Option<Flushed>, Error> {
         let _one_at_a_time = self.flush.lock();
         let (mut ops, entry) = {
@@ -118,10 +119,10 @@ impl Window {
         Ok(entry)
     }
 
-    /// Has the store replaced by a later state, whose last entry is `at`, while nothing is flushed.
-    /// Waiting changes are older and are dropped, and so are background changes that come
-    /// meanwhile: they were meant for the old state. `replace` also says the main revision that the
-    /// store has afterwards. No entry may be appended meanwhile; after an error the member must stop.
+    /// Blocks flushes while `replace` replaces the backend with a later state, whose last entry is
+    /// `at`. `replace` also returns the new revision. Pending operations, and background operations
+    /// that arrive meanwhile, belong to the old state and are dropped. No entry may be appended until
+    /// this returns, and after an error the member must stop.
     pub fn replace<T>(
         &self,
         at: (RaftIndex, Term),
@@ -151,7 +152,7 @@ impl Window {
         self.ops.fetch_sub(counted(&dropped), Ordering::Relaxed);
     }
 
-    /// Restores the state before a flush, ahead of what was appended meanwhile.
+    /// Puts the operations of a failed flush back in front of those that were appended meanwhile.
     fn put_back(&self, mut ops: Vec<Op>, moved: bool) {
         let mut pending = self.pending.lock();
         ops.append(&mut pending.ops);

@@ -1,4 +1,4 @@
-//! The log: creating, opening, saving, releasing, purging. `tail.rs` writes the last segment.
+//! Creates, opens, appends to and purges a WAL. `tail.rs` writes to its last segment.
 
 mod tail;
 
@@ -27,78 +27,80 @@ use crate::{
     segment::{self, Name, Segment},
 };
 
-/// Records that need no sync are written once there are this many bytes of them.
+/// Records that need no sync are buffered until they reach this size.
 const UNSYNCED_BYTES_MAX: usize = 128 << 10;
 
-/// From so many bytes a sync on, the next segment is not filled with zeros.
+/// If the average sync writes at least this many bytes, the next segment is not zero-filled.
 const ZERO_FILL_SYNC_BYTES_MAX: u64 = 4 << 10;
 
-/// A buffer that one large save has blown up is not kept.
+/// After a large write, the buffer shrinks back to this capacity.
 const BUFFER_BYTES_MAX: usize = 4 << 20;
 
-/// How a log is written.
+/// The settings for writing a WAL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The size of a segment: space is reserved for so many bytes, and a save that reaches it is
-    /// followed by a new segment.
+    /// The size that is reserved for each segment. A write that reaches it is followed by a new
+    /// segment.
     pub segment_bytes: u64,
-    /// Whether segments are synced. Without (`--unsafe-no-fsync`) a power loss takes back saves.
+    /// Whether segments are synced. Without syncs (`--unsafe-no-fsync`), a power loss can lose saved
+    /// entries.
     pub sync: bool,
-    /// Whether new segments are filled with zeros where that can be done ahead of their use, and
-    /// syncs are small: see `prepare.rs`. Useless without `sync`.
+    /// Whether new segments are zero-filled in advance while syncs are small (see `prepare.rs`). This
+    /// is useless without `sync`.
     pub zero_fill: bool,
 }
 
 impl Default for Options {
-    /// etcd's segments of 64,000,000 bytes, synced.
+    /// Returns etcd's settings: synced segments of 64,000,000 bytes.
     fn default() -> Options {
         Options { segment_bytes: 64_000_000, sync: true, zero_fill: true }
     }
 }
 
-/// Counts of a log's work since it was opened.
+/// The counters of a WAL since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Syncs of segments.
+    /// The number of segment syncs.
     pub syncs: u64,
-    /// Entries saved.
+    /// The number of entries saved.
     pub entries: u64,
-    /// Bytes written to segments, headers included.
+    /// The number of bytes written to segments, including headers.
     pub bytes: u64,
-    /// New segments begun because the last one was full.
+    /// The number of segments that were started because the previous one was full.
     pub segments_cut: u64,
 }
 
-/// A log open for appending. All its segments from the snapshot it was opened at are locked.
+/// A WAL that is open for appending. It locks all segments from the snapshot at which it was opened.
 pub struct Wal {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     options: Options,
-    /// The metadata as the first segment has it.
+    /// The encoded metadata from the first segment.
     metadata: Bytes,
-    /// The segments that are open and locked, oldest first. Never empty; the last is written to.
+    /// The open and locked segments, oldest first. There is at least one, and the last one is written
+    /// to.
     segments: Vec<Segment>,
-    /// Where the buffer of the encoder goes in the last segment.
+    /// The offset in the last segment at which the encoder's buffer will be written.
     offset: u64,
     encoder: Encoder,
-    /// The last state saved.
+    /// The last hard state that was saved.
     hard_state: HardState,
-    /// The index of the last entry saved, or of a snapshot saved after it and above it.
+    /// The index of the last saved entry, or of a later snapshot with a higher index.
     last_index: u64,
     prepared: Option<Prepared>,
-    /// Alive while a preparation is.
+    /// A token that is alive while a segment is being prepared.
     in_work: Weak<()>,
     stats: Stats,
-    /// The counts before the last segment was begun, or opened.
+    /// The counters at the time when the last segment was started or opened.
     stats_before: Stats,
-    /// Entries from here on stay, whatever a log that is opened reads.
+    /// Entries from this index on are retained, even if a restart would not need them.
     held_from: Option<RaftIndex>,
-    /// Why nothing may be written any more.
+    /// The first write error. Nothing may be written after it.
     poison: Option<String>,
 }
 
 impl Wal {
-    /// Whether there is a log in `dir`.
+    /// Returns whether `dir` contains a WAL.
     pub fn exists(fs: &dyn Fs, dir: &Path) -> Result<bool, Error> {
         match segment::list(fs, dir) {
             Ok(_) => Ok(true),
@@ -107,9 +109,9 @@ impl Wal {
         }
     }
 
-    /// Makes a log with its metadata and the snapshot of index 0. It is made beside `dir`, as
-    /// `dir` + `.tmp`, and renamed: a crash leaves either a whole log or none. The directory above
-    /// `dir` is created when absent, but making it durable in its own parent is the caller's.
+    /// Creates a WAL with its metadata and a snapshot record of index 0. It is built in `dir` + `.tmp`
+    /// and then renamed, so a crash leaves either a complete WAL or none. The parent of `dir` is
+    /// created if necessary, but the caller must make that durable.
     pub fn create(
         fs: Arc<dyn Fs>,
         dir: &Path,
@@ -137,7 +139,7 @@ impl Wal {
         wal.flush()?;
         wal.sync_tail()?;
         wal.fs.sync_dir(&temporary).attempt("sync", &temporary)?;
-        // Without segments there is nothing in it to keep.
+        // The directory has no segments, so it contains nothing of value.
         wal.fs.remove_dir_all(dir).attempt("remove", dir)?;
         wal.fs.rename(&temporary, dir).attempt("rename to", dir)?;
         let parent = dir.parent().unwrap_or(Path::new(""));
@@ -147,8 +149,8 @@ impl Wal {
         Ok(wal)
     }
 
-    /// Opens a log at one of its snapshots and reads what follows it. A torn last record is cut
-    /// off first, which is tried once.
+    /// Opens a WAL at one of its snapshots and reads the records after it. If the last record is torn,
+    /// it is truncated and the WAL is opened once more.
     pub fn open(
         fs: Arc<dyn Fs>,
         dir: &Path,
@@ -166,7 +168,7 @@ impl Wal {
         }
     }
 
-    /// Opens a log that ends with a whole record.
+    /// Opens a WAL whose last record is complete.
     fn open_whole(
         fs: Arc<dyn Fs>,
         dir: &Path,
@@ -191,11 +193,11 @@ impl Wal {
         wal.make_durable()?;
         wal.clear_tail()?;
         if offset == 0 {
-            // A new segment whose first write was lost, which only a log without syncs can have.
+            // The header of a new segment was lost, which can happen only without syncs.
             wal.write_header();
         }
         if looked_back {
-            // So that the older segments can go.
+            // Repeating the snapshot record allows the older segments to be purged.
             wal.encoder.snapshot(at);
         }
         if !wal.encoder.buffer.is_empty() {
@@ -231,33 +233,34 @@ impl Wal {
         }
     }
 
-    /// Reads a log at one of its snapshots without locking, repairing or changing it. A torn last
-    /// record is left out.
+    /// Reads a WAL from one of its snapshots without locking or changing it. A torn last record is
+    /// ignored.
     pub fn read_only(fs: &dyn Fs, dir: &Path, at: &walpb::Snapshot) -> Result<Recovered, Error> {
         recover::read_only(fs, dir, at)
     }
 
-    /// The snapshot records with an index not above the commit index of the last state, in the
-    /// order in which they were saved. Every record of the log is checked on the way.
+    /// Returns the snapshot records up to the last commit index, in the order in which they were saved.
+    /// Every record of the WAL is verified.
     pub fn valid_snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<walpb::Snapshot>, Error> {
         recover::valid_snapshots(fs, dir)
     }
 
-    /// As [`Wal::valid_snapshots`], but of the newest segment that has such records alone: what a log
-    /// is opened at. Where those before it are not read, they are not checked either.
+    /// Works like [`Wal::valid_snapshots`], but returns only the records of the newest segment that has
+    /// any. A WAL is opened at one of these. Earlier segments that are not read are not verified
+    /// either.
     pub fn newest_snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<walpb::Snapshot>, Error> {
         recover::newest_snapshots(fs, dir)
     }
 
-    /// Whose log it is, as far as any segment still says: each begins with it. For a log whose
-    /// records can no longer be read.
+    /// Returns the member and cluster IDs from any segment whose header is intact. This identifies a
+    /// WAL whose other records are corrupt.
     pub fn owner(fs: &dyn Fs, dir: &Path) -> Result<walpb::Metadata, Error> {
         recover::owner(fs, dir)
     }
 
-    /// Saves entries and then the state, with one write. With entries or a new term or vote it is
-    /// synced before it returns; a new commit index alone is written later, with what comes next,
-    /// because a raft node can always find it out again.
+    /// Appends entries and then the hard state in one write. It syncs before returning if there are
+    /// entries, a new term or a new vote. A new commit index alone is buffered until a later write,
+    /// because Raft can always learn it again.
     pub fn save(&mut self, hard_state: Option<&HardState>, entries: &[Entry]) -> Result<(), Error> {
         let hard_state = hard_state.filter(|state| **state != HardState::default());
         if hard_state.is_none() && entries.is_empty() {
@@ -297,7 +300,8 @@ impl Wal {
         })
     }
 
-    /// Saves that the log up to this snapshot can be had from elsewhere. Always synced.
+    /// Appends and syncs a snapshot record, which states that the entries up to it are stored
+    /// elsewhere.
     pub fn save_snapshot(&mut self, snapshot: &walpb::Snapshot) -> Result<(), Error> {
         if snapshot.index > 0 && snapshot.conf_state.is_none() {
             return Err(Error::MissingConfState { index: snapshot.index, term: snapshot.term });
@@ -310,7 +314,7 @@ impl Wal {
         })
     }
 
-    /// Writes and syncs what a [`Wal::save`] without a sync has left.
+    /// Writes and syncs anything that [`Wal::save`] has buffered.
     pub fn sync(&mut self) -> Result<(), Error> {
         self.guarded(|wal| {
             wal.flush()?;
@@ -318,24 +322,23 @@ impl Wal {
         })
     }
 
-    /// Unlocks the segments that a log opened at a snapshot of this index does not read. They stay
-    /// until [`Wal::purge`]. The snapshot and a state that covers it must have been synced: for a
-    /// snapshot that came from another member, call [`Wal::sync`] first.
+    /// Unlocks the segments that are not needed to open the WAL at a snapshot of this index, so that
+    /// [`Wal::purge`] can delete them. The snapshot and a hard state that covers it must be durable.
+    /// For a snapshot from another member, call [`Wal::sync`] first.
     pub fn release_to(&mut self, index: RaftIndex) {
         let above = self.segments.iter().position(|segment| segment.name.first_index >= index.0);
         let released = above.unwrap_or(self.segments.len()).saturating_sub(1);
         self.segments.drain(..released);
     }
 
-    /// From now on a purge leaves what holds this entry and everything after it; `None`: only what is
-    /// locked.
+    /// Protects this entry and all later ones from purges. With `None`, only locked segments are
+    /// protected.
     pub fn hold_from(&mut self, index: Option<RaftIndex>) {
         self.held_from = index;
     }
 
-    /// Removes segments that are not locked, oldest first, until `keep` remain; returns how many
-    /// it removed. It stops at one that is locked, by this log or by anyone else, and at one that
-    /// [`Wal::hold_from`] keeps.
+    /// Deletes segments, oldest first, until `keep` remain, and returns how many it deleted. It stops
+    /// at a segment that any process has locked or that [`Wal::hold_from`] protects.
     pub fn purge(&mut self, keep: usize) -> Result<usize, Error> {
         self.check()?;
         let oldest_held = self.segments[0].name;
@@ -353,15 +356,15 @@ impl Wal {
                 break;
             }
             self.fs.remove(&path).attempt("remove", &path)?;
-            // One by one: a crash must not bring back a segment older than one that stays gone.
+            // Each deletion is synced, so that a crash cannot leave a gap between segments.
             self.fs.sync_dir(&self.dir).attempt("sync", &self.dir)?;
             purged += 1;
         }
         Ok(purged)
     }
 
-    /// The work of preparing the next segment, unless it is done or being done. Without it the
-    /// save that fills a segment makes the next one itself, which takes longer.
+    /// Returns the task that prepares the next segment, unless that has been started already. Without
+    /// it, the write that fills a segment creates the next one itself, which takes longer.
     pub fn preparation(&mut self) -> Option<Preparation> {
         if self.prepared.is_some() || self.in_work.strong_count() > 0 || self.poison.is_some() {
             return None;
@@ -373,27 +376,27 @@ impl Wal {
         Some(Preparation::new(Arc::clone(&self.fs), &self.dir, options, token))
     }
 
-    /// Whether so much was written with each sync of the last segment that zeros ahead of it, which
-    /// are as many bytes again, would cost more than they save.
+    /// Returns whether the syncs of the last segment were so large that zero-filling, which doubles the
+    /// bytes written, would cost more than it saves.
     fn has_large_syncs(&self) -> bool {
         let syncs = self.stats.syncs - self.stats_before.syncs;
         let bytes = self.stats.bytes - self.stats_before.bytes;
         syncs > 0 && bytes / syncs >= ZERO_FILL_SYNC_BYTES_MAX
     }
 
-    /// Takes the next segment from a [`Preparation`] of this log.
+    /// Accepts the next segment from a [`Preparation`] of this WAL.
     pub fn prepared(&mut self, prepared: Prepared) {
         let token = Arc::downgrade(&prepared.in_work);
         assert!(self.in_work.ptr_eq(&token), "a segment prepared for another log");
         self.prepared = Some(prepared);
     }
 
-    /// The counts since the log was opened.
+    /// Returns the counters since the WAL was opened.
     pub fn stats(&self) -> Stats {
         self.stats
     }
 
-    /// Writes and syncs what is left, removes a prepared segment, and unlocks all segments.
+    /// Writes and syncs any buffered records, deletes a prepared segment, and unlocks all segments.
     pub fn close(mut self) -> Result<(), Error> {
         self.sync()?;
         if let Some(prepared) = self.prepared.take() {
@@ -406,7 +409,7 @@ impl Wal {
         self.poison.as_ref().map_or(Ok(()), |first| Err(Error::Poisoned(first.clone())))
     }
 
-    /// Does something that must not be followed by anything if it fails.
+    /// Runs a write. If it fails, every later write fails too.
     fn guarded(&mut self, act: impl FnOnce(&mut Wal) -> Result<(), Error>) -> Result<(), Error> {
         self.check()?;
         let result = act(self);

@@ -124,7 +124,7 @@ mutants! {
         "a Raft snapshot is recorded before the backend has committed up to its index";
     AnsweredBeforeSaved = "answered-before-saved", "oxetcd", "member_core::consensus",
         "a single member applies an entry and responds before the entry is in its WAL";
-    LogReleasedBeyondStore = "log-released-beyond-store", "oxetcd", "member_core::log",
+    LogReleasedBeyondStore = "log-released-beyond-store", "oxetcd", "member_core::wal_writer",
         "a Raft snapshot releases all but the last WAL segment, even those still needed";
     ReadWithoutQuorum = "read-without-quorum", "oxetcd", "raft_node::Node",
         "a leader serves reads without confirming that it is still the leader";

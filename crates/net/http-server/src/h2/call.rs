@@ -1,4 +1,4 @@
-//! Unary calls of gRPC whose message is received before anything is done about them.
+//! Receives the whole message of a unary gRPC call before the call is served.
 
 use std::task::{Context, Poll, Waker};
 
@@ -9,7 +9,7 @@ use http::request::Parts;
 use super::exchange::Received;
 use crate::{framing, grpc::PREFIX_BYTES, payload::Payload};
 
-/// A call with what has come of its message.
+/// A call, and the part of its message that has arrived.
 pub struct Call {
     head: Parts,
     data: Bytes,
@@ -18,23 +18,24 @@ pub struct Call {
 }
 
 impl Call {
-    /// Its message, if that is one, not compressed, and of at most `max` bytes.
+    /// Returns the message, if there is exactly one, it is not compressed, and it has at most `max`
+    /// bytes.
     pub fn message(&self, max: usize) -> Option<Bytes> {
         message(&self.data, max)
     }
 
-    /// The headers of the request, and the way of its answer; nothing more is received.
+    /// Stops receiving, and returns the request's headers and the sender for its response.
     pub fn accept(self) -> (Parts, SendResponse<Payload>) {
         (self.head, self.respond)
     }
 
-    /// The call as any other request.
+    /// Converts the call into an ordinary request.
     pub(super) fn into_request(self) -> (Parts, Received, SendResponse<Payload>) {
         (self.head, Received::new(self.data, self.stream), self.respond)
     }
 }
 
-/// The one plain message that `data` is, if that is what it is.
+/// Returns the message in `data`, if that is exactly one uncompressed message of at most `max` bytes.
 fn message(data: &Bytes, max: usize) -> Option<Bytes> {
     let (flag, length) = framing::prefix(data)?;
     let plain = flag == 0 && length == data.len() - PREFIX_BYTES && length <= max;
@@ -45,7 +46,7 @@ fn message(data: &Bytes, max: usize) -> Option<Bytes> {
 pub(super) struct Receiving<M> {
     method: M,
     call: Call,
-    /// Pieces of a message that came in several; the call's `data` is empty then.
+    /// The data of a message that arrived in several frames. The call's `data` is then empty.
     pieces: BytesMut,
     is_gone: bool,
 }
@@ -61,8 +62,8 @@ impl<M> Receiving<M> {
         Receiving { method, call, pieces: BytesMut::new(), is_gone: false }
     }
 
-    /// Takes what has come; whether there is nothing more to wait for. No waker is left behind: the
-    /// caller asks again whenever the connection has received something.
+    /// Reads the available data, and returns whether there is nothing more to wait for. It registers no
+    /// waker, because the caller checks again whenever the connection receives data.
     pub(super) fn is_whole(&mut self, receive_max: usize) -> bool {
         let mut cx = Context::from_waker(Waker::noop());
         loop {
@@ -93,12 +94,12 @@ impl<M> Receiving<M> {
         self.pieces.extend_from_slice(&data);
     }
 
-    /// Whether its client says how long it may take.
+    /// Returns whether the call has a deadline.
     pub(super) fn is_timed(&self) -> bool {
         self.call.head.headers.contains_key("grpc-timeout")
     }
 
-    /// The call with what has come of its message; `None` if its client has gone.
+    /// Returns the call with the data received so far, or `None` if its client has cancelled it.
     pub(super) fn take(mut self) -> Option<(M, Call)> {
         if !self.pieces.is_empty() {
             self.call.data = self.pieces.freeze();

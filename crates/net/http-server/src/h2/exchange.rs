@@ -1,4 +1,4 @@
-//! Requests and responses of HTTP/2 streams as those of the `http` crate.
+//! Adapts HTTP/2 streams to the requests and responses of the `http` crate.
 
 use std::{
     future::poll_fn,
@@ -17,34 +17,34 @@ use tonic::body::Body;
 
 use crate::payload::Payload;
 
-/// A frame of a stream this short is handed to the library without asking whether the client has room.
-/// Asking wakes the one who asks, for nothing: the frame is on its way by then.
+/// A frame up to this size is passed to the library without checking the flow control window. The check
+/// would wake the task needlessly, because the frame has been sent by then.
 const SHORT_BYTES: usize = 1024;
-/// So many bytes of a stream may be handed over without asking; then it is asked, and waited until the
-/// client has taken all of them.
+/// After this many unchecked bytes on a stream, the sender waits until the client has accepted all of
+/// them.
 const UNASKED_MAX_BYTES: usize = 16 * 1024;
 
-/// Headers of HTTP/1 connections, which HTTP/2 forbids.
+/// The HTTP/1 connection headers that HTTP/2 forbids.
 const OF_CONNECTIONS: [&str; 3] = ["keep-alive", "proxy-connection", "upgrade"];
 
 /// The data that a client sends on one stream.
 pub struct Received {
-    /// Data received before this was made.
+    /// The data that was received before this body was created.
     first: Option<Bytes>,
-    /// `None` once this is dropped.
+    /// The stream, which is taken out only when this body is dropped.
     stream: Option<RecvStream>,
     data_ended: bool,
     rest: Option<Rest>,
 }
 
 impl Received {
-    /// The body that begins with `first` and goes on in `stream`.
+    /// Creates a body that begins with `first` and continues in `stream`.
     pub(super) fn new(first: Bytes, stream: RecvStream) -> Received {
         let first = Some(first).filter(|first| !first.is_empty());
         Received { first, stream: Some(stream), data_ended: false, rest: None }
     }
 
-    /// Keeps what nobody reads of this.
+    /// Keeps the unread part of the body after it is dropped.
     pub(super) fn keep_rest(&mut self) -> Rest {
         self.rest.get_or_insert_default().clone()
     }
@@ -61,19 +61,19 @@ impl Drop for Received {
     }
 }
 
-/// The rest of a request that was answered without it. Letting go of it while the client still sends
-/// resets the stream ([`REST_PATIENCE`]).
+/// The unread part of a request that already has its response. Dropping it while the client is still
+/// sending resets the stream ([`REST_PATIENCE`]).
 #[derive(Clone, Default)]
 pub(super) struct Rest(Arc<Mutex<Option<RecvStream>>>);
 
 impl Rest {
-    /// Reads on until the client has said all, for a while.
+    /// Discards data until the client has finished sending, within limits on time and size.
     pub(super) async fn read(self) {
         let Some(mut stream) = self.0.lock().take() else { return };
         let all = async {
             let mut bytes = 0;
             while let Some(Ok(data)) = poll_fn(|cx| stream.poll_data(cx)).await {
-                // Fails only when the stream is over.
+                // This fails only if the stream has closed.
                 let _over = stream.flow_control().release_capacity(data.len());
                 bytes += data.len();
                 if bytes > REST_MAX_BYTES {
@@ -86,7 +86,7 @@ impl Rest {
     }
 }
 
-/// Whether the client cancelled the call on purpose.
+/// Returns whether the client cancelled the call deliberately.
 fn is_farewell(error: &h2::Error) -> bool {
     matches!(error.reason(), Some(Reason::NO_ERROR | Reason::CANCEL))
 }
@@ -105,7 +105,7 @@ impl HttpBody for Received {
         if !self.data_ended {
             match ready!(self.stream().poll_data(cx)) {
                 Some(Ok(data)) => {
-                    // Fails only when the stream is over.
+                    // This fails only if the stream has closed.
                     let _over = self.stream().flow_control().release_capacity(data.len());
                     return Poll::Ready(Some(Ok(Frame::data(data))));
                 }
@@ -131,7 +131,7 @@ impl HttpBody for Received {
     }
 }
 
-/// Runs `work` until it is done or the client loses interest, which drops it.
+/// Runs `work` to completion, or drops it if the client resets the stream.
 pub(super) async fn while_wanted<T>(
     respond: &mut SendResponse<Payload>,
     work: impl Future<Output = T>,
@@ -146,9 +146,9 @@ pub(super) async fn while_wanted<T>(
     .await
 }
 
-/// Sends a whole response. A client that goes away ends it, which is no error.
+/// Sends a whole response. It is not an error if the client disconnects first.
 pub(super) async fn send(mut respond: SendResponse<Payload>, response: Response<Body>) {
-    // Any error says that the stream, or the connection, is over.
+    // Any error means that the stream or the connection has closed.
     let _over = try_send(&mut respond, response).await;
 }
 
@@ -207,7 +207,8 @@ async fn try_send(
     }
 }
 
-/// Waits until the client takes some of `bytes` more; false when it takes nothing any more.
+/// Waits until the flow control window accepts some of `bytes`. Returns `false` if the stream has
+/// closed.
 pub async fn has_room(stream: &mut SendStream<Payload>, bytes: usize) -> bool {
     stream.reserve_capacity(bytes);
     poll_fn(|cx| {
@@ -241,8 +242,9 @@ mod tests {
 
     use super::*;
 
-    /// A client that sends `pieces` of its request after its answer has come, the last one as such if
-    /// `ends`; returns how the server's stream ended for it, and after how long the server let go.
+    /// Runs a client that sends `pieces` of its request after the response has arrived, and finishes
+    /// the request if `ends` is set. Returns the reset that it received, and how long the server kept
+    /// reading.
     async fn late(pieces: usize, ends: bool) -> (Option<Reason>, Duration) {
         let (near, far) = tokio::io::duplex(1 << 20);
         let server = tokio::spawn(async move {
@@ -283,7 +285,7 @@ mod tests {
         let (reset, took) = late(3, true).await;
         assert_eq!(reset, None);
         assert!(took < REST_PATIENCE, "{took:?}");
-        // One that goes on for ever is told at last that nobody listens.
+        // A client that never finishes eventually has its stream reset.
         let (reset, took) = late(3, false).await;
         assert_eq!(reset, Some(Reason::NO_ERROR));
         assert!(took >= REST_PATIENCE, "{took:?}");

@@ -1,12 +1,15 @@
-//! Connections of HTTP/2, gRPC's above all: one task each, on the thread that owns the connection.
+//! Serves HTTP/2 connections. Each has one task, on the thread that owns the connection.
 //!
-//! The task reads what came, answers at once what can be answered at once, drives everything else that
-//! is under way on the connection, and hands all answers to the kernel together. A request has no task
-//! of its own and does not leave its thread, unless its service says so.
+//! In each turn, the task reads the available requests, responds to those that need no waiting, polls
+//! everything else in flight on the connection, and writes all responses to the socket together. A
+//! request has no task of its own, and stays on this thread unless its service moves it.
 //!
-//! Invariants: a request whose stream was reset is dropped; nothing but the library's own limits bounds
-//! what is under way (`--max-concurrent-streams`); while requests wait to be taken, nothing is read;
-//! after a stop no new request is taken, and the task ends with the last one under way.
+//! Invariants:
+//! - A request whose stream was reset is dropped.
+//! - Only the HTTP/2 library's limits (`--max-concurrent-streams`) bound the requests in flight.
+//! - Nothing is read from the socket while requests wait to be accepted.
+//! - After a shutdown begins, no new request is accepted, and the task exits after the last one in
+//!   flight.
 
 pub(crate) mod call;
 pub(crate) mod client;
@@ -47,18 +50,18 @@ use keep_alive::KeepAlive;
 use ping_limit::PingLimit;
 use socket::{Outgoing, Socket};
 
-/// Unary calls whose message has not come as a whole; further ones are served as any request. They are all
-/// looked at whenever something comes.
+/// The limit on fast-path calls whose message is incomplete, because all of them are checked whenever
+/// data arrives. Further calls are routed like any other request.
 const CALLS_MAX: usize = 2 * TURN;
-/// Requests that are taken before other connections have their turn.
+/// The number of requests that are accepted before other connections get a turn.
 const TURN: usize = 256;
-/// How long a client that is sent away may take to go.
+/// The time that a rejected client is given to close its connection.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// Futures that are polled beside reading: answers that are not ready yet, and streams.
+/// The responses in progress and the open streams, which the connection's task polls between reads.
 type Work = FuturesUnordered<Pin<Box<dyn Future<Output = ()> + Send>>>;
 
-/// Serves a connection whose client speaks HTTP/2. `known` goes with each of its requests.
+/// Serves an HTTP/2 connection. `known` is attached to each of its requests.
 pub(crate) async fn serve<S, A>(
     stream: S,
     remote: Option<SocketAddr>,
@@ -76,7 +79,7 @@ where
     if let Err(Broken::TooManyPings) = ended {
         outgoing.lock().say_too_many_pings();
         let leave = poll_fn(|cx| outgoing.lock().poll_leave(cx));
-        // The connection ends whether or not the client takes the GOAWAY.
+        // The connection closes whether or not the client receives the GOAWAY.
         let _gone = tokio::time::timeout(FAREWELL, leave).await;
     }
     ended
@@ -96,7 +99,7 @@ where
     let mut library = match builder(settings).handshake(socket).await {
         Ok(library) => library,
         Err(error) => {
-            // A client that speaks something else gets the server's first frame all the same.
+            // A client that uses another protocol still receives the server's first frame.
             let _gone = poll_fn(|cx| outgoing.lock().poll_flush(cx)).await;
             return Err(if error.is_io() { Broken::Http2(error) } else { Broken::Preface(error) });
         }
@@ -133,13 +136,13 @@ struct Connection<S, A: Application> {
     application: A,
     /// Facts about the client: its certificate's name, and whether the connection is encrypted.
     known: Extensions,
-    /// Unary calls whose message has not come as a whole.
+    /// The fast-path calls whose message is incomplete.
     calls: Vec<Receiving<A::Method>>,
     work: Work,
-    /// Requests wait that were not taken in the last turn.
+    /// Whether requests are left over from the last turn.
     has_more: bool,
     keep_alive: Option<KeepAlive>,
-    /// `None` once the client has been told that the member stops.
+    /// The shutdown signal, or `None` once the client has been notified of the shutdown.
     stopping: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
@@ -165,7 +168,8 @@ where
                 return Poll::Ready(Err(Broken::Silent));
             }
         }
-        // Answers made here wake the task again; the library gets their frames only in that turn.
+        // Responses produced here wake the task again, and the library writes their frames in that
+        // turn.
         while let Poll::Ready(Some(())) = Pin::new(&mut this.work).poll_next(cx) {}
         let has_calls = !(this.calls.is_empty() && this.work.is_empty());
         let mut outgoing = this.outgoing.lock();
@@ -188,7 +192,7 @@ where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     A: Application,
 {
-    /// Takes the requests that have come. Ready when the connection is over.
+    /// Accepts the requests that have arrived. Returns `Ready` when the connection has closed.
     fn poll_requests(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
         let mut read_all = false;
         for _ in 0..TURN {
@@ -223,9 +227,9 @@ where
         }
     }
 
-    /// Looks whether the messages of unary calls are whole. `read_all`: the library has read all that
-    /// there is. A call with a deadline that has to wait for more is served as any request: the
-    /// application has a timer for it.
+    /// Starts the fast-path calls whose message is complete. `read_all` means that the library has read
+    /// all available data. An incomplete call with a deadline is then routed like any other request,
+    /// because the application has a timer for that.
     fn take_messages(&mut self, read_all: bool, cx: &mut Context<'_>) {
         let mut at = 0;
         while at < self.calls.len() {
@@ -234,7 +238,7 @@ where
                 at += 1;
                 continue;
             }
-            // Those whose client has gone are dropped.
+            // A call is dropped if its client has cancelled it.
             let Some((method, call)) = self.calls.swap_remove(at).take() else { continue };
             let next = match is_whole {
                 true => self.application.answer(method, call),
@@ -255,11 +259,12 @@ where
         }
     }
 
-    /// Has the application route a request.
+    /// Passes a request to [`Application::route`].
     fn serve(&mut self, head: Parts, body: Received, mut respond: SendResponse<Payload>) {
         let application = self.application.clone();
         let mut request = Request::from_parts(head, body);
-        // Clients of gRPC know that an answer may come before they have said all.
+        // gRPC clients accept a response before they have sent the whole request, but other clients may
+        // not.
         let rest = (!grpc::is_call(&request)).then(|| request.body_mut().keep_rest());
         let request = request.map(Incoming::Http2);
         self.work.push(Box::pin(tokio::task::unconstrained(async move {

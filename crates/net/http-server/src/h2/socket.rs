@@ -1,19 +1,20 @@
-//! A connection that writes when its owner says so, not on each frame.
+//! A socket wrapper that batches the writes of one turn of the connection's task.
 //!
-//! The HTTP/2 library hands every larger DATA frame to the kernel by itself. [`Socket`] takes what it
-//! writes into a buffer and calls flushing done; the task of the connection sends it all at once, when
-//! the library has nothing more to say for now.
+//! The HTTP/2 library would pass each larger DATA frame to the kernel separately. [`Socket`] buffers
+//! its writes and ignores its flushes. The connection's task sends the whole buffer when the library
+//! has nothing more to write.
 //!
-//! Invariants: exactly what was written goes out, in order; bytes wait in the buffer only while the
-//! task of the connection runs, or while the kernel takes no more and will wake that task; the buffer
-//! has a limit, beyond which writing waits for the kernel.
+//! Invariants:
+//! - Exactly the written bytes are sent, in order.
+//! - Bytes stay in the buffer only while the connection's task runs, or while the socket is full and
+//!   will wake that task.
+//! - The buffer has a limit, beyond which writes wait for the socket.
 //!
-//! The library reads whatever there is before it gives out the first request, and keeps it. So that
-//! its memory is bounded by what the kernel holds back, a turn of the task reads so much and no more,
-//! and nothing while requests wait.
+//! The library reads and retains all available data before it returns the first request. To bound its
+//! memory, each turn reads a limited amount, and nothing is read while requests wait.
 //!
-//! The library answers pings without a word about them, so the limit of pings is kept here: the frames
-//! of both directions are followed, by their heads alone.
+//! The library also responds to pings without reporting them, so the ping limit is enforced here by
+//! following the frame headers in both directions.
 
 use std::{
     cell::Cell,
@@ -38,31 +39,30 @@ use super::{
     resets::Resets,
 };
 
-/// A buffer this long is sent before more is taken. Each write wakes the client: with half of this a list
-/// over TLS takes a fifth longer, and twice as much gains nothing.
+/// A buffer of this size is sent before it accepts more. Each write wakes the client. With half this
+/// size, a large range over TLS takes a fifth longer, and twice this size gains nothing.
 const BUFFERED_MAX_BYTES: usize = 256 * 1024;
-/// Bytes of capacity that an empty buffer may keep.
+/// The capacity that an empty buffer may keep.
 const KEPT_BYTES: usize = 16 * 1024;
-/// The memory of a buffer that outgrows this: room for the limit and what one write may add to it.
+/// The capacity of a large buffer, which covers the limit and one further write.
 const ROOM_BYTES: usize = BUFFERED_MAX_BYTES + 32 * 1024;
-/// Unused bytes at the start of a large buffer. Large blocks all begin at a page, and frames and TLS
-/// records have heads of a few bytes. Some AMD processors copy much slower when the target lies just
-/// behind the source within their pages.
+/// The number of unused bytes at the start of a large buffer. Large allocations are page-aligned, and
+/// frames and TLS records have headers of a few bytes. Some AMD CPUs copy much more slowly when the
+/// destination's offset in its page is just after the source's.
 const SKEW_BYTES: usize = 2048;
 
 thread_local! {
-    /// The memory of a large buffer that is empty: for the next connection of this thread that has
-    /// much to send, which is soon.
+    /// An empty large buffer, which the next connection on this thread with much to send reuses.
     static SPARE: Cell<Option<BytesMut>> = const { Cell::new(None) };
 }
 
-/// A connection with what waits to be sent on it.
+/// A connection and its unsent data.
 pub(super) struct Outgoing<S> {
     stream: S,
     buffer: BytesMut,
-    /// Whether anything was received since this was last asked.
+    /// Whether anything was received since the last call of `take_heard`.
     heard: bool,
-    /// Bytes that may be read in this turn; it may become a little more.
+    /// The number of bytes that may still be read in this turn. A read may slightly exceed it.
     room: usize,
     /// Whether the library would have read more.
     held_back: bool,
@@ -77,7 +77,7 @@ struct Pings {
     received: Frames,
     sent: Frames,
     last_stream: u32,
-    /// Whether calls were under way when the owner last said so, or came since.
+    /// Whether calls were in flight at the end of the last turn, or have arrived since.
     has_calls: bool,
     /// Whether headers or data were sent since the last ping.
     has_answered: bool,
@@ -120,7 +120,7 @@ impl Pings {
 pub(super) struct Socket<S>(Arc<Mutex<Outgoing<S>>>);
 
 impl<S: AsyncWrite + Unpin> Outgoing<S> {
-    /// Wraps `stream`, of which nothing was read; the second part is for the task that flushes.
+    /// Wraps an unread `stream`. The second result is for the task that flushes it.
     pub(super) fn new(stream: S, limit: Option<PingLimit>) -> (Socket<S>, Arc<Mutex<Outgoing<S>>>) {
         let pings = limit.map(Pings::new);
         let (buffer, room) = (BytesMut::new(), TURN_BYTES);
@@ -130,10 +130,10 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
         (Socket(outgoing.clone()), outgoing)
     }
 
-    /// Hands the buffer to the kernel; pending while the kernel takes no more.
+    /// Writes the buffer to the socket. Returns `Pending` while the socket is full.
     pub(super) fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.buffer.is_empty() {
-            // TLS may still hold records that the kernel did not take the last time.
+            // TLS may still hold records that the socket did not accept last time.
             return Pin::new(&mut self.stream).poll_flush(cx);
         }
         while !self.buffer.is_empty() {
@@ -143,7 +143,7 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
             }
             self.buffer.advance(sent);
         }
-        // Its capacity says nothing before the memory of what was sent is part of it again.
+        // The capacity is meaningful only after the space of the sent bytes has been reclaimed.
         if self.buffer.try_reclaim(ROOM_BYTES) {
             SPARE.set(Some(std::mem::take(&mut self.buffer)));
         } else if self.buffer.capacity() > KEPT_BYTES {
@@ -153,8 +153,8 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 
-    /// Adds to the buffer, which is made as large as it may become once it is no small one: growing
-    /// step by step, it would be copied more than it is filled.
+    /// Appends to the buffer. A buffer that is no longer small gets its full capacity at once, because
+    /// growing it in steps would copy more data than it holds.
     fn add(&mut self, bytes: &[u8]) {
         let length = self.buffer.len() + bytes.len();
         if length > KEPT_BYTES
@@ -182,26 +182,28 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
         self.resets = Some(Resets::new(remote));
     }
 
-    /// Ends a turn. `has_more`: requests wait, and the next turn is theirs. Returns whether reading was
-    /// held back: then nobody but the owner makes the next turn come.
+    /// Finishes a turn. If `has_more` is set, requests are waiting and the next turn reads nothing.
+    /// Returns whether reading was held back, in which case the caller must schedule the next turn
+    /// itself.
     pub(super) fn end_turn(&mut self, has_more: bool) -> bool {
         self.room = if has_more { 0 } else { TURN_BYTES };
         std::mem::take(&mut self.held_back)
     }
 
-    /// Whether anything was received since the last call of this.
+    /// Returns whether anything was received since the last call.
     pub(super) fn take_heard(&mut self) -> bool {
         std::mem::take(&mut self.heard)
     }
 
-    /// Whether the client pings too much. `has_calls`: calls are under way.
+    /// Returns whether the client pings too often. `has_calls` means that calls are in flight.
     pub(super) fn pings_too_much(&mut self, has_calls: bool) -> bool {
         let Some(pings) = &mut self.pings else { return false };
         pings.has_calls = has_calls;
         pings.too_many
     }
 
-    /// Adds the last words to a client that pings too much, unless they would fall into a frame.
+    /// Appends the GOAWAY for a client that pings too often, unless another frame is only partly
+    /// written.
     pub(super) fn say_too_many_pings(&mut self) {
         let Some(pings) = self.pings.as_ref().filter(|pings| pings.sent.is_whole()) else { return };
         let reason = h2::Reason::ENHANCE_YOUR_CALM;
@@ -210,8 +212,8 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Outgoing<S> {
-    /// Sends what there is, then reads to the end of what the client says: bytes that nobody read
-    /// would take from it what was sent.
+    /// Sends the buffer, and then reads until the client closes. Closing with unread data would reset
+    /// the connection, and the client could lose what was sent.
     pub(super) fn poll_leave(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.buffer.is_empty() {
             ready!(self.poll_flush(cx))?;

@@ -1,4 +1,4 @@
-//! The one writer: all changes of one entry, published together.
+//! The write transaction, which publishes all changes of one entry atomically.
 
 use std::ops::ControlFlow;
 
@@ -27,8 +27,8 @@ use crate::{
 };
 
 impl Store {
-    /// Begins the transaction of one entry. Its changes for the backend are added to `ops`. Only the
-    /// apply thread writes; a second writer at the same time panics.
+    /// Begins the transaction of one entry, which appends its backend operations to `ops`. There is
+    /// only one writer, and a second concurrent one panics.
     pub fn write<'a>(&'a self, ops: &'a mut Vec<Op>) -> WriteTxn<'a> {
         let writer = self.writer.try_lock().expect("the store has one writer at a time");
         let main = self.revision() + 1;
@@ -36,8 +36,8 @@ impl Store {
     }
 }
 
-/// The changes of one entry. It must be ended; dropped with changes in it, it panics, for these are
-/// in the index already.
+/// The changes of one entry. It must be finished with [`WriteTxn::end`]. Dropping it with changes
+/// panics, because they are already in the key index.
 pub struct WriteTxn<'a> {
     store: &'a Store,
     ops: &'a mut Vec<Op>,
@@ -47,7 +47,7 @@ pub struct WriteTxn<'a> {
     _writer: MutexGuard<'a, ()>,
 }
 
-/// A key that a range delete has deleted.
+/// A key that a range deletion removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deleted {
     /// The key.
@@ -57,13 +57,13 @@ pub struct Deleted {
 }
 
 impl WriteTxn<'_> {
-    /// Reads a range; sees the changes made so far.
+    /// Reads a range, including this transaction's changes so far.
     pub fn range(&self, query: &RangeQuery) -> Result<RangeAnswer, ReadError> {
         self.view().range(query)
     }
 
-    /// Whether a range may name this revision in the transaction, checked before anything is
-    /// executed: 0 always, otherwise it is neither future nor compacted.
+    /// Checks, before anything is executed, that a range in this transaction may read `revision`. It
+    /// must be 0, or neither in the future nor compacted.
     pub fn check_revision(&self, revision: i64) -> Result<(), ReadError> {
         match revision {
             0 => Ok(()),
@@ -72,12 +72,12 @@ impl WriteTxn<'_> {
         }
     }
 
-    /// The current version of a key; `None` when it does not exist.
+    /// Returns the current version of a key, or `None` if the key does not exist.
     pub fn key_meta(&self, key: &[u8]) -> Option<KeyMeta> {
         self.store.index.read().get(key)?.current()
     }
 
-    /// The current versions of the keys of a range, in the order of keys.
+    /// Returns the current versions of the keys in a range, in key order.
     pub fn metas(&self, range: &KeyRange) -> Vec<KeyMeta> {
         if let KeyRange::Single(key) = range {
             return self.key_meta(key).into_iter().collect();
@@ -87,13 +87,13 @@ impl WriteTxn<'_> {
         metas
     }
 
-    /// The key-value that was put at `revision`, by this transaction or earlier; `None` when it is
-    /// compacted away.
+    /// Returns the key-value that this or an earlier transaction put at `revision`, or `None` if it has
+    /// been compacted.
     pub fn value(&self, revision: Revision) -> Result<Option<RawKeyValue>, ReadError> {
         self.view().value(revision)
     }
 
-    /// Puts a key. Returns what it was before. The lease becomes `lease`, 0 for none.
+    /// Puts a key with the given lease (0 for none), and returns its previous version.
     pub fn put(&mut self, key: Bytes, value: Bytes, lease: LeaseId) -> Option<KeyMeta> {
         let revision = self.next_revision();
         let (before, version) = self.store.index.write().put(&key, revision, lease.0);
@@ -118,7 +118,7 @@ impl WriteTxn<'_> {
         self.ops.push(revision::put(&stored, &record));
         self.events.push(Event {
             kind: EventKind::Put,
-            // Shares the bytes of `kv`, so that the request is not kept alive.
+            // The key shares the buffer of `kv`, so that the event does not keep the request alive.
             key: raw::key_of_encoded(&kv, key.len()),
             kv,
             revision,
@@ -127,8 +127,7 @@ impl WriteTxn<'_> {
         before
     }
 
-    /// Deletes the keys of a range that exist, each with a sub revision of its own, in the order of
-    /// keys.
+    /// Deletes the existing keys of a range in key order. Each deletion has its own sub revision.
     pub fn delete_range(&mut self, range: &KeyRange) -> Vec<Deleted> {
         let mut keys = Vec::new();
         if let KeyRange::Single(key) = range {
@@ -143,17 +142,17 @@ impl WriteTxn<'_> {
         deleted.collect()
     }
 
-    /// The main revision of its changes once there are any; else the current one.
+    /// Returns the revision of this transaction's changes, or the current revision if it has made none.
     pub fn revision(&self) -> i64 {
         if self.changed() { self.main } else { self.main - 1 }
     }
 
-    /// Whether anything has changed.
+    /// Returns whether this transaction has changed anything.
     pub fn changed(&self) -> bool {
         !self.events.is_empty()
     }
 
-    /// Publishes the changes, so that readers see them. `None` when there are none.
+    /// Makes the changes visible to readers and returns them, or returns `None` if there are none.
     pub fn end(mut self) -> Option<Changes> {
         if !self.changed() {
             return None;
@@ -185,7 +184,8 @@ impl WriteTxn<'_> {
         Some(before)
     }
 
-    /// The previous value that a watcher gets with a change that found the key as `before`.
+    /// Returns the revision of the previous value that watchers receive when a change replaces
+    /// `before`.
     fn replaced(&self, key: &[u8], revision: Revision, before: KeyMeta) -> Option<Revision> {
         if before.modified.main < self.main {
             return Some(before.modified);

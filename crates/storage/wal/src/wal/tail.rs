@@ -1,4 +1,4 @@
-//! The last segment of a log: writing, syncing, ending it and beginning the next.
+//! Writes and syncs the last segment of a WAL, and starts the next one when it is full.
 
 use std::{io, path::PathBuf};
 
@@ -28,12 +28,12 @@ impl Wal {
         self.dir.join(self.tail().name.to_string())
     }
 
-    /// As `Attempt::attempt`, of the last segment, whose path is put together for an error alone.
+    /// Adds the last segment's path to an error. The path is built only if there is an error.
     fn at_tail<T>(&self, outcome: io::Result<T>, action: &'static str) -> Result<T, Error> {
         outcome.or_else(|error| Err(error).attempt(action, &self.tail_path()))
     }
 
-    /// Writes the buffer behind what is there.
+    /// Appends the buffer to the segment, without syncing it.
     pub(super) fn flush(&mut self) -> Result<(), Error> {
         let bytes = self.encoder.buffer.len();
         if bytes == 0 {
@@ -41,8 +41,8 @@ impl Wal {
         }
         let written = self.file().write_at(&self.encoder.buffer, self.offset);
         if written.is_err() {
-            // A part of it may be there (no space left), and cut off anywhere it would look like
-            // damage. Nobody was told it is safe, so it goes; failing that, so be it.
+            // A partial write, as on a full disk, would look like corruption. None of it was
+            // acknowledged, so it is removed on a best-effort basis.
             let _ = self.file().truncate(self.offset);
         }
         self.at_tail(written, "write")?;
@@ -64,7 +64,7 @@ impl Wal {
         Ok(())
     }
 
-    /// The records that a segment begins with.
+    /// Encodes the records with which every segment begins.
     pub(super) fn write_header(&mut self) {
         self.encoder.crc();
         self.encoder.encoded(Kind::Metadata, &self.metadata);
@@ -73,8 +73,8 @@ impl Wal {
         }
     }
 
-    /// Ends the last segment at its last record and begins a new one. Whatever a crash leaves of
-    /// this, the log is whole: the new segment gets its name when its header is durable.
+    /// Truncates the last segment after its last record and starts a new one. This is crash-safe,
+    /// because the new segment gets its final name only when its header is durable.
     pub(super) fn cut(&mut self) -> Result<(), Error> {
         self.flush()?;
         let next = self.tail().name.sequence.checked_add(1).zip(self.last_index.checked_add(1));
@@ -99,16 +99,16 @@ impl Wal {
         Ok(())
     }
 
-    /// Makes what was read durable, before anybody is told of it. The process before may have been
-    /// killed between a write and its sync, or have ended because a sync failed: then the page cache
-    /// shows records that the disk does not have, and that no later sync would write. So they are
-    /// written again. The segments before were synced when they ended.
+    /// Makes the recovered records durable before anything relies on them. The previous process may
+    /// have been killed before a sync, or may have exited because a sync failed. The page cache can
+    /// then show records that are not on the disk and that no later sync would write, so they are
+    /// written again. Earlier segments were synced when they were closed.
     pub(super) fn make_durable(&mut self) -> Result<(), Error> {
         if !self.options.sync || is_on(Mutant::FoundNotDurable) {
             return Ok(());
         }
         let path = self.tail_path();
-        // Page by page, as `File::zero` does it, and for the same reason.
+        // This writes one page at a time, for the same reason as `File::zero`.
         let mut page = vec![0; 4 << 10];
         let mut at = 0;
         while at < self.offset {
@@ -121,7 +121,7 @@ impl Wal {
             at += read as u64;
         }
         self.file().sync_data().attempt("sync", &path)?;
-        // Its name, that of the log, and the end of the names that went.
+        // These syncs cover the segment's name, deleted segments, and the name of the WAL directory.
         self.fs.sync_dir(&self.dir).attempt("sync", &self.dir)?;
         let parent = self.dir.parent().unwrap_or(std::path::Path::new(""));
         if is_on(Mutant::LogDirNotSynced) {
@@ -130,10 +130,10 @@ impl Wal {
         self.fs.sync_dir(parent).attempt("sync", parent)
     }
 
-    /// Makes everything behind the last record zeros, and reserves the space of a whole segment.
+    /// Zeroes everything after the last record, and reserves the space of a whole segment.
     ///
-    /// A crash can leave sectors of an unfinished save behind the end. Records written over some
-    /// of them would run into the others; so they go first, durably.
+    /// A crash can leave sectors of an unfinished write after the last record. New records could run
+    /// into them, so they are durably zeroed first.
     pub(super) fn clear_tail(&mut self) -> Result<(), Error> {
         let path = self.tail_path();
         let length = self.file().len().attempt("measure", &path)?;
@@ -152,7 +152,7 @@ impl Wal {
         Ok(())
     }
 
-    /// The end of the last part behind the records that is not zeros; 0 if all is.
+    /// Returns the end of the last nonzero block after the records, or 0 if there is none.
     fn nonzero_end(&self, length: u64) -> io::Result<u64> {
         let mut part = vec![0; length.saturating_sub(self.offset).min(256 << 10) as usize];
         let zeros = vec![0; part.len()];
