@@ -32,6 +32,7 @@ pub mod quota;
 mod shared;
 pub mod txn;
 mod v2;
+mod v2_request;
 pub mod validate;
 
 pub use alarm::Alarms;
@@ -41,7 +42,7 @@ pub use payload::{Payload, PayloadError, RequestKind};
 pub use permit::Permit;
 pub use quota::Quota;
 pub use shared::Shared;
-pub use v2::V2Request;
+pub use v2_request::V2Request;
 
 #[cfg(test)]
 mod harness;

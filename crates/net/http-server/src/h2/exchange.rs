@@ -34,7 +34,7 @@ pub struct Received {
     /// The stream, which is taken out only when this body is dropped.
     stream: Option<RecvStream>,
     data_ended: bool,
-    rest: Option<Rest>,
+    rest: Option<UnreadBody>,
 }
 
 impl Received {
@@ -45,7 +45,7 @@ impl Received {
     }
 
     /// Keeps the unread part of the body after it is dropped.
-    pub(super) fn keep_rest(&mut self) -> Rest {
+    pub(super) fn keep_rest(&mut self) -> UnreadBody {
         self.rest.get_or_insert_default().clone()
     }
 
@@ -64,9 +64,9 @@ impl Drop for Received {
 /// The unread part of a request that already has its response. Dropping it while the client is still
 /// sending resets the stream ([`REST_PATIENCE`]).
 #[derive(Clone, Default)]
-pub(super) struct Rest(Arc<Mutex<Option<RecvStream>>>);
+pub(super) struct UnreadBody(Arc<Mutex<Option<RecvStream>>>);
 
-impl Rest {
+impl UnreadBody {
     /// Discards data until the client has finished sending, within limits on time and size.
     pub(super) async fn read(self) {
         let Some(mut stream) = self.0.lock().take() else { return };
