@@ -15,6 +15,12 @@ pub struct Findings {
     pub certificates: Vec<Certificate>,
     /// Mean time of the recent syncs of the log.
     pub sync_ms: u64,
+    /// How far self-healing of this member has come, or why it cannot heal.
+    pub repair: Option<String>,
+    /// The names of the former members that this recovered cluster still expects.
+    pub expected: Vec<String>,
+    /// One sentence for each cluster that was recovered from the same one, and that this process has met.
+    pub twins: Vec<String>,
 }
 
 /// The findings, and the flags of the autopilot.

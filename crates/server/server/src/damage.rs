@@ -1,11 +1,9 @@
-//! Damaged rows of the store: found by any read, and by a slow walk over all of them.
+//! Reports corrupt backend rows, which are found by ordinary reads and by a slow scrub of all rows.
 //!
-//! A row that is not what was written is never answered: its readers get etcd's "corrupt cluster".
-//! The member says which row it is, fails `/readyz` and `/health`, and gives the leadership away. It
-//! does not raise the CORRUPT alarm, for that makes *every* member refuse reads and writes: the
-//! checksum proves that the fault is here, and the others are right. Where applying an entry depends
-//! on a damaged row the member ends: going on would make it differ from the others. `etcdutl rebuild`
-//! brings the store back from them.
+//! A corrupt row is never served; its readers get etcd's "corrupt cluster" error. The member logs the row,
+//! fails `/readyz` and `/health`, and transfers leadership. It does not raise the CORRUPT alarm, which makes
+//! *every* member refuse requests, because the checksum proves that the fault is local. If applying an entry
+//! depends on a corrupt row, the member exits rather than diverge. Self-healing or `etcdutl rebuild` repairs it.
 
 use std::{
     fs, io,
@@ -21,22 +19,22 @@ use backend::{
 
 use member_runtime::{fatal::fatal, handle::Handle};
 
-/// How often reads are asked for what they found.
-const LOOK: Duration = Duration::from_secs(1);
-/// A step of the walk.
+/// The interval at which the corruption that reads have found is collected.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The size of one step of the scrub.
 const STEP_BYTES: u64 = 1 << 20;
-/// The pause after it: the walk reads about 16 MiB a second.
+/// The pause after each step, with which the scrub reads about 16 MiB a second.
 const STEP_PAUSE: Duration = Duration::from_millis(60);
 /// Steps between two writes of the position.
-const STEPS_KEPT: u64 = 64;
-/// Where the position is kept, in `member/snap`.
+const STEPS_PER_SAVE: u64 = 64;
+/// The file that holds the position, in `member/snap`.
 const POSITION_NAME: &str = "oxetcd.scrub";
 
-/// Tells what reads have found, until the member stops.
+/// Reports the corruption that reads have found, until the member stops.
 pub(crate) async fn watch(handle: Handle) {
     loop {
         tokio::select! {
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(INTERVAL) => {}
             () = handle.progress().wait_stopping() => return,
         }
         let found = handle.store().backend().take_damage();
@@ -45,7 +43,7 @@ pub(crate) async fn watch(handle: Handle) {
         }
         let first = handle.store().damaged().add(found.len());
         for damage in &found {
-            tell(&handle, damage);
+            log_row(&handle, damage);
         }
         if first && handle.status().leads() {
             tracing::warn!("transferring leadership because the backend is corrupt");
@@ -54,7 +52,7 @@ pub(crate) async fn watch(handle: Handle) {
     }
 }
 
-fn tell(handle: &Handle, damage: &Damage) {
+fn log_row(handle: &Handle, damage: &Damage) {
     let key = user_key(handle, damage);
     tracing::error!(
         "local-member-id" = %handle.member(),
@@ -65,7 +63,7 @@ fn tell(handle: &Handle, damage: &Damage) {
     );
 }
 
-/// The key that a row of the `key` bucket is of, from the other row of its revision.
+/// Returns the user key of a row in the `key` bucket, which the `revision` bucket also records.
 fn user_key(handle: &Handle, damage: &Damage) -> Option<String> {
     if damage.bucket != Bucket::Key {
         return None;
@@ -77,13 +75,13 @@ fn user_key(handle: &Handle, damage: &Damage) -> Option<String> {
     Some(revision::decode(&row)?.key.escape_ascii().to_string())
 }
 
-/// Walks over the store once each `period`, and goes on where an earlier process stopped.
+/// Scrubs the backend once each `period`, continuing where an earlier process stopped.
 pub(crate) async fn scrub(handle: Handle, period: Duration) {
     let path = handle.snap_dir().join(POSITION_NAME);
     let (mut at, ended) = read(&path);
     let mut wait = match at {
-        Some(_) => LOOK,
-        None => period.saturating_sub(since(ended)).max(LOOK),
+        Some(_) => INTERVAL,
+        None => period.saturating_sub(since(ended)).max(INTERVAL),
     };
     loop {
         tokio::select! {
@@ -93,11 +91,11 @@ pub(crate) async fn scrub(handle: Handle, period: Duration) {
         if !walk(&handle, &path, at.take().unwrap_or_default()).await {
             return;
         }
-        wait = period.max(LOOK);
+        wait = period.max(INTERVAL);
     }
 }
 
-/// One walk; false when the member stops.
+/// Runs one scrub. Returns false if the member stops.
 async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
     let (mut at, mut steps) = (from, 0_u64);
     let (mut rows, mut bytes, mut damaged) = (0, 0, 0);
@@ -115,24 +113,24 @@ async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
         (rows, bytes, damaged) = (rows + step.rows, bytes + step.bytes, damaged + step.damaged);
         steps += 1;
         let Some(next) = step.next else { break };
-        if steps.is_multiple_of(STEPS_KEPT) {
-            keep(path, Some(&next));
+        if steps.is_multiple_of(STEPS_PER_SAVE) {
+            save(path, Some(&next));
         }
         at = next;
         tokio::select! {
             () = tokio::time::sleep(STEP_PAUSE) => {}
             () = handle.progress().wait_stopping() => {
-                keep(path, Some(&at));
+                save(path, Some(&at));
                 return false;
             }
         }
     }
-    keep(path, None);
+    save(path, None);
     tracing::info!(rows, bytes, damaged, "finished the scrub of the backend");
     true
 }
 
-/// An unfinished walk, and when the last one ended.
+/// Returns the position of an unfinished scrub, and when the last one finished.
 fn read(path: &PathBuf) -> (Option<Position>, u64) {
     let Ok(bytes) = fs::read(path) else { return (None, 0) };
     let Some((ended, position)) = bytes.split_first_chunk::<8>() else { return (None, 0) };
@@ -140,8 +138,8 @@ fn read(path: &PathBuf) -> (Option<Position>, u64) {
     (at, u64::from_be_bytes(*ended))
 }
 
-/// Keeps the position. It is a hint: a failure only makes the next walk begin anew.
-fn keep(path: &Path, at: Option<&Position>) {
+/// Saves the position. After a failure, the next scrub merely starts from the beginning.
+fn save(path: &Path, at: Option<&Position>) {
     let mut bytes = now().to_be_bytes().to_vec();
     bytes.extend(at.map(Position::to_bytes).unwrap_or_default());
     let temporary = path.with_extension("scrub.tmp");

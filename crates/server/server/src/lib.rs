@@ -16,12 +16,12 @@ mod discovery;
 mod http;
 mod listen;
 mod member;
-mod mending;
 mod monitors;
 mod peer_http;
 mod peer_listener;
 mod publish;
 mod record;
+mod self_heal;
 mod services;
 mod settings;
 mod startup_log;
@@ -80,6 +80,7 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
 /// Serves until a signal asks to stop, and returns it, or until the member has left the cluster, and
 /// returns 0.
 async fn run(config: &Config, give_back: fn()) -> Result<i32> {
+    let starting = systemd::starting();
     check_data_dir(config);
     let mut settings = Settings::new(config)?;
     let mut terminate =
@@ -100,10 +101,10 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     // Joining waits for other members; nothing has been begun that could not be left as it is.
     let explained = backend::engine::explain_signals(&settings.data_dir);
     let member = tokio::select! {
-        started = Member::start(&settings) => started?,
+        started = Member::start(&settings, &listeners.peer) => started?,
         signal = signalled(&mut terminate, &mut interrupt) => leave(signal),
     };
-    drop(explained);
+    drop((explained, starting));
     #[expect(clippy::disallowed_methods, reason = "this is the runtime of the process")]
     tokio::spawn(async move {
         tokio::time::sleep(SETTLED).await;

@@ -17,7 +17,7 @@ use crate::{
     cluster_version::departure,
     corruption, http,
     listen::{Bound, Listener},
-    mending, monitors, peer_listener, publish,
+    monitors, peer_listener, publish, self_heal,
     settings::Settings,
     startup_log, systemd,
 };
@@ -29,13 +29,16 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Opens the data dir and starts the threads.
-    pub(crate) async fn start(settings: &Settings) -> Result<Member> {
+    /// Opens the data dir and starts the threads. During a repair, it responds on the `peer` listeners.
+    pub(crate) async fn start(
+        settings: &Settings,
+        peer: &[(Listener, tls::Acceptor)],
+    ) -> Result<Member> {
         let dial = Arc::new(dialer(settings));
         let client = PeerClient::new(dial.clone(), tokio::runtime::Handle::current());
         let initialized = wal::Wal::exists(&*settings.fs, &settings.wal_dir);
         startup_log::announce(&settings.config, initialized.unwrap_or(false));
-        let is_damaged = mending::prepare(settings, &client).await?;
+        let is_damaged = self_heal::prepare(settings, &client, peer).await?;
         let takeover = bootstrap::prepare(settings).inspect_err(log_bootstrap_failure)?;
         let started = Member::open(settings, dial, client, is_damaged).await;
         if let (Err(error), Some(takeover)) = (&started, takeover) {
@@ -59,7 +62,7 @@ impl Member {
             "applied-index" = parts.recovered.applied.0,
             "starting etcd server"
         );
-        mending::introduce(settings, &mut parts);
+        self_heal::introduce(settings, &mut parts);
         crate::record::write(settings);
         let options = options(settings, dial);
         let handle = running::handle(&options, &parts, client)?;
@@ -87,6 +90,7 @@ impl Member {
     ) {
         let handle = self.handle.clone();
         startup_log::serving(&settings.config, handle.status());
+        let local = self_heal::Local::new(settings);
         let mut peer_tasks = tokio::task::JoinSet::new();
         for (listener, acceptor) in listeners.peer {
             peer_tasks.spawn(peer_listener::serve(
@@ -94,7 +98,7 @@ impl Member {
                 acceptor,
                 (&handle).into(),
                 settings.peer_stalled,
-                settings.config.self_heal(),
+                local.clone(),
             ));
         }
         // Those that stop may wait, too.
@@ -115,19 +119,19 @@ impl Member {
         tasks.spawn(auth::sweep(handle.status().clone()));
         tasks.spawn(systemd::run(handle.proposer().clone()));
         monitors::spawn(&handle, &settings.monitors, &settings.security, &mut tasks);
-        let warden = mending::Warden::new(&handle, settings);
-        tasks.spawn(warden.clone().run());
+        let repairs = self_heal::Monitor::new(&handle, &local);
+        tasks.spawn(repairs.clone().run());
         let publish = publish::run(
             handle.proposer().clone(),
             settings.name.clone(),
             settings.client_urls.clone(),
         );
-        handle.tasks().spawn(warden.clone().admit(publish));
+        handle.tasks().spawn(repairs.clone().admit(publish));
         let lowered = handle.tasks().spawn(departure::follow(handle.clone()));
         tokio::select! {
             () = stop => handle.proposer().hand_over_leadership().await,
             () = handle.progress().wait_removed() => {
-                warden.removed();
+                repairs.removed();
                 let error = "the member has been permanently removed from the cluster";
                 tracing::warn!(error, "server error");
                 tracing::warn!("data-dir used by this member must be removed");

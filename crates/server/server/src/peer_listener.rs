@@ -10,7 +10,10 @@ use rafthttp::Served;
 use tls::Acceptor;
 use tokio::task::JoinSet;
 
-use crate::{listen::Listener, mending::Routes};
+use crate::{
+    listen::Listener,
+    self_heal::{Local, Routes},
+};
 
 /// How long connections may finish their requests once the member stops.
 const DRAIN: Duration = Duration::from_secs(1);
@@ -28,7 +31,7 @@ pub(crate) async fn serve(
     acceptor: Acceptor,
     ports: Routes,
     stalled: Duration,
-    heals: bool,
+    local: Local,
 ) {
     let ports = Arc::new(ports);
     let mut connections = JoinSet::new();
@@ -51,7 +54,7 @@ pub(crate) async fn serve(
             acceptor.clone(),
             ports.clone(),
             stalled,
-            heals,
+            local.clone(),
         ));
     }
     drop(listener);
@@ -64,7 +67,7 @@ async fn serve_connection(
     acceptor: Acceptor,
     ports: Arc<Routes>,
     stalled: Duration,
-    heals: bool,
+    local: Local,
 ) {
     let remote = stream.remote_address();
     let stream = match accept_within(ARRIVAL, &acceptor, stream).await {
@@ -79,8 +82,8 @@ async fn serve_connection(
     };
     let stopping = ports.clone();
     let answer = |request| {
-        let ports = ports.clone();
-        async move { route(&ports, heals, request).await }
+        let (ports, local) = (ports.clone(), local.clone());
+        async move { route(&ports, &local, request).await }
     };
     let shutdown = async move { stopping.status.progress().wait_peers_stopping().await };
     if let Err(error) = rafthttp::serve_connection(stream, stalled, answer, shutdown).await {
@@ -99,13 +102,13 @@ async fn accept_within(
 }
 
 /// Raft's routes are the transport's; all others are about the cluster.
-async fn route(ports: &Routes, heals: bool, request: Request<Incoming>) -> Response<Body> {
+async fn route(ports: &Routes, local: &Local, request: Request<Incoming>) -> Response<Body> {
     let Some(transport) = ports.status.network().transport() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "server stopped\n");
     };
     match transport.serve(request).await {
         Served::Answer(response) => response.map(boxed),
-        Served::NotMine(request) => crate::mending::route(ports, heals, request).await.map(boxed),
+        Served::NotMine(request) => crate::self_heal::route(ports, local, request).await.map(boxed),
     }
 }
 

@@ -1,38 +1,70 @@
-//! Tells systemd (`Type=notify`) that the member serves, that it stops and, if the unit asks
-//! for it (`WatchdogSec=`), that it is alive.
+//! Notifies systemd (`Type=notify`) that the member is ready, that it is stopping and, if the unit has
+//! `WatchdogSec=`, that it is alive.
 //!
-//! Alive means that the node thread answers: a process whose raft loop hangs is not worth keeping.
-//! Nothing is sent, and nothing fails, where nobody listens (`NOTIFY_SOCKET` is not set). The
-//! variable is left in place, as in etcd.
+//! A running member is alive if its Raft thread responds. Before that thread exists, the process is assumed to
+//! be alive: after a restart in place the watchdog is already armed, and a repair can take minutes.
+//! Nothing is sent if `NOTIFY_SOCKET` is not set. The variable is left in place, as in etcd.
 
-use std::sync::Arc;
-
-use tokio::time::{interval, timeout};
+use std::sync::{Arc, mpsc};
 
 use member_runtime::proposal::Proposer;
+use tokio::time::{interval, timeout};
+
+/// Feeds the watchdog until it is dropped.
+pub(crate) struct Starting {
+    _stop: mpsc::Sender<()>,
+}
+
+/// Feeds the watchdog while the member starts. It has its own thread, because a start blocks on the disk.
+pub(crate) fn starting() -> Option<Starting> {
+    let limit = config::watchdog_limit()?;
+    let (stop, stopped) = mpsc::channel();
+    let feed = move || {
+        feed_watchdog();
+        while stopped.recv_timeout(limit / 4) == Err(mpsc::RecvTimeoutError::Timeout) {
+            feed_watchdog();
+        }
+    };
+    if let Err(error) = std::thread::Builder::new().name("watchdog".to_owned()).spawn(feed) {
+        tracing::error!(%error, "failed to start the thread that notifies systemd's watchdog");
+    }
+    Some(Starting { _stop: stop })
+}
+
+/// Resets the watchdog's timer, if there is one.
+pub(crate) fn feed_watchdog() {
+    if config::watchdog_limit().is_some() {
+        tell("WATCHDOG=1");
+    }
+}
 
 /// Runs until the member stops.
 pub(crate) async fn run(proposer: Arc<Proposer>) {
+    let mut is_ready = false;
+    let announce = async {
+        proposer.status().progress().wait_ready().await;
+        tell("READY=1");
+        is_ready = true;
+        std::future::pending().await
+    };
     tokio::select! {
-        () = proposer.status().progress().wait_ready() => {}
-        () = proposer.status().progress().wait_stopping() => return,
-    }
-    tell("READY=1");
-    tokio::select! {
+        () = announce => {}
         () = watchdog(&proposer) => {}
         () = proposer.status().progress().wait_stopping() => {}
     }
-    tell("STOPPING=1");
+    if is_ready {
+        tell("STOPPING=1");
+    }
 }
 
-/// Tells that the member is alive, twice as often as asked; without a watchdog waits for ever.
+/// Feeds the watchdog twice as often as it requires. Never returns.
 async fn watchdog(proposer: &Proposer) {
     let Some(limit) = config::watchdog_limit() else { return std::future::pending().await };
     let mut ticks = interval(limit / 2);
     loop {
         ticks.tick().await;
         if timeout(limit / 2, proposer.inspect()).await.is_ok() {
-            tell("WATCHDOG=1");
+            feed_watchdog();
         } else {
             tracing::warn!(
                 "the Raft thread is not responding; skipping the systemd watchdog notification"

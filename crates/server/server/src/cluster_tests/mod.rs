@@ -190,7 +190,7 @@ impl Rig {
             true => Vec::new(),
             false => listen::bind_clients(&settings.config, &settings.security).await?,
         };
-        let member = Member::start(&settings).await?;
+        let member = Member::start(&settings, &peer).await?;
         let handle = member.handle();
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(async move {

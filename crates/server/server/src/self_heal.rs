@@ -1,0 +1,21 @@
+//! A member's part in recovery, rejoining and self-healing (`docs/operate/self-healing.md`). The rules are in
+//! the `repair` crate.
+//!
+//! Directories are replaced only before the member opens them, in [`prepare`]. A running member that needs a
+//! repair executes its program again in the same process, so no supervisor is needed.
+
+mod fenced;
+mod local;
+mod monitor;
+mod peers;
+mod replace;
+mod restart;
+mod routes;
+mod standby;
+mod start;
+
+pub(crate) use local::Local;
+pub(crate) use monitor::Monitor;
+pub(crate) use restart::has_restarted;
+pub(crate) use routes::{Routes, route};
+pub(crate) use start::{introduce, prepare};

@@ -1,0 +1,250 @@
+//! Watches, in a running member, for a recovery request, for a cluster that has replaced its own, and for
+//! its turn to heal or be promoted.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use api::ids::MemberId;
+use datadir::{Repair, Roster, Superseded};
+use member_runtime::{fatal::fatal, handle::Handle};
+use repair::{
+    fence::{are_twins, yields_to},
+    healing::{self, Answer, Request},
+    standing::{Activity, Peer, Standing, State},
+};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    fenced,
+    local::{Local, former_urls},
+    peers::{self, Decision, HEAL_PATH, NO_LEADER, Reply},
+    replace::PAUSE,
+    restart::restart,
+    routes::report,
+};
+
+/// The pause between two checks. A member sends nothing if it is intact, is connected to all of its peers,
+/// and has a peer at every address that its cluster had before a recovery.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The pause before a corrupt leader transfers leadership again. Its successor may be corrupt too.
+const TRANSFER_PAUSE: Duration = Duration::from_secs(30);
+/// The pause before a member that cannot stage its new directories tries again.
+const REHEARSAL_PAUSE: Duration = Duration::from_secs(10);
+const CANNOT_HEAL: &str = "this member is corrupt and cannot heal, so it keeps serving";
+
+/// The monitor of one member.
+#[derive(Clone)]
+pub(crate) struct Monitor {
+    handle: Handle,
+    local: Local,
+}
+
+impl Monitor {
+    pub(crate) fn new(handle: &Handle, local: &Local) -> Monitor {
+        Monitor { handle: handle.clone(), local: local.clone() }
+    }
+
+    /// Runs until the member stops.
+    pub(crate) async fn run(self) {
+        let check_peers = async {
+            loop {
+                sleep(INTERVAL).await;
+                self.stop_if_fenced().await;
+            }
+        };
+        tokio::select! {
+            () = check_peers => {}
+            () = self.check_files() => {}
+            () = self.seek_healing(), if self.local.heals => {}
+            () = self.handle.progress().wait_stopping() => {}
+        }
+    }
+
+    /// Runs `publish`, after which clients are served, once the peers have been checked. Old members that
+    /// return together have a quorum among themselves.
+    pub(crate) async fn admit(self, publish: impl Future<Output = ()>) {
+        self.stop_if_fenced().await;
+        publish.await;
+    }
+
+    /// Continues healing if the member's removal took effect after it had stopped waiting for it.
+    pub(crate) fn removed(&self) {
+        let handle = &self.handle;
+        if self.local.heals && handle.store().damaged().reason().is_some() {
+            let what = "the corrupt member was removed from the cluster";
+            if let Err(error) = rehearse(&self.local) {
+                fatal(what, &format!("it cannot heal: {error:#}"));
+            }
+            if healing::replacement(&handle.shared().membership(), handle.member()).is_some() {
+                restart("to replace the corrupt member");
+            }
+            // Its replacement may have been added while it was down. Supervisors restart only what has failed.
+            fatal(what, &"start it again to continue self-healing");
+        }
+    }
+
+    fn members(&self) -> Vec<Peer> {
+        self.handle.shared().membership().members().map(Peer::from).collect()
+    }
+
+    /// Returns the peer URLs of current and former members that are not connected.
+    fn absent(&self, own: &Standing) -> Vec<String> {
+        let known = if own.members.is_empty() { &self.local.dir.roster() } else { &own.members };
+        let (present, away): (Vec<&Peer>, Vec<&Peer>) = known.iter().partition(|peer| {
+            peer.id == own.member || self.handle.status().active_since(MemberId(peer.id)).is_some()
+        });
+        let urls = away.iter().flat_map(|peer| &peer.urls).chain(former_urls(&own.recoveries));
+        let is_present = |url: &&String| present.iter().any(|peer| peer.urls.contains(url));
+        let mut urls: Vec<String> = urls.filter(|url| !is_present(url)).cloned().collect();
+        urls.sort_unstable();
+        urls.dedup();
+        urls
+    }
+
+    /// Asks the absent members which cluster they belong to. Stops this member, or them.
+    async fn stop_if_fenced(&self) {
+        let (handle, dir) = (&self.handle, &self.local.dir);
+        let Ok(own) = report(&handle.into(), &self.local).await else { return };
+        let urls = self.absent(&own);
+        let replies = peers::ask(handle.peers(), &urls, None).await;
+        if let Some(mark) = fenced::find(handle.peers(), &own, &urls, &replies).await {
+            let cause = fenced::cause(&own, &mark);
+            tracing::error!("{cause}");
+            match dir.write(&mark) {
+                Ok(()) => restart("because the member has been fenced"),
+                Err(error) => fatal(
+                    "failed to mark the data dir as superseded",
+                    &format!("{cause}: {error:#}"),
+                ),
+            }
+        }
+        let mut twins = Vec::new();
+        for (url, reply) in urls.iter().zip(&replies) {
+            let Reply::Report(other) = reply else { continue };
+            if other.state != State::Stopped && yields_to(other, &own) {
+                peers::fence(handle.peers(), url, &own).await;
+            }
+            if are_twins(&own, other)
+                && (other.activity == Activity::Fenced || yields_to(other, &own))
+            {
+                twins.push(fenced::twins(other.cluster, own.cluster));
+            }
+        }
+        let expected = own.expected.iter().map(Peer::label).collect();
+        handle.oversight().note(|findings| {
+            findings.expected = expected;
+            for twin in twins {
+                if !findings.twins.contains(&twin) {
+                    tracing::error!("{twin}");
+                    findings.twins.push(twin);
+                }
+            }
+        });
+    }
+
+    /// Keeps the roster up to date, and looks for the files that `etcdutl` and peers leave.
+    async fn check_files(&self) {
+        let mut written = Vec::new();
+        loop {
+            let members = self.members();
+            if members != written && self.write_roster(members.clone()).await {
+                written = members;
+            }
+            sleep(INTERVAL).await;
+            let dir = self.local.dir.clone();
+            let check = move || (dir.is_in_repair(), dir.path_of::<Superseded>().exists());
+            match executor::blocking(check).await {
+                Ok((true, _)) => {
+                    restart("to recover the cluster, as requested by `etcdutl recover`")
+                }
+                Ok((_, true)) => restart("because the member has been fenced"),
+                _ => {}
+            }
+        }
+    }
+
+    /// Returns whether the file has these members now. The WAL and the backend report a failing disk.
+    async fn write_roster(&self, members: Vec<Peer>) -> bool {
+        let (dir, own) = (self.local.dir.clone(), self.handle.member().0);
+        let is_listed = members.iter().any(|peer| peer.id == own);
+        let write = move || dir.roster() == members || dir.write(&Roster(members)).is_ok();
+        is_listed && executor::blocking(write).await.unwrap_or(false)
+    }
+
+    /// Asks for the member's turn while it is corrupt, and for its promotion while it replaces a voter.
+    async fn seek_healing(&self) {
+        let (handle, mut transferred) = (&self.handle, None);
+        loop {
+            let (replaces, is_voter) = {
+                let members = handle.shared().membership();
+                let is_voter = members.voters().any(|voter| voter.id == handle.member());
+                (healing::awaited_vote(&members, handle.member()), is_voter)
+            };
+            let state = match replaces {
+                _ if handle.store().damaged().reason().is_some() => {
+                    Some(self.try_to_heal(&mut transferred).await)
+                }
+                Some(old) => {
+                    self.request(old, false).await;
+                    Some(format!(
+                        "this member replaces voter {old}, and is promoted when it has caught up"
+                    ))
+                }
+                None => None,
+            };
+            let pause = match &state {
+                Some(state) if state.starts_with(CANNOT_HEAL) => REHEARSAL_PAUSE,
+                _ if is_voter => INTERVAL,
+                _ => PAUSE,
+            };
+            handle.oversight().note(|findings| {
+                if let Some(state) = state.as_ref().filter(|_| findings.repair != state) {
+                    tracing::warn!("{state}");
+                }
+                findings.repair = state;
+            });
+            sleep(pause).await;
+        }
+    }
+
+    /// Restarts the member if it can heal now. Otherwise returns why it cannot.
+    async fn try_to_heal(&self, transferred: &mut Option<Instant>) -> String {
+        let handle = &self.handle;
+        let is_due = transferred.is_none_or(|at| at.elapsed() > TRANSFER_PAUSE);
+        if is_due && handle.status().leads() && self.members().len() > 1 {
+            handle.proposer().hand_over_leadership().await;
+            *transferred = Some(Instant::now());
+        }
+        let why = match self.request(handle.member(), true).await {
+            Decision::Leader(Answer::Wait(why)) => why,
+            Decision::Leader(Answer::Gone) => "it has been removed from the cluster".to_owned(),
+            Decision::NoLeader { is_removed: false } => NO_LEADER.to_owned(),
+            Decision::Leader(_) | Decision::NoLeader { .. } => {
+                let local = self.local.clone();
+                let rehearsed = executor::blocking(move || rehearse(&local)).await;
+                let Err(error) = rehearsed.unwrap_or_else(|error| Err(error.into())) else {
+                    restart("to replace the corrupt member")
+                };
+                return format!("{CANNOT_HEAL}: {error:#}");
+            }
+        };
+        format!("self-healing cannot replace the corrupt member yet: {why}")
+    }
+
+    async fn request(&self, member: MemberId, dry_run: bool) -> Decision {
+        let (mut urls, mut others) = (Vec::new(), Vec::new());
+        for peer in self.members() {
+            if peer.id == self.handle.member().0 { &mut urls } else { &mut others }
+                .extend(peer.urls);
+        }
+        let request = Request { cluster: self.handle.cluster().0, member: member.0, urls, dry_run };
+        peers::request(self.handle.peers(), &others, HEAL_PATH, &request).await
+    }
+}
+
+/// Stages the directories that healing needs and removes them again, so that the member does not stop
+/// serving for an attempt that must fail.
+fn rehearse(local: &Local) -> Result<()> {
+    let held = local.dir.try_hold()?.context("another process has locked the data dir")?;
+    held.prepare(Repair::Heal).map(drop)
+}

@@ -1,0 +1,148 @@
+//! Requests to other members: for their reports, and for the next step of healing or rejoining.
+
+use std::time::Duration;
+
+use api::ids::ClusterId;
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use member_runtime::peer_client::{self, Ask, PeerClient};
+use rafthttp::headers;
+use repair::{
+    healing::{Answer, Request},
+    standing::{self, Standing},
+};
+
+/// The path on the peer port that takes a corrupt member's [`Request`].
+pub(super) const HEAL_PATH: &str = "/oxetcd/heal";
+/// The path on the peer port that takes a fenced or empty member's [`Request`].
+pub(super) const REJOIN_PATH: &str = "/oxetcd/rejoin";
+/// The path on the peer port that takes the [`Standing`] of a member whose cluster has replaced the receiver's.
+pub(super) const FENCE_PATH: &str = "/oxetcd/fence";
+/// The time for a member to send its report. A start waits this long for a peer that drops packets.
+pub(super) const REPORT_LIMIT: Duration = Duration::from_secs(1);
+/// The time for a leader to query all members and commit a change.
+const STEP_LIMIT: Duration = Duration::from_secs(10);
+
+/// The result of asking a member for its report.
+pub(super) enum Reply {
+    Report(Box<Standing>),
+    /// It runs etcd, or an earlier release.
+    Unsupported,
+    Silent,
+}
+
+impl Reply {
+    pub(super) fn report(self) -> Option<Standing> {
+        match self {
+            Reply::Report(report) => Some(*report),
+            Reply::Unsupported | Reply::Silent => None,
+        }
+    }
+}
+
+async fn send(
+    client: &PeerClient,
+    (method, url, path): (Method, &str, &str),
+    (headers, body): (HeaderMap, Vec<u8>),
+    limit: Duration,
+) -> Option<peer_client::Answer> {
+    let answer_max = standing::ANSWER_BYTES_MAX;
+    client.ask(Ask { method, url, path, headers, body: body.into(), limit, answer_max }).await.ok()
+}
+
+fn json(value: &impl serde::Serialize) -> (HeaderMap, Vec<u8>) {
+    (HeaderMap::new(), serde_json::to_vec(value).expect("numbers and strings are valid JSON"))
+}
+
+/// Asks all of these URLs at once. With `quorum`, each member has that long to find out whether it has quorum.
+pub(super) async fn ask(
+    client: &PeerClient,
+    urls: &[String],
+    quorum: Option<Duration>,
+) -> Vec<Reply> {
+    let path = match quorum {
+        Some(_) => format!("{}?{}", standing::PATH, standing::QUORUM_QUERY),
+        None => standing::PATH.to_owned(),
+    };
+    let limit = REPORT_LIMIT + quorum.unwrap_or_default();
+    let asked: Vec<_> = urls
+        .iter()
+        .map(|url| send(client, (Method::GET, url, &path), Default::default(), limit))
+        .collect();
+    let read = |response: Option<peer_client::Answer>| match response {
+        Some(response) if response.status == StatusCode::NOT_FOUND => Reply::Unsupported,
+        Some(response) => {
+            serde_json::from_slice(&response.body).map_or(Reply::Silent, Reply::Report)
+        }
+        None => Reply::Silent,
+    };
+    join_all(asked).await.into_iter().map(read).collect()
+}
+
+/// Returns the reports of those members at these URLs that send one.
+pub(super) async fn reports(client: &PeerClient, urls: &[String]) -> Vec<Standing> {
+    ask(client, urls, None).await.into_iter().filter_map(Reply::report).collect()
+}
+
+/// Returns the cluster of the etcd member at `url`, if that cluster was recovered from `own`.
+///
+/// A recovery lists the old cluster's ID among the removed members, and etcd responds with 410 to a removed
+/// member that opens a stream. A different cluster ID alone proves nothing, because addresses are reused.
+pub(super) async fn etcd_successor(
+    client: &PeerClient,
+    url: &str,
+    own: ClusterId,
+) -> Option<ClusterId> {
+    let (other, _) = client
+        .cluster_of(&[url.to_owned()], REPORT_LIMIT)
+        .await
+        .filter(|(other, _)| *other != own)?;
+    let headers = HeaderMap::from_iter([
+        (headers::CLUSTER_ID, HeaderValue::from_str(&other.to_string()).ok()?),
+        (headers::SERVER_VERSION, HeaderValue::from_static(api::version::SERVER)),
+        (headers::MIN_CLUSTER_VERSION, HeaderValue::from_static(api::version::MIN_CLUSTER)),
+    ]);
+    let path = format!("/raft/stream/message/{own}");
+    let response =
+        send(client, (Method::GET, url, &path), (headers, Vec::new()), REPORT_LIMIT).await?;
+    (response.status == StatusCode::GONE).then_some(other)
+}
+
+/// Sends this member's report to one whose cluster must stop, and which may not know this member's address.
+pub(super) async fn fence(client: &PeerClient, url: &str, own: &Standing) {
+    send(client, (Method::POST, url, FENCE_PATH), json(own), REPORT_LIMIT).await;
+}
+
+/// The result of a request that only a leader can decide.
+pub(super) enum Decision {
+    Leader(Answer),
+    /// No leader has responded. `is_removed` says whether another member knows that this one was removed.
+    NoLeader {
+        is_removed: bool,
+    },
+}
+
+/// The reason that is reported for [`Decision::NoLeader`].
+pub(super) const NO_LEADER: &str = "no leader that runs with --self-heal has responded";
+
+/// Sends a request to all of these URLs, and returns the leader's decision.
+pub(super) async fn request(
+    client: &PeerClient,
+    urls: &[String],
+    path: &str,
+    request: &Request,
+) -> Decision {
+    let mut asked = FuturesUnordered::new();
+    for url in urls {
+        asked.push(send(client, (Method::POST, url, path), json(request), STEP_LIMIT));
+    }
+    let mut is_removed = false;
+    while let Some(response) = asked.next().await {
+        let Some(response) = response else { continue };
+        match (response.status, serde_json::from_slice(&response.body)) {
+            (StatusCode::OK, Ok(answer)) => return Decision::Leader(answer),
+            (status, _) => is_removed |= status == StatusCode::ACCEPTED,
+        }
+    }
+    Decision::NoLeader { is_removed }
+}
