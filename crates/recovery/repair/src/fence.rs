@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     plan::Order,
     record::Recovery,
-    standing::{Activity, Standing},
+    standing::{Activity, Peer, Standing},
 };
 
 /// What a fenced member knows about the cluster that has replaced its own.
@@ -86,6 +86,32 @@ pub fn yields_to(own: &Standing, other: &Standing) -> bool {
                 && !is_on(Mutant::TwinsIgnored)
         }),
     }
+}
+
+/// Returns the peer URLs that a running member keeps asking for their reports: those of current and former
+/// members that are not connected. `roster` lists the members until the first snapshot has arrived.
+pub fn absent(own: &Standing, roster: &[Peer], is_connected: impl Fn(u64) -> bool) -> Vec<String> {
+    let known = if own.members.is_empty() { roster } else { &own.members };
+    let (present, away): (Vec<&Peer>, Vec<&Peer>) =
+        known.iter().partition(|peer| peer.id == own.member || is_connected(peer.id));
+    let urls = away.iter().flat_map(|peer| &peer.urls).chain(former_urls(&own.recoveries));
+    let is_present = |url: &&String| present.iter().any(|peer| peer.urls.contains(url));
+    let mut urls: Vec<String> = urls.filter(|url| !is_present(url)).cloned().collect();
+    urls.sort_unstable();
+    urls.dedup();
+    urls
+}
+
+/// Returns the peer URLs of the members that these recoveries have left behind.
+pub fn former_urls(recoveries: &[Recovery]) -> impl Iterator<Item = &String> {
+    recoveries.iter().flat_map(|recovery| &recovery.expected).flat_map(|one| &one.peer.urls)
+}
+
+/// Brings a fenced member's marker up to date: its cluster may have other members now, or have been replaced.
+pub fn refreshed(own: &Standing, mark: Fence, others: &[Standing]) -> Fence {
+    let winners = || others.iter().filter(|other| yields_to(own, other));
+    let best = winners().find(|one| winners().all(|other| !yields_to(one, other)));
+    best.map_or(mark, Fence::of)
 }
 
 /// Whether a running survivor may carry out its order.

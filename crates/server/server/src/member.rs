@@ -117,7 +117,7 @@ impl Member {
         tasks.spawn(lease_loop::run(handle.clone()));
         tasks.spawn(member_runtime::v2::sync((&handle).into()));
         tasks.spawn(auth::sweep(handle.status().clone()));
-        tasks.spawn(systemd::run(handle.proposer().clone()));
+        tasks.spawn(systemd::run(handle.clone()));
         monitors::spawn(&handle, &settings.monitors, &settings.security, &mut tasks);
         let repairs = self_heal::Monitor::new(&handle, &local);
         tasks.spawn(repairs.clone().run());

@@ -5,9 +5,9 @@
 //! be alive: after a restart in place the watchdog is already armed, and a repair can take minutes.
 //! Nothing is sent if `NOTIFY_SOCKET` is not set. The variable is left in place, as in etcd.
 
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 
-use member_runtime::proposal::Proposer;
+use member_runtime::handle::Handle;
 use tokio::time::{interval, timeout};
 
 /// Feeds the watchdog until it is dropped.
@@ -39,18 +39,18 @@ pub(crate) fn feed_watchdog() {
 }
 
 /// Runs until the member stops.
-pub(crate) async fn run(proposer: Arc<Proposer>) {
+pub(crate) async fn run(handle: Handle) {
     let mut is_ready = false;
     let announce = async {
-        proposer.status().progress().wait_ready().await;
+        handle.progress().wait_ready().await;
         tell("READY=1");
         is_ready = true;
         std::future::pending().await
     };
     tokio::select! {
         () = announce => {}
-        () = watchdog(&proposer) => {}
-        () = proposer.status().progress().wait_stopping() => {}
+        () = watchdog(&handle) => {}
+        () = handle.progress().wait_stopping() => {}
     }
     if is_ready {
         tell("STOPPING=1");
@@ -58,12 +58,12 @@ pub(crate) async fn run(proposer: Arc<Proposer>) {
 }
 
 /// Feeds the watchdog twice as often as it requires. Never returns.
-async fn watchdog(proposer: &Proposer) {
+async fn watchdog(handle: &Handle) {
     let Some(limit) = config::watchdog_limit() else { return std::future::pending().await };
     let mut ticks = interval(limit / 2);
     loop {
         ticks.tick().await;
-        if timeout(limit / 2, proposer.inspect()).await.is_ok() {
+        if timeout(limit / 2, handle.inspect_raft()).await.is_ok() {
             feed_watchdog();
         } else {
             tracing::warn!(

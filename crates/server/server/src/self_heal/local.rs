@@ -2,7 +2,7 @@
 
 use datadir::{DataDir, Note};
 use membership::InitialCluster;
-use repair::{record::Recovery, standing::Standing};
+use repair::{fence::former_urls, record::Recovery, standing::Standing};
 use serde::{Deserialize, Serialize};
 
 use crate::settings::Settings;
@@ -62,9 +62,4 @@ impl Local {
         others.dedup();
         (urls, others)
     }
-}
-
-/// Returns the peer URLs of the members that these recoveries have left behind.
-pub(super) fn former_urls(recoveries: &[Recovery]) -> impl Iterator<Item = &String> {
-    recoveries.iter().flat_map(|recovery| &recovery.expected).flat_map(|one| &one.peer.urls)
 }

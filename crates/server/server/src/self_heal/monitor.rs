@@ -8,15 +8,15 @@ use api::ids::MemberId;
 use datadir::{Repair, Roster, Superseded};
 use member_runtime::{fatal::fatal, handle::Handle};
 use repair::{
-    fence::{are_twins, yields_to},
+    fence::{absent, are_twins, yields_to},
     healing::{self, Answer, Request},
-    standing::{Activity, Peer, Standing, State},
+    standing::{Activity, Peer, State},
 };
 use tokio::time::{Instant, sleep};
 
 use super::{
     fenced,
-    local::{Local, former_urls},
+    local::Local,
     peers::{self, Decision, HEAL_PATH, NO_LEADER, Reply},
     replace::PAUSE,
     restart::restart,
@@ -87,25 +87,24 @@ impl Monitor {
         self.handle.shared().membership().members().map(Peer::from).collect()
     }
 
-    /// Returns the peer URLs of current and former members that are not connected.
-    fn absent(&self, own: &Standing) -> Vec<String> {
-        let known = if own.members.is_empty() { &self.local.dir.roster() } else { &own.members };
-        let (present, away): (Vec<&Peer>, Vec<&Peer>) = known.iter().partition(|peer| {
-            peer.id == own.member || self.handle.status().active_since(MemberId(peer.id)).is_some()
-        });
-        let urls = away.iter().flat_map(|peer| &peer.urls).chain(former_urls(&own.recoveries));
-        let is_present = |url: &&String| present.iter().any(|peer| peer.urls.contains(url));
-        let mut urls: Vec<String> = urls.filter(|url| !is_present(url)).cloned().collect();
-        urls.sort_unstable();
-        urls.dedup();
-        urls
+    /// Returns whether the cluster was never recovered and all of its members are connected.
+    fn is_complete(&self) -> bool {
+        let (handle, members) = (&self.handle, self.handle.shared().membership().clone());
+        let is_present = |id| id == handle.member() || handle.status().active_since(id).is_some();
+        members.member(handle.member()).is_some()
+            && members.removed().next().is_none()
+            && members.members().all(|member| is_present(member.id))
     }
 
     /// Asks the absent members which cluster they belong to. Stops this member, or them.
     async fn stop_if_fenced(&self) {
         let (handle, dir) = (&self.handle, &self.local.dir);
+        if self.is_complete() {
+            return;
+        }
         let Ok(own) = report(&handle.into(), &self.local).await else { return };
-        let urls = self.absent(&own);
+        let roster = if own.members.is_empty() { dir.roster() } else { Vec::new() };
+        let urls = absent(&own, &roster, |id| handle.status().active_since(MemberId(id)).is_some());
         let replies = peers::ask(handle.peers(), &urls, None).await;
         if let Some(mark) = fenced::find(handle.peers(), &own, &urls, &replies).await {
             let cause = fenced::cause(&own, &mark);

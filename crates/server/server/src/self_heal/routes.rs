@@ -10,8 +10,8 @@ use http_body_util::{BodyExt, Limited};
 use http_server::reply::{go_error, method_not_allowed, reply};
 use hyper::body::Incoming;
 use member_runtime::{
-    failure::Failure, handle::Handle, member_status::MemberStatus, peer_client::PeerClient, proposal::Proposer, reader::Reader,
-    store_handle::StoreHandle,
+    failure::Failure, handle::Handle, member_status::MemberStatus, peer_client::PeerClient,
+    proposal::Proposer, reader::Reader, store_handle::StoreHandle,
 };
 use repair::{
     fence,
@@ -153,7 +153,10 @@ async fn replace(
     match lead(ports, local, &request, rejoins).await {
         Ok(answer) => Ok(json(StatusCode::OK, &answer)),
         // Any member can tell a removed one that it cannot return to its old ID.
-        Err(_) if !rejoins && ports.status.shared().membership().is_removed(MemberId(request.member)) => {
+        Err(_)
+            if !rejoins
+                && ports.status.shared().membership().is_removed(MemberId(request.member)) =>
+        {
             Ok(json(StatusCode::ACCEPTED, &Answer::GoOn))
         }
         Err(failure) => Err(failure),

@@ -254,18 +254,11 @@ impl Starter<'_> {
     ) -> Result<Next> {
         let dir = &self.local.dir;
         self.standby.report(own, Activity::Fenced);
-        let (mut applicant, mut is_logged) =
-            (self.applicant(own, REJOIN_PATH, &mark, version), false);
+        let mut is_logged = false;
         loop {
-            // The marker may be out of date: its cluster may have been replaced too, or have other members.
-            let reports = peers::reports(self.client, &applicant.others).await;
-            let winners = || reports.iter().filter(|other| fence::yields_to(own, other));
-            if let Some(winner) =
-                winners().find(|other| other.cluster == mark.by).or(winners().next())
-            {
-                mark = Superseded::of(winner);
-                applicant = self.applicant(own, REJOIN_PATH, &mark, version);
-            }
+            let (_, others) = self.local.addresses(own, &mark.peer_urls);
+            mark = fence::refreshed(own, mark, &peers::reports(self.client, &others).await);
+            let applicant = self.applicant(own, REJOIN_PATH, &mark, version);
             let loss = loss::assess(own, log.as_ref(), &mark.recoveries);
             let refusal = fenced::refusal(dir, own, &mark, loss);
             ensure!(self.local.heals && loss.is_none(), refusal);

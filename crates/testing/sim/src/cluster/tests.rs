@@ -47,6 +47,20 @@ fn a_damaged_member_heals_and_a_lost_quorum_is_recovered() {
 }
 
 #[test]
+fn concurrent_recoveries_leave_one_cluster_that_the_other_members_rejoin() {
+    let reports = [0, 3].map(|seed| run(seed).unwrap_or_else(|what| panic!("{what}")));
+    for event in [
+        "concurrent recoveries withdrawn",
+        "twins meet",
+        "fenced members keep their newer data",
+        "fenced members rejoin",
+        "empty members rejoin",
+    ] {
+        assert!(reports.iter().any(|report| report.faults.contains_key(event)), "no {event}");
+    }
+}
+
+#[test]
 fn the_autopilot_promotes_replaces_and_clears() {
     let reports = [4, 12, 20].map(|seed| run(seed).unwrap_or_else(|what| panic!("{what}")));
     for step in ["promotions", "removals of dead voters", "removals of unstarted members"] {

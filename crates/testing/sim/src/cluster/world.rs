@@ -1,6 +1,7 @@
 //! The state of a run: its members, clients and events that are due. The modules below move it on, and
 //! only they see its fields.
 
+mod aftermath;
 mod autopilot;
 mod backup;
 mod clients;

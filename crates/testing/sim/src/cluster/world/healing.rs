@@ -1,4 +1,4 @@
-//! Damaged members that heal: each asks whichever member leads for the next step, while the faults go on.
+//! Self-healing: each corrupt member asks the current leader for the next step, while the faults continue.
 
 use ::repair::healing::{self, Answer, Request, Step, View};
 use api::ids::MemberId;
@@ -14,7 +14,7 @@ const ASK_US: u64 = 400_000;
 const CRASH_CHANCE: f64 = 0.15;
 
 impl World {
-    /// Takes the next step for a damaged member. Returns false where an operator has to remove it: in the
+    /// Takes the next step for a corrupt member. Returns false where an operator has to remove it: in the
     /// runs without healing, and when it still cannot heal after the faults have ended.
     pub(super) fn heal(&mut self, member: u64) -> Result<bool, String> {
         // Not drawn: seeds keep their mix.
@@ -47,7 +47,7 @@ impl World {
             }
             Some((_, Step::Answer(Answer::Gone), _)) => return Ok(false),
             Some((_, Step::Answer(Answer::Wait(_)), _))
-                if !self.faulty && !self.has_heir(member) =>
+                if !self.faulty && !self.has_replacement(member) =>
             {
                 return Ok(false);
             }
@@ -57,7 +57,7 @@ impl World {
         Ok(true)
     }
 
-    fn has_heir(&self, member: u64) -> bool {
+    fn has_replacement(&self, member: u64) -> bool {
         let mut running = self.slots.values().filter_map(|slot| slot.live.as_ref());
         running.any(|live| {
             healing::replacement(&live.shared().membership(), MemberId(member)).is_some()

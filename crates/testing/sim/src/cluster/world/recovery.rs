@@ -1,12 +1,12 @@
 //! Recoveries from the disks as the faults of a run have left them.
 //!
-//! When the faults end, power goes on copies of all disks. Two operators who do not know of each other find
-//! some of the copies each, and recover. The run itself goes on: it is the old cluster that comes back.
+//! When the faults end, all disks are copied as a power loss would leave them. Two operators each find some of
+//! the copies and recover, which checks what a plan promises. The copies then go through the `aftermath`.
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use ::repair::{
-    plan::{self, Plan, Wishes},
+    plan::{self, Order, Plan, Wishes},
     refound::{NewLog, refound},
     standing::{Log, Standing},
 };
@@ -71,21 +71,13 @@ impl World {
                 self.count("recoveries that promise to lose nothing");
             }
         }
-        Ok(())
+        self.run_aftermath(left, rng)
     }
 
     /// Carries out a plan, and returns the standing of the new member after it has led and lost power.
     fn recover_from(&self, plan: &Plan, old: &Disk, seed: u64) -> Result<Standing, String> {
-        let log = Log::read(&old.fs, &wal_dir()).map_err(failed)?;
-        let (image, copy) = (image_with_v2(&*view(&*old.store.open()?)), MemBackend::new());
-        ::backup::replay::fill(&copy, &bbolt::Db::open(&image[..]).map_err(failed)?)
-            .map_err(failed)?;
-        let disk = Disk { store: Store::Memory(copy.clone()), ..Disk::new(false) };
-        disk.fs.create_dir_all(&snap_dir()).map_err(failed)?;
-        disk.fs.sync_dir(Path::new("/")).map_err(failed)?;
-        let fs = Arc::new(disk.fs.clone());
-        let new = NewLog { fs, wal_dir: &wal_dir(), snap_dir: &snap_dir(), options: wal_options() };
-        refound(&plan.order, &log, Arc::new(copy.clone()), new).map_err(failed)?;
+        let (log, disk) = refound_copy(&plan.order, old)?;
+        let Store::Memory(copy) = &disk.store else { unreachable!("the copy is in memory") };
         self.check_loss(plan, &log, copy.fork())
             .map_err(|what| format!("more is lost than the plan said: {what}; {plan:?}"))?;
 
@@ -121,6 +113,20 @@ impl World {
     }
 }
 
+/// Carries out an order on a copy of a disk. Returns the old Raft log and the new disk.
+pub(super) fn refound_copy(order: &Order, old: &Disk) -> Result<(Log, Disk), String> {
+    let log = Log::read(&old.fs, &wal_dir()).map_err(failed)?;
+    let (image, copy) = (image_with_v2(&*view(&*old.store.open()?)), MemBackend::new());
+    ::backup::replay::fill(&copy, &bbolt::Db::open(&image[..]).map_err(failed)?).map_err(failed)?;
+    let disk = Disk { store: Store::Memory(copy.clone()), ..Disk::new(false) };
+    disk.fs.create_dir_all(&snap_dir()).map_err(failed)?;
+    disk.fs.sync_dir(Path::new("/")).map_err(failed)?;
+    let fs = Arc::new(disk.fs.clone());
+    let new = NewLog { fs, wal_dir: &wal_dir(), snap_dir: &snap_dir(), options: wal_options() };
+    refound(order, &log, Arc::new(copy), new).map_err(failed)?;
+    Ok((log, disk))
+}
+
 /// Returns what a loss of power would leave of a member, if that is the data dir of one.
 fn remains(slot: &Slot, seed: u64) -> Result<Option<(Standing, Disk)>, String> {
     let running = slot.live.as_ref().map(|live| &live.workers.env.disk);
@@ -133,14 +139,14 @@ fn remains(slot: &Slot, seed: u64) -> Result<Option<(Standing, Disk)>, String> {
     }
     match standing(&disk) {
         Ok(Standing { fault: Some(fault), member, .. }) if !slot.damaged => {
-            Err(failed(format!("sound member {member} is taken for damaged: {fault}")))
+            Err(failed(format!("intact member {member} is reported as corrupt: {fault}")))
         }
         Err(_) if slot.damaged || slot.life == 0 => Ok(None),
         standing => Ok(Some((standing?, disk))),
     }
 }
 
-fn standing(disk: &Disk) -> Result<Standing, String> {
+pub(super) fn standing(disk: &Disk) -> Result<Standing, String> {
     let (mut standing, first) = Standing::of_log(&disk.fs, &wal_dir()).map_err(failed)?;
     standing.read_store(disk.store.open()?, first).map_err(failed)?;
     Ok(standing)

@@ -1,0 +1,155 @@
+//! A machine with one peer address and at most one data dir.
+
+use ::repair::{
+    fence::Fence,
+    plan::Order,
+    record::Recovery,
+    standing::{Activity, Position, Standing, State},
+};
+use api::ids::{ClusterId, MemberId};
+
+use crate::cluster::{
+    disk::Disk,
+    member::{Died, Happened, Identity, Live},
+};
+
+/// What a host's process is doing.
+pub(super) enum Process {
+    /// It has no data.
+    Empty {
+        has_waited: bool,
+    },
+    /// It is about to start on this disk.
+    Starting(Disk),
+    Running(Box<Live>),
+    /// It has a recovery order, and reports [`Activity::Claiming`] or [`Activity::Recovering`].
+    Ordered(Disk, Order),
+    Fenced(Disk, Fence),
+}
+
+pub(super) struct Host {
+    pub(super) urls: Vec<String>,
+    pub(super) identity: Identity,
+    pub(super) process: Process,
+    /// Its report while it does not run Raft.
+    pub(super) standby: Standing,
+    /// The recoveries of the cluster that it is joining.
+    pub(super) origin: Vec<Recovery>,
+    /// Hosts reach each other if they are on the same side.
+    pub(super) side: u8,
+    pub(super) down_until: u64,
+    /// Whether its last attempt to rejoin ended with an error for the operator.
+    pub(super) has_refused: bool,
+}
+
+impl Host {
+    pub(super) fn new(identity: Identity, standby: Standing, disk: Disk) -> Host {
+        let urls = standby.own().map(|own| own.urls.clone()).unwrap_or_default();
+        let process = Process::Starting(disk);
+        Host {
+            urls,
+            identity,
+            process,
+            standby,
+            origin: Vec::new(),
+            side: 0,
+            down_until: 0,
+            has_refused: false,
+        }
+    }
+
+    /// Returns its cluster and member IDs.
+    pub(super) fn ids(&self) -> (u64, u64) {
+        (self.identity.cluster.0, self.identity.member.0)
+    }
+
+    pub(super) fn live(&self) -> Option<&Live> {
+        match &self.process {
+            Process::Running(live) => Some(live),
+            _ => None,
+        }
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        matches!(self.process, Process::Starting(_) | Process::Ordered(..))
+    }
+
+    /// Takes the process out, and leaves the host empty.
+    pub(super) fn take(&mut self) -> Process {
+        std::mem::replace(&mut self.process, Process::Empty { has_waited: false })
+    }
+
+    pub(super) fn wipe(&mut self) {
+        self.take();
+        self.standby = Standing::default();
+    }
+
+    /// Makes it another member, which starts on `disk`.
+    pub(super) fn become_member(&mut self, cluster: u64, member: u64, disk: Disk) {
+        self.identity = Identity {
+            cluster: ClusterId(cluster),
+            member: MemberId(member),
+            founders: Vec::new(),
+            ..self.identity.clone()
+        };
+        self.standby = Standing { cluster, member, ..Standing::default() };
+        (self.process, self.has_refused) = (Process::Starting(disk), false);
+    }
+
+    /// Loses what was not synced. A recovery order is not repeated.
+    pub(super) fn lose_power(&mut self, seed: u64) {
+        self.process = match self.take() {
+            Process::Running(live) => Process::Starting(live.crash(Some(seed))),
+            Process::Ordered(disk, _) | Process::Starting(disk) => Process::Starting(disk),
+            Process::Empty { .. } => Process::Empty { has_waited: false },
+            fenced @ Process::Fenced(..) => return self.process = fenced,
+        };
+        if !matches!(self.process, Process::Empty { .. }) {
+            let (cluster, member) = self.ids();
+            self.standby = Standing { cluster, member, ..Standing::default() };
+        }
+    }
+
+    /// Lets a running member write and apply all that waits, and returns what has happened.
+    pub(super) fn work(&mut self, now_ms: u64) -> Result<Vec<Happened>, Died> {
+        let Process::Running(live) = &mut self.process else { return Ok(Vec::new()) };
+        while live.must_write() || live.must_apply() {
+            if live.must_write() {
+                live.write(now_ms)?;
+            }
+            if live.must_apply() {
+                live.apply(now_ms)?;
+            }
+        }
+        Ok(std::mem::take(&mut live.workers.env.happened))
+    }
+
+    /// Returns what it responds on its peer port.
+    pub(super) fn report(&self) -> Standing {
+        let Some(live) = self.live() else { return self.standby.clone() };
+        let (status, (cluster, member)) = (live.consensus.node().status(), self.ids());
+        let mut own = Standing {
+            cluster,
+            member,
+            state: State::Running,
+            last: Some(Position { term: status.last_term.0, index: status.positions.last.0 }),
+            commit: status.positions.committed.0,
+            ..Standing::default()
+        };
+        own.read_state(&live.shared(), live.applied().0);
+        own.read_recoveries(&*live.workers.env.backend, &live.shared())
+            .expect("the backend is intact");
+        self.add_origin(own)
+    }
+
+    pub(super) fn add_origin(&self, own: Standing) -> Standing {
+        match own.members.is_empty() {
+            true => Standing { recoveries: self.origin.clone(), ..own },
+            false => own,
+        }
+    }
+
+    pub(super) fn set_activity(&mut self, activity: Activity) {
+        self.standby.activity = activity;
+    }
+}
