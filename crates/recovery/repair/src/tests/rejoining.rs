@@ -97,7 +97,7 @@ fn writes_beyond_or_beside_the_recovery_point_are_counted() {
         let Loss { writes, unconfirmed, is_partial } = assess(&own, log.as_ref(), winner);
         (writes, unconfirmed, is_partial)
     };
-    let winner = &[recovery.clone()];
+    let winner = std::slice::from_ref(&recovery);
     let shared = [(1, true), (1, true), (2, true), (2, true)];
     let longer = |more: &[(u64, bool)]| Some(log(0, &[&shared, more].concat()));
     assert_eq!(lost(longer(&[(3, false)]), 5, winner), (0, 0, false));
@@ -109,7 +109,7 @@ fn writes_beyond_or_beside_the_recovery_point_are_counted() {
     assert_eq!(lost(None, 6, winner), (2, 0, true));
     assert_eq!(lost(longer(&[]), 4, &[]), (0, 0, true));
     // The member was started empty, and has never seen the survivor start.
-    let published = &[Recovery { survivor: 1, had_published: true, ..recovery }];
+    let published = &[Recovery { survivor: 1, had_published: true, ..recovery.clone() }];
     assert_eq!(lost(longer(&[]), 4, published), (4, 0, false));
 }
 
