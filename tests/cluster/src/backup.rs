@@ -312,7 +312,7 @@ pub async fn hand_to_etcd(cluster: &mut Cluster, tools: &Path) -> Result<usize> 
     let mut arguments = member.arguments()?;
     arguments.retain(|flag| !flag.starts_with("--backup"));
     let (path, log) = (tools.join("etcd"), member.log_path());
-    let _etcd = Process::start(Program { path, arguments, log, namespace: None })?;
+    let _etcd = Process::start(Program { path, arguments, log, ..Program::default() })?;
     let same = async || {
         ensure!(everything(&cluster.connection(0)).await? == ours, "etcd lists other keys");
         Ok(())

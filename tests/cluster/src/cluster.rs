@@ -50,6 +50,10 @@ pub struct Options {
     pub volatile: bool,
     /// Certificates for peers and clients, both sides.
     pub tls: bool,
+    /// A separate WAL directory for each member.
+    pub wal_dirs: bool,
+    /// The user that members run as, instead of ours. It requires root.
+    pub user: Option<u32>,
     /// Further flags of every member.
     pub flags: Vec<String>,
     /// Keeps logs and data here; a temporary directory without.
@@ -70,6 +74,8 @@ impl Options {
             disks: false,
             volatile: false,
             tls: false,
+            wal_dirs: false,
+            user: None,
             flags: Vec::new(),
             directory: None,
             kept: None,
@@ -209,6 +215,25 @@ impl Cluster {
             member.join_as(&all.join(","), "new");
             if let Some(kept) = &options.kept {
                 kept::unpack(&kept.join(member.name()), &member.data_dir())?;
+            }
+        }
+        for member in &mut members {
+            (member.has_wal_dir, member.user) = (options.wal_dirs, options.user);
+        }
+        if let Some(user) = options.user {
+            // The user may not be allowed to enter the directory of the build. A child process makes the copy,
+            // because a descriptor that another test's fork inherits would make it unexecutable (ETXTBSY).
+            let copy = directory.join("oxetcd");
+            let copied = std::process::Command::new("cp")
+                .arg(options.binaries[0].path())
+                .arg(&copy)
+                .status()?;
+            ensure!(copied.success(), "failed to copy the executable");
+            let copy = Binary::at(&copy)?;
+            members.iter_mut().for_each(|member| member.install(&copy));
+            std::os::unix::fs::chown(&directory, Some(user), Some(user))?;
+            for file in std::fs::read_dir(directory.join("pki")).into_iter().flatten() {
+                std::os::unix::fs::chown(file?.path(), Some(user), Some(user))?;
             }
         }
         let connector = connector.transpose()?;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use api::etcdserverpb::{
-    self as pb, cluster_client::ClusterClient, kv_client::KvClient, lease_client::LeaseClient,
-    maintenance_client::MaintenanceClient, watch_client::WatchClient,
+    self as pb, auth_client::AuthClient, cluster_client::ClusterClient, kv_client::KvClient,
+    lease_client::LeaseClient, maintenance_client::MaintenanceClient, watch_client::WatchClient,
 };
 use tonic::{
     Status,
@@ -53,6 +53,8 @@ pub struct Connection {
     pub watch: WatchClient<Channel>,
     /// `etcdserverpb.Lease`.
     pub lease: LeaseClient<Channel>,
+    /// `etcdserverpb.Auth`.
+    pub auth: AuthClient<Channel>,
     /// `etcdserverpb.Cluster`.
     pub cluster: ClusterClient<Channel>,
     /// `etcdserverpb.Maintenance`.
@@ -76,6 +78,7 @@ impl Connection {
             kv: KvClient::new(channel.clone()).max_decoding_message_size(size),
             watch: WatchClient::new(watching).max_decoding_message_size(size),
             lease: LeaseClient::new(channel.clone()).max_decoding_message_size(size),
+            auth: AuthClient::new(channel.clone()),
             cluster: ClusterClient::new(channel.clone()).max_decoding_message_size(size),
             maintenance: MaintenanceClient::new(channel).max_decoding_message_size(size),
         })

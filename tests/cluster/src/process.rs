@@ -28,6 +28,7 @@ pub struct Process {
 }
 
 /// What to run.
+#[derive(Default)]
 pub struct Program {
     /// The executable.
     pub path: PathBuf,
@@ -35,6 +36,10 @@ pub struct Program {
     pub arguments: Vec<String>,
     /// Where its output goes, appended.
     pub log: PathBuf,
+    /// Further environment variables.
+    pub environment: Vec<(&'static str, String)>,
+    /// The user and group that it runs as, instead of ours.
+    pub user: Option<u32>,
     /// Where it runs.
     pub(crate) namespace: Option<Arc<Namespace>>,
 }
@@ -162,6 +167,10 @@ fn spawn(program: Program) -> Result<Child> {
         if name.to_string_lossy().starts_with("ETCD_") {
             command.env_remove(name);
         }
+    }
+    command.envs(program.environment);
+    if let Some(user) = program.user {
+        command.uid(user).gid(user);
     }
     let namespace = program.namespace.clone();
     let before_exec = move || {

@@ -7,14 +7,18 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use api::etcdserverpb as pb;
 
 use crate::{
-    cluster::{Cluster, READY_LIMIT, until},
+    binary::Binary,
+    cluster::{Cluster, Options, READY_LIMIT, until},
     measure,
 };
 
 /// The size of the values that fill the store.
 const VALUE_BYTES: usize = 10_000;
+/// The user `nobody`.
+const NOBODY: u32 = 65534;
 
 /// Runs `etcdutl` with these words and the data dirs of these slots, and types `typed`. Prints the
 /// transcript; returns whether it succeeded, and what it said.
@@ -39,6 +43,18 @@ pub fn etcdutl(
     Ok((output.status.success(), said))
 }
 
+/// Fills a cluster. Returns the slot of a follower, the revision, and its hash.
+async fn fill(cluster: &mut Cluster, megabytes: u32) -> Result<(usize, i64, u32)> {
+    let leader = cluster.wait_leader(READY_LIMIT).await?;
+    let count = megabytes.saturating_mul((1_000_000 / VALUE_BYTES) as u32);
+    measure::fill(cluster.connection(leader), 16, count, VALUE_BYTES).await?;
+    let (revision, hash) = cluster.wait_equal(5 * READY_LIMIT).await?;
+    let survivor = (leader + 1) % cluster.configured().len();
+    let roster = cluster.member(survivor).data_dir().join("member/oxetcd.members");
+    until(async || Ok(std::fs::metadata(&roster).map(drop)?), READY_LIMIT).await?;
+    Ok((survivor, revision, hash))
+}
+
 /// Fills a cluster, kills all members but a follower, and recovers from that one: while it runs, or after
 /// it was killed too. Returns its slot, and the time from the kills to the first accepted write. Fails if
 /// the recovered history is not the one of before.
@@ -47,13 +63,7 @@ pub async fn drill(
     megabytes: u32,
     stopped: bool,
 ) -> Result<(usize, Duration)> {
-    let leader = cluster.wait_leader(READY_LIMIT).await?;
-    let count = megabytes.saturating_mul((1_000_000 / VALUE_BYTES) as u32);
-    measure::fill(cluster.connection(leader), 16, count, VALUE_BYTES).await?;
-    let (revision, hash) = cluster.wait_equal(5 * READY_LIMIT).await?;
-    let survivor = (leader + 1) % cluster.configured().len();
-    let roster = cluster.member(survivor).data_dir().join("member/oxetcd.members");
-    until(async || Ok(std::fs::metadata(&roster).map(drop)?), READY_LIMIT).await?;
+    let (survivor, revision, hash) = fill(cluster, megabytes).await?;
 
     let began = Instant::now();
     for slot in cluster.running().into_iter().filter(|slot| stopped || *slot != survivor) {
@@ -69,5 +79,97 @@ pub async fn drill(
     let took = began.elapsed();
     let found = cluster.connection(survivor).hash_kv(revision).await?.hash;
     ensure!(found == hash, "the history up to revision {revision} has changed");
+    Ok((survivor, took))
+}
+
+/// Returns whether this process runs as root.
+pub fn is_root() -> bool {
+    // SAFETY: the call has no arguments and cannot fail.
+    unsafe { libc::geteuid() == 0 }
+}
+
+/// Returns three members with mutual TLS, `--wal-dir` and `--self-heal`. If we are root, they run as `nobody`.
+pub fn production(binary: Binary) -> Options {
+    let options = Options::of(binary, 3).tls().flag("--self-heal").flag("--bcrypt-cost=4");
+    Options { wal_dirs: true, user: is_root().then_some(NOBODY), ..options }
+}
+
+/// Enables authentication, and gives the root role to the user in our client certificate.
+async fn enable_auth(cluster: &Cluster) -> Result<()> {
+    let mut auth = cluster.connection(0).auth;
+    for user in ["root", "user"] {
+        let (name, password) = (user.to_owned(), user.to_owned());
+        auth.user_add(pb::AuthUserAddRequest { name, password, ..Default::default() }).await?;
+        let (user, role) = (user.to_owned(), "root".to_owned());
+        auth.user_grant_role(pb::AuthUserGrantRoleRequest { user, role }).await?;
+    }
+    auth.auth_enable(pb::AuthEnableRequest {}).await?;
+    Ok(())
+}
+
+/// Waits until the member in `slot` reports exactly `count` members, all of which vote.
+pub async fn wait_for_voters(cluster: &Cluster, slot: usize, count: usize) -> Result<()> {
+    let look = async || {
+        let all = cluster.connection(slot).members().await?;
+        ensure!(all.len() == count && all.iter().all(|member| !member.is_learner), "{all:?}");
+        Ok(())
+    };
+    until(look, 3 * READY_LIMIT).await
+}
+
+/// Loses two members of a [`production`] cluster, and runs `etcdutl recover` once. `wiped` of the two return
+/// empty, before the command unless the survivor is `stopped` too, and the others return with their data after
+/// it. Returns the survivor's slot and the time from the command to three voters.
+pub async fn drill_to_three_voters(
+    cluster: &mut Cluster,
+    megabytes: u32,
+    stopped: bool,
+    wiped: usize,
+) -> Result<(usize, Duration)> {
+    enable_auth(cluster).await?;
+    let (survivor, revision, hash) = fill(cluster, megabytes).await?;
+    let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
+    lost.into_iter()
+        .chain(stopped.then_some(survivor))
+        .for_each(|slot| cluster.member(slot).kill());
+    for slot in lost.into_iter().take(wiped) {
+        cluster.member(slot).wipe()?;
+        if !stopped {
+            cluster.member(slot).start()?;
+            let waits = async || {
+                ensure!(
+                    cluster.member(slot).log().contains("waiting to rejoin"),
+                    "it does not wait"
+                );
+                Ok(())
+            };
+            until(waits, READY_LIMIT).await?;
+        }
+    }
+
+    let began = Instant::now();
+    let (done, said) = etcdutl(cluster, "recover --yes", &[survivor], "")?;
+    ensure!(done && said.contains("Recovered"), "{said}");
+    if stopped {
+        cluster.restart(survivor).await?;
+    }
+    println!("[{:.1?}] the survivor serves", began.elapsed());
+    for slot in lost {
+        if !cluster.member(slot).is_running() {
+            cluster.member(slot).start()?;
+        }
+    }
+    wait_for_voters(cluster, survivor, 3).await?;
+    let took = began.elapsed();
+    println!("[{took:.1?}] the cluster has three voters");
+
+    for slot in 0..3 {
+        let put = async || Ok(cluster.connection(slot).put("recovered", "yes").await.map(drop)?);
+        until(put, READY_LIMIT).await?;
+        let status = cluster.connection(slot).auth.auth_status(pb::AuthStatusRequest {}).await?;
+        ensure!(status.into_inner().enabled, "slot {slot} has lost its authentication");
+        let found = cluster.connection(slot).hash_kv(revision).await?.hash;
+        ensure!(found == hash, "slot {slot} has another history up to revision {revision}");
+    }
     Ok((survivor, took))
 }

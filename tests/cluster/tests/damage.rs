@@ -3,6 +3,8 @@
 
 #[path = "damage/recovery.rs"]
 mod recovery;
+#[path = "damage/self_healing.rs"]
+mod self_healing;
 
 use std::{
     path::{Path, PathBuf},

@@ -15,7 +15,7 @@ pub fn start(program: &Path, folder: &Path) -> Result<(Process, String)> {
     let address = test_ports::reserve()?;
     let arguments = vec![format!("--host={}", address.ip()), format!("--port={}", address.port())];
     let (path, log) = (program.to_owned(), folder.join("moto.log"));
-    let process = Process::start(Program { path, arguments, log, namespace: None })?;
+    let process = Process::start(Program { path, arguments, log, ..Program::default() })?;
     let make_bucket = async || {
         let answer = http::ask(&address.to_string(), "PUT /backups", &[], "").await?;
         ensure!(answer.status == 200, "moto makes no bucket: {}", answer.body);

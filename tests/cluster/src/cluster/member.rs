@@ -34,6 +34,12 @@ pub struct Member {
     joined: Option<(String, String)>,
     /// For what the next process needs beside that, such as `--force-new-cluster`.
     pub once: Vec<String>,
+    /// Further environment variables of its processes.
+    pub environment: Vec<(&'static str, String)>,
+    /// The user that it runs as, instead of ours.
+    pub(super) user: Option<u32>,
+    /// Whether it has `--wal-dir`.
+    pub(super) has_wal_dir: bool,
     process: Option<Process>,
     paused: bool,
     namespace: Option<std::sync::Arc<crate::network::Namespace>>,
@@ -76,6 +82,9 @@ impl Member {
             flags: flags.to_vec(),
             joined: None,
             once: Vec::new(),
+            environment: Vec::new(),
+            user: None,
+            has_wal_dir: false,
             process: None,
             paused: false,
             namespace: network.namespace(slot),
@@ -122,6 +131,20 @@ impl Member {
         let disk = self.disk.as_ref().map(Disk::path).or(volatile);
         let directory = disk.unwrap_or_else(|| self.directory.clone());
         directory.join(format!("{}.etcd", self.name()))
+    }
+
+    fn wal_dir(&self) -> Option<PathBuf> {
+        self.has_wal_dir.then(|| self.directory.join(format!("{}.wal", self.name())))
+    }
+
+    /// Kills it and deletes its data, as if its machine had been replaced. Its flags stay the same.
+    pub fn wipe(&mut self) -> Result<()> {
+        self.kill();
+        self.wal_dir()
+            .into_iter()
+            .chain([self.data_dir()])
+            .try_for_each(std::fs::remove_dir_all)?;
+        Ok(())
     }
 
     /// Keeps its data on this disk.
@@ -236,6 +259,7 @@ impl Member {
             format!("--initial-cluster={cluster}"),
             format!("--initial-cluster-state={state}"),
         ];
+        arguments.extend(self.wal_dir().map(|dir| format!("--wal-dir={}", dir.display())));
         arguments.extend_from_slice(&self.flags);
         Ok(arguments)
     }
@@ -249,6 +273,8 @@ impl Member {
             path: self.binary.path().to_owned(),
             arguments,
             log: self.log_path(),
+            environment: self.environment.clone(),
+            user: self.user,
             namespace: self.namespace.clone(),
         };
         self.process = Some(Process::start(program)?);

@@ -9,15 +9,19 @@ use cluster::{
 
 use super::{damage, flip};
 
-const VALUE: &str = "<a value to be damaged>";
-const LOG: &str = "member/wal/0000000000000000-0000000000000000.wal";
+pub(super) const VALUE: &str = "<a value to be damaged>";
+pub(super) const LOG: &str = "member/wal/0000000000000000-0000000000000000.wal";
 
 fn members(count: usize) -> Result<Options> {
     Ok(Options::of(Binary::under_test()?, count).flag("--strict-reconfig-check=false"))
 }
 
 /// Checks how a command has ended, and that it has said all of this.
-fn expect((succeeded, said): (bool, String), success: bool, texts: &[&str]) -> Result<()> {
+pub(super) fn expect(
+    (succeeded, said): (bool, String),
+    success: bool,
+    texts: &[&str],
+) -> Result<()> {
     ensure!(
         succeeded == success && texts.iter().all(|text| said.contains(text)),
         "{texts:?}: {said}"
@@ -26,7 +30,7 @@ fn expect((succeeded, said): (bool, String), success: bool, texts: &[&str]) -> R
 }
 
 /// Puts a key, and waits until all running members have it.
-async fn spread(cluster: &mut Cluster, key: &str, value: &str) -> Result<()> {
+pub(super) async fn spread(cluster: &mut Cluster, key: &str, value: &str) -> Result<()> {
     let running = cluster.running();
     let put = async || Ok(cluster.connection(running[0]).put(key, value).await.map(drop)?);
     until(put, READY_LIMIT).await?;
@@ -36,7 +40,7 @@ async fn spread(cluster: &mut Cluster, key: &str, value: &str) -> Result<()> {
     Ok(())
 }
 
-async fn has(cluster: &Cluster, slot: usize, key: &str, value: &str) -> Result<()> {
+pub(super) async fn has(cluster: &Cluster, slot: usize, key: &str, value: &str) -> Result<()> {
     let look = async || {
         let read = cluster.connection(slot).get(key, true).await?;
         ensure!(read.as_deref() == Some(value), "slot {slot} has {read:?} for {key}");
