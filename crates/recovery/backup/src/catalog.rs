@@ -6,7 +6,7 @@ use api::ids::{ClusterId, RaftIndex};
 
 use crate::{
     lineage::Marker,
-    names::{self, Base, History, Object, Proof},
+    names::{self, Base, History, Idle, Object, Proof},
 };
 
 /// Everything in a bucket that is part of a backup.
@@ -30,6 +30,8 @@ pub struct Contents {
     pub segments: BTreeMap<names::Segment, u64>,
     /// Its proofs, oldest first.
     pub proofs: BTreeSet<Proof>,
+    /// Its idle markers, oldest first.
+    pub idle: BTreeSet<Idle>,
 }
 
 impl Catalog {
@@ -37,9 +39,11 @@ impl Catalog {
     pub fn read<N: AsRef<str>>(listing: impl IntoIterator<Item = (N, u64)>) -> Catalog {
         let mut catalog = Catalog::default();
         let mut infos = Vec::new();
+        let mut idle = Vec::new();
         for (name, bytes) in listing {
             let Some(object) = Object::parse(name.as_ref()) else {
                 catalog.markers.extend(Marker::parse(name.as_ref()));
+                idle.extend(Idle::parse(name.as_ref()));
                 continue;
             };
             let contents = catalog.histories.entry(object.history()).or_default();
@@ -54,6 +58,12 @@ impl Catalog {
                 Object::Segment(_, segment) => {
                     contents.segments.insert(segment, bytes);
                 }
+            }
+        }
+        for (history, marker) in idle {
+            // A marker that has outlived its timeline does not bring it back.
+            if let Some(contents) = catalog.histories.get_mut(&history) {
+                contents.idle.insert(marker);
             }
         }
         for (history, base) in infos {
@@ -127,6 +137,14 @@ impl Contents {
             }
         }
         ends
+    }
+
+    /// Returns the latest time at which an entry is known to have been the last one, from idle markers and
+    /// full backups, or 0 if there is none.
+    pub fn idle_until(&self, index: RaftIndex) -> u64 {
+        let markers = self.idle.iter().map(|idle| (idle.index, idle.time_ms));
+        let all = markers.chain(self.bases.keys().map(|base| (base.index, base.time_ms)));
+        all.filter(|(at, _)| *at == index).map(|(_, time_ms)| time_ms).max().unwrap_or(0)
     }
 
     /// The last entry that can be reached from `from`.

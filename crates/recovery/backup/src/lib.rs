@@ -6,6 +6,7 @@
 //! restore: keys with their history, leases, users and alarms come out as they were.
 //!
 //! - [`names`]: what objects of a bucket are called, and what their names say.
+//! - [`appends`]: when entries were appended, which timestamps derive from.
 //! - [`segment`]: entries in a file, written and read.
 //! - [`pack`]: segments as they are stored, checked and merged without a key.
 //! - [`info`]: what is known of a base.
@@ -13,6 +14,7 @@
 //! - [`lineage`]: which timeline continues which.
 //! - [`plan`]: from that and a moment or a revision to the objects that a restore needs.
 //! - [`replay`]: from those to the store as it was.
+//! - [`revisions`]: where the revisions of a restored cluster start.
 //! - [`shipper`]: who brings what into the bucket when, on every member.
 //! - [`merge`], [`retention`]: fewer and larger segments, and what nobody needs any more.
 //!
@@ -25,6 +27,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may use threads and files"))]
 
+pub mod appends;
 pub mod catalog;
 pub mod info;
 pub mod lineage;
@@ -34,5 +37,6 @@ pub mod pack;
 pub mod plan;
 pub mod replay;
 pub mod retention;
+pub mod revisions;
 pub mod segment;
 pub mod shipper;

@@ -1,15 +1,16 @@
-//! What the objects of a backup are called. Nothing else writes or reads these names.
+//! The names of the objects in a backup.
 //!
 //! ```text
-//! v1/<history>/base/<index>-<term>-<revision>-<time>/db
-//! v1/<history>/base/<index>-<term>-<revision>-<time>/info.json
-//! v1/<history>/base/<index>-<term>-<revision>-<time>/{checked,restored}-<time>
-//! v1/<history>/log/<first>-<last>-<term>-<crc>-<revision>-<time>
+//! v1/<timeline>/base/<index>-<term>-<revision>-<time>/db
+//! v1/<timeline>/base/<index>-<term>-<revision>-<time>/info.json
+//! v1/<timeline>/base/<index>-<term>-<revision>-<time>/{checked,restored}-<time>
+//! v1/<timeline>/log/<first>-<last>-<term>-<crc>-<revision>-<time>
+//! v1/<timeline>/idle/<index>-<time>
 //! ```
 //!
-//! Numbers are lower-case hex of fixed width, so that names sort as what they name. A listing alone says
-//! what can be restored, and whether a log joins to it: no index that could be lost is needed.
-//! Whatever has another name is nobody's, and is passed over.
+//! Numbers are lowercase hexadecimal of fixed width, so names sort in the order of their values. A listing
+//! alone shows what can be restored and whether a Raft log continues it, so there is no index object that
+//! could be lost. Objects with other names are ignored.
 
 use std::fmt;
 
@@ -53,8 +54,8 @@ pub struct Segment {
     pub crc: u32,
     /// A revision that the store has reached after the last entry; it may have gone further.
     pub revision: i64,
-    /// The time that its marks reach, in unix milliseconds, or that of an earlier segment if it has
-    /// none: a moment that is not later is in this segment or before it.
+    /// The time of its last exact timestamp in Unix milliseconds, or 0 if it has none. The state at any
+    /// time up to then is in this segment or before it.
     pub time_ms: u64,
 }
 
@@ -67,6 +68,31 @@ pub struct Proof {
     pub base: Base,
     /// Whether a store was made of them. Without the secret key only their checksums can be compared.
     pub is_restored: bool,
+}
+
+/// An idle marker: an empty object which records that the Raft log still ended at an entry at some time. It
+/// distinguishes a cluster without writes from one whose writes were not uploaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Idle {
+    /// The last entry.
+    pub index: RaftIndex,
+    /// The time, in Unix milliseconds.
+    pub time_ms: u64,
+}
+
+impl Idle {
+    /// Returns the name of the marker in a timeline.
+    pub fn name(&self, timeline: History) -> String {
+        format!("{}idle/{:016x}-{:012x}", timeline.prefix(), self.index.0, self.time_ms)
+    }
+
+    /// Parses the name of an idle marker.
+    pub fn parse(name: &str) -> Option<(History, Idle)> {
+        let (timeline, rest) = name.strip_prefix(ROOT)?.split_once("/idle/")?;
+        let mut fields = Fields(Some(rest));
+        let idle = Idle { index: RaftIndex(fields.next(16)?), time_ms: fields.next(12)? };
+        fields.end((History::parse(timeline)?, idle))
+    }
 }
 
 /// What an object is.

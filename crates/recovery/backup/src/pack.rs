@@ -103,6 +103,17 @@ impl<R: Read> Parts<R> {
         Ok(Some(sealed))
     }
 
+    /// Reads the next segment that has an entry after `index`. The parts before it are checked but not
+    /// returned, so that a restore does not need the keys that they were encrypted for.
+    pub fn read_after(&mut self, index: RaftIndex) -> Result<Option<&[u8]>, PackError> {
+        while self.read()?.is_some() {
+            if self.reached > index {
+                return Ok(Some(&self.part[LABEL_BYTES..]));
+            }
+        }
+        Ok(None)
+    }
+
     /// Adds bytes of the source to the part; false if it ends before.
     fn take(&mut self, bytes: u64) -> io::Result<bool> {
         self.part.reserve_exact(bytes.min(RESERVED_BYTES_MAX) as usize);
@@ -165,6 +176,13 @@ mod tests {
             assert_eq!(parts.read().unwrap(), Some(content.as_bytes()));
         }
         assert_eq!(parts.read().unwrap(), None);
+    }
+
+    #[test]
+    fn parts_before_the_wanted_entry_are_skipped() {
+        let mut parts = Parts::new(name(1, 5), KEPT);
+        assert_eq!(parts.read_after(RaftIndex(2)).unwrap(), Some(&b"2 to 4"[..]));
+        assert_eq!(parts.read_after(RaftIndex(5)).unwrap(), None);
     }
 
     #[test]

@@ -1,39 +1,44 @@
-//! From a base and segments to the store as it was: the entries go through the state machine of the
-//! members, up to the target.
+//! Replays a backup: applies the entries of its segments to a full backup with the members' own state machine,
+//! up to the target.
 //!
-//! The caller fills a backend with the image of the base ([`fill`]), opens a [`Replay`] over it and gives it one
-//! segment after another, as [`crate::plan::Plan`] lists them. What waits in memory is bounded: changes are
-//! committed in batches. Hashes that members noted on the way are compared.
+//! The caller fills a backend with the snapshot of the full backup ([`fill`]), opens a [`Replay`] over it, and
+//! passes it the segments of the [`Plan`] in order. Changes are committed in batches, so memory is bounded.
+//! Hashes that members recorded are compared on the way. [`Replay::finish`] succeeds only if the backend holds
+//! the state that was asked for.
 //!
-//! A segment may have been made up by whoever can write to the bucket. So every entry is looked at before
-//! the state machine takes it.
+//! Anyone who can write to the object storage can forge a segment, so every entry is validated before it is
+//! applied.
+
+mod seek;
 
 use std::sync::Arc;
 
 use api::{
+    event::Event,
     ids::{ClusterId, MemberId, RaftIndex, Term},
     raftpb::Entry,
 };
 use apply::{Context, Effect, OpenError, Shared, StateMachine};
-use backend::{Backend, Window, image};
+use backend::{Backend, Bucket, Window, image};
 use member_core::store::Parts;
 use mvcc::HashKv;
 
+use self::seek::{Found, Seek};
 use crate::{
-    names::Base,
-    plan::Target,
-    segment::{Frame, Joint, Segment},
+    names::History,
+    plan::{Nearest, Plan, PlanError, Point, Reason, Target},
+    segment::{Frame, Joint, Mark, Segment, TOLERANCE_MS},
 };
 
-/// Changes are committed when so many bytes of them wait. Each commit syncs: larger ones are faster, and
-/// twice as much is in memory.
+/// Changes are committed when this many bytes are pending. Each commit syncs, so larger batches are faster,
+/// but twice this amount is in memory.
 const BATCH_BYTES: usize = 16 << 20;
-/// Or so many of them: small ones cost more than their bytes.
+/// Changes are also committed when this many are pending, because small ones cost more than their size.
 const BATCH_OPS: usize = 100_000;
-/// Revisions that a step of a compaction looks at.
+/// The number of revisions that one step of a compaction examines.
 const COMPACTION_BATCH: usize = 10_000;
 
-/// What members were told by their flags, and what decides about entries: `info.json` of a base says it.
+/// The members' settings that affect how entries are applied, from the `info.json` of a full backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
     /// `--max-learners`.
@@ -43,37 +48,40 @@ pub struct Rules {
 }
 
 impl Default for Rules {
-    /// Those of members without flags.
+    /// Returns the settings of a member without flags.
     fn default() -> Rules {
         Rules { max_learners: 1, store_checkpoints: false }
     }
 }
 
-/// Why a restore cannot go on.
+/// Why a replay failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
-    /// The image of the base cannot be opened as a store.
+    /// The snapshot of the full backup cannot be opened.
     #[error("cannot open the snapshot of the full backup: {0}")]
     Open(#[from] OpenError),
+    /// The segments do not determine the state that was asked for.
+    #[error(transparent)]
+    Target(#[from] PlanError),
     /// The backend failed.
     #[error(transparent)]
     Storage(#[from] backend::Error),
-    /// The image is not of the entry that the name of the base says.
+    /// The snapshot does not end at the entry in the name of the full backup.
     #[error(
         "the snapshot of the full backup ends at entry {found}, but its name has entry {expected}"
     )]
     OtherBase {
-        /// The entry that the image has.
+        /// The last entry in the snapshot.
         found: RaftIndex,
-        /// The entry that the name has.
+        /// The entry in the name.
         expected: RaftIndex,
     },
     /// A segment belongs to another cluster.
     #[error("the segment belongs to cluster {found}, expected cluster {expected}")]
     OtherCluster {
-        /// Of the segment.
+        /// The cluster of the segment.
         found: ClusterId,
-        /// Of the backup.
+        /// The cluster of the timeline.
         expected: ClusterId,
     },
     /// A segment begins after entries that are missing.
@@ -84,7 +92,7 @@ pub enum ReplayError {
         /// The last.
         to: RaftIndex,
     },
-    /// A segment has another entry where it should join.
+    /// A segment does not continue from the last applied entry.
     #[error(
         "the segments are not contiguous: the previous one ends with {expected}, but the next \
          one follows {found}"
@@ -95,7 +103,7 @@ pub enum ReplayError {
         /// What the segment has in its place.
         found: Joint,
     },
-    /// No member ever wrote such an entry.
+    /// An entry is not one that a member could have written.
     #[error("entry {index} is corrupt: {what}")]
     Entry {
         /// The entry.
@@ -103,7 +111,7 @@ pub enum ReplayError {
         /// What is wrong with it.
         what: String,
     },
-    /// The store differs from what members had.
+    /// The restored key space differs from that of the members.
     #[error(
         "hash mismatch after entry {index}: the restored data has hash {:08x}, but the cluster \
          recorded {:08x} at revision {}",
@@ -119,30 +127,45 @@ pub enum ReplayError {
     },
 }
 
-/// How far a restore is.
+/// How far a replay has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// The last entry that was applied.
     pub index: RaftIndex,
     /// Its term.
     pub term: Term,
-    /// The revision of the store.
+    /// The current revision.
     pub revision: i64,
-    /// The last moment whose writes are known to be in, in unix milliseconds.
+    /// The time of the last timestamp, or the target time once it is reached, in Unix milliseconds.
     pub time_ms: u64,
-    /// Entries that were applied.
+    /// The number of entries that were applied.
     pub entries: u64,
-    /// Hashes that were compared, and were equal.
+    /// The number of recorded hashes that were compared and matched.
     pub hashes: u64,
-    /// Whether the target is reached: what follows is not applied any more.
+    /// Whether the target is reached, so that no further entries are applied.
     pub is_reached: bool,
-    /// Of a moment: whether it is certain that everything that was acknowledged until then is in. If not,
-    /// something that was acknowledged within the second before may be missing.
-    pub is_exact: bool,
+    /// Set if a target time was found with the coarse timestamps of an earlier release. The state may then
+    /// have writes from up to [`crate::segment::SAMPLING_MS`] after the target, which this earlier point lacks.
+    pub coarse_after: Option<Point>,
 }
 
-/// Fills a backend with the image of a base, and nothing else. What is read may be wrong: the first row that
-/// no member writes ends it, and nothing has changed.
+/// The changes that one entry made to the key space.
+#[derive(Clone, Copy, Debug)]
+pub struct Change<'a> {
+    /// The entry. The state before the change is the one after the preceding index.
+    pub index: RaftIndex,
+    /// The revision of the changes.
+    pub revision: i64,
+    /// When the leader received the write, in Unix milliseconds.
+    pub time_ms: u64,
+    /// Whether that time is right to within [`TOLERANCE_MS`]. Otherwise it is an estimate.
+    pub is_time_exact: bool,
+    /// The puts and deletes, as a watcher would receive them.
+    pub events: &'a [Event],
+}
+
+/// Replaces the contents of a backend with the snapshot of a full backup. An invalid row is an error, and
+/// leaves the backend unchanged.
 pub fn fill<S: bbolt::Source>(
     backend: &dyn Backend,
     image: &bbolt::Db<S>,
@@ -151,74 +174,86 @@ pub fn fill<S: bbolt::Source>(
     backend.replace(&mut image::import(image).chain(v2))
 }
 
-/// A restore under way.
+/// A replay in progress.
 pub struct Replay {
     machine: StateMachine,
     shared: Shared,
     window: Window,
     backend: Arc<dyn Backend>,
-    cluster: ClusterId,
+    timeline: History,
     target: Target,
+    /// The last entry of the plan, and the latest time at which it is known to have been the last one.
+    end: (RaftIndex, u64),
+    seek: Option<Seek>,
     at: Joint,
     progress: Progress,
 }
 
 impl Replay {
-    /// Begins with a backend that holds the image of `base`.
+    /// Starts with a backend that holds the snapshot of the plan's full backup.
     pub fn open(
         backend: Arc<dyn Backend>,
-        cluster: ClusterId,
         rules: Rules,
-        base: &Base,
-        target: Target,
+        plan: &Plan,
     ) -> Result<Replay, ReplayError> {
+        let Plan { history: timeline, base, target, .. } = *plan;
         let config = apply::Config {
             max_learners: rules.max_learners,
             store_checkpoints: rules.store_checkpoints,
-            ..apply::Config::new(MemberId(0), cluster)
+            ..apply::Config::new(MemberId(0), timeline.cluster)
         };
         let (machine, (found, _)) = StateMachine::open(backend.clone(), config)?;
         if found != base.index {
             return Err(ReplayError::OtherBase { found, expected: base.index });
         }
         let shared = machine.shared();
-        // They would read all values for hashes that nobody asks for here.
+        // Hashing a compaction reads every value, and nothing here uses the result.
         shared.store().hash_compactions(false);
         let (index, term) = (base.index, base.term);
-        let revision = shared.store().revision();
         let progress = Progress {
             index,
             term,
-            revision,
+            revision: shared.store().revision(),
             time_ms: base.time_ms,
             entries: 0,
             hashes: 0,
-            is_exact: false,
-            is_reached: match target {
-                Target::Latest => false,
-                Target::Time(wanted) => base.time_ms >= wanted,
-                Target::Revision(wanted) => revision >= wanted,
-            },
+            is_reached: false,
+            coarse_after: None,
+        };
+        let seek = match target {
+            Target::Time(time_ms) => {
+                Some(Seek::new(time_ms, plan.trusted_ms, Point::of_base(timeline, &base), term))
+            }
+            _ => None,
         };
         let (window, at) = (Window::new(), Joint { index, term, crc: None });
-        let mut replay = Replay { machine, shared, window, backend, cluster, target, at, progress };
+        let end = (plan.end(), plan.idle_ms);
+        let mut replay =
+            Replay { machine, shared, window, backend, timeline, target, end, seek, at, progress };
+        replay.progress.is_reached = replay.is_at_target() || target == Target::Time(base.time_ms);
         replay.compact()?;
         Ok(replay)
     }
 
-    /// How far it is.
+    /// Returns how far the replay has come.
     pub fn progress(&self) -> Progress {
         self.progress
     }
 
-    /// Applies what a segment has after the last entry, as far as the target. `tell` hears of progress
-    /// with every batch that is committed. After an error the backend is of no use.
+    /// Returns the restore point that the replay is at.
+    pub fn point(&self) -> Point {
+        let Progress { index, revision, time_ms, .. } = self.progress;
+        Point { timeline: self.timeline, index, revision, time_ms }
+    }
+
+    /// Applies the entries of a segment that follow the last applied one, up to the target, and passes their
+    /// changes to `observe`. After an error, the backend must be discarded.
     pub fn apply(
         &mut self,
         segment: &Segment,
-        tell: &mut dyn FnMut(Progress),
+        observe: &mut dyn FnMut(&Change<'_>),
     ) -> Result<Progress, ReplayError> {
-        let (found, expected) = (segment.cluster(), self.cluster);
+        let (found, expected) = (segment.cluster(), self.timeline.cluster);
         if found != expected {
             return Err(ReplayError::OtherCluster { found, expected });
         }
@@ -230,7 +265,10 @@ impl Replay {
             let (from, to) = (self.at.index.next(), before.index);
             return Err(ReplayError::Missing { from, to });
         }
-        for frame in segment.frames() {
+        let frames: Vec<Frame> = segment.frames().collect();
+        let mut marks = frames.iter().filter_map(Frame::mark).peekable();
+        let mut previous = None;
+        for frame in &frames {
             if before.index == self.at.index && !before.fits(&self.at) {
                 return Err(ReplayError::OtherEntry { expected: self.at, found: before });
             }
@@ -239,27 +277,60 @@ impl Replay {
             }
             match frame {
                 Frame::Entry(entry) => {
-                    before = Joint::of(&entry);
+                    before = Joint::of(entry);
                     if before.index > self.at.index {
-                        self.take(&entry, before)?;
-                        self.flush_if_full(tell)?;
+                        let time = self.time_between(previous, marks.peek().copied());
+                        self.take(entry, before, time, observe)?;
                     }
                 }
-                _ if before.index < self.at.index => {}
                 Frame::Mark(mark) => {
-                    self.progress.time_ms = self.progress.time_ms.max(mark.time_ms);
-                    if matches!(self.target, Target::Time(wanted) if mark.time_ms >= wanted) {
-                        self.progress.is_reached = true;
-                        self.progress.is_exact = mark.exact;
+                    previous = marks.next();
+                    if before.index == self.at.index {
+                        self.pass(*mark)?;
                     }
                 }
-                Frame::Hash(hash) => self.compare(hash)?,
+                Frame::Hash(hash) if before.index == self.at.index => self.compare(*hash)?,
+                Frame::Hash(_) => {}
             }
         }
         Ok(self.progress)
     }
 
-    /// The hash of the store as it is now, as `HashKV` has it.
+    /// Returns the time of an entry between two timestamps, and whether it is exact.
+    fn time_between(&self, previous: Option<Mark>, next: Option<Mark>) -> (u64, bool) {
+        let Some(next) = next.filter(|next| next.precise) else {
+            return (self.progress.time_ms, false);
+        };
+        let is_close = |mark: Mark| mark.exact && next.time_ms - mark.time_ms <= TOLERANCE_MS;
+        (next.time_ms, next.exact && previous.is_some_and(is_close))
+    }
+
+    fn pass(&mut self, mark: Mark) -> Result<(), ReplayError> {
+        self.progress.time_ms = self.progress.time_ms.max(mark.time_ms);
+        let here = Point { time_ms: mark.time_ms, ..self.point() };
+        let (Some(seek), Target::Time(target_ms)) = (&mut self.seek, self.target) else {
+            return Ok(());
+        };
+        match seek.pass(mark, here, self.at.term) {
+            None => return Ok(()),
+            Some(Found::Not(reason, nearest)) => return Err(self.unreachable(reason, nearest)),
+            Some(Found::Coarse(before)) => self.progress.coarse_after = Some(before),
+            Some(Found::Exact) => {}
+        }
+        (self.progress.is_reached, self.progress.time_ms) = (true, target_ms);
+        Ok(())
+    }
+
+    fn is_at_target(&self) -> bool {
+        self.target == Target::Revision(self.progress.revision)
+            || self.target == Target::Index(self.progress.index)
+    }
+
+    fn unreachable(&self, reason: Reason, nearest: Nearest) -> ReplayError {
+        PlanError::Unreachable { target: self.target, reason, nearest: Box::new(nearest) }.into()
+    }
+
+    /// Returns the `HashKV` of the current state.
     pub fn hash(&self) -> Result<HashKv, ReplayError> {
         self.hash_at(0)
     }
@@ -272,54 +343,73 @@ impl Replay {
         })
     }
 
-    /// Commits what is left. The backend then holds the store after the last entry.
-    pub fn finish(self) -> Result<Progress, ReplayError> {
+    /// Commits the pending changes after the last segment. Fails unless the backend then holds the target.
+    pub fn finish(mut self) -> Result<Progress, ReplayError> {
+        let (end, idle_ms) = self.end;
+        if !self.progress.is_reached && self.at.index == end && idle_ms > 0 {
+            self.pass(Mark { time_ms: idle_ms, exact: true, precise: true })?;
+        }
+        self.progress.is_reached |= self.target == Target::Latest && self.at.index >= end;
+        if !self.progress.is_reached {
+            let here = self.point();
+            let only_here = Nearest { before: Some(here), after: None };
+            let nearest = self.seek.map_or(only_here, |seek| seek.nearest(here));
+            return Err(self.unreachable(Reason::TooLate, nearest));
+        }
         self.parts().flush()?;
         Ok(self.progress)
     }
 
-    fn take(&mut self, entry: &Entry, joint: Joint) -> Result<(), ReplayError> {
+    fn take(
+        &mut self,
+        entry: &Entry,
+        joint: Joint,
+        (time_ms, is_time_exact): (u64, bool),
+        observe: &mut dyn FnMut(&Change<'_>),
+    ) -> Result<(), ReplayError> {
         let index = joint.index;
         self.machine.check(entry).map_err(|what| ReplayError::Entry { index, what })?;
-        let unix_ns =
-            self.progress.time_ms.saturating_mul(1_000_000).try_into().unwrap_or(i64::MAX);
-        // Clocks decide nothing that is stored; leases have all of their time after a restore.
+        let unix_ns = time_ms.saturating_mul(1_000_000).try_into().unwrap_or(i64::MAX);
+        // No stored value depends on a clock. Leases have their full TTL after a restore.
         let context = Context { now_ms: 0, has_waiter: false, size_in_use: 0, unix_ns };
         let applied = self.machine.apply(entry, context);
+        if let Some(changes) = &applied.changes {
+            let (revision, events) = (changes.revision, &changes.events[..]);
+            observe(&Change { index, revision, time_ms, is_time_exact, events });
+        }
+        if let Some(seek) = &mut self.seek
+            && applied.ops.iter().any(|op| is_restored(op.bucket()))
+        {
+            seek.wrote();
+        }
         let revision = self.shared.store().revision();
         self.window.append(applied.ops, (index, joint.term), revision);
         self.at = joint;
         let Progress { entries, .. } = self.progress;
         self.progress =
             Progress { index, term: joint.term, revision, entries: entries + 1, ..self.progress };
-        self.progress.is_reached =
-            matches!(self.target, Target::Revision(wanted) if revision >= wanted);
+        self.progress.is_reached = self.is_at_target();
         if applied.effects.iter().any(|effect| matches!(effect, Effect::Compact { .. })) {
             self.compact()?;
+        }
+        if self.window.pending_bytes() >= BATCH_BYTES || self.window.pending_ops() >= BATCH_OPS {
+            self.parts().flush()?;
         }
         Ok(())
     }
 
-    /// Removes what compactions drop, all of it.
+    /// Runs any scheduled compaction to its end.
     fn compact(&mut self) -> Result<(), ReplayError> {
         while self.shared.store().compacting().is_some() {
-            // The first step waits for the mark of the compaction to be in the store.
+            // The first step waits for the mark of the compaction to be committed.
             self.parts().flush()?;
             self.parts().compact(COMPACTION_BATCH)?;
         }
         Ok(())
     }
 
-    fn flush_if_full(&mut self, tell: &mut dyn FnMut(Progress)) -> Result<(), ReplayError> {
-        if self.window.pending_bytes() >= BATCH_BYTES || self.window.pending_ops() >= BATCH_OPS {
-            self.parts().flush()?;
-            tell(self.progress);
-        }
-        Ok(())
-    }
-
-    /// Compares a hash, unless a compaction has come since. It may be of an earlier revision: members go on
-    /// while they compute one.
+    /// Compares a recorded hash, unless there has been a compaction since. It may be for an earlier revision,
+    /// because a member continues to apply entries while it computes one.
     fn compare(&mut self, expected: HashKv) -> Result<(), ReplayError> {
         let index = self.at.index;
         let kept =
@@ -342,6 +432,12 @@ impl Replay {
     fn parts(&self) -> Parts<'_> {
         Parts { store: self.shared.store(), window: &self.window, backend: &*self.backend }
     }
+}
+
+/// Returns whether clients of a restored cluster can see the contents of a bucket. A restore replaces the
+/// members and compacts the history.
+fn is_restored(bucket: Bucket) -> bool {
+    !matches!(bucket, Bucket::Meta | Bucket::Cluster | Bucket::Members | Bucket::MembersRemoved)
 }
 
 #[cfg(test)]

@@ -1,12 +1,11 @@
-//! The format of a segment: raft entries that follow each other, with marks of time and hashes of the
-//! store between them. `docs/internals/backup-format.md` draws the bytes.
+//! The format of a segment: consecutive Raft entries, with timestamps and hashes of the key space between
+//! them. `docs/internals/backup-format.md` specifies the bytes.
 //!
 //! **Invariants**
-//! - A mark or a hash belongs to the place where it stands: after the entry before it, and before the
-//!   next one.
-//! - A [`Segment`] that could be read is whole: its checksum, its counts and the order of everything in it
-//!   are right. It may still be one that somebody made up: entries are judged by who applies them.
-//! - No password and no token is in it ([`without_secrets`]).
+//! - A timestamp or a hash refers to its position: after the preceding entry, and before the next one.
+//! - A [`Segment`] that was read is intact: its checksum, its counts and the order of its frames are valid.
+//!   It may still be forged, so a replay validates each entry.
+//! - A segment contains no password and no token ([`without_secrets`]).
 
 mod reader;
 mod secrets;
@@ -23,6 +22,13 @@ use mvcc::HashKv;
 pub use reader::{Frames, Segment, SegmentError};
 pub use secrets::without_secrets;
 pub use writer::Writer;
+
+/// A restore to a point in time may be off by this much, by the leader's clock.
+pub const TOLERANCE_MS: u64 = 10;
+/// The interval of timestamps that are not [`Mark::precise`].
+pub const SAMPLING_MS: u64 = 100;
+/// A clock that goes back by more than this starts a new timeline, so that a time occurs only once in each.
+pub const CLOCK_STEP_MS: u64 = 1_000;
 
 /// The first bytes of a segment.
 const MAGIC: &[u8; 8] = b"oxetcdbk";
@@ -84,14 +90,17 @@ impl fmt::Display for Joint {
     }
 }
 
-/// A moment. Everything that was acknowledged until then is in the entries before the mark.
+/// A timestamp. The writes in the entries before it were sent before its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
     /// Unix milliseconds.
     pub time_ms: u64,
-    /// Whether that is certain, because a leader noted it. A follower notes what it has heard of: an
-    /// entry that was acknowledged shortly before may come after the mark.
+    /// Whether the entries before it also contain every write that was acknowledged before its time. Only the
+    /// leader that created the entries can know that.
     pub exact: bool,
+    /// Whether it records when entries were appended. Earlier releases sampled the commit index every
+    /// [`SAMPLING_MS`] instead, and kept only the last sample of each index.
+    pub precise: bool,
 }
 
 /// What a segment consists of.
@@ -103,6 +112,16 @@ pub enum Frame {
     Mark(Mark),
     /// The hash that a member had at a revision which the entries before it have reached.
     Hash(HashKv),
+}
+
+impl Frame {
+    /// Returns the timestamp, if the frame is one.
+    pub fn mark(&self) -> Option<Mark> {
+        match self {
+            Frame::Mark(mark) => Some(*mark),
+            _ => None,
+        }
+    }
 }
 
 /// What a segment says of itself before its first frame.

@@ -127,6 +127,7 @@ impl Shipper {
     pub fn handle(&mut self, event: Event, now_ms: u64, out: &mut Vec<Request>) {
         match event {
             Event::Log(state) => self.log(state, now_ms),
+            Event::Appended(appends) => return self.notes.appended(appends),
             Event::Done { number, answer } => {
                 if let Some(call) = self.calls.end(number) {
                     self.answered(call, answer, now_ms, out);
@@ -231,7 +232,7 @@ impl Shipper {
                 Some(entry) => self.begun(history, entry),
                 None => self.list_at_ms = now_ms + self.settings.cut_ms,
             },
-            (Call::Read, Answer::Entries(entries)) => self.cut(&entries, now_ms),
+            (Call::Read, Answer::Entries(entries)) => self.cut(&entries, now_ms, out),
             (Call::Prove { end: names::Segment { last, .. }, .. }, Answer::Gone) => {
                 self.gone(last, now_ms);
             }

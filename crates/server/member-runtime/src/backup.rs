@@ -167,6 +167,10 @@ impl Shipping {
         let mut events = VecDeque::from([event]);
         let mut requests = Vec::new();
         while let Some(event) = events.pop_front() {
+            if matches!(event, Event::Log(_)) {
+                let appends = self.handle.progress().appends().lock().take();
+                self.shipper.handle(Event::Appended(appends), 0, &mut requests);
+            }
             self.shipper.handle(event, self.handle.status().clock().now_ms(), &mut requests);
             for Request { number, deadline_ms, work } in requests.drain(..) {
                 match work {

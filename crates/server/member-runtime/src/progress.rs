@@ -1,8 +1,15 @@
 //! The values that a member's threads share: log positions, the leader, sizes and lifecycle flags.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{
+    OnceLock,
+    atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+};
 
-use api::ids::{MemberId, RaftIndex, Term};
+use ::backup::appends::Appends;
+use api::{
+    ids::{MemberId, RaftIndex, Term},
+    raftpb::Entry,
+};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -14,6 +21,7 @@ pub struct Progress {
     term: AtomicU64,
     last_committed: Mutex<(RaftIndex, Term)>,
     log_end: AtomicU64,
+    appends: OnceLock<Mutex<Appends>>,
     log_held_from: AtomicU64,
     applied: watch::Sender<u64>,
     leader_since_ms: AtomicU64,
@@ -42,6 +50,7 @@ impl Progress {
             term: AtomicU64::new(term.0),
             last_committed: Mutex::new((applied, Term(0))),
             log_end: AtomicU64::new(applied.0),
+            appends: OnceLock::new(),
             log_held_from: AtomicU64::new(u64::MAX),
             applied: watch::Sender::new(applied.0),
             leader_since_ms: AtomicU64::new(0),
@@ -127,6 +136,20 @@ impl Progress {
     /// Records the last index of the Raft log.
     pub(crate) fn set_log_end(&self, index: RaftIndex) {
         self.log_end.store(index.0, Ordering::Release);
+    }
+
+    /// Returns the times at which entries were appended. They are recorded from the first call on, so a
+    /// member without a backup does not pay for them.
+    pub(crate) fn appends(&self) -> &Mutex<Appends> {
+        self.appends.get_or_init(Mutex::default)
+    }
+
+    /// Records that entries are being appended. The node thread calls this before they can be committed.
+    pub(crate) fn record_append(&self, entries: &[Entry]) {
+        if let Some(appends) = self.appends.get() {
+            let time_ms = crate::clock::unix_ms();
+            appends.lock().record(entries, time_ms);
+        }
     }
 
     /// Makes the WAL retain all entries from this index on. With `None`, it retains only what a restart

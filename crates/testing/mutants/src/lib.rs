@@ -156,6 +156,10 @@ mutants! {
         "the parts of a merged segment are deleted before it is listed and read back";
     IndexBehind = "index-behind", "oxetcd", "backend::Window",
         "writes are committed without their consistent index, so they are applied again";
+    RestoreTakesLaterState = "restore-takes-later-state", "oxetcd", "backup::replay",
+        "a point-in-time restore includes writes without checking when they were sent";
+    RestoreRepeatsRevisions = "restore-repeats-revisions", "oxetcd", "backup::revisions",
+        "a restore starts above the revisions in the backup, but not above those of an earlier restore";
 }
 
 #[cfg(feature = "switch")]

@@ -231,35 +231,28 @@ static FROM_BACKUP: Command = Command::new(
     from_backup,
 )
 .flags(&[
+    restore::flags::AT,
     Flag::new(
-        "at",
-        Kind::Text,
-        "Point in time to restore, such as 2026-01-31T14:02:11Z, or 15m for 15 minutes ago \
-         (default: the latest state)",
+        "bump-revision",
+        Kind::Uint,
+        "How much to add to the start revision, which by default follows the clock",
     ),
     Flag::new("data-dir", Kind::Text, "Path to the output data directory"),
     Flag::new("dry-run", Kind::Bool, "Show what would be restored without writing anything"),
-    Flag::new(
-        "encryption-key",
-        Kind::Text,
-        "Path to the age secret key file that decrypts the backup",
-    ),
-    Flag::new(
-        "from",
-        Kind::Text,
-        "Required. URL of the backup, in the same form as the server's --backup-url",
-    ),
+    restore::flags::KEY_FILE,
+    restore::flags::FROM,
+    restore::flags::INDEX,
     PEER_URLS,
     INITIAL_CLUSTER,
     TOKEN,
     NAME,
-    Flag::new("revision", Kind::Int, "Revision to restore (default: the latest state)"),
+    restore::flags::REVISION,
     Flag::new(
-        "timeline",
-        Kind::Text,
-        "Timeline to restore from, as printed by --dry-run (alias: --history)",
-    )
-    .others(&["history"]),
+        "start-revision",
+        Kind::Int,
+        "Revision after which new revisions start, as printed by the restore of the first member",
+    ),
+    restore::flags::TIMELINE,
     WAL_DIR,
 ]);
 
@@ -360,15 +353,21 @@ fn new_member(invocation: &Invocation) -> snapshot::Restore {
 fn from_backup(invocation: &Invocation) -> Result<String, Ended> {
     require(invocation, &["from"])?;
     let flags = invocation.flags();
-    let revision = flags.changed("revision").then(|| flags.int("revision"));
-    let history = Some(flags.text("timeline").to_owned()).filter(|name| !name.is_empty());
-    Ok(restore::restore(&restore::FromBackup {
+    if flags.changed("start-revision") && flags.changed("bump-revision") {
+        let message = "--start-revision and --bump-revision cannot be used together";
+        return Err(Failure::bad_args(message).into());
+    }
+    Ok(restore::restore(restore::FromBackup {
         url: flags.text("from").to_owned(),
-        key_file: some_path(invocation, "encryption-key"),
-        target: restore::target(flags.text("at"), revision, restore::now_ms())?,
-        history,
+        key_file: Some(flags.text("encryption-key").to_owned()).filter(|path| !path.is_empty()),
+        selection: restore::flags::selection(flags)?,
+        start_revision: flags.changed("start-revision").then(|| flags.int("start-revision")),
+        bump_revision: flags.uint("bump-revision"),
         dry_run: flags.bool("dry-run"),
         member: new_member(invocation),
+        has_name: flags.changed("name"),
+        has_membership: flags.changed("initial-cluster")
+            || flags.changed("initial-advertise-peer-urls"),
     })?)
 }
 

@@ -1,20 +1,24 @@
-//! `etcdutl restore`: a data dir from a continuous backup, as the cluster was at a moment or a revision.
+//! `etcdutl restore`: creates a data directory from a continuous backup, with the state at a point in time.
+//! The `etcdctl backup` commands use the same flags ([`flags`]) and the same restore ([`State`]).
 //!
 //! ```text
-//! DIR/.restoring/db       the image of the base
-//! DIR/.restoring/store    the same as a store; the entries after it are applied to it
-//! DIR/.restoring/snapshot the image of the result
-//! DIR/member              made of that by `snapshot restore`
+//! DIR/.restoring/db       the snapshot of the full backup
+//! DIR/.restoring/store    a backend made from it, to which the later entries are applied
+//! DIR/.restoring/snapshot a snapshot of the result
+//! DIR/member              made from that by `snapshot restore`
 //! ```
 //!
-//! The work is done within the data dir, which may be the only volume that can be written. Its folder goes in
-//! the end, also after a failure.
+//! The work is done inside the data directory, which may be the only writable volume. The working directory
+//! is removed at the end, also after a failure.
 
-mod choice;
 mod fetch;
+pub mod flags;
+mod members;
+mod record;
 mod route;
+mod start;
 mod state;
-mod target;
+mod time;
 
 use std::{
     fs::{self, File},
@@ -25,120 +29,126 @@ use std::{
 
 use backend::{Backend, image::Image};
 use backup::{
-    catalog::Catalog,
-    plan::{Moment, Plan, Target},
+    info,
+    plan::{Moment, Plan, Selection},
 };
 use go_flags::exit::Failure;
 
+use self::start::Start;
 pub use self::{
-    choice::plan,
     fetch::Fetch,
     state::{Keys, State},
-    target::{now_ms, target},
+    time::{now_ms, parse as parse_time},
 };
 use crate::{console, exit::io, snapshot};
 
 const PLACE: &str = "utl/restore.rs";
 
-/// Restored revisions continue at a multiple of this, at least one of them above the newest that was ever
-/// seen: clients remember revisions that the backup may not have, and two restores some time apart must agree.
-const REVISION_STEP: i64 = 1_000_000_000;
-
-/// What to restore, and what to make of it.
+/// What to restore, and as which member.
 #[derive(Clone, Debug)]
 pub struct FromBackup {
-    /// Where the backup is.
+    /// The URL of the backup.
     pub url: String,
-    /// The file with the secret key, if it is encrypted.
-    pub key_file: Option<PathBuf>,
-    /// Which state.
-    pub target: Target,
-    /// Of which history, as `--dry-run` shows it; otherwise the one that has the state.
-    pub history: Option<String>,
-    /// Says what would be done, and does nothing.
+    /// The file with the secret key, if the backup is encrypted.
+    pub key_file: Option<String>,
+    /// The state to restore.
+    pub selection: Selection,
+    /// The start revision, if the restore of another member has determined it.
+    pub start_revision: Option<i64>,
+    /// The amount to add to a start revision that is determined here.
+    pub bump_revision: u64,
+    /// Whether only to describe the restore.
     pub dry_run: bool,
-    /// The member to be made. Its `snapshot` and what concerns revisions are decided here.
+    /// The member to create. Its `snapshot` and its revision settings are filled in here.
     pub member: snapshot::Restore,
+    /// Whether `--name` was given.
+    pub has_name: bool,
+    /// Whether `--initial-cluster` or the peer URLs were given. Otherwise they come from the backup.
+    pub has_membership: bool,
 }
 
-/// Restores; returns what is said of it.
-pub fn restore(config: &FromBackup) -> Result<String, Failure> {
-    snapshot::check(&config.member)?;
-    let fetch = Fetch::open(&config.url, config.key_file.as_deref())?;
+/// Restores a member, and returns the report.
+pub fn restore(mut config: FromBackup) -> Result<String, Failure> {
+    if config.has_membership {
+        snapshot::check(&config.member)?;
+    }
+    let fetch = Fetch::open(&config.url, config.key_file.as_deref().map(Path::new))?;
     let catalog = fetch.catalog()?;
-    let plan = plan(&fetch, &catalog, config.target, config.history.as_deref())?;
-    let revision = continue_at(&catalog);
-    let about = describe(&fetch, &plan);
+    let plan = fetch.plan(&catalog, &config.selection)?;
+    // If the metadata is corrupt, the replay uses an older full backup or reports the error.
+    let backed_up = fetch.info(&plan).map(|info| info.members).unwrap_or_default();
+    if !config.has_membership {
+        members::adopt(&mut config.member, config.has_name, &backed_up);
+        snapshot::check(&config.member)?;
+    }
+    let about = describe(&plan, &backed_up);
     if config.dry_run {
-        return Ok(about);
+        return match plan.is_reached {
+            true => {
+                Ok(about + "A dry run does not read the data, so the restore can still fail.\n")
+            }
+            false => Err(Failure::error(format!(
+                "the backup does not list {}: it ends at {}",
+                plan.target,
+                plan.end_point()
+            ))),
+        };
     }
     console::info(PLACE, "restoring a backup", &[("what", about.replace('\n', "; ").into())]);
-    let folder = Folder::make(&config.member.data_dir)?;
-    let restored = State::restore(&fetch, &plan, &folder.path)?;
+    let scratch = Scratch::create(&config.member.data_dir)?;
+    let restored = State::restore(&fetch, &plan, &scratch.path, &mut |_| {})?;
     let state = restored.progress;
-    if let Target::Revision(wanted) = config.target
-        && !state.is_reached
-    {
-        let last = state.revision;
-        return Err(Failure::error(format!(
-            "the backup does not contain revision {wanted}: it ends at revision {last}"
+    if let Some(revision) = config.start_revision.filter(|start| *start <= state.revision) {
+        return Err(Failure::bad_args(format!(
+            "invalid --start-revision {revision}: it must be greater than the restored revision, {}",
+            state.revision
         )));
     }
-    let notes: String = restored.damage.iter().map(|what| format!("skipped: {what}\n")).collect();
-    let v2 = write_image(&*restored.backend, &folder.path.join("snapshot"))?;
+    let skipped: String = restored.corrupt.iter().map(|of| format!("skipped: {of}\n")).collect();
+    let v2 = write_snapshot(&*restored.backend, &scratch.path.join("snapshot"))?;
     drop(restored);
-    let store = folder.path.join(state::STORE);
+    let store = scratch.path.join(state::STORE);
     fs::remove_dir_all(&store).map_err(|error| io("remove", &store, &error))?;
+
+    let point = format!("--timeline {} --index {}", plan.history, state.index);
+    let start =
+        start::decide(&fetch, &catalog, &config, (point, members::cluster(&config.member)))?;
+    let revision = start.record.start.revision;
     let member = snapshot::Restore {
-        snapshot: folder.path.join("snapshot"),
+        snapshot: scratch.path.join("snapshot"),
         skip_hash_check: true,
-        bump_revision: u64::try_from(revision - state.revision).unwrap_or(0),
+        bump_revision: u64::try_from(revision.saturating_sub(state.revision)).unwrap_or(0),
         mark_compacted: true,
-        // Members that differ in state or in revision must never meet: they get other identities.
+        // Members that differ in state or start revision get different cluster IDs, and reject each other.
         token: format!("{}/{}/{}/{revision}", config.member.token, plan.history, state.index),
         ..config.member.clone()
     };
     snapshot::restore_with_v2(&member, Some(&v2))?;
+    if start.is_recorded
+        && start.has_joined
+        && let Err(error) = start.record.add_member(&fetch, &member.name)
+    {
+        eprintln!("Warning: could not record this restore in object storage: {error}");
+    }
     Ok(format!(
-        "{about}{notes}restored revision {} as of {}; entries replayed after the full backup: \
-         {}; hashes verified: {}\nnew revisions start after {revision}\n",
+        "{about}{skipped}restored revision {} as of {}; entries replayed after the full backup: \
+         {}; hashes verified: {}\nrestored member {} of {}\nnew revisions start after {revision}\n{}",
         state.revision,
         Moment(state.time_ms),
         state.entries,
         state.hashes + 1,
+        member.name,
+        member.initial_cluster,
+        next_steps(&config, &start),
     ))
 }
 
-/// Where revisions continue: the same for some time, and above everything that any client can have seen.
-fn continue_at(catalog: &Catalog) -> i64 {
-    let contents = catalog.histories.values();
-    let revisions = contents.flat_map(|of| {
-        let bases = of.bases.keys().map(|base| base.revision);
-        bases.chain(of.segments.keys().map(|segment| segment.revision))
-    });
-    (revisions.max().unwrap_or(0) / REVISION_STEP + 2).saturating_mul(REVISION_STEP)
-}
-
-fn describe(fetch: &Fetch, plan: &Plan) -> String {
-    let what = match plan.target {
-        Target::Latest => "the latest state".to_owned(),
-        Target::Time(ms) => format!("the state as of {}", Moment(ms)),
-        Target::Revision(revision) => format!("revision {revision}"),
-    };
-    let nearest = match plan.is_reached {
-        true => String::new(),
-        false => format!(
-            " (not reached: the backup ends at revision {}, {})",
-            plan.end_revision(),
-            Moment(plan.end_ms())
-        ),
-    };
-    // A damaged base is for the restore to deal with.
-    let members = fetch.info(plan).map(|info| info.members).unwrap_or_default();
+fn describe(plan: &Plan, members: &[info::Member]) -> String {
     let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
     format!(
-        "target: {what}{nearest}\ncluster {}, members {}, timeline {}\n\
+        "target: {}\ncluster {}, members {}, timeline {}\n\
          full backup of {} at revision {}; segments to replay: {}; download size: {}\n",
+        plan.target,
         plan.history.cluster,
         names.join(", "),
         plan.history,
@@ -149,37 +159,54 @@ fn describe(fetch: &Fetch, plan: &Plan) -> String {
     )
 }
 
-/// A folder within the data dir, which goes with this.
-struct Folder {
+fn next_steps(config: &FromBackup, start: &Start) -> String {
+    let mut text = String::new();
+    let commands = members::commands(config, start);
+    if start.has_joined && start.is_recorded {
+        let (time, first) = (Moment(start.record.start.time_ms), &start.record.members[0]);
+        text += &format!("this member belongs to the restore that began with {first} at {time}\n");
+    }
+    // Without a record, only the first member knows that the others are missing.
+    if !commands.is_empty() && (start.is_recorded || !start.has_joined) {
+        text += "\nAll members must have the same state and start revision. Restore the others with \
+                 exactly these\ncommands, changing only the paths:\n";
+        text.extend(commands.iter().map(|command| format!("  {command}\n")));
+    }
+    text + "\nStart the restored cluster with a new prefix in --backup-url. Under Kubernetes, then \
+            restart\nkube-apiserver, kube-controller-manager, kube-scheduler and the kubelets.\n"
+}
+
+/// The working directory inside the data directory. It is removed when this is dropped.
+struct Scratch {
     path: PathBuf,
-    /// The data dir, if it was made for this.
+    /// The data directory, if it did not exist before.
     made: Option<PathBuf>,
 }
 
-impl Folder {
-    fn make(data_dir: &Path) -> Result<Folder, Failure> {
+impl Scratch {
+    fn create(data_dir: &Path) -> Result<Scratch, Failure> {
         let path = data_dir.join(snapshot::SCRATCH);
         let made = (!data_dir.exists()).then(|| data_dir.to_owned());
-        // What an interrupted restore has left.
+        // Remove what an interrupted restore has left.
         if path.exists() {
             fs::remove_dir_all(&path).map_err(|error| io("remove", &path, &error))?;
         }
-        // Values are secrets, and lie there without their envelope.
+        // The directory holds decrypted data.
         let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&path);
         created.map_err(|error| io("mkdir", &path, &error))?;
-        Ok(Folder { path, made })
+        Ok(Scratch { path, made })
     }
 }
 
-impl Drop for Folder {
+impl Drop for Scratch {
     fn drop(&mut self) {
         let _left = fs::remove_dir_all(&self.path);
         let _has_a_member = self.made.as_ref().map(fs::remove_dir);
     }
 }
 
-/// Writes a store as etcd's database, and returns the keys of the v2 API, which that has no place for.
-fn write_image(backend: &dyn Backend, path: &Path) -> Result<v2store::Store, Failure> {
+/// Writes a backend as an etcd snapshot, and returns the v2 API keys, which that format cannot hold.
+fn write_snapshot(backend: &dyn Backend, path: &Path) -> Result<v2store::Store, Failure> {
     let view = backend.read().map_err(Failure::error)?;
     let image = Image::plan(&*view).map_err(Failure::error)?;
     let file = File::create_new(path).map_err(|error| io("create", path, &error))?;

@@ -4,7 +4,10 @@ use api::ids::{ClusterId, RaftIndex, Term};
 use proptest::prelude::*;
 
 use super::*;
-use crate::names::Object;
+use crate::{
+    lineage::{Fact, Kind, Marker, Origin},
+    names::{Idle, Object},
+};
 
 const CLUSTER: ClusterId = ClusterId(7);
 
@@ -50,6 +53,11 @@ fn catalog(of: &[Written<'_>]) -> Catalog {
 fn show(plan: Result<Plan, PlanError>) -> String {
     let plan = match plan {
         Ok(plan) => plan,
+        Err(PlanError::Unreachable { reason, nearest, .. }) => {
+            let index = |point: Option<Point>| point.map(|point| point.index.0);
+            return format!("{reason:?} {:?} {:?}", index(nearest.before), index(nearest.after));
+        }
+        Err(PlanError::Ambiguous { choices, .. }) => return format!("{} choices", choices.len()),
         Err(error) => return error.to_string(),
     };
     let mut text = format!("{}", plan.base.index);
@@ -62,78 +70,150 @@ fn show(plan: Result<Plan, PlanError>) -> String {
     text
 }
 
+/// The time at which these tests restore.
+const NOW_MS: u64 = 100_000;
+
+fn select(catalog: &Catalog, target: Target) -> String {
+    show(catalog.select(&Selection::new(target, NOW_MS)))
+}
+
+fn link(catalog: &mut Catalog, timeline: u64, kind: Kind, predecessor: u64) {
+    let fact = Fact::Origin(Origin::of(kind, history(predecessor)));
+    catalog.markers.insert(Marker { timeline: history(timeline), fact });
+}
+
 #[test]
-fn the_shortest_way_is_taken() {
+fn the_fewest_segments_are_read() {
     let of =
         [(1, &[10, 40][..], &[(11, 20), (21, 30), (11, 30), (31, 35), (34, 60), (61, 61)][..])];
     let catalog = catalog(&of);
-    let plan = |target| show(catalog.plan(target, None));
+    let plan = |target| select(&catalog, target);
     assert_eq!(plan(Target::Latest), "40 34-60 61-61");
     assert_eq!(plan(Target::Time(15_000)), "10 11-20");
     assert_eq!(plan(Target::Time(20_001)), "10 11-30");
     assert_eq!(plan(Target::Time(36_000)), "10 11-30 31-35 34-60");
-    assert_eq!(plan(Target::Time(40_000)), "40 34-60");
+    assert_eq!(plan(Target::Time(40_000)), "40");
     assert_eq!(plan(Target::Revision(39)), "10 11-30 31-35 34-60");
-    assert_eq!(plan(Target::Revision(10)), "10 11-20");
-    // Nothing newer is known: the end is what there was then.
-    assert_eq!(plan(Target::Time(99_000)), "40 34-60 61-61 and no further");
-    assert_eq!(plan(Target::Revision(99)), "40 34-60 61-61 and no further");
-    assert_eq!(
-        plan(Target::Time(9_999)),
-        "the target time is before the earliest restore point, 1970-01-01T00:00:10Z"
-    );
-    assert_eq!(
-        plan(Target::Revision(9)),
-        "the target revision is before the earliest restorable revision, 10"
-    );
+    assert_eq!(plan(Target::Revision(10)), "10");
+    assert_eq!(plan(Target::Index(RaftIndex(41))), "40 34-60");
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn a_target_that_the_backup_lacks_is_refused_with_the_nearest_points() {
     let of = [(1, &[10, 50][..], &[(11, 20), (31, 49), (51, 60), (71, 80)][..])];
-    let catalog = catalog(&of);
-    let plan = |target| show(catalog.plan(target, None));
-    let gap = "the backup has a gap between 1970-01-01T00:00:20Z and 1970-01-01T00:00:50Z";
-    assert_eq!(plan(Target::Time(20_500)), gap);
-    assert_eq!(plan(Target::Time(45_000)), gap);
+    let gaps = catalog(&of);
+    for (target, expected) in [
+        (Target::Time(9_999), "TooEarly None Some(10)"),
+        (Target::Revision(9), "TooEarly None Some(10)"),
+        (Target::Time(20_500), "Gap Some(20) Some(50)"),
+        (Target::Time(45_000), "Gap Some(20) Some(50)"),
+        (Target::Revision(30), "Gap Some(20) Some(50)"),
+        (Target::Time(65_000), "Gap Some(60) None"),
+        (Target::Latest, "Gap Some(60) None"),
+    ] {
+        assert_eq!(select(&gaps, target), expected, "{target:?}");
+    }
     assert_eq!(
-        plan(Target::Revision(30)),
-        "the backup has a gap between revision 20 and revision 50"
+        gaps.select(&Selection::new(Target::Time(20_500), NOW_MS)).unwrap_err().to_string(),
+        "cannot restore the state as of 1970-01-01T00:00:20.5Z: the backup has a gap, because \
+         segments are missing or have expired. To accept a nearby restore point, pass its flags \
+         instead of the target:\n  \
+         earlier: --timeline 000000000001-0000000000000007 --index 20  (revision 20, \
+         1970-01-01T00:00:20Z)\n  \
+         later:   --timeline 000000000001-0000000000000007 --index 50  (revision 50, \
+         1970-01-01T00:00:50Z)"
     );
-    assert_eq!(
-        plan(Target::Time(65_000)),
-        "the backup has a gap after 1970-01-01T00:01:00Z, and nothing later can be restored"
-    );
-    assert_eq!(plan(Target::Latest), "50 51-60 and no further");
-    assert_eq!(
-        show(Catalog::default().plan(Target::Latest, None)),
-        "no backup found: there is no complete full backup to restore from"
-    );
+    assert!(select(&Catalog::default(), Target::Latest).starts_with("no backup found"));
 }
 
 #[test]
-fn the_newest_history_that_has_it_counts() {
-    // The second began after a gap; the third is that of a cluster restored from the second, whose log
-    // and revisions began anew.
-    let mut catalog = catalog(&[(1, &[10], &[(11, 20)]), (2, &[30], &[(31, 40)])]);
-    let restored = Base { index: RaftIndex(3), term: Term(1), revision: 35, time_ms: 50_000 };
-    catalog.histories.entry(history(3)).or_default().bases.insert(restored, 10);
-    let plan =
-        |target| catalog.plan(target, None).map(|plan| (plan.history.start_ms, show(Ok(plan))));
-    let of = |history, text: &str| Ok((history, text.to_owned()));
-    assert_eq!(plan(Target::Latest), of(3, "3"));
-    assert_eq!(plan(Target::Time(60_000)), of(3, "3 and no further"));
-    assert_eq!(plan(Target::Time(45_000)), of(2, "30 31-40 and no further"));
-    assert_eq!(plan(Target::Time(15_000)), of(1, "10 11-20"));
-    assert_eq!(plan(Target::Revision(35)), of(3, "3 and no further"));
-    assert_eq!(plan(Target::Revision(34)), of(2, "30 31-40"));
-    let gap = PlanError::Gap { from_ms: 20_000, to_ms: Some(30_000) };
-    assert_eq!(plan(Target::Time(25_000)), Err(gap));
-    assert_eq!(show(catalog.plan(Target::Latest, Some(history(1)))), "10 11-20");
-    assert_eq!(
-        show(catalog.plan(Target::Latest, Some(history(9)))),
-        "no backup found: there is no complete full backup to restore from"
-    );
+fn an_idle_cluster_is_not_a_gap() {
+    let mut catalog = catalog(&[(1, &[10], &[(11, 20)])]);
+    assert_eq!(select(&catalog, Target::Time(60_000)), "TooLate Some(20) None");
+    assert_eq!(select(&catalog, Target::Time(NOW_MS + 1)), "Future Some(20) None");
+    let live = |revision| Selection {
+        live_revision: Some(revision),
+        ..Selection::new(Target::Time(60_000), NOW_MS)
+    };
+    assert_eq!(show(catalog.select(&live(20))), "10 11-20");
+    assert_eq!(show(catalog.select(&live(21))), "TooLate Some(20) None");
+
+    let mut mark = |index, time_ms| {
+        let idle = Idle { index: RaftIndex(index), time_ms };
+        assert_eq!(Idle::parse(&idle.name(history(1))), Some((history(1), idle)));
+        catalog.histories.get_mut(&history(1)).unwrap().idle.insert(idle);
+        [Target::Time(60_000), Target::Latest].map(|target| select(&catalog, target))
+    };
+    assert_eq!(mark(20, 60_000), ["10 11-20", "10 11-20"]);
+    // A marker after the last segment shows that a later segment is missing.
+    assert_eq!(mark(21, 70_000), ["10 11-20", "Gap Some(20) None"]);
+}
+
+#[test]
+fn an_empty_restart_makes_the_latest_state_ambiguous() {
+    let mut catalog = catalog(&[(1, &[10], &[(11, 20)])]);
+    let empty = Base { index: RaftIndex(3), term: Term(1), revision: 1, time_ms: 50_000 };
+    catalog.histories.entry(history(2)).or_default().bases.insert(empty, 10);
+    assert_eq!(select(&catalog, Target::Latest), "2 choices");
+    assert_eq!(select(&catalog, Target::Revision(15)), "2 choices");
+    assert_eq!(select(&catalog, Target::Time(50_000)), "2 choices");
+    assert_eq!(select(&catalog, Target::Time(15_000)), "10 11-20");
+    let named = |of| Selection { timeline: Some(history(of)), ..Selection::new(Target::Latest, 0) };
+    assert_eq!(show(catalog.select(&named(1))), "10 11-20");
+    assert_eq!(catalog.select(&named(9)), Err(PlanError::Nothing));
+}
+
+#[test]
+fn a_recovered_cluster_continues_the_backup() {
+    let recovered = |first| {
+        let mut catalog = catalog(&[(1, &[10], &[(11, 20)]), (2, &[first], &[(first + 1, 40)])]);
+        link(&mut catalog, 2, Kind::Recovered, 1);
+        catalog
+    };
+    assert_eq!(select(&recovered(30), Target::Latest), "30 31-40");
+    assert_eq!(select(&recovered(30), Target::Time(15_000)), "10 11-20");
+    assert_eq!(select(&recovered(30), Target::Time(25_000)), "Gap Some(20) Some(30)");
+    assert_eq!(select(&recovered(20), Target::Revision(20)), "20");
+    // The recovery lost revisions 19 and 20, and the cluster used them again.
+    assert_eq!(select(&recovered(18), Target::Revision(20)), "2 choices");
+}
+
+#[test]
+fn later_writes_without_a_full_backup_are_a_gap() {
+    let mut catalog = catalog(&[(1, &[10], &[(11, 20)]), (2, &[], &[(30, 40)])]);
+    link(&mut catalog, 2, Kind::Continued, 1);
+    assert_eq!(select(&catalog, Target::Latest), "Gap Some(20) None");
+}
+
+#[test]
+fn a_time_that_the_clock_showed_twice_is_ambiguous() {
+    let mut catalog = catalog(&[(1, &[10], &[(11, 90)])]);
+    let contents = catalog.histories.entry(history(2)).or_default();
+    contents.bases.insert(Base { time_ms: 30_000, ..base(90) }, 10);
+    contents.segments.insert(names::Segment { time_ms: 40_000, ..segment(91, 95) }, 10);
+    assert_eq!(select(&catalog, Target::Time(35_000)), "2 choices");
+    let at = |time_ms, now_ms| catalog.select(&Selection::new(Target::Time(time_ms), now_ms));
+    assert_eq!(at(20_000, NOW_MS).unwrap().trusted_ms, 31_000);
+    // The first timeline ends in the future, so its clock was the wrong one.
+    assert_eq!(at(35_000, 20_000).unwrap().history, history(2));
+}
+
+proptest! {
+    #[test]
+    fn every_listed_point_can_be_restored_by_its_time(
+        bases in proptest::collection::vec(1..40u64, 1..5),
+        segments in proptest::collection::vec((1..40u64, 0..8u64), 0..8),
+    ) {
+        let segments: Vec<_> = segments.iter().map(|(first, more)| (*first, first + more)).collect();
+        let catalog = catalog(&[(1, &bases, &segments)]);
+        for span in catalog.spans() {
+            let bases = span.bases.iter().map(|(base, _)| (base.time_ms, base.index));
+            for (time_ms, index) in bases.chain([(span.plan.end_ms(), span.plan.end())]) {
+                let plan = catalog.select(&Selection::new(Target::Time(time_ms), NOW_MS));
+                prop_assert_eq!(plan.map(|plan| plan.end()), Ok(index));
+            }
+        }
+    }
 }
 
 #[test]

@@ -12,7 +12,10 @@ use proptest::prelude::*;
 use prost::Message;
 
 use super::*;
-use crate::segment::{Mark, Writer};
+use crate::{
+    names::{self, Base},
+    segment::Writer,
+};
 
 const CLUSTER: ClusterId = ClusterId(7);
 
@@ -69,7 +72,7 @@ impl Original {
         for entry in &self.entries[from..to] {
             writer.entry(entry);
             let time_ms = entry.index * 1000;
-            writer.mark(Mark { time_ms, exact: true });
+            writer.mark(Mark { time_ms, exact: true, precise: true });
         }
         Segment::read(writer.finish()).unwrap()
     }
@@ -112,20 +115,136 @@ fn request() -> impl Strategy<Value = InternalRaftRequest> {
     ]
 }
 
+fn plan(base: Base, target: Target, segments: &[Segment]) -> Plan {
+    let name = |segment: &Segment| {
+        let (first, Joint { index: last, term, .. }) = (segment.first(), segment.last());
+        (names::Segment { first, last, term, crc: 0, revision: 0, time_ms: 0 }, 0)
+    };
+    Plan {
+        history: History { start_ms: 1, cluster: CLUSTER },
+        base,
+        base_bytes: 0,
+        segments: segments.iter().map(name).collect(),
+        target,
+        is_reached: true,
+        idle_ms: 0,
+        trusted_ms: u64::MAX,
+    }
+}
+
+fn follow(
+    original: &Original,
+    plan: &Plan,
+    segments: &[Segment],
+    observe: &mut dyn FnMut(&Change<'_>),
+) -> Result<(MemBackend, Progress), ReplayError> {
+    let backend = original.states[plan.base.index.0 as usize].0.fork();
+    let mut replay = Replay::open(Arc::new(backend.clone()), Rules::default(), plan)?;
+    for segment in segments {
+        replay.apply(segment, observe)?;
+    }
+    Ok((backend, replay.finish()?))
+}
+
 fn restored(
     original: &Original,
     base: usize,
     target: Target,
     segments: &[Segment],
 ) -> Result<(MemBackend, Progress), ReplayError> {
-    let backend = original.states[base].0.fork();
-    let rules = Rules::default();
-    let mut replay =
-        Replay::open(Arc::new(backend.clone()), CLUSTER, rules, &original.base(base), target)?;
-    for segment in segments {
-        replay.apply(segment, &mut |_| {})?;
+    follow(original, &plan(original.base(base), target, segments), segments, &mut |_| {})
+}
+
+/// Builds a segment from a script: `e` is the next entry, a number is an exact timestamp, and a number with
+/// `?` is one that is not exact.
+fn scripted(original: &Original, script: &str, precise: bool) -> [Segment; 1] {
+    let mut writer = Writer::new(CLUSTER, Joint::default());
+    let mut entries = original.entries.iter();
+    for word in script.split(' ') {
+        match word.trim_end_matches('?').parse() {
+            Ok(time_ms) => writer.mark(Mark { time_ms, exact: !word.ends_with('?'), precise }),
+            Err(_) => writer.entry(entries.next().unwrap()),
+        }
     }
-    Ok((backend, replay.finish()?))
+    [Segment::read(writer.finish()).unwrap()]
+}
+
+/// Returns the index that a replay reaches, or the reason and the nearest indexes.
+fn outcome(original: &Original, plan: &Plan, segments: &[Segment]) -> String {
+    let index = |point: Option<Point>| point.map(|point| point.index.0);
+    match follow(original, plan, segments, &mut |_| {}) {
+        Ok((_, Progress { index, coarse_after: None, .. })) => index.to_string(),
+        Ok((_, progress)) => format!("{} or {:?}", progress.index, index(progress.coarse_after)),
+        Err(ReplayError::Target(PlanError::Unreachable { reason, nearest, .. })) => {
+            format!("{reason:?} {:?} {:?}", index(nearest.before), index(nearest.after))
+        }
+        Err(error) => panic!("{error}"),
+    }
+}
+
+#[test]
+fn a_time_is_restored_exactly_or_refused() {
+    let original = ten_puts();
+    // Entry 3 is from before a restart, and entry 4 was noted by a follower.
+    let segments = scripted(&original, "100 e 101 5000 e 5001 e e 7000? 9000 e 9001", true);
+    let at = |time_ms| plan(original.base(0), Target::Time(time_ms), &segments);
+    for (time_ms, expected) in [
+        (100, "0"),
+        (101, "1"),
+        (5000, "1"),
+        (5001, "2"),
+        (5002, "NoTimestamps Some(2) Some(4)"),
+        (6989, "NoTimestamps Some(2) Some(4)"),
+        (7000, "4"),
+        (9001, "5"),
+        (9002, "TooLate Some(5) None"),
+    ] {
+        assert_eq!(outcome(&original, &at(time_ms), &segments), expected, "at {time_ms}");
+    }
+    assert_eq!(outcome(&original, &Plan { idle_ms: 20_000, ..at(9002) }, &segments), "5");
+    let jumped = Plan { trusted_ms: 4000, ..at(3000) };
+    assert_eq!(outcome(&original, &jumped, &segments), "ClockJumped Some(1) None");
+}
+
+#[test]
+fn entries_that_change_nothing_need_no_timestamp() {
+    let mut original = Original::new();
+    original.apply(put(1, 0));
+    original.apply(put(2, 99));
+    original.apply(put(3, 0));
+    let segments = scripted(&original, "100 e 101 e 9000 e 9001", true);
+    let plan = plan(original.base(0), Target::Time(5000), &segments);
+    assert_eq!(outcome(&original, &plan, &segments), "2");
+}
+
+#[test]
+fn sampled_timestamps_of_earlier_releases_are_used_but_reported() {
+    let original = ten_puts();
+    let segments = scripted(&original, "100 e 5000 e 5100 e e 9000? 9500 e", false);
+    for (time_ms, expected) in [
+        (150, "1 or Some(0)"),
+        (5000, "1"),
+        (5050, "2 or Some(1)"),
+        (6000, "NoTimestamps Some(2) Some(4)"),
+        (9000, "4"),
+        (9600, "TooLate Some(4) Some(5)"),
+    ] {
+        let plan = plan(original.base(0), Target::Time(time_ms), &segments);
+        assert_eq!(outcome(&original, &plan, &segments), expected, "at {time_ms}");
+    }
+}
+
+#[test]
+fn every_change_is_observed_with_its_revision_and_time() {
+    let original = ten_puts();
+    let segments = scripted(&original, "100 e 101 e 7000? 9000 e 9001", true);
+    let mut seen = Vec::new();
+    let mut observe = |change: &Change<'_>| {
+        seen.push((change.revision, change.events[0].key[1], change.time_ms, change.is_time_exact));
+    };
+    let plan = plan(original.base(0), Target::Latest, &segments);
+    follow(&original, &plan, &segments, &mut observe).unwrap();
+    assert_eq!(seen, [(2, 0, 101, true), (3, 1, 7000, false), (4, 2, 9001, true)]);
 }
 
 fn ten_puts() -> Original {
@@ -244,7 +363,7 @@ fn what_is_wrong_is_said() {
 
     let backend = Arc::new(original.states[3].0.fork());
     let opened =
-        Replay::open(backend, CLUSTER, Rules::default(), &original.base(4), Target::Latest);
+        Replay::open(backend, Rules::default(), &plan(original.base(4), Target::Latest, &[]));
     let text = opened.err().unwrap().to_string();
     assert_eq!(text, "the snapshot of the full backup ends at entry 3, but its name has entry 4");
 }

@@ -187,7 +187,8 @@ fn read_frame(rest: &mut Bytes) -> Result<Read, String> {
             Frame::Entry(entry.map_err(|error| format!("cannot decode an entry: {error}"))?)
         }
         (kind::MARK, 9) => {
-            Frame::Mark(Mark { time_ms: content.get_u64_le(), exact: content.get_u8() & 1 != 0 })
+            let (time_ms, flags) = (content.get_u64_le(), content.get_u8());
+            Frame::Mark(Mark { time_ms, exact: flags & 1 != 0, precise: flags & 2 != 0 })
         }
         (kind::HASH, 20) => {
             let (revision, compact_revision) = (content.get_i64_le(), content.get_i64_le());

@@ -16,9 +16,10 @@ use crate::{
 /// What a shipper is told.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// How the log is now. Ten times a second: it is the shipper's tick, too, and all marks of time come
-    /// of it.
+    /// How the log is now. Ten times a second: it is the shipper's tick, too.
     Log(LogState),
+    /// When entries were appended. Taken after the next [`Event::Log`]'s state was read, and sent before it.
+    Appended(Vec<crate::appends::Append>),
     /// What became of a request.
     Done {
         /// Its number.

@@ -238,7 +238,7 @@ impl Shipper {
         }
         let is_due = self.is_stopping || line.cut_ms + self.settings.cut_ms <= now_ms;
         let has_room = self.puts.len() < self.settings.puts;
-        let to = self.notes.end().map_or(self.state.readable, |end| end.min(self.state.readable));
+        let to = self.state.readable;
         let is_reading = self.calls.any(|call| matches!(call, Call::Read));
         if !is_due || !has_room || is_reading || line.next() > to {
             return;
@@ -252,11 +252,10 @@ impl Shipper {
     }
 
     /// Makes a segment of entries that were read.
-    pub(super) fn cut(&mut self, entries: &[Entry], now_ms: u64) {
+    pub(super) fn cut(&mut self, entries: &[Entry], now_ms: u64, out: &mut Vec<Request>) {
         let Some(line) = &mut self.line else { return };
         line.cut_ms = now_ms;
-        let Some(last) = entries.last() else { return };
-        if entries[0].index != line.next.index.0 + 1 {
+        if entries.first().is_none_or(|first| first.index != line.next.index.0 + 1) {
             // They were asked for before a listing showed where to go on.
             return;
         }
@@ -274,17 +273,20 @@ impl Shipper {
             self.list_at_ms = now_ms;
             return;
         }
-        let last = RaftIndex(last.index);
+        let timestamps = self.notes.timestamps(entries, line.time_ms);
+        if timestamps.clock_went_back {
+            return self.clock_went_back(now_ms, out);
+        }
+        let entries = &entries[..timestamps.entries];
+        let last = RaftIndex(line.next.index.0 + entries.len() as u64);
         let mut writer = Writer::new(self.cluster, line.next);
         writer.reserve(entries);
-        let mut marks = self.notes.marks(line.next.index, last).peekable();
+        let mut marks = timestamps.marks.iter().peekable();
         let mut at = line.next.index;
         let mut entries = entries.iter();
         loop {
             while let Some((_, mark)) = marks.next_if(|(index, _)| *index <= at) {
-                // A new leader's clock may be behind that of the last one.
-                let time_ms = mark.time_ms.max(line.time_ms);
-                writer.mark(crate::segment::Mark { time_ms, ..mark });
+                writer.mark(*mark);
             }
             while let Some((_, hash)) = self.hashes.front().filter(|(index, _)| *index <= at) {
                 writer.hash(*hash);
@@ -294,9 +296,8 @@ impl Shipper {
             writer.entry(entry);
             at = RaftIndex(entry.index);
         }
-        drop(marks);
         line.next = writer.last();
-        line.time_ms = line.time_ms.max(writer.time_ms());
+        line.time_ms = line.time_ms.max(timestamps.exact_ms());
         line.revision = line.revision.max(self.notes.revision_at(last).unwrap_or(0));
         // After a full segment the next one follows at once.
         let is_full = writer.bytes() >= self.settings.segment_bytes;
@@ -307,9 +308,19 @@ impl Shipper {
             term: line.next.term,
             crc: line.next.crc.unwrap_or_default(),
             revision: line.revision,
-            time_ms: writer.time_ms(),
+            time_ms: timestamps.exact_ms(),
         };
         self.puts.push(Put { name, bytes: writer.finish(), is_sent: false });
+    }
+
+    /// Continues in a new timeline, because the clock shows times that the current one already has. The
+    /// segments that are being uploaded still belong to the current one.
+    fn clock_went_back(&mut self, now_ms: u64, out: &mut Vec<Request>) {
+        if self.puts.is_empty() {
+            let history = self.line.as_ref().map(|line| line.history);
+            self.leave();
+            self.begin(history, now_ms, out);
+        }
     }
 
     /// The log does not have an entry any more. Unless the bucket has it from somebody else, a new history

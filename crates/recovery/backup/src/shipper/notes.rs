@@ -1,146 +1,230 @@
-//! Which entry was the last one at which time: what marks of time are made of.
+//! What a member remembers about entries that are not in the backup yet: when they were appended and
+//! committed, and which revision they reached. The timestamps of a segment are made from these notes.
 //!
-//! A mark claims that everything that was acknowledged until a moment is in the entries before it. What a
-//! leader has committed is all of it, if it still led then. A leader that stood still does not know that
-//! another one has gone on. So a note of a leader counts once an entry that was appended later is
-//! committed in the same term: had there been another leader, a quorum would have refused that entry.
+//! Any member knows that a write was sent before the member appended its entry. Only the leader that created
+//! the entry also knows that the write was not acknowledged earlier, so only its timestamps are exact. Notes
+//! are kept in memory: after a restart, entries that were not uploaded have no timestamps.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
-use api::ids::{RaftIndex, Term};
+use api::{
+    ids::{RaftIndex, Term},
+    raftpb::Entry,
+};
 
 use super::LogState;
-use crate::segment::Mark;
+use crate::{
+    appends::Append,
+    segment::{CLOCK_STEP_MS, Mark, TOLERANCE_MS},
+};
 
-/// Notes that are kept at most: an hour's, at ten a second. While the bucket takes nothing for longer,
-/// every second one goes, again and again.
-const NOTES_MAX: usize = 36_000;
+/// The maximum number of stamps, 10 MB. That is 14 hours at five writes per second. Under full load, stamps
+/// are merged, and remain within the tolerance for half an hour.
+const STAMPS_MAX: usize = 250_000;
+/// The maximum number of samples of the commit index and of the revision.
+const SAMPLES_MAX: usize = 36_000;
+/// The error that an exact timestamp may have.
+const ERROR_MS: u64 = TOLERANCE_MS / 2;
 
-/// The moments that were noted, and at which entry the log was.
+/// The notes of one member.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
-    /// For each entry that was ever seen as the last committed one, oldest first: the last moment at which it
-    /// was, and the last one of which that is sure.
-    notes: VecDeque<Note>,
-    /// What a leader saw last, until it is known that it led then; oldest first.
-    unsure: VecDeque<Unsure>,
-    /// Revisions of the store after an entry, oldest first.
+    /// When the entries of the Raft log were appended, in the order of their indexes.
+    stamps: VecDeque<Stamp>,
+    /// Appends whose clock readings the next [`Notes::note`] has yet to judge.
+    unjudged: Vec<Append>,
+    /// The terms in which this member was the leader.
+    led: BTreeSet<Term>,
+    /// The term and the wall clock at the last [`Notes::note`].
+    term: Term,
+    time_ms: Option<u64>,
+    /// Whether the clock is known to be wrong now, and whether it was at the last [`Notes::note`].
+    is_clock_wrong: bool,
+    was_clock_wrong: bool,
+    /// When each commit index was first seen, oldest first.
+    commits: VecDeque<(RaftIndex, u64)>,
+    /// The revision after an entry, oldest first.
     revisions: VecDeque<(RaftIndex, i64)>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Note {
-    index: RaftIndex,
-    /// When it was first seen.
-    since_ms: u64,
-    mark: Mark,
-}
-
+/// Consecutive entries of one term that were appended at or after `since_ms`, and before `until_ms`.
 #[derive(Clone, Copy, Debug)]
-struct Unsure {
+struct Stamp {
+    first: RaftIndex,
+    last: RaftIndex,
     term: Term,
     since_ms: u64,
-    time_ms: u64,
-    index: RaftIndex,
-    /// The last entry of the log then.
-    last: RaftIndex,
+    until_ms: u64,
+}
+
+/// The timestamps of one segment.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Timestamps {
+    /// The number of entries that belong in the segment. It ends early where the clock went back.
+    pub(super) entries: usize,
+    /// Each timestamp with the entry that it follows, oldest first.
+    pub(super) marks: Vec<(RaftIndex, Mark)>,
+    /// Whether the clock went back before the first entry, which therefore needs a new timeline.
+    pub(super) clock_went_back: bool,
+}
+
+impl Timestamps {
+    /// Returns the time of the last exact timestamp, or 0 if there is none.
+    pub(super) fn exact_ms(&self) -> u64 {
+        self.marks.iter().rfind(|(_, mark)| mark.exact).map_or(0, |(_, mark)| mark.time_ms)
+    }
+
+    fn add(&mut self, after: RaftIndex, time_ms: u64, exact: bool) {
+        match self.marks.last_mut() {
+            Some((index, mark)) if (*index, mark.time_ms) == (after, time_ms) => {
+                mark.exact |= exact
+            }
+            _ => self.marks.push((after, Mark { time_ms, exact, precise: true })),
+        }
+    }
 }
 
 impl Notes {
-    /// Notes how the log is.
+    /// Takes the appends since the last call.
+    pub(super) fn appended(&mut self, appends: Vec<Append>) {
+        self.unjudged.extend(appends);
+    }
+
+    /// Sets whether the wall clock is known to be wrong. Entries get no timestamps while it is.
+    #[allow(dead_code)]
+    pub(super) fn distrust_clock(&mut self, is_wrong: bool) {
+        self.is_clock_wrong = is_wrong;
+    }
+
+    /// Notes the current state of the Raft log.
     pub(super) fn note(&mut self, state: &LogState) {
-        let (index, time_ms) = (state.committed, state.time_ms);
         if self.revisions.back().is_none_or(|(_, revision)| *revision < state.revision) {
             self.revisions.push_back((state.applied, state.revision));
             thin(&mut self.revisions);
         }
-        if !state.leads {
-            self.unsure.clear();
-            return self.add(index, time_ms, Mark { time_ms, exact: false });
+        if self.commits.back().is_none_or(|(index, _)| *index < state.committed) {
+            self.commits.push_back((state.committed, state.time_ms));
+            thin(&mut self.commits);
         }
-        self.unsure.retain(|unsure| unsure.term == state.term);
-        while let Some(sure) = self.unsure.front().copied().filter(|unsure| unsure.last < index) {
-            let mark = Mark { time_ms: sure.time_ms, exact: true };
-            self.add(sure.index, sure.since_ms, mark);
-            self.unsure.pop_front();
+        self.term = state.term;
+        if state.leads {
+            self.led.insert(state.term);
         }
-        let now = Unsure { term: state.term, since_ms: time_ms, time_ms, index, last: state.last };
-        match self.unsure.back_mut() {
-            // Nothing has moved: the later moment counts.
-            Some(last) if (last.index, last.last) == (index, state.last) => last.time_ms = time_ms,
-            _ => self.unsure.push_back(now),
-        }
-        if index == state.last {
-            // Nothing is under way that could make the earlier ones sure, and the log must not wait for it.
-            self.unsure.drain(..self.unsure.len() - 1);
-        }
-        thin(&mut self.unsure);
-    }
-
-    fn add(&mut self, index: RaftIndex, since_ms: u64, mark: Mark) {
-        let note = Note { index, since_ms, mark };
-        match self.notes.back_mut() {
-            // After a restart the committed index may be behind for a moment.
-            Some(last) if last.index > index => {}
-            // A later moment at the same entry says more, but for one that is not as sure.
-            Some(last) if last.index == index && (mark.exact || !last.mark.exact) => {
-                last.mark = mark;
+        // A reading far outside of the two samples around it comes from a jump that nobody else has seen.
+        let previous_ms = self.time_ms.replace(state.time_ms).unwrap_or(0);
+        let plausible = previous_ms.min(state.time_ms).saturating_sub(CLOCK_STEP_MS)
+            ..=previous_ms.max(state.time_ms).saturating_add(CLOCK_STEP_MS);
+        let was_wrong = std::mem::replace(&mut self.was_clock_wrong, self.is_clock_wrong);
+        for append in std::mem::take(&mut self.unjudged) {
+            self.truncate(append.first);
+            if !was_wrong && !self.is_clock_wrong && plausible.contains(&append.time_ms) {
+                let Append { first, last, term, time_ms } = append;
+                self.add(Stamp { first, last, term, since_ms: time_ms, until_ms: time_ms + 1 }, 1);
             }
-            _ => self.notes.push_back(note),
         }
-        thin(&mut self.notes);
+        let mut width_ms = 1;
+        if self.stamps.len() > STAMPS_MAX {
+            while self.stamps.len() > STAMPS_MAX * 3 / 4 && width_ms < u64::from(u32::MAX) {
+                width_ms *= 2;
+                std::mem::take(&mut self.stamps).into_iter().for_each(|of| self.add(of, width_ms));
+            }
+            self.stamps.drain(..self.stamps.len().saturating_sub(STAMPS_MAX * 3 / 4));
+        }
     }
 
-    /// Where a segment that is cut now should end: a moment that is not sure yet can then stand at the
-    /// beginning of the next.
-    pub(super) fn end(&self) -> Option<RaftIndex> {
-        self.unsure.front().map(|unsure| unsure.index)
+    /// Forgets the stamps from an entry on, because a new leader has replaced those entries.
+    fn truncate(&mut self, from: RaftIndex) {
+        while let Some(stamp) = self.stamps.back_mut().filter(|stamp| stamp.last >= from) {
+            if stamp.first < from && stamp.until_ms - stamp.since_ms <= ERROR_MS {
+                stamp.last = RaftIndex(from.0 - 1);
+            } else {
+                self.stamps.pop_back();
+            }
+        }
     }
 
-    /// Forgets what is before an entry.
+    /// Adds a stamp, or merges it with the last one if the result covers at most `width_ms`.
+    fn add(&mut self, stamp: Stamp, width_ms: u64) {
+        match self.stamps.back_mut() {
+            Some(back)
+                if (back.last.next(), back.term) == (stamp.first, stamp.term)
+                    && (back.until_ms..=back.since_ms + width_ms).contains(&stamp.until_ms) =>
+            {
+                (back.last, back.until_ms) = (stamp.last, stamp.until_ms);
+            }
+            _ => self.stamps.push_back(stamp),
+        }
+    }
+
+    fn stamp_of(&self, entry: &Entry) -> Option<&Stamp> {
+        let index = RaftIndex(entry.index);
+        let stamp = self.stamps.get(self.stamps.partition_point(|stamp| stamp.last < index))?;
+        (stamp.first <= index && stamp.term == Term(entry.term)).then_some(stamp)
+    }
+
+    /// Returns the timestamps for a segment of consecutive entries. `floor_ms` is the newest time in the
+    /// timeline, which no later timestamp may fall below.
+    pub(super) fn timestamps(&self, entries: &[Entry], mut floor_ms: u64) -> Timestamps {
+        let mut result = Timestamps::default();
+        while let Some(entry) = entries.get(result.entries) {
+            let Some(stamp) = self.stamp_of(entry) else {
+                result.entries += 1;
+                continue;
+            };
+            let is_own = self.led.contains(&stamp.term);
+            if is_own && stamp.term == self.term && stamp.until_ms + CLOCK_STEP_MS < floor_ms {
+                result.clock_went_back = result.entries == 0;
+                break;
+            }
+            if is_own {
+                let exact = floor_ms <= stamp.since_ms + ERROR_MS;
+                floor_ms = floor_ms.max(stamp.since_ms);
+                result.add(RaftIndex(entry.index.saturating_sub(1)), floor_ms, exact);
+            }
+            let remaining = (entries.len() - result.entries) as u64;
+            let count = remaining.min(stamp.last.0 - entry.index + 1);
+            let last = RaftIndex(entry.index + count - 1);
+            // The entry after `last` was not appended before this time.
+            let next_ms = if last == stamp.last { stamp.until_ms } else { stamp.since_ms };
+            floor_ms = floor_ms.max(stamp.until_ms);
+            result.add(last, floor_ms, is_own && floor_ms <= next_ms + ERROR_MS);
+            result.entries += count as usize;
+        }
+        result
+    }
+
+    /// Forgets the entries before an index.
     pub(super) fn forget_before(&mut self, index: RaftIndex) {
-        while self.notes.front().is_some_and(|note| note.index < index) {
-            self.notes.pop_front();
-        }
-        // The last revision before it is still the best that is known.
+        self.stamps.drain(..self.stamps.partition_point(|stamp| stamp.last < index));
+        self.commits.drain(..self.commits.partition_point(|(at, _)| *at < index));
+        let oldest = self.stamps.front().map_or(self.term, |stamp| stamp.term.min(self.term));
+        self.led = self.led.split_off(&oldest);
+        // The last revision before the index is still the best lower bound.
         while self.revisions.get(1).is_some_and(|(at, _)| *at < index) {
             self.revisions.pop_front();
         }
     }
 
-    /// The marks at the entries `from..=to`, oldest first.
-    pub(super) fn marks(
-        &self,
-        from: RaftIndex,
-        to: RaftIndex,
-    ) -> impl Iterator<Item = (RaftIndex, Mark)> {
-        let first = self.notes.partition_point(|note| note.index < from);
-        let notes = self.notes.iter().skip(first).take_while(move |note| note.index <= to);
-        notes.map(|note| (note.index, note.mark))
-    }
-
-    /// When something after an entry was first noted to be committed, in unix milliseconds.
+    /// Returns when an entry after `index` was first seen to be committed, in Unix milliseconds.
     pub(super) fn first_after(&self, index: RaftIndex) -> Option<u64> {
-        let after = self.notes.partition_point(|note| note.index <= index);
-        let note = self.notes.get(after).map(|note| note.since_ms);
-        let unsure = self.unsure.iter().find(|unsure| unsure.index > index);
-        note.or(unsure.map(|unsure| unsure.since_ms))
+        let after = self.commits.partition_point(|(at, _)| *at <= index);
+        self.commits.get(after).map(|(_, time_ms)| *time_ms)
     }
 
-    /// A revision that the store had reached by an entry.
+    /// Returns a lower bound for the revision after an entry.
     pub(super) fn revision_at(&self, index: RaftIndex) -> Option<i64> {
         let after = self.revisions.partition_point(|(at, _)| *at <= index);
         Some(self.revisions.get(after.checked_sub(1)?)?.1)
     }
 }
 
-/// Halves what has grown too long, but for its end.
+/// Drops every second sample of a series that has grown too long, but keeps the newest ones.
 fn thin<T>(items: &mut VecDeque<T>) {
-    if items.len() > NOTES_MAX {
+    if items.len() > SAMPLES_MAX {
         let mut at = 0;
         items.retain(|_| {
             at += 1;
-            at % 2 == 0 || at >= NOTES_MAX
+            at % 2 == 0 || at >= SAMPLES_MAX
         });
     }
 }
@@ -149,55 +233,82 @@ fn thin<T>(items: &mut VecDeque<T>) {
 mod tests {
     use super::*;
 
-    fn state(time_ms: u64, committed: u64, last: u64, leads: bool) -> LogState {
-        let (committed, last) = (RaftIndex(committed), RaftIndex(last));
-        LogState { time_ms, term: Term(2), leads, committed, last, ..LogState::default() }
+    /// Appends entries and lets the shipper's next tick see them.
+    fn append(notes: &mut Notes, (first, last): (u64, u64), term: u64, time_ms: u64, leads: bool) {
+        let (first, last, term) = (RaftIndex(first), RaftIndex(last), Term(term));
+        notes.appended(vec![Append { first, last, term, time_ms }]);
+        let revision = last.0 as i64;
+        let state = LogState { time_ms, term, leads, revision, ..LogState::default() };
+        notes.note(&LogState { last, committed: last, applied: last, ..state });
     }
 
-    fn marks(notes: &Notes) -> Vec<(u64, u64, bool)> {
-        let marks = notes.marks(RaftIndex(0), RaftIndex(u64::MAX));
-        marks.map(|(index, mark)| (index.0, mark.time_ms, mark.exact)).collect()
+    fn entries(first: u64, terms: &[u64]) -> Vec<Entry> {
+        let entry = |(index, term): (u64, &u64)| Entry { index, term: *term, ..Entry::default() };
+        (first..).zip(terms).map(entry).collect()
     }
 
-    #[test]
-    fn a_leader_is_sure_once_a_later_entry_is_committed() {
-        let mut notes = Notes::default();
-        notes.note(&state(100, 5, 7, true));
-        notes.note(&state(200, 7, 8, true));
-        assert_eq!(marks(&notes), []);
-        notes.note(&state(300, 8, 8, true));
-        assert_eq!(marks(&notes), [(5, 100, true)]);
-        // Nothing happens for long: the last of these moments counts.
-        (4..50).for_each(|at| notes.note(&state(at * 100, 8, 8, true)));
-        notes.note(&state(5000, 9, 9, true));
-        assert_eq!(marks(&notes), [(5, 100, true), (8, 4900, true)]);
+    fn marks(timestamps: &Timestamps) -> Vec<(u64, u64, bool)> {
+        timestamps.marks.iter().map(|(after, mark)| (after.0, mark.time_ms, mark.exact)).collect()
     }
 
     #[test]
-    fn what_a_replaced_leader_saw_last_does_not_count() {
+    fn a_leader_brackets_each_append_with_exact_timestamps() {
         let mut notes = Notes::default();
-        notes.note(&state(100, 5, 7, true));
-        notes.note(&state(9000, 7, 7, true));
-        notes.note(&LogState { term: Term(3), ..state(9100, 7, 7, false) });
-        notes.note(&LogState { term: Term(3), ..state(9200, 9, 9, false) });
-        assert_eq!(marks(&notes), [(7, 9100, false), (9, 9200, false)]);
+        append(&mut notes, (1, 2), 2, 100, true);
+        append(&mut notes, (3, 3), 2, 101, true);
+        append(&mut notes, (4, 4), 2, 60_000, true);
+        assert_eq!(
+            marks(&notes.timestamps(&entries(1, &[2; 4]), 0)),
+            [(0, 100, true), (2, 101, true), (3, 102, true), (3, 60_000, true), (4, 60_001, true)]
+        );
     }
 
     #[test]
-    fn notes_are_few() {
+    fn entries_of_another_leader_get_only_an_upper_bound() {
         let mut notes = Notes::default();
-        for at in 1..200_000 {
-            notes.note(&LogState {
-                applied: RaftIndex(at),
-                revision: at as i64,
-                ..state(at * 100, at, at, false)
-            });
-        }
-        assert!(notes.notes.len() <= NOTES_MAX && notes.revisions.len() <= NOTES_MAX);
-        assert_eq!(notes.notes.back().map(|note| note.index), Some(RaftIndex(199_999)));
-        assert_eq!(notes.revision_at(RaftIndex(199_999)), Some(199_999));
-        notes.forget_before(RaftIndex(199_990));
-        assert_eq!(notes.marks(RaftIndex(0), RaftIndex(199_995)).count(), 6);
-        assert!(notes.revision_at(RaftIndex(199_990)).is_some_and(|at| at > 199_900));
+        // Entry 1 is from before a restart, and entries 3 and 4 of term 2 are replaced.
+        append(&mut notes, (2, 4), 2, 100, false);
+        append(&mut notes, (3, 3), 3, 900, true);
+        let timestamps = notes.timestamps(&entries(1, &[1, 2, 3]), 0);
+        assert_eq!(marks(&timestamps), [(2, 101, false), (2, 900, true), (3, 901, true)]);
+        assert_eq!(notes.timestamps(&entries(1, &[1, 2]), 0).exact_ms(), 0);
+    }
+
+    #[test]
+    fn a_clock_that_goes_back_never_yields_an_exact_timestamp() {
+        let mut notes = Notes::default();
+        append(&mut notes, (1, 1), 2, 9_000, true);
+        append(&mut notes, (2, 2), 2, 8_500, true);
+        append(&mut notes, (3, 3), 2, 2_000, true);
+        let timestamps = notes.timestamps(&entries(1, &[2; 3]), 0);
+        assert_eq!(marks(&timestamps), [(0, 9_000, true), (1, 9_001, true), (2, 9_001, false)]);
+        assert_eq!((timestamps.entries, timestamps.clock_went_back), (2, false));
+        assert!(notes.timestamps(&entries(3, &[2]), 9_001).clock_went_back);
+    }
+
+    #[test]
+    fn a_clock_that_is_known_to_be_wrong_yields_no_timestamps() {
+        let mut notes = Notes::default();
+        notes.distrust_clock(true);
+        append(&mut notes, (1, 1), 2, 7_200_000, true);
+        notes.distrust_clock(false);
+        append(&mut notes, (2, 2), 2, 7_200_001, true);
+        append(&mut notes, (3, 3), 2, 500, true);
+        assert_eq!(
+            marks(&notes.timestamps(&entries(1, &[2; 3]), 0)),
+            [(2, 500, true), (3, 501, true)]
+        );
+    }
+
+    #[test]
+    fn a_long_outage_takes_bounded_memory() {
+        let mut notes = Notes::default();
+        let count = STAMPS_MAX as u64 + 10;
+        (1..=count).for_each(|at| append(&mut notes, (at, at), 2, at, true));
+        assert!(notes.stamps.len() < STAMPS_MAX && notes.revisions.len() <= SAMPLES_MAX);
+        let timestamps = notes.timestamps(&entries(1, &[2; 4]), 0);
+        assert_eq!(marks(&timestamps), [(0, 1, true), (2, 3, true), (4, 5, true)]);
+        notes.forget_before(RaftIndex(count));
+        assert_eq!((notes.stamps.len(), notes.revision_at(RaftIndex(count))), (1, Some(250_010)));
     }
 }

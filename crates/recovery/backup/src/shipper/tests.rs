@@ -67,6 +67,9 @@ impl Bench {
     }
 
     fn commit(&mut self, count: usize) {
+        let (first, term) = (RaftIndex(self.log.len() as u64 + 1), Term(self.term));
+        let (last, time_ms) = (RaftIndex(first.0 + count as u64 - 1), CLOCK_MS + self.now_ms);
+        self.tell(Event::Appended(vec![crate::appends::Append { first, last, term, time_ms }]));
         for _ in 0..count {
             let index = self.log.len() as u64 + 1;
             let data = Bytes::from(vec![b'x'; 100]);

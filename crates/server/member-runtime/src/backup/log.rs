@@ -26,6 +26,8 @@ pub(super) struct LogOnDisk {
 
 impl LogOnDisk {
     pub(super) fn new(handle: &Handle, dir: PathBuf) -> LogOnDisk {
+        // Starts the recording.
+        handle.progress().appends();
         LogOnDisk { handle: handle.clone(), dir, follower: None, bytes: 0, measured: None }
     }
 

@@ -204,6 +204,7 @@ impl Executor for Workers {
             Job::Persist(request) => {
                 handle.progress().add_unsynced(request.bytes);
                 if let Some(last) = request.entries.last() {
+                    handle.progress().record_append(&request.entries);
                     handle.progress().set_log_end(RaftIndex(last.index));
                 }
                 self.submit_to_wal(WalJob::Persist(request));

@@ -7,6 +7,7 @@ mod members;
 mod restore_keys;
 mod spans;
 
+use etcdutl::restore::flags::{FROM, KEY_FILE, TIMELINE};
 use go_flags::{
     Command, Group,
     flag::{Flag, Kind},
@@ -60,17 +61,3 @@ pub(crate) static COMMAND: Command = Command::parent(
 )
 .long("Manages the continuous backup that members write when they run with --backup-url")
 .group(Group::Own);
-
-const FROM: Flag = Flag::new(
-    "from",
-    Kind::Text,
-    "URL of the backup, in the same form as the server's --backup-url (required)",
-);
-const KEY_FILE: Flag = Flag::new(
-    "encryption-key",
-    Kind::Text,
-    "file containing the secret key that decrypts the backup",
-);
-const TIMELINE: Flag =
-    Flag::new("timeline", Kind::Text, "timeline to restore from, as listed by `backup ls`")
-        .others(&["history"]);

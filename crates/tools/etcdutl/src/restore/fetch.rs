@@ -1,4 +1,4 @@
-//! Objects of a backup on their way here: read as they come, each checked.
+//! Reads the objects of a backup from object storage, and checks each as it arrives.
 
 use std::{
     fs::File,
@@ -7,37 +7,38 @@ use std::{
     sync::mpsc,
 };
 
+use api::ids::RaftIndex;
 use aws_lc_rs::digest::{Context, SHA256};
 use backup::{
     catalog::Catalog,
     info::Info,
     names::{self, History, Object, Proof},
     pack::{PART_BYTES_MAX, PackError, Parts},
-    plan::Plan,
+    plan::{Plan, PlanError, Selection},
     segment::Segment,
 };
 use bytes::Bytes;
 use go_flags::exit::Failure;
 use object_storage::{
-    Blocking, Bucket, Kind, Options,
+    Blocking, Bucket, Kind, Options, Put,
     envelope::{self, Keys, Opener},
 };
-use tokio::runtime::Runtime;
+use tokio::{runtime::Runtime, task::JoinHandle};
 
 use crate::{exit, progress::Progress};
 
-/// Parts of segments that are fetched and opened ahead of the one that is applied.
+/// The number of parts of a segment that are read and decrypted ahead of the one being applied.
 const AHEAD: usize = 8;
-/// Bytes that an image may have: what a store can have.
-const IMAGE_BYTES_MAX: u64 = 1 << 42;
+/// The maximum size of a snapshot, which is that of a backend.
+const SNAPSHOT_BYTES_MAX: u64 = 1 << 42;
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// Why an object is of no use.
+/// Why an object cannot be used.
 pub(super) enum Fault {
-    /// It is not there any more, as after a merge. Others may have its entries.
+    /// It no longer exists, as after a merge. Others may have its entries.
     Gone(String),
-    /// It is not what was stored. Others may have its entries, too.
-    Damaged(String),
+    /// It is corrupt. Others may have its entries.
+    Corrupt(String),
     /// No other object would help.
     Fatal(Failure),
 }
@@ -46,7 +47,7 @@ impl Fault {
     fn of_bucket(object: Object, error: &object_storage::Error) -> Fault {
         match error.kind() {
             Kind::NotFound => Fault::Gone(error.to_string()),
-            Kind::Damaged => Fault::Damaged(format!("{object}: {error}")),
+            Kind::Damaged => Fault::Corrupt(format!("{object}: {error}")),
             _ => Fault::Fatal(Failure::error(error)),
         }
     }
@@ -65,7 +66,16 @@ impl From<Failure> for Fault {
     }
 }
 
-/// A bucket, and the keys for what is in it.
+/// An object that is being downloaded in the background.
+pub(super) struct Download(JoinHandle<Result<Bytes, object_storage::Error>>);
+
+impl Drop for Download {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// A backup in object storage, and the keys that decrypt it.
 pub struct Fetch {
     runtime: Runtime,
     bucket: Bucket,
@@ -73,7 +83,7 @@ pub struct Fetch {
 }
 
 impl Fetch {
-    /// Reads the keys, if a file of them is given. Asks nothing of the bucket yet.
+    /// Reads the key file, if there is one. Makes no request yet.
     pub fn open(url: &str, key_file: Option<&Path>) -> Result<Fetch, Failure> {
         let bucket = Bucket::open(url, &Options::of_process()).map_err(Failure::error)?;
         let keys = key_file.map(Keys::read).transpose().map_err(Failure::error)?;
@@ -82,34 +92,53 @@ impl Fetch {
         Ok(Fetch { runtime, bucket, keys: keys.unwrap_or_default() })
     }
 
-    /// The URL without settings and secrets.
+    /// Returns the location, which displays as a URL without options.
     pub fn place(&self) -> &Bucket {
         &self.bucket
     }
 
-    /// Everything that is there.
+    /// Lists the backup.
     pub fn catalog(&self) -> Result<Catalog, Failure> {
-        let listing = self.runtime.block_on(self.bucket.list(names::ROOT));
-        let listing = listing.map_err(Failure::error)?;
-        Ok(Catalog::read(listing.into_iter().map(|object| (object.name, object.bytes))))
+        Ok(Catalog::read(self.list(names::ROOT)?))
     }
 
-    /// Leaves a note in the bucket that a restore by this plan, begun at a time, has succeeded.
-    pub fn note_proof(&self, plan: &Plan, time_ms: u64) -> Result<(), Failure> {
+    /// Plans the restore of a selection, or fails with the nearest restore points.
+    pub fn plan(&self, catalog: &Catalog, selection: &Selection) -> Result<Plan, Failure> {
+        catalog.select(selection).map_err(|error| match error {
+            PlanError::Nothing => Failure::error(match selection.timeline {
+                None => format!("{}: {error}", self.place()),
+                Some(timeline) => format!("{}, timeline {timeline}: {error}", self.place()),
+            }),
+            PlanError::Ambiguous { .. } => Failure::bad_args(error),
+            PlanError::Unreachable { .. } => Failure::error(error),
+        })
+    }
+
+    /// Records in the backup that a test restore, which began at the given time, has succeeded.
+    pub fn record_verification(&self, plan: &Plan, time_ms: u64) -> Result<(), Failure> {
         let proof = Proof { time_ms, base: plan.base, is_restored: true };
-        let name = Object::Proof(plan.history, proof).to_string();
-        self.runtime
-            .block_on(self.bucket.put(&name, Bytes::new()))
-            .map(drop)
-            .map_err(Failure::error)
+        self.put(&Object::Proof(plan.history, proof).to_string(), Bytes::new()).map(drop)
     }
 
-    /// What is known of the base.
+    pub(super) fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, Failure> {
+        let listing = self.runtime.block_on(self.bucket.list(prefix)).map_err(Failure::error)?;
+        Ok(listing.into_iter().map(|object| (object.name, object.bytes)).collect())
+    }
+
+    pub(super) fn get(&self, name: &str) -> Result<Bytes, Failure> {
+        self.runtime.block_on(self.bucket.get(name)).map_err(Failure::error)
+    }
+
+    pub(super) fn put(&self, name: &str, body: Bytes) -> Result<Put, Failure> {
+        self.runtime.block_on(self.bucket.put(name, body)).map_err(Failure::error)
+    }
+
+    /// Reads the metadata of the plan's full backup.
     pub(super) fn info(&self, plan: &Plan) -> Result<Info, Fault> {
         let name = Object::Info(plan.history, plan.base);
         let info = self.runtime.block_on(self.bucket.get(&name.to_string()));
         let info = info.map_err(|error| Fault::of_bucket(name, &error))?;
-        Info::read(&info).map_err(|error| Fault::Damaged(format!("{name}: {error}")))
+        Info::read(&info).map_err(|error| Fault::Corrupt(format!("{name}: {error}")))
     }
 
     fn read(&self, name: Object) -> Result<object_storage::Reader, Fault> {
@@ -117,8 +146,8 @@ impl Fetch {
         reader.map_err(|error| Fault::of_bucket(name, &error))
     }
 
-    /// Writes the image of the base to a file, and returns what is known of it.
-    pub(super) fn image(&self, plan: &Plan, path: &Path) -> Result<Info, Fault> {
+    /// Writes the snapshot of the plan's full backup to a file, and returns its metadata.
+    pub(super) fn snapshot(&self, plan: &Plan, path: &Path) -> Result<Info, Fault> {
         let info = self.info(plan)?;
         let name = Object::Image(plan.history, plan.base);
         let _inside = self.runtime.enter();
@@ -126,7 +155,7 @@ impl Fetch {
         let progress = Progress::new("downloading the full backup", reader.bytes());
         let mut source =
             Summed { source: Blocking::new(reader), sum: Context::new(&SHA256), progress };
-        let mut opener = Opener::new(&self.keys, &mut source, IMAGE_BYTES_MAX)
+        let mut opener = Opener::new(&self.keys, &mut source, SNAPSHOT_BYTES_MAX)
             .map_err(|error| Fault::of_bucket(name, &error))?;
         let mut file = File::create(path).map_err(|error| exit::io("create", path, &error))?;
         let mut buffer = vec![0; BUFFER_BYTES];
@@ -142,26 +171,41 @@ impl Fetch {
         let sum = go_text::hex::encode(source.sum.finish().as_ref());
         match sum == info.sha256 {
             true => Ok(info),
-            false => Err(Fault::Damaged(format!(
+            false => Err(Fault::Corrupt(format!(
                 "{name}: the stored object does not match its checksum"
             ))),
         }
     }
 
-    /// Gives the parts of a stored segment to `take`, in order, while it asks for more.
+    /// Starts to download a small object.
+    pub(super) fn download(&self, object: Object) -> Download {
+        let bucket = self.bucket.clone();
+        Download(self.runtime.spawn(async move { bucket.get(&object.to_string()).await }))
+    }
+
+    /// Passes the parts of a stored segment that have entries after `after` to `take`, in order, until it
+    /// returns false. The segment is streamed unless it is being downloaded.
     pub(super) fn segment(
         &self,
-        history: History,
-        name: names::Segment,
+        (timeline, name): (History, names::Segment),
+        download: Option<Download>,
+        after: RaftIndex,
         mut take: impl FnMut(&Segment) -> Result<bool, Failure>,
     ) -> Result<(), Fault> {
-        let object = Object::Segment(history, name);
+        let object = Object::Segment(timeline, name);
         let _inside = self.runtime.enter();
-        let mut parts = Parts::new(name, Blocking::new(self.read(object)?));
+        let source: Box<dyn Read + Send> = match download {
+            None => Box::new(Blocking::new(self.read(object)?)),
+            Some(mut download) => {
+                let bytes = self.runtime.block_on(&mut download.0).map_err(Failure::error)?;
+                Box::new(io::Cursor::new(bytes.map_err(|error| Fault::of_bucket(object, &error))?))
+            }
+        };
+        let mut parts = Parts::new(name, source);
         std::thread::scope(|scope| {
             let (sender, opened) = mpsc::sync_channel(AHEAD);
             scope.spawn(move || {
-                while let Some(part) = self.part(object, &mut parts).transpose() {
+                while let Some(part) = self.part(object, &mut parts, after).transpose() {
                     let is_fault = part.is_err();
                     if sender.send(part).is_err() || is_fault {
                         return;
@@ -177,21 +221,26 @@ impl Fetch {
         })
     }
 
-    fn part(&self, object: Object, parts: &mut Parts<impl Read>) -> Result<Option<Segment>, Fault> {
-        let sealed = match parts.read() {
+    fn part(
+        &self,
+        object: Object,
+        parts: &mut Parts<impl Read>,
+        after: RaftIndex,
+    ) -> Result<Option<Segment>, Fault> {
+        let sealed = match parts.read_after(after) {
             Ok(Some(sealed)) => sealed,
             Ok(None) => return Ok(None),
             Err(PackError::Io(error)) => return Err(Fault::of_read(object, error)),
-            Err(damaged) => return Err(Fault::Damaged(damaged.to_string())),
+            Err(corrupt) => return Err(Fault::Corrupt(corrupt.to_string())),
         };
         let opened = envelope::open(&self.keys, sealed, PART_BYTES_MAX);
         let segment =
             Segment::read(opened.map_err(|error| Fault::of_bucket(object, &error))?.into());
-        segment.map(Some).map_err(|error| Fault::Damaged(format!("{object}: {error}")))
+        segment.map(Some).map_err(|error| Fault::Corrupt(format!("{object}: {error}")))
     }
 }
 
-/// Sums up what is read through it, and shows how far it is.
+/// Hashes what is read through it, and shows the progress.
 struct Summed<R> {
     source: R,
     sum: Context,

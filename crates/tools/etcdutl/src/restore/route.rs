@@ -1,100 +1,130 @@
-//! Follows a plan through a bucket that changes or is damaged: a running cluster merges segments while they
-//! are read, and an older base or other segments may have what a broken object had.
+//! Follows a plan through object storage that changes or is corrupt. A running cluster merges segments while
+//! they are being read, and an older full backup or other segments may have what a corrupt object had.
 
-use std::path::Path;
+use std::{collections::VecDeque, path::Path};
 
 use api::ids::RaftIndex;
 use backup::{
     catalog::Contents,
     info::Info,
-    names,
-    plan::{Moment, Plan},
-    replay::Replay,
+    names::{self, Object},
+    plan::{Nearest, Plan, Point},
+    replay::{Change, Replay, ReplayError},
 };
 use go_flags::exit::Failure;
 
-use super::fetch::{Fault, Fetch};
+use super::fetch::{Download, Fault, Fetch};
 use crate::progress::Progress;
 
-/// A plan, as it is mended on the way.
+/// The number of segments that are downloaded in parallel, which hides the latency of each request.
+const PARALLEL: usize = 16;
+/// Larger segments are streamed when their turn comes, so that downloads take at most 128 MiB of memory.
+const DOWNLOAD_BYTES_MAX: u64 = 8 << 20;
+
+/// A plan that is revised as objects turn out to be missing or corrupt.
 pub(super) struct Route<'a> {
     fetch: &'a Fetch,
     pub(super) plan: Plan,
-    /// The entry that the first plan led to: no other way may end before it.
+    /// The entry that the original plan led to. No revised plan may end before it.
     end: RaftIndex,
-    /// Segments that were of no use.
+    /// Segments that could not be read.
     avoided: Vec<names::Segment>,
-    /// Damage that a way around was found for.
-    pub(super) damage: Vec<String>,
+    /// Descriptions of the corrupt objects that others replaced.
+    pub(super) corrupt: Vec<String>,
 }
 
 impl<'a> Route<'a> {
     pub(super) fn new(fetch: &'a Fetch, plan: &Plan) -> Route<'a> {
-        Route {
-            fetch,
-            plan: plan.clone(),
-            end: plan.end(),
-            avoided: Vec::new(),
-            damage: Vec::new(),
-        }
+        let (plan, end) = (plan.clone(), plan.end());
+        Route { fetch, plan, end, avoided: Vec::new(), corrupt: Vec::new() }
     }
 
-    /// Writes the image of the newest base that is whole to a file.
-    pub(super) fn image(&mut self, path: &Path) -> Result<Info, Failure> {
+    /// Writes the snapshot of the newest intact full backup to a file.
+    pub(super) fn snapshot(&mut self, path: &Path) -> Result<Info, Failure> {
         loop {
-            let (why, contents) = match self.fetch.image(&self.plan, path) {
+            let (why, contents) = match self.fetch.snapshot(&self.plan, path) {
                 Ok(info) => return Ok(info),
-                Err(fault) => self.look_again(fault)?,
+                Err(fault) => self.list_again(fault)?,
             };
             match contents.bases.range(..self.plan.base).next_back() {
-                Some((base, bytes)) if self.go_on(&contents, base.index) => {
+                Some((base, bytes)) if self.revise(&contents, base.index) => {
                     (self.plan.base, self.plan.base_bytes) = (*base, *bytes);
                 }
-                _ => {
-                    return Err(Failure::error(format!(
-                        "{why}; no older full backup can be used to restore this state"
-                    )));
+                older => {
+                    let before = older.map(|(base, _)| {
+                        let plan = contents.plan_from(self.plan.history, *base, self.plan.target);
+                        plan.end_point()
+                    });
+                    let why = format!("{why}; no older full backup leads to this state");
+                    return Err(self.failure(&why, &contents, before, self.plan.base.index));
                 }
             }
         }
     }
 
-    /// Applies segments, as far as the target.
-    pub(super) fn apply(&mut self, replay: &mut Replay) -> Result<(), Failure> {
-        let mut progress =
-            Progress::new("replaying entries", self.end.0.saturating_sub(self.plan.base.index.0));
+    /// Applies segments up to the target.
+    pub(super) fn apply(
+        &mut self,
+        replay: &mut Replay,
+        observe: &mut dyn FnMut(&Change<'_>),
+    ) -> Result<(), Failure> {
+        let (timeline, entries) = (self.plan.history, self.end.0 - self.plan.base.index.0);
+        let mut progress = Progress::new("replaying entries", entries);
+        // The downloads of the first segments of the plan.
+        let mut downloads: VecDeque<Option<Download>> = VecDeque::new();
         while !self.plan.segments.is_empty() && !replay.progress().is_reached {
+            for (name, bytes) in self.plan.segments.iter().take(PARALLEL).skip(downloads.len()) {
+                let download = || self.fetch.download(Object::Segment(timeline, *name));
+                downloads.push_back((*bytes <= DOWNLOAD_BYTES_MAX).then(download));
+            }
             let (name, _) = self.plan.segments.remove(0);
-            let applied = self.fetch.segment(self.plan.history, name, |part| {
+            let (download, after) = (downloads.pop_front().flatten(), replay.progress().index);
+            let applied = self.fetch.segment((timeline, name), download, after, |part| {
                 let before = replay.progress().entries;
-                let now = replay.apply(part, &mut |_| {});
-                let now =
-                    now.map_err(|error| Failure::error(format!("segment {name}: {error}")))?;
+                let now = replay.apply(part, observe).map_err(|error| match error {
+                    ReplayError::Target(error) => Failure::error(error),
+                    error => Failure::error(format!("segment {name}: {error}")),
+                })?;
                 progress.add(now.entries - before);
                 Ok(!now.is_reached)
             });
             let Err(fault) = applied else { continue };
+            downloads.clear();
             self.avoided.push(name);
-            let (why, contents) = self.look_again(fault)?;
-            let at = replay.progress();
-            if !self.go_on(&contents, at.index) {
-                let (revision, time) = (at.revision, Moment(at.time_ms));
-                return Err(Failure::error(format!(
-                    "{why}; the last restorable state before it is --revision {revision}, as \
-                     of {time}"
-                )));
+            let (why, contents) = self.list_again(fault)?;
+            let here = replay.point();
+            if !self.revise(&contents, here.index) {
+                return Err(self.failure(&why, &contents, Some(here), here.index));
             }
         }
         Ok(())
     }
 
-    /// Lists the history anew, if another object may help. Returns the fault in words, too.
-    fn look_again(&mut self, fault: Fault) -> Result<(String, Contents), Failure> {
+    /// Describes a fault that cannot be avoided, with the restore points on either side of it.
+    fn failure(
+        &self,
+        why: &str,
+        contents: &Contents,
+        before: Option<Point>,
+        at: RaftIndex,
+    ) -> Failure {
+        let later = contents.bases.keys().find(|base| base.index > at);
+        let nearest =
+            Nearest { before, after: later.map(|of| Point::of_base(self.plan.history, of)) };
+        let message = format!("cannot restore {}: {why}", self.plan.target);
+        match nearest == Nearest::default() {
+            true => Failure::error(message),
+            false => Failure::error(format!("{message}. {nearest}")),
+        }
+    }
+
+    /// Lists the timeline again if another object may help. Also returns a description of the fault.
+    fn list_again(&mut self, fault: Fault) -> Result<(String, Contents), Failure> {
         let why = match fault {
             Fault::Fatal(failure) => return Err(failure),
             Fault::Gone(why) => why,
-            Fault::Damaged(why) => {
-                self.damage.push(why.clone());
+            Fault::Corrupt(why) => {
+                self.corrupt.push(why.clone());
                 why
             }
         };
@@ -104,10 +134,14 @@ impl<'a> Route<'a> {
         Ok((why, contents))
     }
 
-    /// Plans the segments after an entry; false if they do not lead far enough.
-    fn go_on(&mut self, contents: &Contents, from: RaftIndex) -> bool {
+    /// Plans the segments after an entry. Returns false if they do not lead far enough.
+    fn revise(&mut self, contents: &Contents, from: RaftIndex) -> bool {
+        if from >= self.end {
+            self.plan.segments.clear();
+            return true;
+        }
         let (chain, is_enough) = contents.chain(from, |segment| segment.last >= self.end);
         self.plan.segments = chain;
-        is_enough || from >= self.end
+        is_enough
     }
 }

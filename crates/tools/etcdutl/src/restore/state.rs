@@ -1,4 +1,4 @@
-//! The store of a backup as it was, in a folder: the image of a base, and the entries after it.
+//! A restored state in a directory: the snapshot of a full backup with the later entries applied.
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
 
@@ -8,8 +8,9 @@ use backend::{
     engine::{LmdbBackend, LmdbOptions},
 };
 use backup::{
-    plan::Plan,
-    replay::{self, Replay},
+    plan::{Plan, Selection},
+    replay::{self, Change, Replay},
+    segment::SAMPLING_MS,
 };
 use go_flags::exit::Failure;
 use mvcc::{RangeQuery, Store};
@@ -18,48 +19,64 @@ use tempfile::TempDir;
 use super::{fetch::Fetch, route::Route};
 use crate::{exit::io, snapshot};
 
-/// The name of the store in the folder of a restore.
+/// The name of the backend in the working directory of a restore.
 pub(super) const STORE: &str = "store";
 
-/// A store as it was.
+/// A restored state. It is exactly the state that was asked for.
 pub struct State {
-    /// What it ended with.
+    /// The restore point that was reached, and what it took.
     pub progress: replay::Progress,
-    /// Damaged objects that others have stood in for.
-    pub damage: Vec<String>,
+    /// Descriptions of the corrupt objects that others replaced.
+    pub corrupt: Vec<String>,
     pub(super) backend: Arc<dyn Backend>,
-    /// Where it is, if it goes with this. Behind the backend, which has to be closed first.
-    _folder: Option<TempDir>,
+    /// The temporary directory. It is declared after the backend, which must be closed first.
+    _directory: Option<TempDir>,
 }
 
 impl State {
-    /// Makes the wanted state in a folder of its own below that of the system for temporary files, which
-    /// goes with the state.
-    pub fn temporary(fetch: &Fetch, plan: &Plan) -> Result<State, Failure> {
-        let private = fs::Permissions::from_mode(0o700);
-        let folder = tempfile::Builder::new().prefix("backup-").permissions(private).tempdir();
-        let folder = folder.map_err(|error| io("mkdir", &std::env::temp_dir(), &error))?;
-        let state = State::restore(fetch, plan, folder.path())?;
-        Ok(State { _folder: Some(folder), ..state })
+    /// Restores the selected state to a temporary directory, or fails with the nearest restore points.
+    pub fn select(fetch: &Fetch, selection: &Selection) -> Result<State, Failure> {
+        State::temporary(fetch, &fetch.plan(&fetch.catalog()?, selection)?)
     }
 
-    /// Makes the wanted state in `folder`. Fails if a hash differs from what members had.
-    pub(super) fn restore(fetch: &Fetch, plan: &Plan, folder: &Path) -> Result<State, Failure> {
-        let (db, store) = (folder.join("db"), folder.join(STORE));
+    /// Follows a plan in a private directory under `$TMPDIR`, which is removed with the state.
+    pub fn temporary(fetch: &Fetch, plan: &Plan) -> Result<State, Failure> {
+        State::observed(fetch, plan, &mut |_| {})
+    }
+
+    /// Does the same, and passes each change after the full backup to `observe`, once and in order.
+    pub fn observed(
+        fetch: &Fetch,
+        plan: &Plan,
+        observe: &mut dyn FnMut(&Change<'_>),
+    ) -> Result<State, Failure> {
+        let private = fs::Permissions::from_mode(0o700);
+        let directory = tempfile::Builder::new().prefix("backup-").permissions(private).tempdir();
+        let directory = directory.map_err(|error| io("mkdir", &std::env::temp_dir(), &error))?;
+        let state = State::restore(fetch, plan, directory.path(), observe)?;
+        Ok(State { _directory: Some(directory), ..state })
+    }
+
+    /// Follows a plan in `directory`. Fails if a hash differs from the one that the members recorded.
+    pub(super) fn restore(
+        fetch: &Fetch,
+        plan: &Plan,
+        directory: &Path,
+        observe: &mut dyn FnMut(&Change<'_>),
+    ) -> Result<State, Failure> {
+        let (db, store) = (directory.join("db"), directory.join(STORE));
         let mut route = Route::new(fetch, plan);
-        let info = route.image(&db)?;
-        let plan = &route.plan;
+        let info = route.snapshot(&db)?;
         fs::create_dir(&store).map_err(|error| io("mkdir", &store, &error))?;
         let backend = LmdbBackend::open(&store, LmdbOptions::default());
         let backend: Arc<dyn Backend> = Arc::new(backend.map_err(Failure::error)?);
-        // Its hash was compared as it came.
+        // Its checksum was verified during the download.
         let image = bbolt::Db::open(snapshot::verified(&db, true)?).map_err(Failure::error)?;
         replay::fill(&*backend, &image).map_err(Failure::error)?;
         drop(image);
         fs::remove_file(&db).map_err(|error| io("remove", &db, &error))?;
 
-        let cluster = plan.history.cluster;
-        let replay = Replay::open(backend.clone(), cluster, info.rules(), &plan.base, plan.target);
+        let replay = Replay::open(backend.clone(), info.rules(), &route.plan);
         let mut replay = replay.map_err(Failure::error)?;
         let hash = replay.hash().map_err(Failure::error)?;
         if (hash.hash, hash.revision) != (info.hash_kv, info.revision) {
@@ -67,28 +84,35 @@ impl State {
             let message = format!("the full backup has hash {found:08x}, expected {expected:08x}");
             return Err(Failure::error(message));
         }
-        route.apply(&mut replay)?;
+        route.apply(&mut replay, observe)?;
         let progress = replay.finish().map_err(Failure::error)?;
-        Ok(State { progress, damage: route.damage, backend, _folder: None })
+        if let Some(before) = progress.coarse_after {
+            eprintln!(
+                "Warning: an earlier release wrote this part of the backup with coarser \
+                 timestamps, so the state may include writes from about {SAMPLING_MS} ms after \
+                 that time. The previous restore point is {before}"
+            );
+        }
+        Ok(State { progress, corrupt: route.corrupt, backend, _directory: None })
     }
 
-    /// The keys as they were, for reading.
+    /// Opens the key space for reading.
     pub fn keys(&self) -> Result<Keys, Failure> {
         let opened = Store::open(self.backend.clone()).map_err(Failure::error)?;
         Ok(Keys(opened.store))
     }
 }
 
-/// The keys of a [`State`].
+/// The key space of a [`State`].
 pub struct Keys(Store);
 
 impl Keys {
-    /// Answers a request as a member would have: the keys, and whether there are more.
+    /// Serves a range request as a member would have. Returns the keys, and whether there are more.
     pub fn range(&self, request: &RangeRequest) -> Result<(Vec<KeyValue>, bool), Failure> {
-        let answer = self.0.range(&RangeQuery::from(request));
-        let answer = answer
+        let response = self.0.range(&RangeQuery::from(request));
+        let response = response
             .map_err(|error| Failure::error(format!("failed to read the backup: {error}")))?;
-        let kvs: Result<Vec<_>, _> = answer.kvs.iter().map(|kv| kv.decode()).collect();
-        Ok((kvs.map_err(Failure::error)?, answer.more))
+        let kvs: Result<Vec<_>, _> = response.kvs.iter().map(|kv| kv.decode()).collect();
+        Ok((kvs.map_err(Failure::error)?, response.more))
     }
 }

@@ -1,121 +1,114 @@
-//! `backup ls` and `backup verify`: what a bucket has, without a member.
+//! `backup ls` and `backup verify`, which read object storage directly and need no running member.
 
-use std::{
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use backup::plan::{Moment, Target};
-use etcdutl::restore::{self, Fetch, State};
+use backup::{lineage::Kind, plan::Moment};
+use etcdutl::restore::{self, State};
 use go_flags::{
     Invocation,
     exit::{Failure, Outcome},
-    flag::Flags,
 };
 use go_text::{duration, size};
 
-use super::spans::{Span, spans};
+use super::spans::{self, Row};
 use crate::{
     printer::{Record, Records, Value},
     session::Session,
 };
 
-/// The bucket that `--from` names, with the keys that `--encryption-key` has.
-pub(super) fn open(flags: &Flags, key_file: Option<&str>) -> Result<Fetch, Failure> {
-    let url = flags.text("from");
-    if url.is_empty() {
-        return Err(Failure::bad_args("--from is required: give the URL of the backup"));
-    }
-    let key_file = key_file.filter(|path| !path.is_empty()).map(PathBuf::from);
-    Fetch::open(url, key_file.as_deref())
-}
-
-/// `--timeline`, if it is given.
-pub(super) fn history(flags: &Flags) -> Option<&str> {
-    Some(flags.text("timeline")).filter(|name| !name.is_empty())
-}
-
 /// `backup ls`.
 pub(super) fn ls(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let fetch = open(session.flags(), None)?;
-    let spans = spans(&fetch.catalog()?);
-    if spans.is_empty() {
+    let fetch = restore::flags::open(session.flags())?;
+    let catalog = fetch.catalog()?;
+    let rows = spans::rows(&catalog);
+    if rows.is_empty() {
         return Err(Failure::error(format!(
             "no backup found at {}; check the --from URL",
             fetch.place()
         )));
     }
-    let list: Vec<Record> = spans.iter().map(record).collect();
-    let text: String = spans.iter().map(told).collect();
+    let list: Vec<Record> = rows.iter().map(record).collect();
+    let mut text: String = rows.iter().map(describe).collect();
+    if catalog.heads().len() > 1 {
+        text +=
+            "Several of these timelines could be the latest one, so a restore needs --timeline.\n";
+    }
     Records::Told(&list, &text).print(session.format())
 }
 
-fn record(span: &Span) -> Record {
+fn record(row: &Row) -> Record {
+    let (first, last) = (row.span.first(), row.span.plan.end_point());
     let bases: Vec<String> =
-        span.bases.iter().map(|(base, _)| Moment(base.time_ms).to_string()).collect();
+        row.span.bases.iter().map(|(base, _)| Moment(base.time_ms).to_string()).collect();
     Record {
         columns: vec![
-            ("from", Value::Moment(span.first.time_ms)),
-            ("to", Value::Moment(span.end_ms)),
-            ("gap_before_ms", Value::Took(span.gap_ms)),
-            ("first_revision", Value::Number(span.first.revision.unsigned_abs())),
-            ("last_revision", Value::Number(span.end_revision.unsigned_abs())),
-            ("bases", Value::Number(span.bases.len() as u64)),
-            ("segments", Value::Number(span.segments)),
-            ("size", Value::Bytes(span.bytes)),
-            ("restored", Value::Moment(span.restored_ms)),
-            ("history", Value::Text(span.history.to_string())),
+            ("from", Value::Moment(first.time_ms)),
+            ("to", Value::Moment(last.time_ms)),
+            ("gap_before_ms", Value::Took(row.gap_ms)),
+            ("first_revision", Value::Number(first.revision.unsigned_abs())),
+            ("last_revision", Value::Number(last.revision.unsigned_abs())),
+            ("bases", Value::Number(bases.len() as u64)),
+            ("segments", Value::Number(row.segments)),
+            ("size", Value::Bytes(row.bytes)),
+            ("restored", Value::Moment(row.restored_ms)),
+            ("history", Value::Text(first.timeline.to_string())),
         ],
         details: vec![
-            ("cluster_id", Value::Id(span.history.cluster.0)),
+            ("cluster_id", Value::Id(first.timeline.cluster.0)),
             ("base_times", Value::Text(bases.join(" "))),
+            ("first_index", Value::Number(first.index.0)),
+            ("last_index", Value::Number(last.index.0)),
+            ("origin", Value::Text(row.origin.map_or("", Kind::name).to_owned())),
         ],
     }
 }
 
-/// One span in words.
-fn told(span: &Span) -> String {
-    let gap = match span.gap_ms {
-        0 => String::new(),
-        ms => format!(
-            "  gap of {} that cannot be restored\n",
-            duration::format(Duration::from_millis(ms))
-        ),
-    };
-    let proof = match span.restored_ms {
-        0 => String::new(),
-        ms => format!("  verified by a test restore at {}\n", Moment(ms)),
-    };
+fn describe(row: &Row) -> String {
+    let (first, last) = (row.span.first(), row.span.plan.end_point());
+    let mut text = String::new();
+    if row.gap_ms > 0 {
+        let gap = duration::format(Duration::from_millis(row.gap_ms));
+        text += &format!("  gap of {gap} that cannot be restored\n");
+    }
     let plural = |count: u64| if count == 1 { "" } else { "s" };
-    let bases = span.bases.len() as u64;
-    format!(
-        "{gap}{} to {}, revisions {} to {}\n  {bases} full backup{}, {} segment{}, {}; \
-         timeline {}\n{proof}",
-        Moment(span.first.time_ms),
-        Moment(span.end_ms),
-        span.first.revision,
-        span.end_revision,
+    let bases = row.span.bases.len() as u64;
+    text += &format!(
+        "{} to {}, revisions {} to {}\n  {bases} full backup{}, {} segment{}, {}; timeline {}\n",
+        Moment(first.time_ms),
+        Moment(last.time_ms),
+        first.revision,
+        last.revision,
         plural(bases),
-        span.segments,
-        plural(span.segments),
-        size::bytes(span.bytes),
-        span.history,
-    )
+        row.segments,
+        plural(row.segments),
+        size::bytes(row.bytes),
+        first.timeline,
+    );
+    if let Some(origin) = row.origin.filter(|origin| *origin != Kind::First) {
+        text += &format!("  new timeline: {}\n", origin.describe());
+    }
+    if row.restored_ms > 0 {
+        text += &format!("  verified by a test restore at {}\n", Moment(row.restored_ms));
+    }
+    if row.is_cut_off {
+        text += "  a segment is missing here, and the later writes cannot be restored\n";
+    }
+    text
 }
 
 /// `backup verify`.
 pub(super) fn verify(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let flags = session.flags();
-    let fetch = open(flags, Some(flags.text("encryption-key")))?;
+    let fetch = restore::flags::open(flags)?;
     let (began, began_ms) = (Instant::now(), restore::now_ms());
-    let plan = restore::plan(&fetch, &fetch.catalog()?, Target::Latest, history(flags))?;
+    let plan = fetch.plan(&fetch.catalog()?, &restore::flags::selection(flags)?)?;
     let restored = State::temporary(&fetch, &plan)?;
     let state = restored.progress;
     let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let age_ms = restore::now_ms().saturating_sub(state.time_ms);
-    // That of the base is one of them.
+    // The hash of the full backup counts too.
     let hashes = state.hashes + 1;
     let record = Record {
         columns: vec![
@@ -146,20 +139,14 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
         time(took_ms),
     );
     Records::One(&record, &text).print(session.format())?;
-    if !plan.is_reached {
-        return Err(Failure::error(
-            "the backup has a gap after this revision, so later changes cannot be restored; \
-             take a full backup with `etcdctl backup now`",
-        ));
-    }
-    if let Some(damage) = restored.damage.first() {
+    if let Some(corrupt) = restored.corrupt.first() {
         return Err(Failure::error(format!(
             "part of the backup is corrupt, and the restore had to use other objects \
-             instead: {damage}"
+             instead: {corrupt}"
         )));
     }
-    // Keys that may only read are enough to verify.
-    if let Err(failure) = fetch.note_proof(&plan, began_ms) {
+    // Read-only credentials are enough to verify.
+    if let Err(failure) = fetch.record_verification(&plan, began_ms) {
         eprintln!(
             "Warning: could not record the verification in object storage, so members will \
              not report it: {failure}"

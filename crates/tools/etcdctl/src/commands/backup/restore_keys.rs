@@ -5,7 +5,7 @@
 use std::io::{IsTerminal, Write, stdin, stdout};
 
 use api::{etcdserverpb::RangeRequest, range::prefix_end};
-use backup::plan::{Moment, Target};
+use backup::plan::{Moment, Selection, Target};
 use bytes::Bytes;
 use etcdctl_shell::{
     Look,
@@ -16,7 +16,10 @@ use etcdctl_shell::{
     },
     decoded,
 };
-use etcdutl::restore::{self, State};
+use etcdutl::restore::{
+    self, State,
+    flags::{AT, INDEX, REVISION},
+};
 use go_flags::{
     Command, Invocation,
     exit::{Failure, Outcome},
@@ -25,7 +28,7 @@ use go_flags::{
 };
 
 use super::{
-    FROM, KEY_FILE, TIMELINE, bucket,
+    FROM, KEY_FILE, TIMELINE,
     changes::{Change, Keys, changes, transactions},
 };
 use crate::session::Session;
@@ -50,12 +53,9 @@ pub(super) static OLD_NAME: Command =
     Command::new("get-back [options] <key>", "Alias of restore-keys", run).flags(FLAGS);
 
 const FLAGS: &[Flag] = &[
-    Flag::new(
-        "at",
-        Kind::Text,
-        "time to restore to, such as 2026-01-31T14:02:11Z, or 15m for 15 minutes ago",
-    ),
-    Flag::new("revision", Kind::Int, "revision to restore to, instead of --at"),
+    AT,
+    REVISION,
+    INDEX,
     Flag::new("prefix", Kind::Bool, "restore all keys with this prefix"),
     Flag::new("delete-newer", Kind::Bool, "delete keys that were created after the restore point"),
     Flag::new("dry-run", Kind::Bool, "show the changes without writing them"),
@@ -77,9 +77,8 @@ fn run(invocation: &Invocation) -> Outcome {
     if key.is_empty() && !flags.bool("prefix") {
         return Err(Failure::bad_args("the key is empty; to restore all keys, add --prefix"));
     }
-    let revision = flags.changed("revision").then(|| flags.int("revision"));
-    let target = restore::target(flags.text("at"), revision, restore::now_ms())?;
-    if target == Target::Latest {
+    let selection = restore::flags::selection(flags)?;
+    if selection.target == Target::Latest {
         return Err(Failure::bad_args("no restore point was given: use --at or --revision"));
     }
     let asks = !flags.bool("yes") && !flags.bool("dry-run");
@@ -95,9 +94,8 @@ fn run(invocation: &Invocation) -> Outcome {
         Format::Json => true,
         _ => return Err(Format::unsupported(session.flags().text("write-out"))),
     };
-    let state = state(&session, target)?;
+    let state = state(&session, selection, key)?;
     let (mut changes, revision) = compare(&session, &state, key)?;
-    check_reached(&state, target, revision)?;
     let newer = changes.iter().filter(|change| change.is_newer()).count();
     let deletes = session.flags().bool("delete-newer");
     if !deletes {
@@ -128,28 +126,14 @@ fn keys(count: usize) -> String {
     if count == 1 { "1 key is".to_owned() } else { format!("{count} keys are") }
 }
 
-/// The state of that time, or the newest before it.
-fn state(session: &Session, target: Target) -> Result<State, Failure> {
-    let flags = session.flags();
-    let fetch = bucket::open(flags, Some(flags.text("encryption-key")))?;
-    let plan = restore::plan(&fetch, &fetch.catalog()?, target, bucket::history(flags))?;
-    State::temporary(&fetch, &plan)
-}
-
-/// Refuses a state that is only near the wanted one. Where nothing has been written since, the backup has
-/// no later moment, and its end is the state of now.
-fn check_reached(state: &State, target: Target, revision: i64) -> Outcome {
-    let end = state.progress;
-    let is_now = matches!(target, Target::Time(_)) && end.revision == revision;
-    if end.is_reached || is_now {
-        return Ok(());
-    }
-    Err(Failure::error(format!(
-        "the restore point is beyond the end of the backup: the backup ends at revision {} \
-         ({}), and the cluster is at revision {revision}",
-        end.revision,
-        Moment(end.time_ms),
-    )))
+/// Restores the selected state. If the cluster has not been written to since, the backup is up to date.
+fn state(session: &Session, selection: Selection, key: &[u8]) -> Result<State, Failure> {
+    let fetch = restore::flags::open(session.flags())?;
+    let key = Bytes::copy_from_slice(if key.is_empty() { &[0] } else { key });
+    let request = RangeRequest { key, count_only: true, ..RangeRequest::default() };
+    let response = session.run(session.client()?.with_timeout(session.timeout()).range(request))?;
+    let revision = response.header.unwrap_or_default().revision;
+    State::select(&fetch, &Selection { live_revision: Some(revision), ..selection })
 }
 
 /// What differs now, and the revision of now.

@@ -1,84 +1,57 @@
-//! From the listing of a bucket to the spans of time that can be restored.
+//! The rows of `backup ls`: each span of a backup, with its size and what precedes it.
 
-use api::ids::RaftIndex;
-use backup::{
-    catalog::Catalog,
-    names::{Base, History},
-};
+use backup::{catalog::Catalog, lineage::Kind, plan::Span};
 
-/// A time of which every moment can be restored.
+/// A span with what `backup ls` shows about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Span {
-    /// The history that has it.
-    pub(super) history: History,
-    /// Its first base, with which it begins.
-    pub(super) first: Base,
-    /// Its last moment, in unix milliseconds.
-    pub(super) end_ms: u64,
-    /// Its last revision.
-    pub(super) end_revision: i64,
-    /// The entry that it ends with.
-    pub(super) end: RaftIndex,
-    /// Its bases, oldest first, with the bytes of their images.
-    pub(super) bases: Vec<(Base, u64)>,
-    /// When a restore from one of them last proved it, in unix milliseconds; 0 if none has.
+pub(super) struct Row {
+    pub(super) span: Span,
+    /// How the timeline began, if this is its first span.
+    pub(super) origin: Option<Kind>,
+    /// The time of the last test restore from one of its full backups, in Unix milliseconds, or 0.
     pub(super) restored_ms: u64,
-    /// How many segments there are.
+    /// The number of its segments.
     pub(super) segments: u64,
-    /// Bytes of bases and segments.
+    /// The size of its full backups and segments.
     pub(super) bytes: u64,
-    /// How long nothing can be restored before it, after the span before, in milliseconds; 0 if they touch.
+    /// The time between the end of the preceding span of its lineage and its start, in milliseconds.
     pub(super) gap_ms: u64,
+    /// Whether the timeline has later segments that no full backup leads to.
+    pub(super) is_cut_off: bool,
 }
 
-/// All spans, oldest first. Where entries are missing a history has several.
-pub(super) fn spans(catalog: &Catalog) -> Vec<Span> {
-    let mut spans: Vec<Span> = Vec::new();
-    for (history, contents) in &catalog.histories {
-        for (base, bytes) in &contents.bases {
-            let proof =
-                contents.proofs.iter().rfind(|proof| proof.is_restored && proof.base == *base);
-            let restored_ms = proof.map_or(0, |proof| proof.time_ms);
-            let last = spans.last_mut().filter(|span| span.history == *history);
-            if let Some(span) = last.filter(|span| base.index <= span.end) {
-                span.bases.push((*base, *bytes));
-                span.restored_ms = span.restored_ms.max(restored_ms);
-                span.bytes += bytes;
-                continue;
-            }
-            let (chain, _) = contents.chain(base.index, |_| false);
-            let end = chain.last().map_or(base.index, |(segment, _)| segment.last);
-            let is_within = |last: RaftIndex| base.index < last && last <= end;
-            let within = contents.segments.iter().filter(|(segment, _)| is_within(segment.last));
-            let sizes: Vec<u64> = within.map(|(_, bytes)| *bytes).collect();
-            let chained = || chain.iter().map(|(segment, _)| segment);
-            spans.push(Span {
-                history: *history,
-                first: *base,
-                end_ms: chained().map(|segment| segment.time_ms).fold(base.time_ms, u64::max),
-                end_revision: chained().map(|of| of.revision).fold(base.revision, i64::max),
-                end,
-                bases: vec![(*base, *bytes)],
-                segments: sizes.len() as u64,
-                bytes: sizes.iter().sum::<u64>() + bytes,
-                restored_ms,
-                gap_ms: 0,
-            });
+/// Returns the rows, oldest first.
+pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
+    let spans = catalog.spans();
+    let row = |(at, span): (usize, &Span)| {
+        let (first, end) = (span.first(), span.plan.end());
+        let contents = &catalog.histories[&first.timeline];
+        let has = |base| span.bases.iter().any(|(own, _)| *own == base);
+        let proofs = contents.proofs.iter().filter(|proof| proof.is_restored && has(proof.base));
+        let within =
+            contents.segments.iter().filter(|(of, _)| first.index < of.last && of.last <= end);
+        let lineage = catalog.lineage(first.timeline);
+        let before = spans[..at].iter().rfind(|before| lineage.contains(&before.plan.history));
+        let is_first = before.is_none_or(|before| before.plan.history != first.timeline);
+        let is_last = spans.get(at + 1).is_none_or(|next| next.plan.history != first.timeline);
+        let base_bytes: u64 = span.bases.iter().map(|(_, bytes)| bytes).sum();
+        Row {
+            span: span.clone(),
+            origin: catalog.origins(first.timeline).pop().filter(|_| is_first).map(|of| of.kind),
+            restored_ms: proofs.map(|proof| proof.time_ms).max().unwrap_or(0),
+            segments: within.clone().count() as u64,
+            bytes: base_bytes + within.map(|(_, bytes)| bytes).sum::<u64>(),
+            gap_ms: before.map_or(0, |before| first.time_ms.saturating_sub(before.plan.end_ms())),
+            is_cut_off: is_last && !span.plan.is_reached,
         }
-    }
-    for at in 1..spans.len() {
-        let (before, span) = (&spans[at - 1], &spans[at]);
-        if before.history.cluster == span.history.cluster {
-            spans[at].gap_ms = span.first.time_ms.saturating_sub(before.end_ms);
-        }
-    }
-    spans
+    };
+    spans.iter().enumerate().map(row).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use api::ids::{ClusterId, Term};
-    use backup::names::{Object, Segment};
+    use api::ids::{ClusterId, RaftIndex, Term};
+    use backup::names::{Base, History, Object, Segment};
 
     use super::*;
 
@@ -86,7 +59,7 @@ mod tests {
         History { start_ms, cluster: ClusterId(7) }
     }
 
-    /// A base after an entry; revision and time are made of it.
+    /// Returns a full backup whose revision and time derive from its index.
     fn base(history: History, index: u64) -> [(String, u64); 2] {
         let time_ms = index * 1000;
         let revision = index as i64;
@@ -116,20 +89,22 @@ mod tests {
         names.extend([segment(old, 6, 7), segment(old, 8, 10), segment(old, 20, 22)]);
         names.extend(base(old, 21));
         names.extend(base(new, 22));
-        let found = spans(&Catalog::read(names));
+        let found = rows(&Catalog::read(names));
         let short: Vec<_> = found
             .iter()
-            .map(|span| (span.first.index.0, span.end.0, span.end_ms, span.gap_ms))
+            .map(|Row { span, gap_ms, .. }| {
+                (span.first().index.0, span.plan.end().0, span.plan.end_ms(), *gap_ms)
+            })
             .collect();
         assert_eq!(short, [(5, 10, 10_000, 0), (21, 22, 22_000, 11_000), (22, 22, 22_000, 0)]);
-        assert_eq!((found[0].bases.len(), found[0].segments, found[0].bytes), (2, 2, 220));
-        assert_eq!((found[0].end_revision, found[1].segments), (10, 1));
+        assert_eq!((found[0].span.bases.len(), found[0].segments, found[0].bytes), (2, 2, 220));
+        assert_eq!((found[0].span.plan.end_revision(), found[1].segments), (10, 1));
     }
 
     #[test]
     fn nothing_has_no_span() {
-        assert_eq!(spans(&Catalog::default()), []);
+        assert_eq!(rows(&Catalog::default()), []);
         let lone = [segment(history(1), 1, 4)];
-        assert_eq!(spans(&Catalog::read(lone)), []);
+        assert_eq!(rows(&Catalog::read(lone)), []);
     }
 }

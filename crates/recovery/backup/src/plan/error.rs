@@ -1,0 +1,138 @@
+//! Why a target cannot be restored, and what can be restored instead.
+
+use std::fmt;
+
+use api::ids::RaftIndex;
+
+use super::Target;
+use crate::names::{Base, History};
+
+/// A state that can be restored. Its timeline and index identify it exactly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Point {
+    /// The timeline.
+    pub timeline: History,
+    /// The last entry that the state contains.
+    pub index: RaftIndex,
+    /// Its revision, or a lower bound if only object names were read.
+    pub revision: i64,
+    /// The latest time at which it is known to have been current, in Unix milliseconds.
+    pub time_ms: u64,
+}
+
+impl Point {
+    /// Returns the restore point of a full backup.
+    pub fn of_base(timeline: History, base: &Base) -> Point {
+        Point { timeline, index: base.index, revision: base.revision, time_ms: base.time_ms }
+    }
+}
+
+/// Shows the flags that restore the point, and what they restore.
+impl fmt::Display for Point {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Point { timeline, index, revision, time_ms } = self;
+        let time = Moment(*time_ms);
+        write!(f, "--timeline {timeline} --index {index}  (revision {revision}, {time})")
+    }
+}
+
+/// The restore points on either side of a target.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Nearest {
+    /// The last point before the target. It may lack writes that the target has.
+    pub before: Option<Point>,
+    /// The first point after the target. It may have writes that the target lacks.
+    pub after: Option<Point>,
+}
+
+impl fmt::Display for Nearest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("To accept a nearby restore point, pass its flags instead of the target:")?;
+        for (label, point) in [("earlier:", self.before), ("later:  ", self.after)] {
+            point.map_or(Ok(()), |point| write!(f, "\n  {label} {point}"))?;
+        }
+        Ok(())
+    }
+}
+
+/// Why a target cannot be restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Reason {
+    /// The target is before the oldest full backup.
+    #[error("it is before the earliest restore point")]
+    TooEarly,
+    /// Entries are missing at the target, or before the last entries.
+    #[error("the backup has a gap, because segments are missing or have expired")]
+    Gap,
+    /// The target is after the last entry or timestamp.
+    #[error("the backup ends before it")]
+    TooLate,
+    /// The target time has not come yet.
+    #[error("that time is in the future (a time without a zone is read as UTC)")]
+    Future,
+    /// The entries around the target have no exact timestamps.
+    #[error(
+        "the writes around that time have no exact timestamps, because the leader changed or \
+         restarted before it uploaded them, or its clock was wrong"
+    )]
+    NoTimestamps,
+    /// The timestamp that follows the target is later than it can be.
+    #[error(
+        "the leader's clock was ahead or went back, so the timestamps around that time are \
+         unreliable"
+    )]
+    ClockJumped,
+}
+
+/// Why there is no plan for a target.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PlanError {
+    /// There is no complete full backup, or none in the requested timeline.
+    #[error("no backup found: there is no complete full backup to restore from")]
+    Nothing,
+    /// The backup does not have the target.
+    #[error("cannot restore {target}: {reason}. {nearest}")]
+    Unreachable {
+        /// The target.
+        target: Target,
+        /// Why the backup does not have it.
+        reason: Reason,
+        /// What it has instead.
+        nearest: Box<Nearest>,
+    },
+    /// Several timelines could be meant.
+    #[error(
+        "cannot restore {target}: it is ambiguous, because {why}. Select a timeline with one of:{}",
+        .choices.iter().map(|choice| format!("\n  {choice}")).collect::<String>()
+    )]
+    Ambiguous {
+        /// The target.
+        target: Target,
+        /// What makes it ambiguous.
+        why: &'static str,
+        /// A line for each timeline, with the flag that selects it.
+        choices: Vec<String>,
+    },
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Target::Latest => f.write_str("the latest state"),
+            Target::Time(time_ms) => write!(f, "the state as of {}", Moment(*time_ms)),
+            Target::Revision(revision) => write!(f, "revision {revision}"),
+            Target::Index(index) => write!(f, "the state after entry {index}"),
+        }
+    }
+}
+
+/// Shows a time in Unix milliseconds in the format of RFC 3339.
+#[derive(Clone, Copy, Debug)]
+pub struct Moment(pub u64);
+
+impl fmt::Display for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unix_ns = i64::try_from(self.0).unwrap_or(i64::MAX).saturating_mul(1_000_000);
+        f.write_str(&go_text::moment::format(unix_ns))
+    }
+}

@@ -1,0 +1,183 @@
+//! Chooses the timeline for an operator's request. Where several could be meant, it lists them instead of
+//! guessing.
+
+use std::collections::BTreeSet;
+
+use super::{Moment, Nearest, Plan, PlanError, Reason, Span, Target};
+use crate::{catalog::Catalog, lineage::Kind, names::History, segment::CLOCK_STEP_MS};
+
+/// How far the clock of the machine that restores may be behind the leader's.
+const SKEW_MS: u64 = 60_000;
+
+/// What an operator asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Selection {
+    /// The state.
+    pub target: Target,
+    /// The timeline, if one is named. Its timestamps are then taken as they are.
+    pub timeline: Option<History>,
+    /// The current time, in Unix milliseconds.
+    pub now_ms: u64,
+    /// The current revision of the cluster, if it is running. A backup that ends at this revision is up to
+    /// date, however old its last timestamp is.
+    pub live_revision: Option<i64>,
+}
+
+impl Selection {
+    /// Selects a target in whichever timeline has it.
+    pub fn new(target: Target, now_ms: u64) -> Selection {
+        Selection { target, timeline: None, now_ms, live_revision: None }
+    }
+}
+
+impl Catalog {
+    /// Plans the restore of exactly what is selected. Object names do not show everything, so
+    /// [`crate::replay::Replay`] can still refuse the target.
+    pub fn select(&self, selection: &Selection) -> Result<Plan, PlanError> {
+        let Selection { target, now_ms, .. } = *selection;
+        let timelines = self.timelines(selection)?;
+        let mut plan = self.plan_within(&timelines, target)?;
+        let unreachable = |reason| {
+            let nearest = Box::new(self.nearest(&timelines, target));
+            Err(PlanError::Unreachable { target, reason, nearest })
+        };
+        match target {
+            Target::Latest if !plan.is_reached || self.has_lost_end(&plan, selection) => {
+                let nearest = Box::new(Nearest { before: Some(plan.end_point()), after: None });
+                return Err(PlanError::Unreachable { target, reason: Reason::Gap, nearest });
+            }
+            Target::Latest => return Ok(plan),
+            Target::Time(time_ms) if !plan.is_reached => {
+                if time_ms > now_ms {
+                    return unreachable(Reason::Future);
+                }
+                if selection.live_revision != Some(plan.end_revision()) {
+                    return unreachable(Reason::TooLate);
+                }
+                (plan.idle_ms, plan.is_reached) = (now_ms, true);
+            }
+            Target::Index(_) if !plan.is_reached => return unreachable(Reason::TooLate),
+            // Names give only a lower bound for the revision, so the replay decides.
+            _ => {}
+        }
+        if selection.timeline.is_none() {
+            let spans = self.spans_of(&timelines);
+            self.check_rivals(&plan, &spans, now_ms)?;
+            plan.trusted_ms = trusted_ms(&plan, &spans, now_ms);
+        }
+        Ok(plan)
+    }
+
+    /// Returns the timelines that a selection refers to, oldest first: the named one, or the only lineage
+    /// that had begun by the target.
+    pub fn timelines(&self, selection: &Selection) -> Result<Vec<History>, PlanError> {
+        if let Some(timeline) = selection.timeline {
+            return Ok(vec![timeline]);
+        }
+        let target = selection.target;
+        let lineages = self.heads().into_iter().map(|head| Vec::from_iter(self.lineage(head)));
+        let mut lineages: Vec<Vec<History>> = lineages.collect();
+        let has_begun = |lineage: &Vec<History>| {
+            self.spans_of(lineage).iter().any(|span| target.is_at_or_after(&span.first()))
+        };
+        if lineages.len() > 1 && lineages.iter().any(has_begun) {
+            lineages.retain(has_begun);
+        }
+        if lineages.len() <= 1 {
+            return lineages.pop().ok_or(PlanError::Nothing);
+        }
+        let choice = |lineage: &Vec<History>| {
+            let plan = self.plan_within(lineage, target).ok();
+            plan.map(|plan| plan.history).or(lineage.last().copied())
+        };
+        let why = "this URL has backups of several clusters, or of a cluster that lost its data \
+                   and started again";
+        Err(self.ambiguous(target, why, lineages.iter().filter_map(choice).collect()))
+    }
+
+    /// Returns whether the backup shows entries after the end of a plan that no full backup leads to.
+    fn has_lost_end(&self, plan: &Plan, selection: &Selection) -> bool {
+        self.histories.range(plan.history..).any(|(timeline, contents)| {
+            if *timeline == plan.history {
+                return contents.idle.last().is_some_and(|idle| idle.index > plan.end());
+            }
+            selection.timeline.is_none()
+                && contents.segments.keys().any(|segment| segment.revision > plan.end_revision())
+                && self.lineage(*timeline).contains(&plan.history)
+        })
+    }
+
+    /// Fails if an older timeline of the same lineage has a different state for the target.
+    fn check_rivals(&self, plan: &Plan, spans: &[Span], now_ms: u64) -> Result<(), PlanError> {
+        let (target, same_log) = (plan.target, self.same_log(plan.history));
+        let is_rival = |span: &&Span| {
+            let (timeline, end) = (span.plan.history, span.plan.end_point());
+            let has_begun = timeline < plan.history && target.is_at_or_after(&span.first());
+            has_begun
+                && match target {
+                    Target::Latest => false,
+                    // A timeline that ends in the future was written with a wrong clock.
+                    Target::Time(time_ms) => {
+                        (time_ms + CLOCK_STEP_MS..now_ms + SKEW_MS).contains(&end.time_ms)
+                    }
+                    _ if same_log.contains(&timeline) => false,
+                    // A recovered cluster starts with the state at which its predecessor ends.
+                    Target::Revision(revision) if revision == plan.base.revision => {
+                        end.revision > revision
+                    }
+                    Target::Revision(revision) => end.revision >= revision,
+                    Target::Index(index) => end.index >= index,
+                }
+        };
+        let mut timelines: BTreeSet<History> =
+            spans.iter().filter(is_rival).map(|span| span.plan.history).collect();
+        if timelines.is_empty() {
+            return Ok(());
+        }
+        timelines.insert(plan.history);
+        let why = match target {
+            Target::Time(_) => {
+                "the leader's clock went back, so that time occurs in several timelines"
+            }
+            _ => "the cluster reached it again after it was recovered or replaced",
+        };
+        Err(self.ambiguous(target, why, timelines))
+    }
+
+    /// Returns the timelines whose Raft log a timeline continues.
+    fn same_log(&self, timeline: History) -> BTreeSet<History> {
+        let (mut found, mut open) = (BTreeSet::new(), vec![timeline]);
+        while let Some(timeline) = open.pop() {
+            let origins = self.origins(timeline).into_iter();
+            let continued = origins.filter(|origin| origin.kind == Kind::Continued);
+            let older = continued.filter_map(|origin| origin.predecessor);
+            open.extend(older.filter(|older| found.insert(*older)));
+        }
+        found
+    }
+
+    fn ambiguous(&self, target: Target, why: &'static str, of: BTreeSet<History>) -> PlanError {
+        let describe = |timeline: History| {
+            let spans = self.spans_of(&[timeline]);
+            let (first, last) = (spans.first()?.first(), spans.last()?.plan.end_point());
+            let origin = self.origins(timeline).pop().filter(|origin| origin.kind != Kind::First);
+            Some(format!(
+                "--timeline {timeline}  (cluster {}, revisions {} to {}, {} to {}{})",
+                timeline.cluster,
+                first.revision,
+                last.revision,
+                Moment(first.time_ms),
+                Moment(last.time_ms),
+                origin.map(|origin| format!("; {}", origin.kind.describe())).unwrap_or_default(),
+            ))
+        };
+        PlanError::Ambiguous { target, why, choices: of.into_iter().filter_map(describe).collect() }
+    }
+}
+
+/// Returns the latest time that a timestamp of the plan can rightly have: neither in the future, nor after
+/// the start of a later timeline.
+fn trusted_ms(plan: &Plan, spans: &[Span], now_ms: u64) -> u64 {
+    let later = spans.iter().filter(|span| span.plan.history > plan.history);
+    later.map(|span| span.first().time_ms + CLOCK_STEP_MS).fold(now_ms + SKEW_MS, u64::min)
+}

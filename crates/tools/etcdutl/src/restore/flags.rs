@@ -1,0 +1,92 @@
+//! The flags that select a state of a backup. `etcdutl restore` and the `etcdctl backup` commands share them.
+
+use std::path::Path;
+
+use api::ids::RaftIndex;
+use backup::{
+    names::History,
+    plan::{Selection, Target},
+};
+use go_flags::{
+    exit::Failure,
+    flag::{Flag, Flags, Kind},
+};
+
+use super::{Fetch, time};
+
+/// `--from`.
+pub const FROM: Flag = Flag::new(
+    "from",
+    Kind::Text,
+    "URL of the backup, in the same form as the server's --backup-url (required)",
+);
+/// `--encryption-key`.
+pub const KEY_FILE: Flag = Flag::new(
+    "encryption-key",
+    Kind::Text,
+    "file containing the secret key that decrypts the backup",
+);
+/// `--timeline`.
+pub const TIMELINE: Flag =
+    Flag::new("timeline", Kind::Text, "timeline to restore from, as listed by `backup ls`")
+        .others(&["history"]);
+/// `--at`.
+pub const AT: Flag = Flag::new(
+    "at",
+    Kind::Text,
+    "time to restore to, such as 2026-01-31T14:02:11Z, or 15m for 15 minutes ago",
+);
+/// `--revision`.
+pub const REVISION: Flag =
+    Flag::new("revision", Kind::Int, "revision to restore to, instead of --at");
+/// `--index`.
+pub const INDEX: Flag = Flag::new(
+    "index",
+    Kind::Uint,
+    "Raft index to restore to, as printed for a restore point, instead of --at",
+);
+
+/// Returns the flags, if the command has this one and it was given.
+fn given<'a>(flags: &'a Flags, flag: &Flag) -> Option<&'a Flags> {
+    (flags.find(flag.name()).is_some() && flags.changed(flag.name())).then_some(flags)
+}
+
+fn text<'a>(flags: &'a Flags, flag: &Flag) -> Option<&'a str> {
+    given(flags, flag).map(|flags| flags.text(flag.name())).filter(|text| !text.is_empty())
+}
+
+/// Opens the backup that [`FROM`] names, with the keys in [`KEY_FILE`].
+pub fn open(flags: &Flags) -> Result<Fetch, Failure> {
+    let missing = || Failure::bad_args("--from is required: give the URL of the backup");
+    let url = text(flags, &FROM).ok_or_else(missing)?;
+    Fetch::open(url, text(flags, &KEY_FILE).map(Path::new))
+}
+
+/// Parses whichever of [`AT`], [`REVISION`], [`INDEX`] and [`TIMELINE`] the command has.
+pub fn selection(flags: &Flags) -> Result<Selection, Failure> {
+    let now_ms = time::now_ms();
+    let revision = given(flags, &REVISION).map(|flags| flags.int(REVISION.name()));
+    let index = given(flags, &INDEX).map(|flags| flags.uint(INDEX.name()));
+    let target = match (text(flags, &AT), revision, index) {
+        (None, None, None) => Target::Latest,
+        (Some(at), None, None) => Target::Time(time::parse(at, now_ms).ok_or_else(|| {
+            Failure::bad_args(format!(
+                "invalid --at {at:?}: expected a time such as 2026-01-31T14:02:11Z or \
+                 \"2026-01-31 14:02:11\" (UTC), Unix seconds, or a duration such as 15m or 2d \
+                 for that long ago"
+            ))
+        })?),
+        (None, Some(revision), None) if revision > 0 => Target::Revision(revision),
+        (None, Some(revision), None) => {
+            let message = format!("invalid --revision {revision}: it must be greater than zero");
+            return Err(Failure::bad_args(message));
+        }
+        (None, None, Some(index)) => Target::Index(RaftIndex(index)),
+        _ => return Err(Failure::bad_args("--at, --revision and --index cannot be used together")),
+    };
+    let timeline = text(flags, &TIMELINE).map(|name| {
+        let invalid = || Failure::bad_args(format!("{name:?} is not a valid timeline name"));
+        History::parse(name).ok_or_else(invalid)
+    });
+    Ok(Selection { timeline: timeline.transpose()?, ..Selection::new(target, now_ms) })
+}
