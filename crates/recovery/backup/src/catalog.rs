@@ -139,12 +139,19 @@ impl Contents {
         ends
     }
 
-    /// Returns the latest time at which an entry is known to have been the last one, from idle markers and
-    /// full backups, or 0 if there is none.
+    /// Returns the latest time at which an entry is known to have been the last one, or 0 if there is none.
+    /// A full backup shows that too, unless later entries exist: a deposed leader may have taken it.
     pub fn idle_until(&self, index: RaftIndex) -> u64 {
-        let markers = self.idle.iter().map(|idle| (idle.index, idle.time_ms));
-        let all = markers.chain(self.bases.keys().map(|base| (base.index, base.time_ms)));
-        all.filter(|(at, _)| *at == index).map(|(_, time_ms)| time_ms).max().unwrap_or(0)
+        let markers = self.idle.iter().filter(|idle| idle.index == index).map(|idle| idle.time_ms);
+        let bases =
+            self.bases.keys().filter(|base| base.index == index && !self.continues_after(index));
+        markers.chain(bases.map(|base| base.time_ms)).max().unwrap_or(0)
+    }
+
+    /// Returns whether a full backup or a segment has entries after an index.
+    pub fn continues_after(&self, index: RaftIndex) -> bool {
+        self.segments.keys().any(|segment| segment.last > index)
+            || self.bases.keys().any(|base| base.index > index)
     }
 
     /// The last entry that can be reached from `from`.

@@ -110,23 +110,26 @@ impl Catalog {
 
     /// Does the same for several timelines, which are given oldest first.
     fn plan_within(&self, timelines: &[History], target: Target) -> Result<Plan, PlanError> {
-        let mut candidates = timelines.iter().rev().filter_map(|timeline| {
-            let contents = self.histories.get(timeline).filter(|of| !of.bases.is_empty())?;
-            Some((contents, contents.plan(*timeline, target)))
+        let restorable = timelines.iter().rev().filter_map(|timeline| {
+            Some((*timeline, self.histories.get(timeline).filter(|of| !of.bases.is_empty())?))
         });
-        let (contents, newest) = candidates.next().ok_or(PlanError::Nothing)?;
-        let newest = match newest {
-            Some(plan) if plan.is_reached || target == Target::Latest => return Ok(plan),
-            other => other,
+        let (newest, contents) = restorable.clone().next().ok_or(PlanError::Nothing)?;
+        // A time belongs to the newest timeline that had begun by then. An older one can have it only if a
+        // clock was wrong.
+        let decides = |plan: &Plan| match target {
+            Target::Latest | Target::Time(_) => true,
+            _ => plan.is_reached,
         };
-        if let Some(plan) = candidates.filter_map(|(_, plan)| plan).find(|plan| plan.is_reached) {
-            return Ok(plan);
-        }
-        newest.filter(|plan| !contents.continues_after(plan.end())).ok_or_else(|| {
-            let nearest = self.nearest(timelines, target);
-            let reason = if nearest.before.is_none() { Reason::TooEarly } else { Reason::Gap };
-            PlanError::Unreachable { target, reason, nearest: Box::new(nearest) }
-        })
+        let mut plans = restorable.filter_map(|(timeline, of)| of.plan(timeline, target));
+        let plan = plans.clone().find(decides).or_else(|| plans.next());
+        let is_at_end =
+            |plan: &Plan| plan.history == newest && !contents.continues_after(plan.end());
+        plan.filter(|plan| plan.is_reached || target == Target::Latest || is_at_end(plan))
+            .ok_or_else(|| {
+                let nearest = self.nearest(timelines, target);
+                let reason = if nearest.before.is_none() { Reason::TooEarly } else { Reason::Gap };
+                PlanError::Unreachable { target, reason, nearest: Box::new(nearest) }
+            })
     }
 
     /// Returns the restore points on either side of a target that no span contains.
@@ -178,12 +181,6 @@ impl Contents {
         let base_bytes = self.bases.get(&base).copied().unwrap_or(0);
         let (history, trusted_ms) = (timeline, u64::MAX);
         Plan { history, base, base_bytes, segments, target, is_reached, idle_ms, trusted_ms }
-    }
-
-    /// Returns whether a full backup or a segment has entries after an index.
-    fn continues_after(&self, index: RaftIndex) -> bool {
-        self.segments.keys().any(|segment| segment.last > index)
-            || self.bases.keys().any(|base| base.index > index)
     }
 
     /// Returns whether a full backup claims an earlier time than entries that it contains.

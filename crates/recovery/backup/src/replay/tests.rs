@@ -220,14 +220,14 @@ fn entries_that_change_nothing_need_no_timestamp() {
 #[test]
 fn sampled_timestamps_of_earlier_releases_are_used_but_reported() {
     let original = ten_puts();
-    let segments = scripted(&original, "100 e 5000 e 5100 e e 9000? 9500 e", false);
+    let segments = scripted(&original, "e 100 e 5000 e 5100 e e 9000? 9500 e", false);
     for (time_ms, expected) in [
-        (150, "1 or Some(0)"),
-        (5000, "1"),
-        (5050, "2 or Some(1)"),
-        (6000, "NoTimestamps Some(2) Some(4)"),
-        (9000, "4"),
-        (9600, "TooLate Some(4) Some(5)"),
+        (150, "2 or Some(1)"),
+        (5000, "2"),
+        (5050, "3 or Some(2)"),
+        (6000, "NoTimestamps Some(3) Some(5)"),
+        (9000, "5"),
+        (9600, "TooLate Some(5) Some(6)"),
     ] {
         let plan = plan(original.base(0), Target::Time(time_ms), &segments);
         assert_eq!(outcome(&original, &plan, &segments), expected, "at {time_ms}");

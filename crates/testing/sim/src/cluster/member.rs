@@ -48,6 +48,8 @@ pub(super) enum Happened {
     Send(Vec<Letter>),
     /// An entry was applied, with these changes of the store.
     Applied(Entry, Vec<Op>),
+    /// Entries were appended to the Raft log.
+    Appended(Vec<Entry>),
     /// A client that waits may have its answer.
     Answered(RequestResult),
     /// History up to this revision is to be removed.

@@ -160,7 +160,12 @@ impl consensus::Executor for Workers {
 
     fn execute(&mut self, job: Job) -> Result<(), Died> {
         match job {
-            Job::Persist(request) => self.submit_to_wal(WalJob::Persist(request))?,
+            Job::Persist(request) => {
+                if !request.entries.is_empty() {
+                    self.env.happened.push(Happened::Appended(request.entries.to_vec()));
+                }
+                self.submit_to_wal(WalJob::Persist(request))?
+            }
             Job::RecordSnapshot(snapshot) => {
                 self.submit_to_wal(WalJob::RecordSnapshot(snapshot))?
             }

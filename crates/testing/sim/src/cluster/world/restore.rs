@@ -1,18 +1,26 @@
-//! What can be had back from the bucket after a run: the latest state, and any moment and revision before.
+//! Checks what can be restored from the backup after a run.
+//!
+//! - A restore returns the state that was asked for, or fails. It may fail only for a reason that the run
+//!   provides, and the nearest restore points that it names can be restored.
+//! - Every span that a listing shows can be restored by its first and its last time.
+//! - Each of a series of restores starts above all revisions that were served before it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use ::backup::{
+    appends::Appends,
     catalog::Catalog,
-    names::Object,
+    names::{Base, History, Object},
     pack::Parts,
-    plan::{Plan, PlanError, Target},
-    replay::{self, Progress, Replay, Rules},
-    segment::Segment,
-    shipper::Doing,
+    plan::{Nearest, Plan, PlanError, Reason, Selection, Target},
+    replay::{self, Progress, Replay, ReplayError, Rules},
+    revisions::{self, Earlier},
+    segment::{Segment, TOLERANCE_MS},
+    shipper::{Doing, Event as Told},
 };
 use api::{
-    ids::{LeaseId, RaftIndex},
+    ids::{LeaseId, RaftIndex, Term},
+    raftpb::Entry,
     range::KeyRange,
 };
 use apply::StateMachine;
@@ -28,21 +36,33 @@ use super::{
 };
 use crate::cluster::{CLUSTER, member::view};
 
-/// Once faults have stopped everything is in the bucket after this long: a request that hangs, the longest pause
-/// and some listings.
+/// Once faults have stopped, the backup is complete within this time. It allows for a request that stalls,
+/// the longest backoff and some listings.
 const CATCH_UP_US: u64 = 60_000_000;
-/// Moments are noted so often at least: a restored state may have what began so much later.
-const NOTED_US: u64 = 300_000;
-/// Moments and revisions that are tried.
+/// The number of times and of revisions that are restored, and the length of a series of restores.
 const TRIES: usize = 4;
 
+/// A restored state.
+type Restored = (Progress, MemBackend);
+
 impl World {
-    /// The bucket gets everything soon.
+    /// Tells a member's shipper that entries are being appended.
+    pub(super) fn record_append(&mut self, member: u64, entries: &[Entry]) -> Result<(), String> {
+        if self.backup.is_none() {
+            return Ok(());
+        }
+        let mut appends = Appends::default();
+        appends.record(entries, EPOCH_MS + self.now_us / 1000);
+        self.tell_shipper(member, Told::Appended(appends.take()))
+    }
+
+    /// Runs until the backup has every committed entry.
     pub(super) fn catch_up(&mut self) -> Result<(), String> {
         let deadline = self.now_us + CATCH_UP_US;
         while self.backup.is_some() {
-            let end = self.backup.as_ref().and_then(Backup::end);
             let status = self.backup_status();
+            let timeline = status.as_ref().and_then(|status| status.history);
+            let end = self.backup.as_ref().and_then(|backup| backup.end(timeline?));
             let ships = status
                 .as_ref()
                 .is_some_and(|status| matches!(status.doing, Doing::Shipping | Doing::Overflowing));
@@ -58,14 +78,67 @@ impl World {
         Ok(())
     }
 
-    /// Restores the end, and some moments and revisions before it.
+    /// Restores the latest state, and some times and revisions before it.
     pub(super) fn check_backup(
         &mut self,
         model: &Model,
         positions: &BTreeMap<usize, u64>,
     ) -> Result<(), String> {
+        let timeline = self.backup_status().and_then(|status| status.history);
         let Some(mut backup) = self.backup.take() else { return Ok(()) };
-        let (progress, store) = backup.restore(Target::Latest).map_err(|error| error.text())?;
+        let timeline = timeline.ok_or("the leader has no timeline")?;
+        let now_ms = EPOCH_MS + self.now_us / 1000;
+        let all = Catalog::read(backup.bucket.all());
+        self.check_latest(&backup, &all, Selection::new(Target::Latest, now_ms), timeline)?;
+        backup.check_revisions(&all, model.keys().revision(), now_ms)?;
+
+        let mut own = all.clone();
+        let lineage = all.lineage(timeline);
+        own.histories.retain(|timeline, _| lineage.contains(timeline));
+        backup.check_listed(&own, now_ms)?;
+        for _ in 0..TRIES {
+            let at_ms = backup.rng.random_range(0..self.now_us) / 1000;
+            let revision = backup.rng.random_range(1..=model.keys().revision());
+            for target in [Target::Time(EPOCH_MS + at_ms), Target::Revision(revision)] {
+                let selection = Selection::new(target, now_ms);
+                let (progress, store) = match backup.restore(&own, &selection)? {
+                    Ok(restored) => restored,
+                    Err(error) => {
+                        self.check_refusal(&backup, &own, &selection, &error)?;
+                        continue;
+                    }
+                };
+                let checked = match target {
+                    Target::Time(_) => self.check_time(&backup, &own, positions, at_ms, &progress),
+                    _ if progress.revision != revision => Err("it is another revision".to_owned()),
+                    _ => Ok(()),
+                };
+                checked
+                    .and_then(|()| same_keys(model, progress.revision, store))
+                    .map_err(|what| format!("restored {target} ({progress:?}): {what}"))?;
+                self.report.restores += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the latest state is that of the members. If other clusters have written to the prefix, the
+    /// restore may ask for a timeline, but must not choose one of theirs.
+    fn check_latest(
+        &mut self,
+        backup: &Backup,
+        catalog: &Catalog,
+        selection: Selection,
+        timeline: History,
+    ) -> Result<(), String> {
+        let restored = match backup.restore(catalog, &selection)? {
+            Err(PlanError::Ambiguous { .. }) => {
+                self.count("restores that ask for a timeline");
+                backup.restore(catalog, &Selection { timeline: Some(timeline), ..selection })?
+            }
+            other => other,
+        };
+        let (progress, store) = restored.map_err(|error| error.to_string())?;
         let hash = hash_all(&*view(&store)).expect("memory can be read");
         let members = self.members();
         let live = members.iter().find_map(|id| self.slots.get(id)?.live.as_ref());
@@ -73,141 +146,180 @@ impl World {
         if Some(hash) != expected {
             let at = progress.index;
             return Err(format!(
-                "the restored store differs at entry {at}: {hash:08x} {expected:x?}"
+                "the restored data differs at entry {at}: {hash:08x} {expected:x?}"
             ));
         }
         self.report.restores += 1;
-        let now_ms = EPOCH_MS + self.now_us / 1000;
-        for _ in 0..TRIES {
-            let at_us = backup.rng.random_range(0..self.now_us);
-            let target = Target::Time(EPOCH_MS + at_us / 1000);
-            if let Some((progress, store)) = backup.try_restore(target, now_ms)? {
-                let told = |what: String| format!("restored {target:?} ({progress:?}): {what}");
-                let (least, _) = self.history.moment(positions, at_us / 1000 * 1000);
-                let (_, most) = self.history.moment(positions, at_us + NOTED_US);
-                let index = progress.index.0;
-                if progress.is_exact && index < least {
-                    return Err(told(format!("entry {least} was acknowledged before")));
-                }
-                // Nobody notes moments while there is no leader, or while it stands still.
-                let is_noted = progress.is_exact
-                    && self.swarm.pause_ms.is_none()
-                    && !self.history.changes_leader(least, index + 1);
-                if index > most && is_noted {
-                    return Err(told(format!("entry {} began later", most + 1)));
-                }
-                same_keys(model, progress.revision, store).map_err(told)?;
-                self.report.restores += 1;
-            }
-            let revision = backup.rng.random_range(1..=model.keys().revision());
-            let target = Target::Revision(revision);
-            if let Some((progress, store)) = backup.try_restore(target, now_ms)? {
-                let told = |what: String| format!("restored {target:?} ({progress:?}): {what}");
-                if progress.revision != revision {
-                    return Err(told("it is another revision".to_owned()));
-                }
-                same_keys(model, revision, store).map_err(told)?;
-                self.report.restores += 1;
-            }
+        Ok(())
+    }
+
+    /// Checks that a state has every write that was acknowledged before a time, and none that was sent after.
+    fn check_time(
+        &self,
+        backup: &Backup,
+        catalog: &Catalog,
+        positions: &BTreeMap<usize, u64>,
+        at_ms: u64,
+        progress: &Progress,
+    ) -> Result<(), String> {
+        let (least, _) = self.history.moment(positions, at_ms.saturating_sub(TOLERANCE_MS) * 1000);
+        let (_, most) = self.history.moment(positions, (at_ms + TOLERANCE_MS) * 1000);
+        if progress.index.0 < least {
+            return Err(format!("entry {least} was acknowledged before that time"));
+        }
+        if progress.index.0 <= most {
+            return Ok(());
+        }
+        // Later requests that changed nothing, such as those that failed, may be included.
+        let earlier = Selection::new(Target::Index(RaftIndex(most)), u64::MAX / 2);
+        match backup.restore(catalog, &earlier)? {
+            Ok((earlier, _)) if earlier.revision == progress.revision => Ok(()),
+            _ => Err(format!("entry {} was sent after that time", most + 1)),
+        }
+    }
+
+    /// Checks that the run justifies a refusal, and that the points it offers can be restored.
+    fn check_refusal(
+        &mut self,
+        backup: &Backup,
+        catalog: &Catalog,
+        selection: &Selection,
+        error: &PlanError,
+    ) -> Result<(), String> {
+        self.count("restores that are refused");
+        let keep_ms = backup.settings.keep.moments_ms;
+        let has_expired = match selection.target {
+            Target::Time(time_ms) => time_ms + keep_ms < selection.now_ms,
+            _ => EPOCH_MS + keep_ms < selection.now_ms,
+        };
+        let has_loss = backup.may_have_gap || backup.bucket.has_lost;
+        let has_several = catalog.histories.len() > 1;
+        let (reason, nearest) = match error {
+            PlanError::Unreachable { reason, nearest, .. } => (*reason, **nearest),
+            PlanError::Ambiguous { .. } if has_several => return Ok(()),
+            _ => return Err(error.to_string()),
+        };
+        let (Nearest { before, after }, end) = (nearest, self.history.committed());
+        let first = before.map_or(0, |point| point.index.0) + 1;
+        let is_justified = match reason {
+            Reason::TooEarly => true,
+            Reason::Gap => has_loss || has_expired || has_several,
+            Reason::TooLate => matches!(selection.target, Target::Time(_)),
+            Reason::NoTimestamps => has_loss || self.history.changes_leader(first, end),
+            Reason::ClockJumped => has_several,
+            Reason::Future => false,
+        };
+        if !is_justified {
+            return Err(format!("a restore was refused without cause: {error}"));
+        }
+        for point in before.into_iter().chain(after) {
+            let (target, timeline) = (Target::Index(point.index), Some(point.timeline));
+            let restored =
+                backup.restore(catalog, &Selection { target, timeline, ..*selection })?;
+            restored.map_err(|error| format!("{point} was offered, but: {error}"))?;
         }
         Ok(())
     }
 }
 
-/// Why there is no restore.
-enum Failure {
-    /// The listing does not lead there.
-    Plan(PlanError),
-    /// What it leads to is wrong.
-    Broken(String),
-}
-
-impl Failure {
-    fn text(&self) -> String {
-        match self {
-            Failure::Plan(error) => format!("nothing can be restored: {error}"),
-            Failure::Broken(what) => format!("a restore failed: {what}"),
-        }
-    }
-}
-
 impl Backup {
-    fn catalog(&self) -> Catalog {
-        Catalog::read(self.bucket.all())
+    /// Returns the last entry that can be restored from a timeline without a gap.
+    fn end(&self, timeline: History) -> Option<RaftIndex> {
+        let plan = Catalog::read(self.bucket.all()).plan(Target::Latest, Some(timeline)).ok()?;
+        plan.is_reached.then(|| plan.end())
     }
 
-    /// The last entry that a restore has.
-    fn end(&self) -> Option<RaftIndex> {
-        let plan = self.catalog().plan(Target::Latest, None).ok().filter(|plan| plan.is_reached)?;
-        Some(plan.end())
+    /// Checks that a span of the listing can be restored by the times that it shows.
+    fn check_listed(&mut self, catalog: &Catalog, now_ms: u64) -> Result<(), String> {
+        let spans = catalog.spans();
+        let span = &spans[self.rng.random_range(0..spans.len())];
+        for point in [span.first(), span.plan.end_point()] {
+            let selection = Selection::new(Target::Time(point.time_ms), now_ms);
+            let selection = Selection { timeline: Some(point.timeline), ..selection };
+            let restored = self.restore(catalog, &selection)?;
+            restored.map_err(|error| format!("{point} is listed, but: {error}"))?;
+        }
+        Ok(())
     }
 
-    /// As `restore`; `None` where the bucket may have a gap, or nothing any more.
-    fn try_restore(
-        &self,
-        target: Target,
-        now_ms: u64,
-    ) -> Result<Option<(Progress, MemBackend)>, String> {
-        match self.restore(target) {
-            Ok(restored) => Ok(Some(restored)),
-            Err(Failure::Plan(error)) => {
-                let is_early = matches!(
-                    error,
-                    PlanError::BeforeFirst { .. } | PlanError::RevisionBeforeFirst { .. }
-                );
-                let is_old = match target {
-                    Target::Time(time_ms) => time_ms + self.settings.keep.moments_ms < now_ms,
-                    _ => self.settings.keep.moments_ms < now_ms - EPOCH_MS,
-                };
-                match is_early || is_old || self.may_have_gap || self.bucket.has_lost {
-                    true => Ok(None),
-                    false => Err(format!("{target:?}: {error}, and the bucket has lost nothing")),
-                }
+    /// Restores repeatedly while each restored cluster serves writes under another prefix. Each restore reads
+    /// the original backup or the last cluster's, and either has the record of the previous restore or a clock
+    /// that is right.
+    fn check_revisions(
+        &mut self,
+        original: &Catalog,
+        mut served: i64,
+        mut now_ms: u64,
+    ) -> Result<(), String> {
+        let (mut source, mut earlier) = (original.clone(), None);
+        let mut is_ahead = false;
+        for _ in 0..TRIES {
+            let is_read_only = !is_ahead && self.rng.random_bool(0.5);
+            let record = earlier.filter(|_| !is_read_only);
+            let behind_ms =
+                if record.is_some() && self.rng.random_bool(0.3) { 86_400_000 } else { 0 };
+            let time_ms = now_ms - behind_ms;
+            let start = revisions::start(&source, record, time_ms);
+            if start <= served {
+                return Err(format!(
+                    "a restore starts at revision {start}, but {served} was served"
+                ));
             }
-            Err(failure) => Err(failure.text()),
+            is_ahead = start > revisions::of_clock(now_ms);
+            earlier = Some(Earlier { revision: start, time_ms });
+            let elapsed_ms = self.rng.random_range(2_000..3_600_000);
+            served = start + self.rng.random_range(0..elapsed_ms * 100) as i64;
+            now_ms += elapsed_ms;
+            source = original.clone();
+            if self.rng.random_bool(0.5) {
+                let revision = self.rng.random_range(start..=served);
+                let base = Base { index: RaftIndex(1), term: Term(1), revision, time_ms: now_ms };
+                let timeline = History { start_ms: now_ms, cluster: CLUSTER };
+                source.histories.entry(timeline).or_default().bases.insert(base, 0);
+            }
+        }
+        Ok(())
+    }
+
+    /// Restores as `etcdutl` does. The outer error is a defect, and the inner one a refusal.
+    fn restore(
+        &self,
+        catalog: &Catalog,
+        selection: &Selection,
+    ) -> Result<Result<Restored, PlanError>, String> {
+        let plan = match catalog.select(selection) {
+            Ok(plan) => plan,
+            Err(error) => return Ok(Err(error)),
+        };
+        match self.follow(&plan).map_err(|error| error.downcast::<ReplayError>().map(|of| *of)) {
+            Ok(restored) => Ok(Ok(restored)),
+            Err(Ok(ReplayError::Target(error))) => Ok(Err(error)),
+            Err(Ok(error)) => Err(format!("a restore failed: {error}, by {plan:?}")),
+            Err(Err(error)) => Err(format!("a restore failed: {error}, by {plan:?}")),
         }
     }
 
-    fn restore(&self, target: Target) -> Result<(Progress, MemBackend), Failure> {
-        let mut catalog = self.catalog();
-        if target != Target::Latest {
-            // The cluster that had this id before has such revisions, too.
-            catalog.histories.retain(|history, _| history.start_ms >= EPOCH_MS);
-        }
-        let plan = catalog.plan(target, None).map_err(Failure::Plan)?;
-        let broken =
-            |error: &dyn std::fmt::Display| Failure::Broken(format!("{error}, by {plan:?}"));
-        let (progress, backend) = self.follow(&plan).map_err(|error| broken(&error))?;
-        Ok((progress, backend))
-    }
-
-    fn follow(&self, plan: &Plan) -> Result<(Progress, MemBackend), String> {
+    fn follow(&self, plan: &Plan) -> Result<Restored, Box<dyn std::error::Error>> {
         let object = |object: Object| {
             let found = self.bucket.get(&object.to_string());
-            found.ok_or_else(|| format!("{object} is not there"))
+            found.ok_or_else(|| format!("{object} does not exist"))
         };
         let backend = MemBackend::new();
-        let image: Bytes = object(Object::Image(plan.history, plan.base))?;
-        let image = bbolt::Db::open(&image[..]).map_err(|error| error.to_string())?;
-        replay::fill(&backend, &image).map_err(|error| error.to_string())?;
-        let (store, rules) = (Arc::new(backend.clone()), Rules::default());
-        let mut replay = Replay::open(store, CLUSTER, rules, &plan.base, plan.target)
-            .map_err(|error| error.to_string())?;
+        let snapshot: Bytes = object(Object::Image(plan.history, plan.base))?;
+        replay::fill(&backend, &bbolt::Db::open(&snapshot[..])?)?;
+        let mut replay = Replay::open(Arc::new(backend.clone()), Rules::default(), plan)?;
         for (segment, _) in &plan.segments {
             let bytes = object(Object::Segment(plan.history, *segment))?;
             let mut parts = Parts::new(*segment, &bytes[..]);
-            while let Some(part) = parts.read().map_err(|error| error.to_string())? {
-                let segment = Segment::read(Bytes::copy_from_slice(part))
-                    .map_err(|error| error.to_string())?;
-                replay.apply(&segment, &mut |_| {}).map_err(|error| error.to_string())?;
+            while let Some(part) = parts.read_after(replay.progress().index)? {
+                replay.apply(&Segment::read(Bytes::copy_from_slice(part))?, &mut |_| {})?;
             }
         }
-        let progress = replay.finish().map_err(|error| error.to_string())?;
-        Ok((progress, backend))
+        Ok((replay.finish()?, backend))
     }
 }
 
-/// Whether a store has exactly the keys that the model has at a revision.
+/// Checks that a backend has exactly the keys that the model has at a revision.
 pub(super) fn same_keys(model: &Model, revision: i64, store: MemBackend) -> Result<(), String> {
     let config = apply::Config::new(api::ids::MemberId(0), CLUSTER);
     let opened = StateMachine::open(Arc::new(store), config);

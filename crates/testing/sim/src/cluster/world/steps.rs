@@ -322,6 +322,7 @@ impl World {
                 self.mix(entry.index);
                 self.history.applied(member, entry, &ops, self.now_us)?;
             }
+            Happened::Appended(entries) => self.record_append(member, &entries)?,
             Happened::Answered((id, result)) => self.changed(member, id, result),
             Happened::Compacted(revision) => {
                 self.compactions.insert(revision);
