@@ -1,6 +1,9 @@
 //! What operators type about the continuous backup: `etcdctl backup`, against a member that ships into a
 //! folder.
 
+#[path = "backup/restore.rs"]
+mod restore;
+
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -314,7 +317,10 @@ async fn a_restore_passes_a_broken_base_and_brings_v2_keys_back() -> Result<()> 
     let data_dir = shipped.member.data_dir().join("");
     fs::remove_dir_all(&data_dir)?;
     let said = shipped.restore(&data_dir, &["--revision", "9999"])?;
-    ensure!(said.contains("does not contain revision 9999") && !data_dir.exists(), "{said}");
+    ensure!(
+        said.contains("revision 9999: the backup ends before it") && !data_dir.exists(),
+        "{said}"
+    );
 
     fs::write(shipped.newest("base")?.join("db"), "")?;
     // A merge of all segments that has come out empty.
@@ -327,10 +333,7 @@ async fn a_restore_passes_a_broken_base_and_brings_v2_keys_back() -> Result<()> 
 
     fs::write(shipped.newest("log")?, "")?;
     let said = shipped.any(&["backup", "verify", "--from", &shipped.url])?;
-    ensure!(
-        said.contains("is truncated; the last restorable state before it is --revision "),
-        "{said}"
-    );
+    ensure!(said.contains("is truncated. To accept a nearby restore point"), "{said}");
 
     shipped.member.restart().await?;
     let keys = shipped.http("GET /v2/keys").await?;

@@ -1,0 +1,131 @@
+//! `etcdutl restore`: exact points in time, refusals, and revisions that never repeat.
+
+use std::{fs, path::Path, process::Command, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use conformance::tool::{oxetcd, printed};
+
+use super::{PATIENCE, Shipped};
+
+/// Runs `etcdutl restore` in a directory, with flags that are separated by spaces.
+fn restore(directory: &Path, flags: &str) -> Result<String> {
+    let mut command = Command::new(oxetcd()?);
+    command.current_dir(directory).args(["utl", "restore"]).args(flags.split_whitespace());
+    Ok(printed(&command.output()?))
+}
+
+/// Returns the number that follows a label in the output of a restore.
+fn number(output: &str, label: &str) -> Result<i64> {
+    let (_, rest) =
+        output.split_once(label).with_context(|| format!("no {label:?} in {output}"))?;
+    Ok(rest.split_whitespace().next().unwrap_or_default().trim_end_matches([',', ';']).parse()?)
+}
+
+/// Returns the flags of the earlier restore point that a refusal offers.
+fn earlier(output: &str) -> Result<&str> {
+    ensure!(output.ends_with("exit 1\n"), "{output}");
+    let (_, rest) = output.split_once("earlier: ").with_context(|| output.to_owned())?;
+    Ok(rest.split_once("  (").context("the description of the point")?.0)
+}
+
+/// Copies the backup that commit 60551bf wrote, and returns the flags that select it. Its writes were
+/// `put a`, `put b`, `del a` and `put c`, about a second apart.
+fn old_backup(directory: &Path) -> Result<String> {
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/backup-60551bf");
+    ensure!(Command::new("cp").args(["-r", source]).arg(directory.join("b")).status()?.success());
+    Ok(format!("--from file://{}/b", directory.display()))
+}
+
+#[tokio::test]
+async fn a_point_in_time_separates_adjacent_writes_and_covers_idle_periods() -> Result<()> {
+    let shipped = Shipped::start().await?;
+    let now_ms = || std::time::UNIX_EPOCH.elapsed().map(|since| since.as_millis());
+    let mut times = Vec::new();
+    for _ in 0..4 {
+        shipped.run(&["put", "key", "value"])?;
+        tokio::time::sleep(Duration::from_millis(11)).await;
+        times.push(now_ms()?);
+        tokio::time::sleep(Duration::from_millis(11)).await;
+    }
+    let directory = tempfile::tempdir()?;
+    let at = |ms: u128| {
+        restore(directory.path(), &format!("--from {} --at {ms} --data-dir {ms}", shipped.url))
+    };
+    // No write follows the last time, so only an idle marker can confirm it.
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let mut last = at(times[3])?;
+    while last.contains("the backup ends before it") && tokio::time::Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        last = at(times[3])?;
+    }
+    assert_eq!(number(&last, "restored revision ")?, 5);
+    for (revision, time_ms) in (2..).zip(&times[..3]) {
+        assert_eq!(number(&at(*time_ms)?, "restored revision ")?, revision);
+    }
+    let future = at(now_ms()? + 3_600_000)?;
+    ensure!(future.contains("that time is in the future") && earlier(&future).is_ok(), "{future}");
+    Ok(())
+}
+
+#[test]
+fn a_backup_of_commit_60551bf_restores() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let from = old_backup(directory.path())?;
+    let run = |flags: &str| restore(directory.path(), &format!("{from} {flags}"));
+    let latest = run("--data-dir latest")?;
+    assert_eq!(number(&latest, "restored revision ")?, 5);
+    ensure!(latest.contains("restored member old of old=http://127.0.0.1:21401"), "{latest}");
+    let timeline = "01a2b0cb211b-3b4724535c52f6bb";
+    let at = run(&format!("--data-dir at --timeline {timeline} --at 2026-12-26T05:20:35.079Z"))?;
+    assert_eq!(number(&at, "restored revision ")?, 3);
+    ensure!(at.contains("coarser timestamps"), "{at}");
+
+    let log = fs::read_dir(directory.path().join("b/v1").join(timeline).join("log"))?;
+    let mut segments: Vec<_> = log.flatten().map(|entry| entry.path()).collect();
+    segments.sort();
+    fs::remove_file(&segments[3])?;
+    let refused = run("--data-dir gap")?;
+    ensure!(refused.contains("has a gap") && !directory.path().join("gap").exists(), "{refused}");
+    let accepted = run(&format!("--data-dir gap {}", earlier(&refused)?))?;
+    assert_eq!(number(&accepted, "restored revision ")?, 3);
+    Ok(())
+}
+
+#[test]
+fn members_of_one_restore_agree_and_the_next_restore_starts_higher() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let from = old_backup(directory.path())?;
+    let member = |name: &str, flags: &str| {
+        let cluster = "--initial-cluster a=http://a:1,b=http://b:1,c=http://c:1";
+        let own = format!("--name {name} --initial-advertise-peer-urls http://{name}:1");
+        restore(directory.path(), &format!("{from} {cluster} {own} {flags}"))
+    };
+    let identity = |output: &str| {
+        let (_, rest) = output.split_once("\"cluster-id\": ").with_context(|| output.to_owned())?;
+        let cluster = rest.split(',').next().unwrap_or_default().to_owned();
+        anyhow::Ok((number(output, "new revisions start after ")?, cluster))
+    };
+    let printed_for = |output: &str, name: &str| {
+        let commands = output.lines().filter_map(|line| line.strip_prefix("  etcdutl restore "));
+        let mut own = commands.filter(|line| line.contains(&format!("--name {name} ")));
+        restore(directory.path(), own.next().with_context(|| output.to_owned())?)
+    };
+
+    let first = member("a", "--revision 3 --bump-revision 5000000000000")?;
+    assert_eq!(identity(&printed_for(&first, "b")?)?, identity(&first)?);
+    assert_eq!(identity(&member("c", "--revision 3")?)?, identity(&first)?);
+    let second = member("c", "--revision 3 --data-dir second")?;
+    ensure!(identity(&second)?.0 > identity(&first)?.0, "{second}");
+    let differs = member("b", "--revision 4 --data-dir differs")?;
+    ensure!(differs.contains("to a different state, and will reject this member"), "{differs}");
+
+    // Records cannot be written where a file has the name of their directory.
+    fs::remove_dir_all(directory.path().join("b/restores"))?;
+    fs::write(directory.path().join("b/restores"), "")?;
+    let third = member("a", "--data-dir third/a")?;
+    ensure!(third.contains("could not record this restore"), "{third}");
+    assert_eq!(identity(&printed_for(&third, "c")?)?, identity(&third)?);
+    let fourth = member("a", "--data-dir fourth")?;
+    ensure!(identity(&fourth)?.0 > identity(&third)?.0, "{fourth}");
+    Ok(())
+}
