@@ -1,13 +1,15 @@
-//! Data dirs of earlier releases: each opens whole, and everything in it is as it was.
+//! Data directories and backups of earlier releases still open, with all their contents.
 
 use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
+    process::Command,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
+use aws_lc_rs::digest::{SHA256, digest};
 use backend::{
     Backend,
     engine::{LmdbBackend, LmdbOptions, STORE_NAME},
@@ -17,7 +19,9 @@ use conformance::{
     client::Client,
     member::{Binary, Kind, Member},
     plain::ask,
+    tool::{etcdctl, oxetcd, printed},
 };
+use serde_json::Value;
 
 const LEASE: i64 = 0x1234;
 
@@ -134,4 +138,66 @@ fn every_bucket_of_a_store_of_format_2_is_as_it_was() -> Result<()> {
         assert!(backend.take_damage().is_empty());
     }
     Ok(())
+}
+
+/// Restores the backup of commit 60551bf, and compares the keys with those in the file `expected`.
+async fn restore_old_backup(expected: &str, flags: &[&str]) -> Result<Member> {
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/backup-60551bf");
+    // A restore may write to the backup.
+    let copy = tempfile::tempdir()?;
+    ensure!(
+        Command::new("cp")
+            .arg("-R")
+            .arg(fixture.join("backup"))
+            .arg(copy.path())
+            .status()?
+            .success()
+    );
+    let restore = |data_dir: &Path| {
+        let output = Command::new(oxetcd()?)
+            .args(["utl", "restore", &format!("--from=file://{}/backup", copy.path().display())])
+            .arg("--encryption-key")
+            .arg(fixture.join("key.txt"))
+            .arg("--data-dir")
+            .arg(data_dir)
+            .args(flags)
+            .output()?;
+        ensure!(output.status.success(), "{}", printed(&output));
+        Ok(())
+    };
+    let member = Member::start_on(&Binary::at(&oxetcd()?)?, &[], restore).await?;
+
+    let expected: Value = serde_json::from_slice(&fs::read(fixture.join(expected))?)?;
+    let output = etcdctl(&member, &["get", "", "--prefix", "-w", "json"], b"")?;
+    let mut found: Value = serde_json::from_slice(&output.stdout)?;
+    let kvs = found["kvs"].as_array_mut().context("no keys were restored")?;
+    // The key `large`, in Base64.
+    kvs.retain(|kv| kv["key"] != "bGFyZ2U=");
+    for kv in kvs.iter_mut().filter_map(Value::as_object_mut) {
+        kv.remove("lease");
+    }
+    assert_eq!(found["kvs"], expected["kvs"]);
+
+    let mut client = member.client().await;
+    let sum = digest(&SHA256, &value(&mut client, "large").await?);
+    assert_eq!(
+        go_text::hex::encode(sum.as_ref()).into_bytes(),
+        value(&mut client, "large-sha256").await?
+    );
+    Ok(member)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_encrypted_backup_of_60551bf_restores_its_latest_state() -> Result<()> {
+    let member = restore_old_backup("latest.json", &[]).await?;
+    let mut client = member.client().await;
+    let lease = client.get("leased").await?.context("the leased key is missing")?.lease;
+    assert_eq!(client.time_to_live(lease).await?.keys, ["leased"]);
+    assert_eq!(printed(&etcdctl(&member, &["role", "list"], b"")?), "reader\n");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_encrypted_backup_of_60551bf_restores_an_earlier_revision() -> Result<()> {
+    restore_old_backup("earlier.json", &["--revision=35"]).await.map(drop)
 }
