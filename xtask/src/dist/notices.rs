@@ -91,13 +91,17 @@ fn linked_crates() -> Result<BTreeMap<String, Value>> {
 }
 
 fn licence_files(directory: &Path) -> Result<Vec<PathBuf>> {
+    // The REUSE convention names each text after its licence, as in `LICENSES/MIT.txt`.
+    let holds_licences = directory.ends_with("LICENSES");
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().to_uppercase();
         if entry.file_type()?.is_dir() {
             files.extend(licence_files(&entry.path())?);
-        } else if LICENCE_FILE_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
+        } else if holds_licences
+            || LICENCE_FILE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+        {
             files.push(entry.path());
         }
     }
