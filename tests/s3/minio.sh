@@ -105,7 +105,7 @@ a_point_in_time_is_restored() { restores_to before.json --from "$URL" --at "$BEF
 a_wrong_key_is_reported() { fails_with 'secret key' etcdctl backup verify --from "$URL" --encryption-key "$WRONG_KEY"; }
 a_restore_without_read_permission_fails() { fails_with 'access denied' as blind restore --from "$URL" --data-dir denied.etcd; }
 a_bucket_name_in_the_endpoint_is_reported() { fails_with 'endpoint= does not include it' as admin etcdctl backup ls --from "$URL/backups"; }
-reports_denied_reads() { etcdctl backup status -w json | jq -r '.[].last_error' | grep 'access denied'; }
+reports_denied_reads() { etcdctl backup status -w json | jq -r '.[].error' | grep 'access denied'; }
 a_member_without_read_permission_reports_it() {
   local -x ETCDCTL_ENDPOINTS=127.0.0.1:2050
   as blind member blind 2050 --backup-url "${URL/prod/prod/blind}"

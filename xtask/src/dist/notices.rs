@@ -91,7 +91,7 @@ fn linked_crates() -> Result<BTreeMap<String, Value>> {
 }
 
 fn licence_files(directory: &Path) -> Result<Vec<PathBuf>> {
-    // The REUSE convention names each text after its licence, as in `LICENSES/MIT.txt`.
+    // The REUSE convention names the files in this directory after their licences.
     let holds_licences = directory.ends_with("LICENSES");
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {

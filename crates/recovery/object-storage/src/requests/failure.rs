@@ -7,7 +7,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::Body;
 use object_store::client::{HttpError, HttpErrorKind};
 
-use super::{ServerClock, passes};
+use super::clock::ServerClock;
 
 /// How much of an error response is read.
 const TEXT_MAX_BYTES: usize = 64 << 10;
@@ -47,7 +47,7 @@ impl Failure {
 impl From<Failure> for HttpError {
     fn from(failure: Failure) -> HttpError {
         let kind = match &failure {
-            Failure::Refused(refusal) if passes(refusal.status) => HttpErrorKind::Request,
+            Failure::Refused(refusal) if is_transient(refusal.status) => HttpErrorKind::Request,
             Failure::Cut(_) | Failure::Unreached(_) => HttpErrorKind::Request,
             Failure::Refused(_) | Failure::Certificate(_) | Failure::Keys(_) => {
                 HttpErrorKind::Unknown
@@ -55,6 +55,13 @@ impl From<Failure> for HttpError {
         };
         HttpError::new(kind, failure)
     }
+}
+
+/// Whether a request that failed with this status may succeed if it is sent again.
+fn is_transient(status: StatusCode) -> bool {
+    let busy = [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT];
+    let never = [StatusCode::NOT_IMPLEMENTED, StatusCode::INSUFFICIENT_STORAGE];
+    busy.contains(&status) || status.is_server_error() && !never.contains(&status)
 }
 
 /// An error response.

@@ -22,7 +22,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{
-    HeaderValue, Method, StatusCode, Uri,
+    HeaderValue, Method, Uri,
     header::{HOST, IF_NONE_MATCH, USER_AGENT},
 };
 use http_body_util::{BodyExt as _, Limited};
@@ -209,11 +209,4 @@ fn is_list(uri: &Uri) -> bool {
 fn completes_upload(request: &HttpRequest) -> bool {
     let query = request.uri().query().unwrap_or_default();
     request.method() == Method::POST && query.contains("uploadId=")
-}
-
-/// Whether a request that failed with this status may succeed if it is sent again.
-fn passes(status: StatusCode) -> bool {
-    let busy = [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT];
-    let never = [StatusCode::NOT_IMPLEMENTED, StatusCode::INSUFFICIENT_STORAGE];
-    busy.contains(&status) || status.is_server_error() && !never.contains(&status)
 }
