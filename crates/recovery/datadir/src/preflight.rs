@@ -77,7 +77,7 @@ impl DataDir {
         self.check_space(repair, disk_room)
     }
 
-    pub(crate) fn check_renames(&self, repair: Repair) -> Result<()> {
+    fn check_renames(&self, repair: Repair) -> Result<()> {
         let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
         let renamed =
             if repair.swaps() { vec![self.member(), self.wal.clone()] } else { vec![self.store()] };

@@ -58,7 +58,13 @@ impl Held {
         let data = store.join(DATA_NAME);
         copy(&self.dir.store().join(DATA_NAME), &data).at("copy the backend to", &data)?;
         let mut old = examine(&self.dir.wal, &snap)?;
-        if matches!(old.fault, Some(Fault::Rows(_) | Fault::Files(_))) {
+        if let Some(Fault::Rows(rows)) = old.fault.as_ref().filter(|_| !order.drop_corrupt_rows) {
+            bail!(
+                "cannot recover from the surviving member because {rows}: to recover all other data, run `{}`",
+                self.dir.command("recover --drop-corrupt-rows")
+            );
+        }
+        if order.drop_corrupt_rows && matches!(old.fault, Some(Fault::Rows(_) | Fault::Files(_))) {
             let backend = open_checked(&store)?;
             let salvage = repair::salvage::survey(&backend)?;
             backend.commit(&salvage.ops)?;
@@ -80,11 +86,6 @@ impl Held {
         refound(order, &log, backend, new)?;
         let standing = intact(examine(&wal, &snap)?)?;
         Ok((standing, staged.swap("before-recovery")?))
-    }
-
-    /// Prepares and performs [`Staged::begin_anew`] in one step.
-    pub fn begin_anew(&self, ids: &Metadata) -> Result<String> {
-        self.prepare(Repair::Heal)?.begin_anew(ids, &Roster(self.dir.roster()), "damaged")
     }
 }
 

@@ -104,11 +104,6 @@ impl DataDir {
 }
 
 impl Held {
-    /// Refuses directories that cannot be renamed. [`DataDir::preflight`] includes this check.
-    pub fn check_exchangeable(&self) -> Result<()> {
-        self.dir.check_renames(Repair::Heal)
-    }
-
     /// Runs the preflight checks and creates the new directories, with an empty `snap`. For a repair that
     /// changes the membership, it also creates a trial WAL, which reserves the space of the real one.
     pub fn prepare(&self, repair: Repair) -> Result<Staged> {

@@ -47,6 +47,9 @@ pub struct Order {
     pub new_member: u64,
     /// See [`Wishes::bump_revision`].
     pub bump_revision: u32,
+    /// Whether corrupt rows may be dropped, including any that the survivor has not found yet.
+    #[serde(default)]
+    pub drop_corrupt_rows: bool,
     /// See [`Wishes::now_ms`].
     #[serde(default)]
     pub decided_ms: u64,
@@ -216,6 +219,7 @@ pub fn plan(found: &[Standing], wishes: Wishes, salt: u64) -> Result<Plan, Refus
         new_cluster,
         new_member: new_member.0,
         bump_revision: wishes.bump_revision,
+        drop_corrupt_rows: wishes.salvage || wishes.force,
         decided_ms: wishes.now_ms,
         overrule: wishes.overrule,
     };

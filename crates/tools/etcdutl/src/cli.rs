@@ -20,7 +20,7 @@ use crate::{
     bbolt_files, check, defrag, hashkv, migrate,
     open::Timeout,
     print::{Column, render},
-    restore, snapshot, way_back,
+    restore, rollback, snapshot,
 };
 
 pub(crate) type Command = ::go_flags::Command<Result<String, Ended>>;
@@ -83,6 +83,7 @@ static ROOT: Command = Command::parent(
         &EXPORT,
         &HASHKV,
         &HELP,
+        &repair::LOST_WRITES,
         &MIGRATE,
         &repair::REBUILD,
         &repair::RECOVER,
@@ -136,7 +137,9 @@ static CHECK: Command = Command::new(
     "Checks a stopped member's WAL, snapshot files and backend for corruption",
     |invocation| {
         require(invocation, &["data-dir"])?;
-        Ok(check::check(&path_of(invocation, "data-dir"), some_path(invocation, "wal-dir"))?)
+        let _owner = as_member(invocation);
+        let dir = repair::data_dir(invocation)?;
+        Ok(check::check(&path_of(invocation, "data-dir"), Some(dir.wal().to_owned()))?)
     },
 )
 .flags(&[MEMBER_DIR, WAL_DIR]);
@@ -154,6 +157,7 @@ static COMPLETION: Command = Command::new(
 static DEFRAG: Command =
     Command::new("defrag", "Defragments the storage of the etcd", |invocation| {
         require(invocation, &["data-dir"])?;
+        let _owner = as_member(invocation);
         defrag::defrag(&path_of(invocation, "data-dir"), timeout(invocation))?;
         Ok(String::new())
     })
@@ -169,10 +173,10 @@ static EXPORT: Command = Command::new(
     "Converts a stopped member's data directory to etcd's format, for rolling back to etcd",
     |invocation| {
         require(invocation, &["data-dir"])?;
-        Ok(way_back::run(invocation.flags(), timeout(invocation))?)
+        Ok(rollback::run(invocation.flags(), timeout(invocation))?)
     },
 )
-.flags(&[way_back::ALL_STOPPED, MEMBER_DIR, way_back::TARGET, WAL_DIR]);
+.flags(&[rollback::ALL_STOPPED, MEMBER_DIR, rollback::TARGET, WAL_DIR]);
 
 static HASHKV: Command =
     Command::new("hashkv <filename>", "Prints the KV history hash of a given file", |invocation| {
@@ -205,6 +209,7 @@ static MIGRATE: Command = Command::new(
         require(invocation, &["data-dir", "target-version"])?;
         let target = migrate::parse_target(invocation.flags().text("target-version"))?;
         let force = invocation.flags().bool("force");
+        let _owner = as_member(invocation);
         migrate::migrate(&path_of(invocation, "data-dir"), target, force, timeout(invocation))?;
         Ok(String::new())
     },
@@ -323,6 +328,7 @@ fn restore_snapshot(invocation: &Invocation) -> Result<String, Ended> {
         return Err(Failure::bad_args(message).into());
     };
     let flags = invocation.flags();
+    let _owner = datadir::create_files_like(&new_member(invocation).data_dir);
     snapshot::restore(&snapshot::Restore {
         snapshot: path(snapshot),
         skip_hash_check: flags.bool("skip-hash-check"),
@@ -352,6 +358,7 @@ fn new_member(invocation: &Invocation) -> snapshot::Restore {
 
 fn from_backup(invocation: &Invocation) -> Result<String, Ended> {
     require(invocation, &["from"])?;
+    let _owner = datadir::create_files_like(&new_member(invocation).data_dir);
     let flags = invocation.flags();
     if flags.changed("start-revision") && flags.changed("bump-revision") {
         let message = "--start-revision and --bump-revision cannot be used together";
@@ -369,6 +376,11 @@ fn from_backup(invocation: &Invocation) -> Result<String, Ended> {
         has_membership: flags.changed("initial-cluster")
             || flags.changed("initial-advertise-peer-urls"),
     })?)
+}
+
+/// Makes root create files as the user that owns the member in `--data-dir`.
+fn as_member(invocation: &Invocation) -> datadir::Acting {
+    datadir::create_files_like(&path_of(invocation, "data-dir").join("member"))
 }
 
 fn argument(word: &[u8]) -> String {

@@ -8,6 +8,7 @@
 
 pub mod backup;
 mod bbolt_files;
+mod certificates;
 pub mod check;
 mod cli;
 mod console;
@@ -16,15 +17,18 @@ mod defrag;
 mod exit;
 mod file_store;
 mod hashkv;
+mod lost_writes;
+mod member_dir;
 mod migrate;
 mod open;
+mod peer_query;
 mod print;
 mod progress;
-pub mod rebuild;
+mod rebuild;
 mod recover;
 pub mod restore;
+mod rollback;
 pub mod snapshot;
-mod way_back;
 
 use std::{ffi::OsString, process::ExitCode};
 

@@ -209,7 +209,8 @@ fn needed_by_log(data_dir: &Path) -> Result<Option<Version>, Failure> {
         console::error(PLACE, "Failed to finalize config", &fields);
         Failure::error(format!("{what}: {error}"))
     };
-    let dir = data_dir.join("member/wal");
+    let member = datadir::DataDir::locate(data_dir, None).map_err(crate::exit::chain)?;
+    let dir = member.wal().to_owned();
     let snapshots = Wal::valid_snapshots(&OsFs, &dir)
         .map_err(|error| failed("failed to get the lastest snapshot", &error))?;
     let at = snapshots.last().cloned().unwrap_or_else(walpb::Snapshot::default);

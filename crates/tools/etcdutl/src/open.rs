@@ -6,11 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use backend::engine::{DB_NAME, DbFile, STORE_NAME, Share};
+use backend::engine::{DATA_NAME, DB_NAME, DbFile, STORE_NAME, Share};
 use bbolt::{Db, Source};
+use datadir::DataDir;
 use go_flags::exit::Failure;
 
-use crate::exit::io;
+use crate::{exit::io, progress::Step};
 
 /// How often a lock that another process has is tried.
 const RETRY: Duration = Duration::from_millis(50);
@@ -28,6 +29,9 @@ const WRAPPED: [(&[u8], &str); 9] = [
     (b"Salted__", "encrypted with openssl: decrypt it first"),
     (b"age-encr", "encrypted with age: decrypt it first"),
 ];
+
+/// The offset and value of the number that identifies an LMDB file.
+const LMDB_MAGIC: (u64, u32) = (16, 0xBEEF_C0DE);
 
 /// How long to wait for a lock; `None` for ever.
 pub(crate) type Timeout = Option<Duration>;
@@ -55,11 +59,35 @@ pub(crate) fn find(data_dir: &Path) -> Result<Database, Failure> {
 
 /// Fails when there is no such file.
 pub(crate) fn exists(path: &Path) -> Result<(), Failure> {
-    fs::metadata(path).map(drop).map_err(|error| io("stat", path, &error))
+    fs::metadata(path).map(drop).map_err(|error| with_advice(path, io("stat", path, &error)))
+}
+
+/// Adds the next step if `path` is an oxetcd backend, or the place where etcd would have its database.
+fn with_advice(path: &Path, failure: Failure) -> Failure {
+    let places = [DB_NAME, STORE_NAME, &format!("{STORE_NAME}/{DATA_NAME}")]
+        .map(|name| Path::new("member/snap").join(name));
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let place = places.iter().find(|place| path.ends_with(place));
+    let root = place.and_then(|place| path.ancestors().nth(place.components().count()));
+    let dir = root
+        .map(|root| DataDir::new(root, None))
+        .filter(|dir| dir.snap().join(STORE_NAME).is_dir());
+    let Some(dir) = dir else { return failure };
+    Failure::error(format!(
+        "{failure}; this member's data is in oxetcd's own format: to start a new cluster from \
+         it, run `{}`; or, to create {}, stop the member and run `{}`",
+        dir.command("recover"),
+        dir.snap().join(DB_NAME).display(),
+        dir.command("export")
+    ))
 }
 
 /// Opens a file that should be a database, without a look at the database.
 pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
+    plain_file(path).map_err(|failure| with_advice(path, failure))
+}
+
+fn plain_file(path: &Path) -> Result<DbFile, Failure> {
     let file = DbFile::open(path).map_err(|error| match error {
         backend::Error::Io { source, .. } => io("open", path, &source),
         error => Failure::error(error),
@@ -84,6 +112,10 @@ pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
     {
         return Err(Failure::error(format!("{name} is {what}")));
     }
+    let mut magic = [0; 4];
+    if file.read_at(LMDB_MAGIC.0, &mut magic).is_ok() && u32::from_ne_bytes(magic) == LMDB_MAGIC.1 {
+        return Err(Failure::error(format!("{name} is an oxetcd backend, not a snapshot")));
+    }
     Ok(file)
 }
 
@@ -91,10 +123,14 @@ pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
 pub(crate) fn open_db(path: &Path, share: Share, timeout: Timeout) -> Result<Db<DbFile>, Failure> {
     let file = file(path)?;
     let until = timeout.map(|timeout| Instant::now() + timeout);
+    let mut waiting = None;
     while !file.try_lock(share).map_err(|error| io("lock", path, &error))? {
         if until.is_some_and(|until| until <= Instant::now()) {
             return Err(Failure::error("timeout"));
         }
+        waiting.get_or_insert_with(|| {
+            Step::begin(format!("Waiting for the lock on {}", path.display()))
+        });
         std::thread::sleep(RETRY);
     }
     Db::open(file).map_err(Failure::error)

@@ -1,39 +1,73 @@
-//! How far a long copy is, on one line that a terminal overwrites; without a terminal, nothing.
+//! Reports on standard error that long work is still going on.
 
-use std::io::{IsTerminal, Write};
+use std::{
+    io::{IsTerminal, Write},
+    sync::mpsc::{self, RecvTimeoutError},
+    time::{Duration, Instant},
+};
 
-/// Progress of something whose size is known.
+/// The time until a step is first reported.
+const FIRST_REPORT: Duration = Duration::from_secs(2);
+/// The time between two lines about the same work.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Work of unknown length. It is reported periodically until this is dropped.
+pub(crate) struct Step {
+    _running: mpsc::Sender<()>,
+}
+
+impl Step {
+    pub(crate) fn begin(what: impl Into<String>) -> Step {
+        let (what, began) = (what.into(), Instant::now());
+        let (running, ended) = mpsc::channel();
+        // The work can continue without a thread that reports it.
+        let _ = std::thread::Builder::new().spawn(move || {
+            let mut pause = FIRST_REPORT;
+            while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+                let _ = writeln!(std::io::stderr(), "{what} ({} s)", began.elapsed().as_secs());
+                pause = REPORT_INTERVAL;
+            }
+        });
+        Step { _running: running }
+    }
+}
+
+/// Work of known size. A terminal shows one line that is overwritten, and a log gets a line periodically.
 pub(crate) struct Progress {
     what: &'static str,
     total: u64,
     done: u64,
-    /// The last that was shown; `None` without a terminal.
+    is_terminal: bool,
+    /// The percentage that the terminal shows.
     shown: Option<u64>,
+    logged: Instant,
 }
 
 impl Progress {
-    /// Nothing is done yet.
     pub(crate) fn new(what: &'static str, total: u64) -> Progress {
-        let shown = std::io::stderr().is_terminal().then_some(u64::MAX);
-        Progress { what, total, done: 0, shown }
+        let is_terminal = std::io::stderr().is_terminal();
+        Progress { what, total, done: 0, is_terminal, shown: None, logged: Instant::now() }
     }
 
-    /// So many bytes more are done.
+    /// Records that more bytes are done. A failure to report that is ignored.
     pub(crate) fn add(&mut self, bytes: u64) {
         self.done += bytes;
         let percent = (self.done * 100).checked_div(self.total).unwrap_or(100).min(100);
-        if self.shown.is_some_and(|shown| shown != percent) {
-            self.shown = Some(percent);
-            // A terminal that is gone misses nothing.
-            let _ = write!(std::io::stderr(), "\r{} {percent:3}%", self.what);
+        if self.is_terminal {
+            if self.shown.replace(percent) != Some(percent) {
+                let _ = write!(std::io::stderr(), "\r{} {percent:3}%", self.what);
+            }
+        } else if self.logged.elapsed() >= REPORT_INTERVAL {
+            self.logged = Instant::now();
+            let _ = writeln!(std::io::stderr(), "{}: {percent}%", self.what);
         }
     }
 }
 
 impl Drop for Progress {
-    /// Leaves an empty line.
+    /// Clears the terminal's line.
     fn drop(&mut self) {
-        if self.shown.is_some_and(|shown| shown != u64::MAX) {
+        if self.shown.is_some() {
             let _ = write!(std::io::stderr(), "\r{:1$}\r", "", self.what.len() + 5);
         }
     }

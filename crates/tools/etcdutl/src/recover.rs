@@ -1,75 +1,98 @@
-//! `etcdutl recover`: collects, plans, asks, applies and verifies (`docs/operate/recovery.md`).
+//! `etcdutl recover`: collects, plans, checks, asks, applies and verifies (`docs/operate/recovery.md`).
 //!
 //! Other members are only read. The survivor's data dir has to be on this machine: a stopped member's is
-//! changed here, and a running member finds an order in it.
+//! changed here, and a running member finds a recovery request in it.
 
-mod ask;
 mod collect;
-mod tell;
+mod report;
 
 use std::{
     io::Write,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::ids::{ClusterId, MemberId};
-use datadir::{DataDir, Failure, Superseded};
+use datadir::{DataDir, DroppedRows, Failure, Repair, Superseded};
 use repair::{
-    plan::{self, Order, Refusal, Wishes},
-    standing::{Standing, State},
+    plan::{self, Order, Plan, Refusal, Wishes},
+    standing::{Fault, Standing, State},
 };
 
-use self::{
-    ask::{Asker, Reply},
-    collect::Found,
+use self::collect::Found;
+use crate::{
+    certificates::Certificates,
+    member_dir::MemberDir,
+    peer_query::{PeerQuery, Reply},
+    progress::Step,
 };
+
+pub(crate) use collect::Sources;
 
 /// The time for a running survivor to serve once its data dir is ready: a start with 8 GB on a slow disk.
 const VERIFY_LIMIT: Duration = Duration::from_secs(120);
-/// The pause between two looks at it.
+/// The pause between two checks of a running survivor.
 const PAUSE: Duration = Duration::from_millis(100);
+/// The revision bump that Kubernetes documents for restores.
+const KUBERNETES_BUMP: u32 = 1_000_000_000;
 
 /// The flags of the command.
 pub(crate) struct Recover {
-    pub(crate) dirs: Vec<DataDir>,
-    /// Peer URLs to ask beside those that the data dirs know.
-    pub(crate) peers: Vec<String>,
-    pub(crate) tls: tls::ClientOptions,
-    /// The name or id of the survivor; empty for the best.
+    pub(crate) members: Sources,
+    pub(crate) certificates: Certificates,
+    /// The name or ID of the survivor; empty for the best one.
     pub(crate) from: String,
-    pub(crate) wishes: Wishes,
+    /// `None` leaves the decision to the plan.
+    pub(crate) bump_revision: Option<u32>,
+    pub(crate) drop_corrupt_rows: bool,
+    /// Treats members that accept connections without reporting their Raft state as down.
+    pub(crate) assume_down: bool,
     pub(crate) dry_run: bool,
     pub(crate) yes: bool,
 }
 
-/// Runs the command; returns its last words.
+/// Runs the command, and returns the end of its output.
 pub(crate) fn recover(config: &Recover) -> Result<String> {
-    let asker = Asker::new(config.tls.clone())?;
-    let found = collect::collect(config, &asker)?;
-    print!("{}", tell::table(&found));
+    let sources = &config.members;
+    let peers = PeerQuery::new(&config.certificates, sources.dirs.first())?;
+    let found = collect::collect(sources, &peers)?;
+    print!("{}", report::table(&found));
     if let Some(done) = nothing_to_do(&found) {
-        if !config.dry_run {
-            mark(found.superseded.iter(), found.cluster())?;
-        }
-        return Ok(done);
+        let current = found.standings.iter().max_by_key(|one| one.applied);
+        let fence = Superseded::of(current.expect("a member was found"));
+        return Ok(done + &fence_all(&found.superseded, &fence, config)?);
     }
-    let wishes = Wishes { from: found.named(&config.from)?, ..config.wishes };
-    let salt =
-        crate::backup::random_id().map_err(|failure| anyhow::anyhow!(failure.to_string()))?;
-    let plan = plan::plan(&found.standings, wishes, salt)?;
-    print!("{}", tell::plan(&found, &plan));
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let mut wishes = Wishes {
+        from: found.named(&config.from)?,
+        force: sources.force || sources.overrule.is_some(),
+        bump_revision: config.bump_revision.unwrap_or(0),
+        salvage: config.drop_corrupt_rows,
+        now_ms: now.as_millis() as u64,
+        overrule: sources.overrule.or(found.fenced_by),
+    };
+    let salt = crate::backup::random_id().map_err(|failure| anyhow!(failure.to_string()))?;
+    let mut plan =
+        plan::plan(&found.standings, wishes, salt).map_err(|why| explain(&found, why))?;
+    let survivor = found.standing(plan.order.survivor.id).expect("the survivor was found");
+    let needs_bump = survivor.kubernetes && (plan.salvages || !plan.loses_nothing());
+    if needs_bump && config.bump_revision.is_none() {
+        (wishes.bump_revision, plan.order.bump_revision) = (KUBERNETES_BUMP, KUBERNETES_BUMP);
+    }
+    print!("{}", report::plan(&found, &plan, needs_bump));
+    let (order, name) = (&plan.order, plan.order.survivor.label());
+    let dir = found.dirs.get(&order.survivor.id);
+    if let Some(dir) = dir {
+        // A running member does the work itself, without root's permissions.
+        let is_running = survivor.state != State::Stopped;
+        let _owner = if is_running { dir.act_strictly_as_owner() } else { dir.act_as_owner() }?;
+        dir.preflight(Repair::Recover).context("nothing was changed")?;
+    }
     if config.dry_run {
         return Ok("Dry run: nothing was changed.\n".to_owned());
     }
-    ensure!(
-        found.unclear.is_empty() || wishes.force,
-        "a running member did not report its Raft state, so the cluster may still have quorum: \
-         specify the peer certificates (--cacert, --cert, --key), stop that member, or use \
-         --force"
-    );
-    let (order, name) = (&plan.order, plan.order.survivor.label());
-    let dir = found.dirs.get(&order.survivor.id).with_context(|| {
+    check_responses(&found, config)?;
+    let dir = dir.with_context(|| {
         format!(
             "the data directory of {name} was not specified: run this command on that member's \
              machine, or choose another member with --from"
@@ -77,33 +100,30 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
     })?;
     if !config.yes {
         confirm()?;
-        // The question may have stood for long.
-        let again = collect::collect(config, &asker)?;
+        // The prompt may have been open for a long time.
+        let again = collect::collect(sources, &peers)?;
+        check_responses(&again, config)?;
         ensure!(
-            again.unclear.is_empty() || wishes.force,
-            "a member has become reachable since the plan was shown: run this command again"
-        );
-        let again = plan::plan(&again.standings, wishes, salt)?;
-        ensure!(
-            again == plan,
-            "the state of the members has changed since the plan was shown: run this command \
-             again"
+            plan::plan(&again.standings, wishes, salt)? == plan,
+            "the state of the members has changed since the plan was shown: run this command again"
         );
     }
-    let (new, aside) = apply(dir, order, &asker)?;
+    let (new, aside) = apply(dir, &plan, &peers, sources)?;
+    let dropped = dir.read::<DroppedRows>().ok().flatten().unwrap_or_default();
     let others = found.dirs.iter().filter(|(id, _)| **id != order.survivor.id);
-    mark(others.map(|(_, dir)| dir), new.cluster)?;
-    Ok(tell::done(&name, &new, &aside))
+    let others = others.filter_map(|(id, dir)| Some((dir.clone(), found.standing(*id)?.clone())));
+    print!("{}", report::done(&name, &new, &aside, &dropped.0));
+    fence_all(&others.collect::<Vec<_>>(), &Superseded::of(&new), config)
 }
 
-/// Says so if the cluster serves, or is one sound member that only has to be started.
+/// Says so if the cluster serves, or is one intact member that only has to be started.
 fn nothing_to_do(found: &Found) -> Option<String> {
     let cluster = ClusterId(found.cluster());
     match plan::plan(&found.standings, Wishes::default(), 0) {
         Err(Refusal::HasQuorum) => {
             Some(format!("Cluster {cluster} has quorum: nothing to recover.\n"))
         }
-        Err(Refusal::QuorumFound { voters: 1, .. }) => Some(format!(
+        Err(Refusal::QuorumFound { voters: 1, .. }) if found.overruled.is_none() => Some(format!(
             "The only voter of cluster {cluster} has intact data: nothing to recover. Start it \
              if it is stopped.\n"
         )),
@@ -111,12 +131,59 @@ fn nothing_to_do(found: &Found) -> Option<String> {
     }
 }
 
-fn mark<'a>(mut dirs: impl Iterator<Item = &'a DataDir>, by: u64) -> Result<()> {
-    let marked = dirs.try_for_each(|dir| dir.write(&Superseded { by, ..Superseded::default() }));
-    marked.context(
-        "the cluster was recovered, but an old member's data directory could not be marked as \
-         superseded",
-    )
+/// Adds the next step to a refusal.
+fn explain(found: &Found, why: Refusal) -> anyhow::Error {
+    let unconverted = found.standings.iter().find(|one| one.fault == Some(Fault::Unopened));
+    let id = match &why {
+        Refusal::CorruptRows(id) => Some(id.0),
+        Refusal::NoSurvivor | Refusal::Unfit(_) => unconverted.map(|one| one.member),
+        _ => None,
+    };
+    match (id.and_then(|id| found.dirs.get(&id)), why) {
+        (Some(dir), Refusal::CorruptRows(id)) => anyhow!(
+            "{} has corrupt rows, and no intact member was found: to recover all other data, run `{}`",
+            found.label(id.0),
+            dir.command("recover --drop-corrupt-rows")
+        ),
+        (Some(dir), _) => anyhow!(
+            "the data in {} is still in etcd's format: start oxetcd on it once with the member's \
+             usual flags, which does not require quorum, and then run `{}`",
+            dir.root().display(),
+            dir.command("recover")
+        ),
+        (None, why) => why.into(),
+    }
+}
+
+/// Refuses while a member that might be part of a quorum has not reported its Raft state.
+fn check_responses(found: &Found, config: &Recover) -> Result<()> {
+    let Some((url, why)) = found.unclear.first() else { return Ok(()) };
+    let certificates = match url.starts_with("https") && why != collect::STALLED {
+        true => "specify the peer certificates (--cacert, --cert, --key), ",
+        false => "",
+    };
+    ensure!(
+        config.assume_down || config.members.force,
+        "the member at {url} did not report its Raft state, so the cluster may still have quorum \
+         ({why}): {certificates}stop that member, or add --assume-down"
+    );
+    Ok(())
+}
+
+/// Marks the data dirs of members that are not part of the recovered cluster, and says how they rejoin it.
+fn fence_all(old: &[(DataDir, Standing)], fence: &Superseded, config: &Recover) -> Result<String> {
+    let mut text = String::new();
+    for (dir, own) in old {
+        let (_owner, root) = (dir.act_as_owner()?, dir.root().display());
+        if !config.dry_run {
+            dir.write(fence).with_context(|| {
+                format!("the cluster was recovered, but {root} could not be marked as superseded")
+            })?;
+            text += &format!("Marked {root} as superseded by cluster {}.\n", ClusterId(fence.by));
+        }
+        text += &report::rejoining(dir, own, fence);
+    }
+    Ok(text)
 }
 
 fn confirm() -> Result<()> {
@@ -131,53 +198,68 @@ fn confirm() -> Result<()> {
     Ok(())
 }
 
-/// Returns the standing of the new member, and where the old data is.
-fn apply(dir: &DataDir, order: &Order, asker: &Asker) -> Result<(Standing, String)> {
-    let held = dir.hold()?;
-    if !matches!(held.lock_store(), Err(backend::Error::Locked(_))) {
+/// Returns the Raft state of the new member, and where the old data is.
+fn apply(
+    dir: &DataDir,
+    plan: &Plan,
+    peers: &PeerQuery,
+    sources: &Sources,
+) -> Result<(Standing, String)> {
+    let (member, order) = (MemberDir::hold(dir, sources.timeout)?, &plan.order);
+    if !matches!(member.held.lock_store(), Err(backend::Error::Locked(_))) {
         dir.remove::<Order>()?;
-        return held.recover(order);
+        let _step = Step::begin("Copying and verifying the backend");
+        return member.held.recover(order);
     }
     dir.remove::<Failure>()?;
     dir.write(order)?;
-    drop(held);
+    drop(member);
     println!("Waiting for member {} to restart and copy its backend.", MemberId(order.survivor.id));
-    let new = verify(dir, order, asker);
-    // An order that was not taken must not surprise a later start.
+    let new = verify(dir, order, peers);
+    // A request that was not picked up must not surprise a later start.
+    let _owner = dir.act_as_owner()?;
     dir.remove::<Order>()?;
     Ok((new?, format!("{}/member.before-recovery*", dir.root().display())))
 }
 
 /// Waits until the survivor has committed an entry as the new cluster.
-fn verify(dir: &DataDir, order: &Order, asker: &Asker) -> Result<Standing> {
+fn verify(dir: &DataDir, order: &Order, peers: &PeerQuery) -> Result<Standing> {
+    let step = Step::begin("The member is copying and verifying its backend");
     let began = Instant::now();
     while dir.path_of::<Order>().exists() {
         ensure!(
             began.elapsed() < plan::ORDER_VALID,
-            "the running member did not pick up the recovery request: stop it, and run this \
-             command again"
+            "the running member did not pick up the recovery request: stop it, and run `{}` again",
+            dir.command("recover")
         );
         std::thread::sleep(PAUSE);
     }
     // The member holds the data dir while it works.
-    drop(dir.hold()?);
+    let owner = dir.act_as_owner()?;
+    drop((dir.hold()?, step));
     if let Some(Failure(why)) = dir.read()? {
         bail!("{why}; the member's data was not changed");
     }
-    let is_done = collect::owner(dir)?.cluster_id == order.new_cluster;
     ensure!(
-        is_done,
+        wal::Wal::owner(&vfs::os::OsFs, dir.wal())?.cluster_id == order.new_cluster,
         "the member did not perform the recovery, and its data was not changed: see its server \
          log for the cause"
     );
+    drop(owner);
+    let _step = Step::begin("Waiting for the member to serve requests");
     let began = Instant::now();
     while began.elapsed() < VERIFY_LIMIT {
-        for reply in asker.ask(&order.survivor.urls) {
-            if let Reply::Told(new) = reply
-                && (new.cluster, new.state) == (order.new_cluster, State::Serving)
-            {
-                return Ok(new);
-            }
+        let mut reports = peers.ask(&order.survivor.urls).into_iter().filter_map(Reply::standing);
+        let serving = (order.new_cluster, State::Serving);
+        if let Some(new) = reports.find(|new| (new.cluster, new.state) == serving) {
+            return Ok(new);
+        }
+        if let Some(Superseded { by, .. }) = dir.read()? {
+            bail!(
+                "another member has recovered the cluster first, as cluster {}: to join it, run `{}`",
+                ClusterId(by),
+                dir.command("rebuild --replace")
+            );
         }
         std::thread::sleep(PAUSE);
     }

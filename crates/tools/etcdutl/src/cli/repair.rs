@@ -2,22 +2,37 @@
 
 use std::path::Path;
 
+use client::endpoint::Endpoint;
 use datadir::DataDir;
 use go_flags::{
     exit::Failure,
     flag::{Flag, Kind},
+    format::Format,
+    prompt,
 };
-use repair::plan::Wishes;
 
-use super::{Command, Ended, Invocation, MEMBER_DIR, WAL_DIR, path_of, require, some_path};
-use crate::{exit::chain, rebuild, recover};
+use super::{Command, Ended, Invocation, MEMBER_DIR, format, path_of, require, some_path, timeout};
+use crate::{certificates::Certificates, exit::chain, lost_writes, rebuild, recover};
 
-const CACERT: Flag =
-    Flag::new("cacert", Kind::Text, "verify the members' certificates using this CA bundle");
+const WAL_DIR: Flag = Flag::new(
+    "wal-dir",
+    Kind::Text,
+    "Path to the WAL directory (default: the one that the member last used)",
+);
+const SKIP_VERIFY: Flag = Flag::new(
+    "insecure-skip-tls-verify",
+    Kind::Bool,
+    "Skip verification of the members' certificates (default: only if the member used auto TLS)",
+);
+const CACERT: Flag = Flag::new(
+    "cacert",
+    Kind::Text,
+    "verify the members' certificates using this CA bundle (default: the member's own)",
+);
 const CERT: Flag = Flag::new(
     "cert",
     Kind::Text,
-    "authenticate using this TLS certificate file: a peer certificate for recover, a client certificate for rebuild",
+    "authenticate using this TLS certificate file: a client certificate for rebuild, and otherwise a peer certificate (default: the member's own)",
 );
 const KEY: Flag = Flag::new("key", Kind::Text, "authenticate using this TLS key file");
 
@@ -28,10 +43,15 @@ pub(super) static RECOVER: Command = Command::new(
 )
 .flags(&[
     Flag::new(
+        "assume-down",
+        Kind::Bool,
+        "Treat members that accept connections but do not report their Raft state as down",
+    ),
+    Flag::new(
         "bump-revision",
         Kind::Uint32,
-        "Increase the revision by this amount and compact all earlier revisions (use \
-         1000000000 for Kubernetes)",
+        "Increase the revision by this amount and compact all earlier revisions (default: \
+         1000000000 if there are Kubernetes keys and writes may be lost, and otherwise 0)",
     ),
     CACERT,
     CERT,
@@ -39,6 +59,11 @@ pub(super) static RECOVER: Command = Command::new(
         "data-dir",
         Kind::Texts,
         "Path to the data directory of a running or stopped member; may be repeated",
+    ),
+    Flag::new(
+        "drop-corrupt-rows",
+        Kind::Bool,
+        "Allow a survivor with corrupt rows; the rows are named and dropped",
     ),
     Flag::new(
         "dry-run",
@@ -49,7 +74,7 @@ pub(super) static RECOVER: Command = Command::new(
         "force",
         Kind::Bool,
         "Recover even if the members might still form a quorum, or the data directory was \
-         superseded by an earlier recovery",
+         superseded by an earlier recovery; implies --assume-down and --drop-corrupt-rows",
     ),
     Flag::new(
         "from",
@@ -57,12 +82,13 @@ pub(super) static RECOVER: Command = Command::new(
         "Name or ID of the member to recover from (default: the most up-to-date member with \
          intact data)",
     ),
-    Flag::new(
-        "insecure-skip-tls-verify",
-        Kind::Bool,
-        "Skip verification of peer certificates, as needed for clusters that use --peer-auto-tls",
-    ),
+    SKIP_VERIFY,
     KEY,
+    Flag::new(
+        "overrule",
+        Kind::Text,
+        "ID of a cluster that has superseded this member; that cluster stops, and its writes are lost",
+    ),
     Flag::new(
         "peer-urls",
         Kind::List,
@@ -71,7 +97,7 @@ pub(super) static RECOVER: Command = Command::new(
     Flag::new(
         "wal-dir",
         Kind::Texts,
-        "Path to the WAL directory of each --data-dir, in the same order; may be repeated",
+        "Path to the WAL directory of each --data-dir, in the same order (default: the one that each member last used)",
     ),
     Flag::new("yes", Kind::Bool, "Skip the confirmation prompt"),
 ]);
@@ -92,23 +118,46 @@ fn recover(invocation: &Invocation) -> Result<String, Ended> {
         )
         .into());
     }
-    let dir = |(at, root)| DataDir::new(Path::new(root), wals.get::<usize>(at).map(Path::new));
+    let dir = |(at, root)| DataDir::locate(Path::new(root), wals.get::<usize>(at).map(Path::new));
+    let dirs: anyhow::Result<_> = roots.iter().enumerate().map(dir).collect();
     let bump_revision = u32::try_from(flags.uint("bump-revision")).map_err(Failure::bad_args)?;
+    let overrule =
+        flags.changed("overrule").then(|| u64::from_str_radix(flags.text("overrule"), 16));
+    let overrule = overrule.transpose().map_err(|_| {
+        Failure::bad_args("invalid --overrule: expected a cluster ID in hexadecimal")
+    })?;
     let config = recover::Recover {
-        dirs: roots.iter().enumerate().map(dir).collect(),
-        peers,
-        tls: tls::ClientOptions {
-            trusted_ca_file: some_path(invocation, "cacert"),
-            key_pair: some_path(invocation, "cert").zip(some_path(invocation, "key")),
-            insecure_skip_verify: flags.bool("insecure-skip-tls-verify"),
-            ..tls::ClientOptions::default()
+        members: recover::Sources {
+            dirs: dirs.map_err(chain)?,
+            peers,
+            force: flags.bool("force"),
+            overrule,
+            timeout: timeout(invocation),
         },
+        certificates: certificates(invocation)?,
         from: flags.text("from").to_owned(),
-        wishes: Wishes { force: flags.bool("force"), bump_revision, ..Wishes::default() },
+        bump_revision: flags.changed("bump-revision").then_some(bump_revision),
+        drop_corrupt_rows: flags.bool("drop-corrupt-rows"),
+        assume_down: flags.bool("assume-down"),
         dry_run: flags.bool("dry-run"),
         yes: flags.bool("yes"),
     };
     Ok(recover::recover(&config).map_err(chain)?)
+}
+
+/// Returns the directories that `--data-dir` and `--wal-dir` name.
+pub(super) fn data_dir(invocation: &Invocation) -> Result<DataDir, Failure> {
+    let wal = some_path(invocation, "wal-dir");
+    DataDir::locate(&path_of(invocation, "data-dir"), wal.as_deref()).map_err(chain)
+}
+
+fn certificates(invocation: &Invocation) -> Result<Certificates, Failure> {
+    let (cert, key) = (some_path(invocation, "cert"), some_path(invocation, "key"));
+    if cert.is_some() != key.is_some() {
+        return Err(Failure::bad_args("specify both --cert and --key, or neither"));
+    }
+    let skip_verify = invocation.flags().bool("insecure-skip-tls-verify");
+    Ok(Certificates::from_flags(some_path(invocation, "cacert"), cert.zip(key), skip_verify))
 }
 
 fn peer_urls(invocation: &Invocation) -> Result<Vec<String>, Failure> {
@@ -120,7 +169,7 @@ fn peer_urls(invocation: &Invocation) -> Result<Vec<String>, Failure> {
 }
 
 pub(super) static REBUILD: Command = Command::new(
-    "rebuild --data-dir {data dir} --endpoints {client URLs}",
+    "rebuild --data-dir {data dir} [options]",
     "Rebuilds a stopped member's corrupt backend from a healthy peer",
     rebuild,
 )
@@ -128,7 +177,17 @@ pub(super) static REBUILD: Command = Command::new(
     CACERT,
     CERT,
     MEMBER_DIR,
-    Flag::new("endpoints", Kind::Text, "Required. Comma-separated client URLs of other members."),
+    Flag::new(
+        "discard-writes",
+        Kind::Bool,
+        "With --replace, rejoin even if this member has writes that the recovered cluster lacks",
+    ),
+    Flag::new(
+        "endpoints",
+        Kind::Text,
+        "Comma-separated client URLs of other members (default: those that the members report)",
+    ),
+    SKIP_VERIFY,
     KEY,
     Flag::new(
         "peer-urls",
@@ -139,35 +198,57 @@ pub(super) static REBUILD: Command = Command::new(
     Flag::new(
         "replace",
         Kind::Bool,
-        "Rejoin with a new member ID, for a member that has a corrupt WAL or was removed; \
+        "Rejoin with a new member ID, for a member that has a corrupt WAL, was removed, or was left out of a recovery; \
          requires the root role if authentication is enabled",
     ),
     Flag::new(
         "user",
         Kind::Text,
-        "Credentials (name:password) of a user with permission to take snapshots",
+        "Credentials (name[:password]) of a user with the root role; prompts for a missing password",
     ),
     WAL_DIR,
 ]);
 
 fn rebuild(invocation: &Invocation) -> Result<String, Ended> {
-    require(invocation, &["data-dir", "endpoints"])?;
+    require(invocation, &["data-dir"])?;
     let flags = invocation.flags();
-    let peers = rebuild::Peers {
-        endpoints: flags.text("endpoints").to_owned(),
-        ca: some_path(invocation, "cacert"),
-        key_pair: some_path(invocation, "cert").zip(some_path(invocation, "key")),
-        user: Some(flags.text("user").to_owned()).filter(|user| !user.is_empty()),
-    };
-    let data_dir = path_of(invocation, "data-dir");
-    let config = rebuild::Rebuild {
-        data_dir,
-        wal_dir: some_path(invocation, "wal-dir"),
-        peers,
-        peer_urls: peer_urls(invocation)?,
-    };
-    match flags.bool("replace") {
-        true => Ok(rebuild::replace(&config)?),
-        false => Ok(rebuild::rebuild(&config)?),
+    if flags.bool("discard-writes") && !flags.bool("replace") {
+        return Err(Failure::bad_args("--discard-writes requires --replace").into());
     }
+    let mut endpoints = Endpoint::parse_list(flags.text("endpoints"));
+    endpoints.retain(|endpoint| !endpoint.as_str().is_empty());
+    if flags.changed("endpoints") && endpoints.is_empty() {
+        return Err(Failure::bad_args("--endpoints must contain at least one client URL").into());
+    }
+    let user = Some(flags.text("user")).filter(|user| !user.is_empty());
+    let user = user.map(|user| prompt::name_and_password("Password: ", user));
+    let config = rebuild::Rebuild {
+        dir: data_dir(invocation)?,
+        peers: rebuild::Peers {
+            endpoints,
+            certificates: certificates(invocation)?,
+            user: user.transpose().map_err(Failure::error)?,
+        },
+        peer_urls: peer_urls(invocation)?,
+        discard_writes: flags.bool("discard-writes"),
+        timeout: timeout(invocation),
+    };
+    let run = if flags.bool("replace") { rebuild::replace } else { rebuild::rebuild };
+    Ok(run(&config).map_err(chain)?)
 }
+
+pub(super) static LOST_WRITES: Command = Command::new(
+    "lost-writes --data-dir {data dir}",
+    "Lists the writes that a stopped member has and the cluster that was recovered without it lacks",
+    |invocation| {
+        require(invocation, &["data-dir"])?;
+        let (dir, certificates) = (data_dir(invocation)?, certificates(invocation)?);
+        let as_json = match format(invocation)? {
+            Format::Json => true,
+            Format::Simple => false,
+            _ => return Err(Failure::bad_args("--write-out must be simple or json").into()),
+        };
+        Ok(lost_writes::list(&dir, &certificates, as_json, timeout(invocation)).map_err(chain)?)
+    },
+)
+.flags(&[CACERT, CERT, MEMBER_DIR, SKIP_VERIFY, KEY, WAL_DIR]);

@@ -1,242 +1,314 @@
-//! Getting an image from a peer: over the port for clients, as `etcdctl snapshot save` does.
+//! Connects to another member's client port, and downloads a snapshot as `etcdctl snapshot save` does.
 
-use std::{
-    fs::File,
-    io::Write,
-    path::{Path, PathBuf},
-    time::{Duration, Instant},
-};
+use std::{fs::File, io::Write, path::Path, time::Duration};
 
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::{
     error::Error,
-    etcdserverpb::{MemberAddRequest, MemberListRequest, MemberRemoveRequest, StatusRequest},
+    etcdserverpb::StatusRequest,
     ids::{ClusterId, MemberId},
 };
 use client::{
     client::Client,
     config::{Config, Credentials},
-    endpoint::Endpoint,
+    endpoint::{Address, Endpoint, Security},
 };
-use datadir::{DataDir, Roster};
-use go_flags::exit::Failure;
-use repair::standing::Peer;
+use datadir::{DataDir, Superseded, TlsFiles, shell_word};
+use tokio::io::AsyncReadExt;
 
 use crate::{
-    console,
-    exit::{chain, io},
-    progress::Progress,
+    certificates::Certificates,
+    peer_query::{PeerQuery, Reply},
+    progress::{Progress, Step},
 };
 
-const PLACE: &str = "utl/rebuild/fetch.rs";
-/// How long a member may take to answer at all.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
-/// How long the others may take to be a healthy cluster, which changes its members.
-const HEALTHY_LIMIT: Duration = Duration::from_secs(15);
+/// The time for a member to respond.
+pub(super) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
+/// The time for a server to reject a client certificate, which TLS 1.3 does after the handshake.
+const REJECTION_WAIT: Duration = Duration::from_millis(300);
 
-/// Where the other members are, and how they are spoken to.
+/// The flags that say where the other members are, and how to connect to them.
 #[derive(Clone, Debug, Default)]
-pub struct Peers {
-    /// Endpoints for clients, tried in order.
-    pub endpoints: String,
-    /// The authority that peers' certificates are checked with.
-    pub ca: Option<PathBuf>,
-    /// The certificate and key to show.
-    pub key_pair: Option<(PathBuf, PathBuf)>,
-    /// `name:password` of a user who may take snapshots.
-    pub user: Option<String>,
+pub(crate) struct Peers {
+    /// Client URLs, which are tried in order. If there are none, the members are asked for theirs.
+    pub(crate) endpoints: Vec<Endpoint>,
+    pub(crate) certificates: Certificates,
+    /// The name and password of a user with the root role.
+    pub(crate) user: Option<(String, String)>,
 }
 
-impl Peers {
-    fn config(&self, endpoint: Endpoint) -> Result<Config, Failure> {
-        let mut config = Config::new(vec![endpoint]);
-        config.dial_timeout = Some(ANSWER_LIMIT);
-        if self.ca.is_some() || self.key_pair.is_some() {
-            let options = tls::ClientOptions {
-                trusted_ca_file: self.ca.clone(),
-                key_pair: self.key_pair.clone(),
-                ..tls::ClientOptions::default()
-            };
-            config.tls = Some(client::config::connector(options).map_err(Failure::error)?);
+/// The means to reach the other members. It is made before acting as the data dir's owner, because it
+/// reads the TLS files.
+pub(super) struct Dialer<'a> {
+    flags: &'a Peers,
+    dir: &'a DataDir,
+    pub(super) peer_ports: PeerQuery,
+    /// The choices of TLS files for client ports, best first.
+    choices: Vec<(Certificates, Result<tls::Connector>)>,
+    /// The command line that continues with added flags.
+    command: String,
+    runtime: tokio::runtime::Runtime,
+}
+
+/// A connection to another member.
+pub(super) struct Source<'a> {
+    pub(super) client: Client,
+    pub(super) cluster: ClusterId,
+    /// `etcdctl` with the flags for this connection.
+    pub(super) etcdctl: String,
+    dialer: &'a Dialer<'a>,
+}
+
+impl<'a> Dialer<'a> {
+    /// `words` is the subcommand with its flags, for messages.
+    pub(super) fn new(flags: &'a Peers, dir: &'a DataDir, words: &str) -> Result<Dialer<'a>> {
+        let given = &flags.certificates;
+        let mut choices = Vec::new();
+        if let Some(record) = dir.record().filter(|record| record.client_tls != TlsFiles::default())
+        {
+            // A server certificate may not be valid for clients, whereas one CA often signs both kinds.
+            let with_peer_key =
+                TlsFiles { key_pair: record.peer_tls.key_pair, ..record.client_tls.clone() };
+            choices = vec![given.or(record.client_tls), given.or(with_peer_key)];
         }
-        if let Some(user) = &self.user {
-            let Some((name, password)) = user.split_once(':') else {
-                return Err(Failure::bad_args("invalid --user: expected name:password"));
-            };
-            let (name, password) = (name.to_owned(), password.to_owned());
+        if choices.is_empty() || !given.is_empty() {
+            choices.push(given.clone());
+        }
+        choices.dedup();
+        let options = tls::ClientOptions { protocols: vec![tls::HTTP2], ..Default::default() };
+        let open = |choice: Certificates| {
+            let connector = choice.connector(Some(dir), options.clone());
+            (choice, connector)
+        };
+        let mut command = dir.command(words) + &given.flags();
+        if !flags.endpoints.is_empty() {
+            let urls: Vec<&str> = flags.endpoints.iter().map(Endpoint::as_str).collect();
+            command += &format!(" --endpoints={}", shell_word(&urls.join(",")));
+        }
+        // The flags name client certificates. They serve for peer ports only if nothing is recorded.
+        let for_peers = if dir.record().is_some() { &Certificates::default() } else { given };
+        Ok(Dialer {
+            flags,
+            dir,
+            peer_ports: PeerQuery::new(for_peers, Some(dir))?,
+            choices: choices.into_iter().map(open).collect(),
+            command,
+            runtime: tokio::runtime::Builder::new_current_thread().enable_all().build()?,
+        })
+    }
+
+    /// Returns this command line with another flag.
+    pub(super) fn command_with(&self, flag: &str) -> String {
+        let user = self.flags.user.iter().map(|(name, _)| format!(" --user={}", shell_word(name)));
+        format!("{}{} {flag}", self.command, user.collect::<String>())
+    }
+
+    /// Returns the client URLs from the flags, or else those that the other members report.
+    fn endpoints(&self, own: MemberId) -> Result<Vec<Endpoint>> {
+        if !self.flags.endpoints.is_empty() {
+            return Ok(self.flags.endpoints.clone());
+        }
+        let mark = self.dir.read::<Superseded>()?.unwrap_or_default();
+        let others = self.dir.roster().into_iter().filter(|peer| peer.id != own.0);
+        let mut asked: Vec<String> =
+            others.flat_map(|peer| peer.urls).chain(mark.peer_urls).collect();
+        asked.sort_unstable();
+        asked.dedup();
+        let (mut reports, mut failures) = (Vec::new(), String::new());
+        for (reply, url) in self.peer_ports.ask(&asked).into_iter().zip(&asked) {
+            match reply {
+                Reply::Failed(why) => failures += &format!("; {url}: {why}"),
+                reply => reports.extend(reply.standing()),
+            }
+        }
+        reports.retain(|one| one.state == repair::standing::State::Serving);
+        // A learner serves no snapshot.
+        reports.retain(|one| one.own().is_some_and(|own| !own.is_learner));
+        reports.sort_by_key(|one| (std::cmp::Reverse(one.removed.len()), one.fault.is_some()));
+        let reported = reports.iter().filter_map(|one| one.client_urls.get(&one.member)).flatten();
+        let mut urls: Vec<&String> = reported.collect();
+        if urls.is_empty() {
+            urls.extend(&mark.client_urls);
+        }
+        ensure!(
+            !urls.is_empty(),
+            "no other member with quorum reported its client URL: specify one with --endpoints \
+             or, if quorum is lost for good, run `etcdutl recover` on a surviving member{failures}"
+        );
+        Ok(urls.into_iter().map(|url| Endpoint::parse(url)).collect())
+    }
+
+    /// Runs `work` with one member after another, until it succeeds.
+    pub(super) fn with_first<T>(
+        &self,
+        own: MemberId,
+        mut work: impl FnMut(&Source) -> Result<T>,
+    ) -> Result<T> {
+        let mut failures = Vec::new();
+        for endpoint in self.endpoints(own)? {
+            match self.connect(&endpoint, own).and_then(|source| work(&source)) {
+                Ok(done) => return Ok(done),
+                Err(error) if error.is::<Refused>() => return Err(error),
+                Err(error) => failures.push(format!("{}: {error:#}", endpoint.as_str())),
+            }
+        }
+        bail!("{}", failures.join("\n"))
+    }
+
+    fn connect(&self, endpoint: &Endpoint, own: MemberId) -> Result<Source<'_>> {
+        let _step = Step::begin(format!("Connecting to {}", endpoint.as_str()));
+        let mut config = Config::new(vec![endpoint.clone()]);
+        config.dial_timeout = Some(RESPONSE_LIMIT);
+        let mut etcdctl = format!("etcdctl --endpoints={}", shell_word(endpoint.as_str()));
+        if let Some((certificates, connector)) = self.runtime.block_on(self.choose(endpoint))? {
+            config.tls = Some(connector.clone());
+            etcdctl += &certificates.flags();
+        }
+        if let Some((name, password)) = self.flags.user.clone() {
+            etcdctl += &format!(" --user={}", shell_word(&name));
             config.credentials = Some(Credentials::Password { name, password });
         }
-        Ok(config)
+        let (client, status) = self.call(async {
+            let client = Client::with_proxy(config, None).await?;
+            let status = client.with_timeout(RESPONSE_LIMIT).status(StatusRequest {}).await?;
+            Ok((client, status))
+        })?;
+        let header = status.header.unwrap_or_default();
+        ensure!(
+            header.member_id != own.0,
+            "the endpoint belongs to the member being rebuilt; use another member's endpoint"
+        );
+        Ok(Source { client, cluster: ClusterId(header.cluster_id), etcdctl, dialer: self })
     }
-}
 
-/// Writes the image of the first peer that gives one to `path`.
-pub(super) fn fetch(peers: &Peers, own: (ClusterId, MemberId), path: &Path) -> Result<(), Failure> {
-    first(peers, own, async |client| download(&client, path).await)
-}
-
-/// The member that is replaced.
-pub(super) struct Leaving<'a> {
-    pub(super) dir: &'a DataDir,
-    pub(super) member: MemberId,
-    /// Its peer URLs, if the operator has named them.
-    pub(super) urls: &'a [String],
-    /// Whether the new member is a learner, whatever the old one was.
-    pub(super) as_learner: bool,
-}
-
-/// Makes a new member of an old one at the first peer that does, and writes its image to `path`;
-/// returns the new id.
-pub(super) fn exchange(
-    peers: &Peers,
-    cluster: ClusterId,
-    old: &Leaving,
-    path: &Path,
-) -> Result<MemberId, Failure> {
-    let mut removed = false;
-    let outcome = first(peers, (cluster, old.member), async |client| {
-        let member = readd(&client, old, &mut removed).await?;
-        download(&client, path).await?;
-        Ok(member)
-    });
-    let advice =
-        "the member has already been removed from the cluster: run this command again to continue";
-    outcome.map_err(|failure| match removed {
-        true => Failure::error(format!("{failure}; {advice}")),
-        false => failure,
-    })
-}
-
-/// Does something with the first peer that lets it be done.
-fn first<T>(
-    peers: &Peers,
-    own: (ClusterId, MemberId),
-    mut act: impl AsyncFnMut(Client) -> Result<T, Failure>,
-) -> Result<T, Failure> {
-    let endpoints = Endpoint::parse_list(&peers.endpoints);
-    if endpoints.is_empty() {
-        return Err(Failure::bad_args("--endpoints must contain at least one client URL"));
-    }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime
-        .map_err(|error| Failure::error(format!("failed to start the async runtime: {error}")))?;
-    let mut last = None;
-    for endpoint in endpoints {
-        let name = endpoint.as_str().to_owned();
-        let config = peers.config(endpoint)?;
-        let attempt = async { act(connect(config, own).await?).await };
-        match runtime.block_on(attempt) {
-            Ok(done) => return Ok(done),
-            Err(failure) => {
-                let fields =
-                    [("endpoint", name.into()), ("error", failure.message().to_owned().into())];
-                console::warn(PLACE, "failed to get a snapshot from this peer", &fields);
-                last = Some(failure);
-            }
+    /// Returns the first TLS files that the endpoint accepts, or `None` if it does not use TLS.
+    async fn choose(
+        &self,
+        endpoint: &Endpoint,
+    ) -> Result<Option<(&Certificates, &tls::Connector)>> {
+        let is_configured = !self.flags.certificates.is_empty();
+        if endpoint.security == Security::Plain
+            || (endpoint.security == Security::Optional && !is_configured)
+        {
+            let plain = tls::Connector::plain(&tls::ClientOptions::default());
+            dial(&plain, tls::Scheme::Plain, endpoint).await?;
+            return Ok(None);
         }
+        let mut first = None;
+        for (certificates, connector) in &self.choices {
+            let failure = match connector {
+                Err(error) => format!("{error:#}"),
+                Ok(connector) => match dial(connector, tls::Scheme::Tls, endpoint).await {
+                    Err(error @ (tls::Error::Dial { .. } | tls::Error::DialTimeout(_))) => {
+                        bail!(error)
+                    }
+                    Err(error) => error.to_string(),
+                    Ok(mut stream) => {
+                        match tokio::time::timeout(REJECTION_WAIT, stream.read(&mut [0])).await {
+                            Ok(Err(error)) => {
+                                format!("the server rejected the client certificate: {error}")
+                            }
+                            Ok(Ok(0)) => "the server rejected the client certificate".to_owned(),
+                            _ => return Ok(Some((certificates, connector))),
+                        }
+                    }
+                },
+            };
+            first.get_or_insert(failure);
+        }
+        bail!(
+            "the TLS connection failed: {}; specify the CA and a client certificate with \
+             --cacert, --cert and --key",
+            first.unwrap_or_default()
+        )
     }
-    Err(last.expect("there was an endpoint"))
-}
 
-fn failed(error: client::error::Error) -> Failure {
-    Failure::error(error.message())
-}
-
-/// A client of a member of the same cluster that is not this one.
-async fn connect(
-    config: Config,
-    (cluster, member): (ClusterId, MemberId),
-) -> Result<Client, Failure> {
-    let client = Client::with_proxy(config, None).await.map_err(failed)?;
-    let status = client.with_timeout(ANSWER_LIMIT).status(StatusRequest {}).await;
-    let header = status.map_err(failed)?.header.unwrap_or_default();
-    if header.cluster_id != cluster.0 {
-        let other = ClusterId(header.cluster_id);
-        return Err(Failure::error(format!(
-            "the peer belongs to cluster {other}, not to {cluster}; if the cluster was \
-             recovered, first run `etcdutl recover` on this data directory to mark it as \
-             superseded"
-        )));
-    }
-    if header.member_id == member.0 {
-        return Err(Failure::error(
-            "the endpoint belongs to the member being rebuilt; use another member's endpoint",
-        ));
-    }
-    Ok(client)
-}
-
-/// Removes the member and adds one with its addresses, as far as that is not done; returns the new id.
-async fn readd(
-    client: &Client,
-    old: &Leaving<'_>,
-    removed: &mut bool,
-) -> Result<MemberId, Failure> {
-    let (client, member) = (|| client.with_timeout(ANSWER_LIMIT), old.member);
-    let list = client().member_list(MemberListRequest { linearizable: true }).await;
-    let members = list.map_err(failed)?.members.into_iter();
-    let mut members: Vec<Peer> = members
-        .map(|m| Peer { id: m.id, name: m.name, urls: m.peer_urls, is_learner: m.is_learner })
-        .collect();
-    if let Some(at) = members.iter().position(|known| known.id == member.0) {
-        old.dir.write(&Roster(members.clone())).map_err(chain)?;
-        let request = MemberRemoveRequest { id: members.remove(at).id };
-        patiently(async || client().member_remove(request).await).await?;
-        *removed = true;
-    }
-    let was = old.dir.roster().into_iter().find(|known| known.id == member.0).unwrap_or_default();
-    let peer_urls = if old.urls.is_empty() { was.urls } else { old.urls.to_vec() };
-    if peer_urls.is_empty() {
-        let advice = "specify its peer URLs with --peer-urls";
-        return Err(Failure::error(format!(
-            "member {member} is no longer part of the cluster: {advice}"
-        )));
-    }
-    if let Some(there) =
-        members.iter().find(|known| known.urls.iter().any(|url| peer_urls.contains(url)))
-    {
-        let id = MemberId(there.id);
-        return match there.name.is_empty() {
-            true => Ok(id),
-            false => Err(Failure::error(format!(
-                "member {member} has already been replaced by member {id}, which has started"
+    /// Runs a request, and adds the cause or the next step to its error.
+    pub(super) fn call<T>(
+        &self,
+        request: impl Future<Output = Result<T, client::error::Error>>,
+    ) -> Result<T> {
+        let denied = [Error::PermissionDenied, Error::UserNotFound, Error::UserEmpty];
+        self.runtime.block_on(request).map_err(|error| match &error {
+            client::error::Error::DeadlineExceeded { connecting: Some(why) } => anyhow!("failed to connect: {why}"),
+            client::error::Error::DeadlineExceeded { .. } => {
+                anyhow!("the member did not respond in time, so the cluster may have no quorum: check it with `etcdctl doctor`")
+            }
+            _ if denied.into_iter().any(|known| error.is(known)) => anyhow!(Refused(format!(
+                "{}: authentication is enabled, and this command needs the root role: run `{} --user=root`",
+                error.message(),
+                self.command
             ))),
-        };
+            _ => anyhow!(error),
+        })
     }
-    let request = MemberAddRequest { peer_urls, is_learner: was.is_learner || old.as_learner };
-    let added = patiently(async || client().member_add(request.clone()).await).await?;
-    let added = added.member.unwrap_or_default();
-    let fields =
-        [("old-id", member.to_string().into()), ("new-id", MemberId(added.id).to_string().into())];
-    console::info(PLACE, "added the member with a new ID", &fields);
-    Ok(MemberId(added.id))
 }
 
-/// Calls again while the members have not been connected with each other for long enough.
-async fn patiently<T>(
-    mut call: impl AsyncFnMut() -> Result<T, client::error::Error>,
-) -> Result<T, Failure> {
-    let began = Instant::now();
-    loop {
-        match call().await {
-            Err(error) if error.is(Error::UnhealthyCluster) && began.elapsed() < HEALTHY_LIMIT => {
-                tokio::time::sleep(Duration::from_millis(500)).await;
-            }
-            other => return other.map_err(failed),
+async fn dial(
+    connector: &tls::Connector,
+    scheme: tls::Scheme,
+    endpoint: &Endpoint,
+) -> Result<tls::Stream, tls::Error> {
+    match &endpoint.address {
+        Address::Unix(path) => {
+            connector.with_server_name(endpoint.server_name()).connect_unix(scheme, path).await
+        }
+        Address::Tcp(address) => {
+            let split =
+                address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+            let missing = || tls::Error::Dial {
+                address: address.clone(),
+                reason: "missing port in address".to_owned(),
+            };
+            let (host, port) = split.ok_or_else(missing)?;
+            connector.connect(scheme, host, port).await
         }
     }
 }
 
-async fn download(client: &Client, path: &Path) -> Result<(), Failure> {
-    let mut answers = client.with_v2_keys().snapshot().await.map_err(failed)?;
-    let mut file = File::create(path).map_err(|error| io("create", path, &error))?;
-    let mut progress = None;
-    while let Some(piece) = answers.next().await.map_err(failed)? {
-        let done = piece.blob.len() as u64;
-        let progress = progress.get_or_insert_with(|| {
-            Progress::new("receiving the snapshot", done + piece.remaining_bytes)
-        });
-        file.write_all(&piece.blob).map_err(|error| io("write", path, &error))?;
-        progress.add(done);
+/// A failure that another endpoint would not change.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Refused(pub(super) String);
+
+impl Refused {
+    pub(super) fn from(error: anyhow::Error) -> Refused {
+        Refused(format!("{error:#}"))
     }
-    file.sync_all().map_err(|error| io("sync", path, &error))
+}
+
+impl Source<'_> {
+    /// Returns the size of a snapshot, which also shows that this user may take one.
+    pub(super) fn snapshot_bytes(&self) -> Result<u64> {
+        let _step = Step::begin("Waiting for the peer to prepare a snapshot");
+        let first = self
+            .dialer
+            .call(async { self.client.with_v2_keys().snapshot().await?.next().await })?;
+        Ok(first.map_or(0, |piece| piece.blob.len() as u64 + piece.remaining_bytes))
+    }
+
+    /// Writes a snapshot to a new file.
+    pub(super) fn download(&self, path: &Path) -> Result<()> {
+        let failed = || format!("write {}", path.display());
+        // If a leftover cannot be removed, creating the file reports it.
+        let _ = std::fs::remove_file(path);
+        let mut file = File::create_new(path).with_context(failed)?;
+        let mut step = Some(Step::begin("Waiting for the peer to send a snapshot"));
+        let client = self.client.with_v2_keys();
+        let (mut pieces, mut progress) = (self.dialer.call(client.snapshot())?, None);
+        loop {
+            // The peer reads its whole backend before it sends the first piece.
+            let limit = if step.is_some() { Duration::from_secs(3600) } else { 6 * RESPONSE_LIMIT };
+            let next = async { tokio::time::timeout(limit, pieces.next()).await.ok().transpose() };
+            let next = self.dialer.call(next)?.context("the peer stopped sending the snapshot")?;
+            let Some(piece) = next else { return file.sync_all().with_context(failed) };
+            step = None;
+            let bytes = piece.blob.len() as u64;
+            file.write_all(&piece.blob).with_context(failed)?;
+            let total = bytes + piece.remaining_bytes;
+            progress
+                .get_or_insert_with(|| Progress::new("receiving the snapshot", total))
+                .add(bytes);
+        }
+    }
 }

@@ -1,87 +1,300 @@
-//! A member whose log is damaged comes back as a new member with its addresses and a peer's store. So does
-//! one that was removed, or whose cluster was recovered without it.
+//! `etcdutl rebuild --replace`: a member rejoins as a new member, with its old addresses and a peer's data.
 //!
-//! It has lost what it promised: entries it acknowledged, votes it gave. So its id must never vote again.
-//! The peers remove it and add a member with the same addresses in its place, which has promised nothing;
-//! the image they give knows it. Of that a data dir is made, with a log that begins at the image, and
-//! changes places with the damaged one when it is complete. Flags need not change: a data dir that is
-//! there decides who a member is.
+//! A member whose WAL is corrupt has lost the entries that it acknowledged and the votes that it cast, so its
+//! ID must never vote again. The same goes for one that was removed, or whose cluster was recovered without
+//! it. Its flags need not change, because an existing data dir determines a member's identity.
 //!
-//! Interrupted, the command goes on where it was: the addresses are in the data dir's roster before the
-//! member is removed, and a member that has them and has never started is the one that was added.
+//! Everything is checked and staged before the membership changes. After an interruption the command
+//! continues where it was: the addresses are in the data dir's roster before the member is removed, and a
+//! member that has those addresses and has never started is the one that was added.
 
-use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::{
+    error::Error,
+    etcdserverpb::{MemberAddRequest, MemberListRequest, MemberRemoveRequest},
     ids::{ClusterId, MemberId},
     raftpb::HardState,
-    walpb,
+    walpb::Metadata,
 };
-use datadir::{DataDir, Staged, Superseded};
-use go_flags::exit::Failure;
+use backend::engine::STORE_NAME;
+use datadir::{DataDir, Repair, Roster, Superseded};
+use repair::standing::{Log, Peer, Standing, State};
 use vfs::os::OsFs;
-use wal::Wal;
 
 use super::{
-    Image, Rebuild,
-    fetch::{self, Leaving},
+    Rebuild,
+    fetch::{Dialer, RESPONSE_LIMIT, Refused, Source},
+    received::Received,
 };
-use crate::exit::chain;
+use crate::{lost_writes, member_dir::MemberDir, peer_query::Reply, progress::Step};
 
-/// Replaces; returns what to say.
-pub fn replace(config: &Rebuild) -> Result<String, Failure> {
-    let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
-    let held = dir.hold().map_err(chain)?;
-    // Held to the end: a server that runs has it.
-    let _lock = held.lock_store().map_err(Failure::error)?;
-    let owner = Wal::owner(&OsFs, dir.wal()).map_err(|error| {
-        let advice = "if the member uses a separate WAL directory, specify --wal-dir; otherwise remove \
-             the member (etcdctl member remove) and add it again with an empty data directory";
-        Failure::error(format!("cannot read the member ID from any WAL segment: {error}; {advice}"))
-    })?;
-    let recovered = dir.read::<Superseded>().map_err(chain)?.map(|mark| mark.by);
-    let (cluster, member) =
-        (ClusterId(recovered.unwrap_or(owner.cluster_id)), MemberId(owner.node_id));
-    // A second voter would stop a recovered cluster until it runs.
-    let leaving =
-        Leaving { dir: &dir, member, urls: &config.peer_urls, as_learner: recovered.is_some() };
+/// The time for the other members to become a healthy cluster, which is required to change the membership.
+const HEALTHY_LIMIT: Duration = Duration::from_secs(15);
 
-    let staged = held.prepare(datadir::Repair::Replace { snapshot_bytes: 0 }).map_err(chain)?;
-    let (id, image) = make(config, cluster, &leaving, &staged)?;
-    let (label, next) = match recovered {
-        Some(_) => (
-            "before-recovery",
-            format!(", then promote it to a voter: etcdctl member promote {id}"),
-        ),
-        None => ("damaged", ".".to_owned()),
-    };
-    let aside = staged.swap(label).map_err(chain)?;
-    Ok(format!(
-        "Member {member} was replaced by member {id}, built from a peer's snapshot at index \
-         {}. Start it{next}\nIts old data is in {aside}. Delete it after you have verified \
-         that no data is missing.\n",
-        image.index
-    ))
+/// Replaces the member, and returns the output.
+pub(crate) fn replace(config: &Rebuild) -> Result<String> {
+    let (dir, discards) = (&config.dir, config.discard_writes);
+    let words = if discards { "rebuild --replace --discard-writes" } else { "rebuild --replace" };
+    let dialer = Dialer::new(&config.peers, dir, words)?;
+    let member = MemberDir::hold(dir, config.timeout)?;
+    drop(member.stopped()?);
+    let ids = member.ids().context(
+        "cannot read the member ID; if the WAL is lost, remove the member with `etcdctl member \
+         remove`, and add it again with an empty data directory",
+    )?;
+    dir.preflight(Repair::Replace { snapshot_bytes: 0 })?;
+    let replacement = Replacement { config, dialer: &dialer, member: &member, ids };
+    dialer.with_first(MemberId(ids.node_id), |source| replacement.run(source))
 }
 
-/// Fills the folders of a new member; returns its id.
-fn make(
-    config: &Rebuild,
-    cluster: ClusterId,
-    leaving: &Leaving,
-    new: &Staged,
-) -> Result<(MemberId, Image), Failure> {
-    let snap_dir = new.snap();
-    let temporary = snap_dir.join("tmp-rebuild");
-    let id = fetch::exchange(&config.peers, cluster, leaving, &temporary)?;
-    let image = Image::check(&temporary, (cluster, id))?;
-    image.place(&snap_dir)?;
-    let metadata = walpb::Metadata { node_id: id.0, cluster_id: cluster.0 };
-    let options = wal::Options { zero_fill: false, ..wal::Options::default() };
-    let mut log =
-        Wal::create(Arc::new(OsFs), &new.wal(), &metadata, options).map_err(Failure::error)?;
-    let state = HardState { term: image.term, vote: 0, commit: image.index };
-    image.record(&mut log, &snap_dir, &state)?;
-    log.close().map_err(Failure::error)?;
-    Ok((id, image))
+struct Replacement<'a> {
+    config: &'a Rebuild,
+    dialer: &'a Dialer<'a>,
+    member: &'a MemberDir<'a>,
+    /// The old member's IDs.
+    ids: Metadata,
+}
+
+/// Returns whether a cluster keeps its quorum if it gets another voter that is not running.
+fn tolerates_another_voter(voters: usize, running: usize) -> bool {
+    running > voters.div_ceil(2)
+}
+
+/// Returns whether the data dir has a snapshot that its next start loads, and no backend yet.
+pub(crate) fn has_pending_snapshot(dir: &DataDir) -> bool {
+    let is_there = |log: Log| dir.snap().join(format!("{:016x}.snap.db", log.first)).exists();
+    !dir.snap().join(STORE_NAME).exists() && Log::read(&OsFs, dir.wal()).is_ok_and(is_there)
+}
+
+fn next_step(source: &Source, new: &Peer) -> String {
+    match new.is_learner {
+        true => format!(
+            "Start it, and then promote it to a voter: {} member promote {}\n",
+            source.etcdctl,
+            MemberId(new.id)
+        ),
+        false => "Start it.\n".to_owned(),
+    }
+}
+
+impl Replacement<'_> {
+    fn run(&self, source: &Source) -> Result<String> {
+        let (dir, old) = (self.member.dir, MemberId(self.ids.node_id));
+        let client = source.client.with_timeout(RESPONSE_LIMIT);
+        let list =
+            self.dialer.call(client.member_list(MemberListRequest { linearizable: true }))?;
+        let members: Vec<Peer> = (list.members.into_iter())
+            .map(|m| Peer { id: m.id, name: m.name, urls: m.peer_urls, is_learner: m.is_learner })
+            .collect();
+        let listed = members.iter().find(|peer| peer.id == old.0);
+        if let Some(new) = listed.filter(|own| own.name.is_empty() && has_pending_snapshot(dir)) {
+            return Ok(format!(
+                "Member {old} is already a replacement. {}",
+                next_step(source, new)
+            ));
+        }
+        let (running, reports) = self.survey(&members);
+        if reports.iter().any(|one| one.member == old.0 && one.state != State::Stopped) {
+            let root = dir.root().display();
+            bail!(Refused(format!(
+                "member {old} is running with a data directory other than {root}"
+            )));
+        }
+        let discarded = self.check_cluster(source.cluster, &reports)?;
+        let _stopped = self.member.stopped()?;
+
+        let was =
+            listed.cloned().or_else(|| dir.roster().into_iter().find(|peer| peer.id == old.0));
+        let mut new = Peer { name: String::new(), ..was.unwrap_or_default() };
+        if !self.config.peer_urls.is_empty() {
+            new.urls.clone_from(&self.config.peer_urls);
+        }
+        if new.urls.is_empty() {
+            bail!(Refused(format!(
+                "member {old} is no longer part of the cluster: specify its peer URLs with --peer-urls"
+            )));
+        }
+        let others = || members.iter().filter(|peer| peer.id != old.0);
+        let added = others().find(|peer| peer.urls.iter().any(|url| new.urls.contains(url)));
+        if let Some(started) = added.filter(|peer| !peer.name.is_empty()) {
+            let id = MemberId(started.id);
+            bail!(Refused(format!(
+                "member {old} has already been replaced by member {id}, which has started"
+            )));
+        }
+        let voters = || others().filter(|peer| !peer.is_learner);
+        let running = voters().filter(|peer| running.contains(&peer.id)).count();
+        new.is_learner |=
+            discarded.is_some() || !tolerates_another_voter(voters().count(), running);
+
+        let repair = Repair::Replace { snapshot_bytes: source.snapshot_bytes()? };
+        let staged = self.member.held.prepare(repair).map_err(Refused::from)?;
+        if listed.is_some() {
+            dir.write(&Roster(members.clone()))?;
+            let request = MemberRemoveRequest { id: old.0 };
+            self.patiently(source, async |client| client.member_remove(request).await)?;
+        }
+        let complete = || -> Result<(Peer, u64, String)> {
+            let new = match added {
+                Some(added) => added.clone(),
+                None => self.add(source, new, &members)?,
+            };
+            let (snap, path) = (staged.snap(), staged.snap().join("tmp-rebuild"));
+            source.download(&path)?;
+            let snapshot = Received::check(&path, source.cluster)?;
+            ensure!(
+                snapshot.has_member(MemberId(new.id)),
+                "the peer has not applied the new member yet"
+            );
+            snapshot.place(&snap)?;
+            let mut wal =
+                staged.create_wal(&Metadata { node_id: new.id, cluster_id: source.cluster.0 })?;
+            let state = HardState { term: snapshot.term, vote: 0, commit: snapshot.index };
+            snapshot.record(&mut wal, &snap, &state)?;
+            wal.close()?;
+            staged.write(&Roster(
+                others().filter(|peer| peer.id != new.id).cloned().chain([new.clone()]).collect(),
+            ))?;
+            let aside =
+                staged.swap(if discarded.is_some() { "before-recovery" } else { "damaged" })?;
+            Ok((new, snapshot.index, aside))
+        };
+        let (new, index, aside) = complete().map_err(|error| {
+            anyhow!("{error:#}; the old member is no longer part of the cluster: run this command again to continue")
+        })?;
+        Ok(format!(
+            "Member {old} was replaced by member {}, built from a peer's snapshot at index {index}. {}\
+             Its old data is in {aside}. {}\n",
+            MemberId(new.id),
+            next_step(source, &new),
+            match discarded.filter(|loss| !loss.is_none()) {
+                Some(loss) => format!("That data {loss}, and may be their only copy."),
+                None => "Delete it after you have verified the member.".to_owned(),
+            }
+        ))
+    }
+
+    /// Returns the IDs of the members that are running, and the reports of those that gave one.
+    fn survey(&self, members: &[Peer]) -> (Vec<u64>, Vec<Standing>) {
+        let urls =
+            members.iter().flat_map(|peer| peer.urls.iter().map(|url| (peer.id, url.clone())));
+        let (ids, urls): (Vec<u64>, Vec<String>) = urls.unzip();
+        let (mut running, mut reports) = (Vec::new(), Vec::new());
+        for (reply, id) in self.dialer.peer_ports.ask(&urls).into_iter().zip(ids) {
+            match &reply {
+                Reply::Reported(one) if one.member == id && one.state == State::Serving => {
+                    running.push(id)
+                }
+                // It runs etcd, or the peer certificates are not available here.
+                Reply::Failed(_) => running.push(id),
+                _ => {}
+            }
+            reports.extend(reply.standing());
+        }
+        (running, reports)
+    }
+
+    /// Checks that the member may join this cluster. For a cluster that has replaced the member's own,
+    /// returns the writes that are given up.
+    fn check_cluster(
+        &self,
+        cluster: ClusterId,
+        reports: &[Standing],
+    ) -> Result<Option<repair::loss::Loss>> {
+        let dir = self.member.dir;
+        let mark = dir.read::<Superseded>()?;
+        let expected = ClusterId(mark.as_ref().map_or(self.ids.cluster_id, |mark| mark.by));
+        if cluster.0 == self.ids.cluster_id {
+            ensure!(
+                mark.is_none(),
+                "the peer belongs to cluster {cluster}, which cluster {expected} has replaced"
+            );
+            return Ok(None);
+        }
+        let own = self.member.examine()?.context("the member has started: stop it first")?;
+        let winner = reports
+            .iter()
+            .find(|one| one.cluster == cluster.0 && lost_writes::has_replaced(one, &own));
+        let fence = winner.map(Superseded::of).or(mark.filter(|mark| mark.by == cluster.0));
+        let fence = fence.with_context(|| {
+            format!(
+                "the peer belongs to cluster {cluster}, which is not known to have replaced cluster \
+                 {expected}; if it has, run `{}` first, with the peer certificates if they are needed",
+                dir.command("recover")
+            )
+        })?;
+        let loss = lost_writes::assess(dir, &own, &fence);
+        if !loss.is_none() && !self.config.discard_writes {
+            bail!(Refused(format!(
+                "this member {loss}, and nothing was changed: list them with `{}`, and then \
+                 rejoin without them with `{}`",
+                dir.command("lost-writes"),
+                self.dialer.command_with("--discard-writes")
+            )));
+        }
+        Ok(Some(loss))
+    }
+
+    fn add(&self, source: &Source, new: Peer, members: &[Peer]) -> Result<Peer> {
+        let request = MemberAddRequest { peer_urls: new.urls.clone(), is_learner: new.is_learner };
+        let added = self.patiently(source, async |client| client.member_add(request.clone()).await);
+        let is_limit = |error: &anyhow::Error| {
+            error
+                .downcast_ref::<client::error::Error>()
+                .is_some_and(|error| error.is(Error::TooManyLearners))
+        };
+        let learner = members.iter().find(|peer| peer.is_learner && peer.id != self.ids.node_id);
+        match (added, learner) {
+            (Err(error), Some(learner)) if is_limit(&error) => bail!(
+                "{error}: first start learner {}, and promote it with `{} member promote {}`",
+                learner.label(),
+                source.etcdctl,
+                MemberId(learner.id)
+            ),
+            (added, _) => Ok(Peer { id: added?.member.unwrap_or_default().id, ..new }),
+        }
+    }
+
+    /// Retries a membership change while the members have not been connected for long enough.
+    fn patiently<T>(
+        &self,
+        source: &Source,
+        change: impl AsyncFn(client::client::Client) -> Result<T, client::error::Error>,
+    ) -> Result<T> {
+        let _step = Step::begin("Waiting for the cluster to accept the membership change");
+        let began = Instant::now();
+        self.dialer.call(async {
+            loop {
+                match change(source.client.with_timeout(RESPONSE_LIMIT)).await {
+                    Err(error)
+                        if error.is(Error::UnhealthyCluster) && began.elapsed() < HEALTHY_LIMIT =>
+                    {
+                        tokio::time::sleep(Duration::from_millis(500)).await;
+                    }
+                    other => return other,
+                }
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::tolerates_another_voter;
+
+    #[test]
+    fn a_voter_is_added_only_if_the_running_voters_remain_a_quorum() {
+        for voters in 1..=7 {
+            for running in 1..=voters {
+                let is_quorum = 2 * running > voters + 1;
+                assert_eq!(
+                    tolerates_another_voter(voters, running),
+                    is_quorum,
+                    "{running} of {voters}"
+                );
+            }
+        }
+    }
 }

@@ -1,32 +1,53 @@
-//! Collects standings: from the data dirs that were named, and from every member that any of them knows.
+//! Collects Raft states: from the data dirs that were specified, and from every member that they know.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, bail, ensure};
-use api::{
-    ids::{ClusterId, MemberId},
-    walpb::Metadata,
-};
+use api::ids::{ClusterId, MemberId};
+use backend::engine::STORE_NAME;
 use datadir::{DataDir, Superseded};
-use repair::standing::{Peer, Standing};
-use vfs::os::OsFs;
-use wal::Wal;
-
-use super::{
-    Recover,
-    ask::{Asker, Reply},
+use repair::{
+    fence::yields_to,
+    standing::{Fault, Peer, Standing, State},
 };
+
+use crate::{
+    member_dir::MemberDir,
+    open::Timeout,
+    peer_query::{PeerQuery, Reply},
+};
+
+/// The reason that is shown for a peer that does not respond.
+pub(super) const STALLED: &str = "the peer accepts connections but does not respond";
+
+/// Where members are looked for.
+pub(crate) struct Sources {
+    pub(crate) dirs: Vec<DataDir>,
+    /// Peer URLs to query in addition to those that the data dirs know.
+    pub(crate) peers: Vec<String>,
+    /// Accepts a data dir that is marked as superseded, if the cluster that replaced it does not respond.
+    pub(crate) force: bool,
+    /// A recovered cluster that is to be replaced, even if it responds.
+    pub(crate) overrule: Option<u64>,
+    pub(crate) timeout: Timeout,
+}
 
 /// The members of one cluster that were found.
 #[derive(Default)]
 pub(super) struct Found {
-    /// One for each member, those of this machine first. Never empty.
+    /// One for each member. Never empty.
     pub(super) standings: Vec<Standing>,
     /// The data dirs by member.
     pub(super) dirs: BTreeMap<u64, DataDir>,
-    /// Data dirs of a cluster that this one was recovered from.
-    pub(super) superseded: Vec<DataDir>,
-    /// URLs at which something listens that has not told its standing, each with the reason.
+    /// Data dirs of a cluster that this one has replaced.
+    pub(super) superseded: Vec<(DataDir, Standing)>,
+    /// The cluster that has fenced one of `dirs`.
+    pub(super) fenced_by: Option<u64>,
+    /// The cluster that was left out because it is to be overruled.
+    pub(super) overruled: Option<u64>,
+    /// The corrupt rows of stopped members, with what a recovery would do about each.
+    pub(super) corrupt_rows: BTreeMap<u64, Vec<String>>,
+    /// URLs at which something listens that has not reported its Raft state, each with the reason.
     pub(super) unclear: Vec<(String, String)>,
     /// Every member that was ever mentioned, for its name.
     known: Vec<Peer>,
@@ -37,12 +58,16 @@ impl Found {
         self.standings[0].cluster
     }
 
+    pub(super) fn standing(&self, id: u64) -> Option<&Standing> {
+        self.standings.iter().find(|one| one.member == id)
+    }
+
     pub(super) fn label(&self, id: u64) -> String {
         let named = self.known.iter().find(|peer| peer.id == id && !peer.name.is_empty());
         named.map_or_else(|| MemberId(id).to_string(), Peer::label)
     }
 
-    /// Returns the member of this name or id; none for an empty text.
+    /// Returns the member with this name or ID; none for an empty text.
     pub(super) fn named(&self, text: &str) -> Result<Option<u64>> {
         let mut ids = self.standings.iter().map(|one| one.member);
         let id = ids.find(|id| self.label(*id) == text || MemberId(*id).to_string() == text);
@@ -50,8 +75,8 @@ impl Found {
         Ok(id)
     }
 
-    /// Asks these URLs and those of all known members, until no answer names a new one.
-    fn ask_around(&mut self, asker: &Asker, given: &[String]) {
+    /// Queries these URLs and those of all known members, until no response names a new one.
+    fn ask_around(&mut self, peers: &PeerQuery, given: &[String]) {
         let mut asked = BTreeSet::new();
         loop {
             let urls = given.iter().chain(self.known.iter().flat_map(|peer| &peer.urls));
@@ -60,83 +85,137 @@ impl Found {
             if urls.is_empty() {
                 return;
             }
-            for (reply, url) in asker.ask(&urls).into_iter().zip(urls) {
+            for (reply, url) in peers.ask(&urls).into_iter().zip(urls) {
                 match reply {
-                    Reply::Told(standing) => self.add(standing),
-                    Reply::Unclear(why) => self.unclear.push((url, why)),
-                    Reply::Silent => {}
+                    Reply::Failed(why) => self.unclear.push((url, why)),
+                    Reply::Stalled => self.unclear.push((url, STALLED.to_owned())),
+                    reply => reply.standing().into_iter().for_each(|one| self.add(one)),
                 }
             }
         }
     }
 
-    /// Adds a standing. The word of a running member replaces that of a copy of its data dir.
+    /// Adds a report. That of a running member replaces what was read from a copy of its data dir.
     fn add(&mut self, new: Standing) {
         self.known.extend_from_slice(&new.members);
-        self.standings.retain(|old| (old.cluster, old.member) != (new.cluster, new.member));
+        let is_same = |old: &Standing| (old.cluster, old.member) == (new.cluster, new.member);
+        // A member that waits to be repaired knows no more than its files, which have just been verified.
+        if let Some(old) = self.standings.iter_mut().find(|old| is_same(old))
+            && new.state == State::Stopped
+        {
+            (old.activity, old.self_heal) = (new.activity, new.self_heal);
+            return;
+        }
+        self.standings.retain(|old| !is_same(old));
         self.standings.push(new);
     }
-}
 
-pub(super) fn owner(dir: &DataDir) -> Result<Metadata> {
-    Wal::owner(&OsFs, dir.wal()).with_context(|| {
-        format!(
-            "{} does not contain a valid WAL: specify --wal-dir, or omit this data directory",
-            dir.wal().display()
-        )
-    })
-}
-
-pub(super) fn collect(config: &Recover, asker: &Asker) -> Result<Found> {
-    let (mut found, mut local) = (Found::default(), Vec::new());
-    for dir in &config.dirs {
-        let standing = dir.hold()?.examine()?;
-        local.push((owner(dir)?, dir, standing.is_none()));
-        found.known.extend(dir.roster());
-        standing.into_iter().for_each(|standing| found.add(standing));
+    /// Reads a stopped member. Returns `None` if it is running.
+    fn examine(&mut self, member: &MemberDir) -> Result<Option<Standing>> {
+        let Some(mut own) = member.examine()? else { return Ok(None) };
+        if own.last.is_none() || !matches!(own.fault, Some(Fault::Rows(_) | Fault::Files(_))) {
+            return Ok(Some(own));
+        }
+        match member.held.corrupt_rows() {
+            Ok(rows) if !rows.is_empty() => {
+                // Some rows keep the backend from opening until they are dropped.
+                if own.members.is_empty() {
+                    own.members = member.dir.roster();
+                    own.fault =
+                        Some(Fault::Rows(format!("{} backend rows are corrupt", rows.len())));
+                }
+                self.corrupt_rows.insert(own.member, rows);
+            }
+            Err(error) if matches!(own.fault, Some(Fault::Rows(_))) => {
+                own.fault = Some(Fault::Files(format!("{error:#}")));
+            }
+            _ => {}
+        }
+        Ok(Some(own))
     }
-    found.ask_around(asker, &config.peers);
+}
+
+pub(super) fn collect(sources: &Sources, peers: &PeerQuery) -> Result<Found> {
+    let (mut found, mut local, mut urls) = (Found::default(), Vec::new(), sources.peers.clone());
+    for dir in &sources.dirs {
+        let member = MemberDir::hold(dir, sources.timeout)?;
+        let (ids, read, mark) = (member.ids()?, found.examine(&member)?, dir.read::<Superseded>()?);
+        ensure!(
+            read.is_some() || dir.snap().join(STORE_NAME).is_dir(),
+            "etcd is running on {}: stop it, start oxetcd with the same flags, which does not \
+             require quorum, and then run `{}`",
+            dir.root().display(),
+            dir.command("recover")
+        );
+        found.known.extend(dir.roster());
+        urls.extend(mark.iter().flat_map(|mark| mark.peer_urls.clone()));
+        local.push((dir, ids, read.is_none(), mark));
+        read.into_iter().for_each(|own| found.add(own));
+    }
+    found.ask_around(peers, &urls);
     let unclear: String =
         found.unclear.iter().map(|(url, why)| format!("; {url}: {why}")).collect();
+    if let Some(overruled) = sources.overrule {
+        let is_marked =
+            local.iter().any(|(.., mark)| mark.as_ref().is_some_and(|m| m.by == overruled));
+        let is_seen = found.standings.iter().any(|one| one.cluster == overruled);
+        let is_own = local.iter().any(|(_, ids, ..)| ids.cluster_id == overruled);
+        ensure!(
+            (is_marked || is_seen) && !is_own,
+            "--overrule: cluster {} is not known to have replaced this member's cluster",
+            ClusterId(overruled)
+        );
+        found.standings.retain(|one| one.cluster != overruled);
+        found.overruled = Some(overruled);
+    }
 
-    let first = local.first().map(|(owner, ..)| owner.cluster_id);
-    let first = first.or(found.standings.first().map(|one| one.cluster));
+    let all = std::mem::take(&mut found.standings);
+    let report = |ids: &api::walpb::Metadata| {
+        let (cluster, member) = (ids.cluster_id, ids.node_id);
+        let own = all.iter().find(|one| (one.cluster, one.member) == (cluster, member));
+        own.cloned().unwrap_or(Standing { cluster, member, ..Standing::default() })
+    };
+    let first = local.first().map(|(_, ids, ..)| report(ids)).or(all.first().cloned());
     let first = first.with_context(|| {
         format!("no member responded, and no --data-dir was specified{unclear}")
     })?;
-    let heirs = found.standings.iter().filter(|one| one.supersedes(first));
-    let cluster = heirs.max_by_key(|one| one.removed.len()).map_or(first, |one| one.cluster);
-    found.standings.retain(|one| one.cluster == cluster);
+    let winners = all.iter().filter(|other| yields_to(&first, other));
+    let cluster = winners.max_by_key(|one| one.removed.len()).unwrap_or(&first).cluster;
+    found.standings = all.iter().filter(|one| one.cluster == cluster).cloned().collect();
 
-    for (owner, dir, is_in_use) in local {
-        let (path, id) = (dir.root().display(), MemberId(owner.node_id));
-        if found.standings.iter().any(|one| one.supersedes(owner.cluster_id)) {
-            found.superseded.push(dir.clone());
+    for (dir, ids, is_in_use, mark) in local {
+        let (path, id, own) = (dir.root().display(), MemberId(ids.node_id), report(&ids));
+        if found.standings.iter().any(|other| yields_to(&own, other)) {
+            found.superseded.push((dir.clone(), own));
             continue;
         }
-        let (own, wanted) = (ClusterId(owner.cluster_id), ClusterId(cluster));
-        ensure!(own == wanted, "{path} belongs to cluster {own}, not to {wanted}");
-        if let Some(Superseded { by, .. }) = dir.read()?.filter(|_| !config.wishes.force) {
-            bail!(
-                "the cluster of {path} has already been recovered as cluster {}; use --force \
-                 to recover it again",
-                ClusterId(by)
+        let (actual, wanted) = (ClusterId(ids.cluster_id), ClusterId(cluster));
+        ensure!(actual == wanted, "{path} belongs to cluster {actual}, not to {wanted}");
+        if let Some(Superseded { by, .. }) = mark {
+            ensure!(
+                sources.force || sources.overrule.is_some(),
+                "the cluster of {path} has already been recovered as cluster {0}, which did not \
+                 respond: once it is running, join it with `{1}`; or, to continue from this \
+                 member's data and stop that cluster for good, run `{2}`",
+                ClusterId(by),
+                dir.command("rebuild --replace"),
+                dir.command(&format!("recover --overrule {}", ClusterId(by)))
             );
+            found.fenced_by = Some(by);
         }
-        let Some(standing) = found.standings.iter().find(|one| one.member == id.0) else {
+        let Some(standing) = found.standing(id.0) else {
             bail!(
                 "a member is running on {path} but did not report its Raft state: specify the \
                  peer certificates (--cacert, --cert, --key) or its peer URL (--peer-urls), or \
                  stop it{unclear}"
             );
         };
-        let is_copy = !is_in_use && standing.state != repair::standing::State::Stopped;
+        let is_copy = !is_in_use && standing.state != State::Stopped;
         ensure!(!is_copy, "member {id} is running with a data directory other than {path}");
         ensure!(
             found.dirs.insert(id.0, dir.clone()).is_none(),
             "two of the data directories belong to member {id}; specify only one"
         );
     }
-    found.standings.sort_by_key(|one| !found.dirs.contains_key(&one.member));
     Ok(found)
 }

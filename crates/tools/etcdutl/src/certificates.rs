@@ -1,0 +1,85 @@
+//! Chooses the TLS files with which a repair connects to other members: those from the flags, and
+//! otherwise those that the member has recorded in its data dir.
+
+use std::{path::PathBuf, time::Duration};
+
+use anyhow::{Context, Result};
+use datadir::{DataDir, TlsFiles, shell_word};
+
+/// The files are read once, with the permissions that apply to them, and never again.
+const NO_RELOAD: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// A choice of TLS files.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Certificates {
+    files: TlsFiles,
+    /// Whether the key pair comes from the member's record, which its user can edit.
+    is_key_recorded: bool,
+}
+
+impl Certificates {
+    /// Takes `--cacert`, `--cert` with `--key`, and `--insecure-skip-tls-verify`.
+    pub(crate) fn from_flags(
+        ca: Option<PathBuf>,
+        key_pair: Option<(PathBuf, PathBuf)>,
+        skip_verify: bool,
+    ) -> Certificates {
+        Certificates {
+            files: TlsFiles { ca, key_pair, auto_tls: skip_verify },
+            is_key_recorded: false,
+        }
+    }
+
+    /// Fills in what the flags leave out.
+    pub(crate) fn or(&self, recorded: TlsFiles) -> Certificates {
+        let TlsFiles { ca, key_pair, auto_tls } = self.files.clone();
+        Certificates {
+            is_key_recorded: key_pair.is_none() && recorded.key_pair.is_some(),
+            files: TlsFiles {
+                auto_tls: auto_tls || (ca.is_none() && recorded.auto_tls),
+                ca: ca.or(recorded.ca),
+                key_pair: key_pair.or(recorded.key_pair),
+            },
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.files == TlsFiles::default()
+    }
+
+    /// Returns the flags that select these files, each preceded by a space.
+    pub(crate) fn flags(&self) -> String {
+        let (cert, key) = self.files.key_pair.clone().unzip();
+        let named = [("cacert", self.files.ca.clone()), ("cert", cert), ("key", key)];
+        let flag = |(name, path): (&str, Option<PathBuf>)| {
+            Some(format!(" --{name}={}", shell_word(&path?.to_string_lossy())))
+        };
+        let skip = self.files.auto_tls.then(|| " --insecure-skip-tls-verify".to_owned());
+        named.into_iter().filter_map(flag).chain(skip).collect()
+    }
+
+    /// Reads the files. Root reads a recorded key only if the member's user can.
+    pub(crate) fn connector(
+        &self,
+        dir: Option<&DataDir>,
+        options: tls::ClientOptions,
+    ) -> Result<tls::Connector> {
+        let dir = dir.filter(|_| self.is_key_recorded);
+        let _owner = dir.map(DataDir::act_strictly_as_owner).transpose()?;
+        let connector = tls::Connector::new(tls::ClientOptions {
+            trusted_ca_file: self.files.ca.clone(),
+            key_pair: self.files.key_pair.clone(),
+            insecure_skip_verify: self.files.auto_tls,
+            reload_interval: NO_RELOAD,
+            ..options
+        });
+        connector.with_context(|| match dir {
+            Some(_) => format!(
+                "the owner of the data directory cannot use the TLS files that the member has \
+                 recorded (if they are the right ones, add{})",
+                self.flags()
+            ),
+            None => "failed to read the TLS files".to_owned(),
+        })
+    }
+}

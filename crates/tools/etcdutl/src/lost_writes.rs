@@ -1,0 +1,298 @@
+//! `etcdutl lost-writes`: lists the writes that a fenced member has and the recovered cluster lacks.
+
+use std::ops::ControlFlow;
+
+use anyhow::{Context, Result};
+use api::{
+    etcdserverpb::{InternalRaftRequest, RequestOp, request_op::Request},
+    ids::MemberId,
+    raftpb::Entry,
+};
+use backend::{
+    Backend, Bucket,
+    engine::{LmdbBackend, LmdbOptions, STORE_NAME},
+    image::key_value,
+};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use datadir::{DataDir, Superseded};
+use prost::Message;
+use repair::{
+    fence::{are_twins, yields_to},
+    loss::{self, Loss},
+    standing::{Fault, Log, Standing},
+};
+use serde_json::{Value, json};
+use vfs::os::OsFs;
+
+use crate::{
+    certificates::Certificates,
+    member_dir::MemberDir,
+    open::Timeout,
+    peer_query::{PeerQuery, Reply},
+};
+
+/// The bytes of a value that the plain output shows.
+const SHOWN_BYTES_MAX: usize = 60;
+
+/// Returns what would be lost with the data of a fenced member.
+pub(crate) fn assess(dir: &DataDir, own: &Standing, fence: &Superseded) -> Loss {
+    loss::assess(own, Log::read(&OsFs, dir.wal()).ok().as_ref(), &fence.recoveries)
+}
+
+/// Returns whether `other` belongs to a cluster that was recovered from the one of `own`, or alongside it.
+pub(crate) fn has_replaced(other: &Standing, own: &Standing) -> bool {
+    other.cluster != own.cluster && (yields_to(own, other) || are_twins(own, other))
+}
+
+/// One operation of a lost write.
+#[derive(Default)]
+struct Write {
+    /// The Raft index of a write in the WAL, or 0.
+    index: u64,
+    /// The revision of a write in the backend, or 0.
+    revision: i64,
+    is_committed: bool,
+    operation: String,
+    /// The branch of a transaction that contains the operation.
+    branch: Option<&'static str>,
+    key: Bytes,
+    range_end: Bytes,
+    value: Bytes,
+    lease: i64,
+}
+
+/// Runs the command, and returns its output.
+pub(crate) fn list(
+    dir: &DataDir,
+    certificates: &Certificates,
+    as_json: bool,
+    timeout: Timeout,
+) -> Result<String> {
+    let peers = PeerQuery::new(certificates, Some(dir))?;
+    let member = MemberDir::hold(dir, timeout)?;
+    member.ids()?;
+    let own = member.examine()?.context("the member is running: stop it first")?;
+    let mark = dir.read::<Superseded>()?;
+    let ask = || {
+        let known = dir.roster().into_iter().chain(own.members.clone());
+        let mut urls: Vec<String> = known.flat_map(|peer| peer.urls).collect();
+        urls.sort_unstable();
+        urls.dedup();
+        let mut others = peers.ask(&urls).into_iter().filter_map(Reply::standing);
+        others.find(|other| has_replaced(other, &own)).map(|other| Superseded::of(&other))
+    };
+    let fence = mark.clone().filter(|mark| !mark.recoveries.is_empty()).or_else(ask).or(mark);
+    let fence = fence.context(
+        "this member is not known to have been replaced by a recovery: its data directory is not \
+         marked as superseded, and no member of a recovered cluster responded",
+    )?;
+    let log = Log::read(&OsFs, dir.wal()).ok();
+    let loss = loss::assess(&own, log.as_ref(), &fence.recoveries);
+
+    let mut writes = Vec::new();
+    let is_readable = matches!(own.fault, None | Some(Fault::Alarm));
+    if let Some(after) = shared_revision(&own, &fence).filter(|_| loss.is_partial && is_readable) {
+        history(dir, after, &mut writes)?;
+    }
+    for entry in log.iter().flat_map(|log| loss::lost_writes(&own, log, &fence.recoveries)) {
+        let (index, is_committed) = (entry.index, entry.index <= own.commit);
+        writes.extend(decode(entry).into_iter().map(|write| Write {
+            index,
+            is_committed,
+            ..write
+        }));
+    }
+    if as_json {
+        let writes: Vec<Value> = writes.iter().map(Write::json).collect();
+        let report = json!({
+            "committed": loss.writes, "unconfirmed": loss.unconfirmed,
+            "partial": loss.is_partial, "writes": writes,
+        });
+        return Ok(format!("{report}\n"));
+    }
+    let mut text = format!("Member {} {loss}.\n", MemberId(own.member));
+    if loss.is_partial {
+        text += "The list may be incomplete, because the WAL does not reach back to the recovery \
+                 point, or that point is unknown. Lines that begin with \"revision\" come from the \
+                 backend's history, and may repeat WAL entries.\n";
+    }
+    text.extend(writes.iter().map(Write::line));
+    Ok(text)
+}
+
+/// Returns the last revision that the member and the recovered cluster have in common.
+fn shared_revision(own: &Standing, fence: &Superseded) -> Option<i64> {
+    fence.recoveries.iter().find_map(|theirs| {
+        let twin =
+            own.recoveries.iter().find(|ours| ours.from == theirs.from && ours.to != theirs.to);
+        let direct = (theirs.from == own.cluster).then_some(theirs.revision);
+        direct.or(twin.map(|ours| ours.revision.min(theirs.revision)))
+    })
+}
+
+/// Adds the changes after a revision that compaction has left in the backend.
+fn history(dir: &DataDir, after: i64, writes: &mut Vec<Write>) -> Result<()> {
+    let backend = LmdbBackend::open(&dir.snap().join(STORE_NAME), LmdbOptions::default())?;
+    let (from, mut failure) = (after.saturating_add(1).to_be_bytes(), Ok(()));
+    backend.read()?.scan(Bucket::Key, &from, &mut |stored, value| {
+        match key_value(stored, &Bytes::copy_from_slice(value)) {
+            Ok((revision, is_deletion, kv)) => writes.push(Write {
+                revision: revision.main,
+                is_committed: true,
+                value: kv.value,
+                lease: kv.lease,
+                ..Write::of(if is_deletion { "delete" } else { "put" }, kv.key)
+            }),
+            Err(error) => failure = Err(error),
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(failure?)
+}
+
+/// Returns the operations of an entry. Passwords are left out.
+fn decode(entry: &Entry) -> Vec<Write> {
+    let Ok(request) = InternalRaftRequest::decode(entry.data.clone()) else {
+        let v2 = apply::V2Request::decode(entry.data.clone()).unwrap_or_default();
+        let operation = format!("v2-{}", v2.method.to_ascii_lowercase().escape_ascii());
+        return vec![Write { value: v2.val, ..Write::of(&operation, v2.path) }];
+    };
+    let mut writes = Vec::new();
+    let kv = [
+        request.put.map(Request::RequestPut),
+        request.delete_range.map(Request::RequestDeleteRange),
+        request.txn.map(Request::RequestTxn),
+    ];
+    kv.into_iter().flatten().for_each(|request| flatten(request, None, &mut writes));
+    let leases = [
+        ("lease-grant", request.lease_grant.map(|r| r.id)),
+        ("lease-revoke", request.lease_revoke.map(|r| r.id)),
+    ];
+    for (operation, lease) in leases {
+        writes.extend(lease.map(|lease| Write { lease, ..Write::of(operation, Bytes::new()) }));
+    }
+    let auth = [
+        ("auth-enable", request.auth_enable.map(|_| Default::default())),
+        ("auth-disable", request.auth_disable.map(|_| Default::default())),
+        ("user-add", request.auth_user_add.map(|r| r.name)),
+        ("user-delete", request.auth_user_delete.map(|r| r.name)),
+        ("user-passwd", request.auth_user_change_password.map(|r| r.name)),
+        ("user-grant-role", request.auth_user_grant_role.map(|r| r.user)),
+        ("user-revoke-role", request.auth_user_revoke_role.map(|r| r.name)),
+        ("role-add", request.auth_role_add.map(|r| r.name)),
+        ("role-delete", request.auth_role_delete.map(|r| r.role)),
+        ("role-grant-permission", request.auth_role_grant_permission.map(|r| r.name)),
+        ("role-revoke-permission", request.auth_role_revoke_permission.map(|r| r.role)),
+    ];
+    for (operation, name) in auth {
+        writes.extend(name.map(|name| Write::of(operation, name.into())));
+    }
+    writes
+}
+
+fn flatten(request: Request, branch: Option<&'static str>, writes: &mut Vec<Write>) {
+    match request {
+        Request::RequestPut(put) => {
+            writes.push(Write {
+                branch,
+                value: put.value,
+                lease: put.lease,
+                ..Write::of("put", put.key)
+            });
+        }
+        Request::RequestDeleteRange(delete) => {
+            writes.push(Write {
+                branch,
+                range_end: delete.range_end,
+                ..Write::of("delete", delete.key)
+            });
+        }
+        Request::RequestTxn(txn) => {
+            let (success, failure) = match (txn.compare.is_empty(), branch) {
+                (true, _) => (branch, None),
+                (false, None) => (Some("success"), Some("failure")),
+                (false, Some(_)) => (Some("nested"), Some("nested")),
+            };
+            let taken = txn.success.into_iter().map(|op| (op, success));
+            let other =
+                txn.failure.into_iter().filter(|_| failure.is_some()).map(|op| (op, failure));
+            for (RequestOp { request }, branch) in taken.chain(other) {
+                request.into_iter().for_each(|request| flatten(request, branch, writes));
+            }
+        }
+        Request::RequestRange(_) => {}
+    }
+}
+
+impl Write {
+    fn of(operation: &str, key: Bytes) -> Write {
+        Write { operation: operation.to_owned(), key, ..Write::default() }
+    }
+
+    fn line(&self) -> String {
+        let mut line = match self.index {
+            0 => format!("revision {}: {}", self.revision, self.operation),
+            index => format!("entry {index}: {}", self.operation),
+        };
+        let (shown, rest) = self.value.split_at(self.value.len().min(SHOWN_BYTES_MAX));
+        let parts = [
+            (!self.key.is_empty()).then(|| format!(" \"{}\"", self.key.escape_ascii())),
+            (!self.range_end.is_empty())
+                .then(|| format!(" up to \"{}\"", self.range_end.escape_ascii())),
+            (!shown.is_empty()).then(|| format!(" = \"{}\"", shown.escape_ascii())),
+            (!rest.is_empty()).then(|| format!(" and {} more bytes", rest.len())),
+            (self.lease != 0).then(|| format!(" (lease {:016x})", self.lease)),
+            self.branch.map(|branch| format!(" (in a {branch} branch of a transaction)")),
+            (!self.is_committed).then(|| " (not known to be committed)".to_owned()),
+        ];
+        line.extend(parts.into_iter().flatten());
+        line + "\n"
+    }
+
+    fn json(&self) -> Value {
+        json!({
+            "index": self.index, "revision": self.revision, "committed": self.is_committed,
+            "operation": self.operation, "branch": self.branch, "key": STANDARD.encode(&self.key),
+            "range_end": STANDARD.encode(&self.range_end), "value": STANDARD.encode(&self.value),
+            "lease": self.lease,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::etcdserverpb::{AuthUserAddRequest, Compare, PutRequest, TxnRequest};
+
+    use super::*;
+
+    fn lines(request: InternalRaftRequest) -> String {
+        let writes = decode(&Entry { data: request.encode_to_vec().into(), ..Entry::default() });
+        writes
+            .into_iter()
+            .map(|write| Write { index: 7, is_committed: true, ..write }.line())
+            .collect()
+    }
+
+    #[test]
+    fn both_branches_of_a_transaction_are_listed_and_passwords_are_not() {
+        let put = |key: &'static str| {
+            let put = PutRequest { key: key.into(), value: "v".into(), ..PutRequest::default() };
+            vec![RequestOp { request: Some(Request::RequestPut(put)) }]
+        };
+        let txn =
+            TxnRequest { compare: vec![Compare::default()], success: put("a"), failure: put("b") };
+        assert_eq!(
+            lines(InternalRaftRequest { txn: Some(txn), ..Default::default() }),
+            "entry 7: put \"a\" = \"v\" (in a success branch of a transaction)\n\
+             entry 7: put \"b\" = \"v\" (in a failure branch of a transaction)\n"
+        );
+        let add = AuthUserAddRequest {
+            name: "ann".into(),
+            password: "secret".into(),
+            ..Default::default()
+        };
+        let request = InternalRaftRequest { auth_user_add: Some(add), ..Default::default() };
+        assert_eq!(lines(request), "entry 7: user-add \"ann\"\n");
+    }
+}

@@ -1,0 +1,70 @@
+//! Exclusive access to a member's data dir, as the user that owns it.
+
+use std::{
+    fs::File,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use api::walpb::Metadata;
+use datadir::{Acting, DataDir, Held};
+use repair::standing::Standing;
+use vfs::os::OsFs;
+use wal::Wal;
+
+use crate::{open::Timeout, progress::Step};
+
+/// The pause between two attempts to take the lock.
+const RETRY: Duration = Duration::from_millis(50);
+
+/// A data dir that no other process repairs. While it lives, this thread acts as its owner.
+pub(crate) struct MemberDir<'a> {
+    pub(crate) dir: &'a DataDir,
+    pub(crate) held: Held,
+    _owner: Acting,
+}
+
+impl MemberDir<'_> {
+    /// Waits for the lock, and completes an interrupted repair.
+    pub(crate) fn hold(dir: &DataDir, timeout: Timeout) -> Result<MemberDir<'_>> {
+        let (owner, root) = (dir.act_as_owner()?, dir.root().display());
+        let _step = Step::begin(format!("Waiting for another process to release {root}"));
+        let began = Instant::now();
+        loop {
+            if let Some(held) = dir.try_hold()? {
+                return Ok(MemberDir { dir, held, _owner: owner });
+            }
+            ensure!(
+                timeout.is_none_or(|timeout| began.elapsed() < timeout),
+                "{root} is locked by another etcdutl command, or by a member that is starting or \
+                 repairing itself: wait for it with --timeout=0, or stop it"
+            );
+            std::thread::sleep(RETRY);
+        }
+    }
+
+    /// Fails if the member is running, and keeps it from opening its backend while the result lives.
+    pub(crate) fn stopped(&self) -> Result<Option<File>> {
+        self.held.lock_store().map_err(|error| match error {
+            backend::Error::Locked(_) => anyhow!("{error}: stop the member first"),
+            error => error.into(),
+        })
+    }
+
+    /// Reads and verifies all of the member's data. Returns `None` if the member is running.
+    pub(crate) fn examine(&self) -> Result<Option<Standing>> {
+        let _step = Step::begin(format!("Verifying the data in {}", self.dir.root().display()));
+        self.held.examine()
+    }
+
+    /// Returns the cluster and member IDs in the WAL.
+    pub(crate) fn ids(&self) -> Result<Metadata> {
+        Wal::owner(&OsFs, self.dir.wal()).with_context(|| {
+            format!(
+                "{} does not contain a valid WAL (if the member has a separate WAL directory, \
+                 specify it with --wal-dir)",
+                self.dir.wal().display()
+            )
+        })
+    }
+}

@@ -1,0 +1,110 @@
+//! Queries members for their Raft state on the peer port. Without quorum the client port authenticates
+//! nobody, and after a restart it does not respond at all.
+
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, ensure};
+use datadir::DataDir;
+use futures_util::future::join_all;
+use rafthttp::{Dial, url::PeerUrl};
+use repair::standing::{ANSWER_BYTES_MAX, PATH, QUORUM_QUERY, Standing};
+
+use crate::{certificates::Certificates, progress::Step};
+
+/// The time for a connection to open, which is what a machine that is gone costs.
+const DIAL_LIMIT: Duration = Duration::from_secs(3);
+/// The time for a response. A member tries for three election timeouts to reach a quorum.
+const RESPONSE_LIMIT: Duration = Duration::from_secs(20);
+
+/// The outcome of a query to one URL.
+pub(crate) enum Reply {
+    Reported(Box<Standing>),
+    /// Nothing listens there, or the machine cannot be reached.
+    Unreachable,
+    /// Something accepts connections there, and does not respond.
+    Stalled,
+    /// Something responds there, but not with its Raft state.
+    Failed(String),
+}
+
+impl Reply {
+    /// Returns the Raft state of a member that has data.
+    pub(crate) fn standing(self) -> Option<Standing> {
+        match self {
+            Reply::Reported(standing) if standing.cluster != 0 => Some(*standing),
+            _ => None,
+        }
+    }
+}
+
+/// A client of peer ports.
+pub(crate) struct PeerQuery {
+    runtime: tokio::runtime::Runtime,
+    plain: tls::Connector,
+    /// A failure to read the files matters only for a URL with TLS.
+    tls: Result<tls::Connector>,
+}
+
+impl PeerQuery {
+    /// Uses the peer certificates that the member in `dir` has recorded, unless `flags` name others.
+    pub(crate) fn new(flags: &Certificates, dir: Option<&DataDir>) -> Result<PeerQuery> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let options = tls::ClientOptions { dial_timeout: DIAL_LIMIT, ..Default::default() };
+        let recorded = dir.and_then(DataDir::record).map(|record| record.peer_tls);
+        let plain = tls::Connector::plain(&options);
+        let tls = flags.or(recorded.unwrap_or_default()).connector(dir, options);
+        Ok(PeerQuery { runtime, plain, tls })
+    }
+
+    /// Queries all of these URLs at once.
+    pub(crate) fn ask(&self, urls: &[String]) -> Vec<Reply> {
+        let _step = Step::begin(format!("Waiting for {}", urls.join(", ")));
+        self.runtime.block_on(join_all(urls.iter().map(async |url| {
+            match tokio::time::timeout(RESPONSE_LIMIT, self.ask_one(url)).await {
+                Ok(reply) => reply.unwrap_or_else(|error| Reply::Failed(format!("{error:#}"))),
+                Err(_) => Reply::Stalled,
+            }
+        })))
+    }
+
+    async fn ask_one(&self, url: &str) -> Result<Reply> {
+        let url: PeerUrl = url.parse()?;
+        let is_tls = url.scheme().is_tls();
+        let connector = match &self.tls {
+            _ if !is_tls => &self.plain,
+            Ok(connector) => connector,
+            // Without certificates, it is still possible to find out that nothing listens.
+            Err(_) => &self.plain,
+        };
+        let stream = match connector.dial(&url).await {
+            Ok(stream) => stream,
+            Err(error) => {
+                let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+                return match (cause, &self.tls) {
+                    (Some(tls::Error::Dial { .. } | tls::Error::DialTimeout(_)), _) => {
+                        Ok(Reply::Unreachable)
+                    }
+                    (Some(tls::Error::HandshakeTimeout), _) => Ok(Reply::Stalled),
+                    (_, Err(files)) if is_tls => Err(anyhow!("{files:#}")),
+                    _ => Err(error.into()),
+                };
+            }
+        };
+        let mut connection = http_base::Connection::over(Box::new(stream)).await?;
+        let host = if url.scheme().is_unix() { "localhost" } else { url.authority() };
+        let request = http::Request::get(format!("{PATH}?{QUORUM_QUERY}")).header("host", host);
+        let response = connection.send(request.body(http_base::empty())?).await;
+        // With TLS 1.3, a server rejects the client's certificate only after the handshake.
+        let response = response.map_err(|error| match is_tls {
+            true => anyhow!(error).context(
+                "the peer closed the TLS connection, so it may have rejected the certificate",
+            ),
+            false => anyhow!(error),
+        })?;
+        let status = response.status();
+        ensure!(status != 404, "the peer runs etcd or an earlier release of oxetcd");
+        ensure!(status.is_success(), "the peer responded with {status}");
+        let body = connection.collect(response.into_body(), ANSWER_BYTES_MAX).await?;
+        Ok(Reply::Reported(serde_json::from_slice(&body)?))
+    }
+}

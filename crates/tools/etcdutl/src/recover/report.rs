@@ -1,0 +1,199 @@
+//! The output of `etcdutl recover`.
+
+use api::ids::{ClusterId, MemberId};
+use datadir::{DataDir, Superseded};
+use repair::{
+    plan::{self, Plan},
+    standing::{Activity, Fault, Standing, State},
+};
+
+use super::collect::Found;
+use crate::lost_writes;
+
+/// The number of corrupt rows that are shown one by one.
+const ROWS_SHOWN_MAX: usize = 20;
+
+const HEADINGS: [&str; 9] =
+    ["MEMBER", "ID", "ROLE", "STATE", "TERM", "LAST INDEX", "COMMITTED", "REVISION", "DATA"];
+
+/// Shows every member, found or not, and below them what is wrong with each.
+pub(super) fn table(found: &Found) -> String {
+    let members = plan::members(&found.standings);
+    let row = |id: u64, rest: [String; 6]| {
+        let role = match members.iter().find(|peer| peer.id == id) {
+            Some(peer) if peer.is_learner => "learner",
+            Some(_) => "voter",
+            None if found.standings.iter().any(|one| one.removed.contains(&id)) => "removed",
+            None => "",
+        };
+        [&[found.label(id), MemberId(id).to_string(), role.to_owned()][..], &rest].concat()
+    };
+    let mut rows: Vec<_> = found.standings.iter().map(|one| row(one.member, cells(one))).collect();
+    let missing =
+        members.iter().filter(|peer| found.standings.iter().all(|one| one.member != peer.id));
+    rows.extend(
+        missing.map(|peer| row(peer.id, ["unreachable", "", "", "", "", ""].map(String::from))),
+    );
+    rows.sort();
+    let mut text = go_flags::format::table(&HEADINGS, &rows);
+    for one in &found.standings {
+        text.extend(
+            one.fault.iter().map(|fault| format!("{}: {fault}\n", found.label(one.member))),
+        );
+        text.extend(found.corrupt_rows.get(&one.member).map(|rows| listed(rows)));
+        if one.activity != Activity::None {
+            text += &format!("{}: {}\n", found.label(one.member), one.activity);
+        }
+    }
+    text.extend(found.unclear.iter().map(|(url, why)| format!("{url}: {why}\n")));
+    for (dir, _) in &found.superseded {
+        text += &format!("{}: superseded by an earlier recovery\n", dir.root().display());
+    }
+    text
+}
+
+fn cells(one: &Standing) -> [String; 6] {
+    let state = match one.state {
+        State::Stopped => "stopped",
+        State::Running => "no quorum",
+        State::Serving => "serving",
+    };
+    let number = |number: u64| if number == 0 { String::new() } else { number.to_string() };
+    let last = one.last.unwrap_or_default();
+    [
+        state.to_owned(),
+        number(last.term),
+        number(last.index),
+        number(one.commit),
+        number(one.revision.unsigned_abs()),
+        match one.fault {
+            None => "intact",
+            Some(Fault::Rows(_)) => "corrupt rows",
+            Some(Fault::Unopened) => "etcd format",
+            Some(_) => "unusable",
+        }
+        .to_owned(),
+    ]
+}
+
+fn listed(rows: &[String]) -> String {
+    let mut text: String =
+        rows.iter().take(ROWS_SHOWN_MAX).map(|row| format!("  {row}\n")).collect();
+    if rows.len() > ROWS_SHOWN_MAX {
+        text += &format!("  and {} more rows\n", rows.len() - ROWS_SHOWN_MAX);
+    }
+    text
+}
+
+/// Describes what would be done, kept and lost. `needs_bump` says that Kubernetes would see revisions reused.
+pub(super) fn plan(found: &Found, plan: &Plan, needs_bump: bool) -> String {
+    let (name, last) = (plan.order.survivor.label(), plan.order.last.index);
+    let mut text = format!(
+        "Plan: {name} becomes the only member of a new cluster, which rejects all other \
+         members of cluster {}.\nKept: its entire Raft log, up to entry {last}.\n",
+        ClusterId(plan.order.cluster)
+    );
+    if last > plan.certain {
+        let first = plan.certain + 1;
+        text += &format!(
+            "  Entries {first} to {last} will be applied, although their clients may not have \
+             received a response.\n"
+        );
+    }
+    for (id, index) in &plan.ahead {
+        text += &format!(
+            "Lost: entries that {} has and {name} does not, up to entry {index}.\n",
+            found.label(*id)
+        );
+    }
+    if !plan.unheard.is_empty() {
+        let names: Vec<String> = plan.unheard.iter().map(|id| found.label(*id)).collect();
+        text += &format!(
+            "At risk: writes after entry {} that did not reach {name}; the Raft logs of {} \
+             could not be read.\n  Make sure that those members are down, and not just \
+             unreachable from this machine.\n",
+            plan.certain,
+            names.join(", ")
+        );
+    }
+    if plan.salvages {
+        text += &format!(
+            "Lost: the corrupt rows of {name}. A key whose current value is corrupt is deleted.\n"
+        );
+    } else if plan.loses_nothing() {
+        text += "Lost: no acknowledged write.\n";
+    }
+    if let Some(cluster) = plan.order.overrule {
+        text += &format!(
+            "Lost: every write that cluster {} has accepted since its recovery. Its members stop \
+             as soon as they reach {name}.\n",
+            ClusterId(cluster)
+        );
+    }
+    for id in &plan.impostors {
+        text += &format!("Ignored: {}, which was started without its data.\n", found.label(*id));
+    }
+    if needs_bump {
+        text += "Kubernetes: the backend has keys below /registry/, and writes may be lost. The \
+                 revision must be bumped, or its caches will keep objects that no longer exist.\n";
+    }
+    text += &match plan.order.bump_revision {
+        0 if needs_bump => "  You have declined that with --bump-revision=0.\n".to_owned(),
+        0 if plan.loses_nothing() => String::new(),
+        0 => "The revisions of lost writes will be reused; if clients cache data or watch by \
+              revision, add --bump-revision=1000000000.\n"
+            .to_owned(),
+        bump => format!(
+            "The revision will increase by {bump}, and all earlier revisions will be compacted{}.\n",
+            if needs_bump { " (to decline, add --bump-revision=0)" } else { "" }
+        ),
+    };
+    text
+}
+
+/// Describes what was done, and what comes next.
+pub(super) fn done(name: &str, new: &Standing, aside: &str, dropped: &[String]) -> String {
+    let state = match new.state {
+        State::Serving => "It accepts writes.",
+        _ => "Its new data directory was verified. Start it with the same flags as before.",
+    };
+    let mut text = format!(
+        "Recovered: {name} is now the only member of cluster {}, at revision {}. {state}\n\
+         Its old data is in {aside}. Delete it after you have verified the cluster.\n",
+        ClusterId(new.cluster),
+        new.revision
+    );
+    if !dropped.is_empty() {
+        text += "Corrupt rows, which are also listed in member/oxetcd.dropped-rows:\n";
+        text += &listed(dropped);
+    }
+    text + match new.self_heal {
+        true => {
+            "The other members rejoin automatically when they start with --self-heal, with their \
+             old data directories or empty ones.\n"
+        }
+        false => {
+            "If all members run with --self-heal, the others rejoin automatically. Otherwise add \
+             them one at a time: run `etcdutl rebuild --replace` on a member that still has its \
+             data directory, or `etcdctl member add --learner` for a new one.\n"
+        }
+    }
+}
+
+/// Describes what a fenced member would lose, and how it rejoins the recovered cluster.
+pub(super) fn rejoining(dir: &DataDir, own: &Standing, fence: &Superseded) -> String {
+    let (loss, root) = (lost_writes::assess(dir, own, fence), dir.root().display());
+    if loss.is_none() {
+        return format!(
+            "The member in {root} {loss}.\n  To rejoin, stop it and run: {}\n",
+            dir.command("rebuild --replace")
+        );
+    }
+    format!(
+        "The member in {root} {loss}. Stop it, and then choose:\n  To list them: {}\n  To rejoin \
+         without them: {}\n  To keep them, and give up the recovered cluster's writes instead: {}\n",
+        dir.command("lost-writes"),
+        dir.command("rebuild --replace --discard-writes"),
+        dir.command(&format!("recover --overrule {}", ClusterId(fence.by)))
+    )
+}

@@ -1,0 +1,185 @@
+//! `etcdutl export`: converts a stopped member's data dir to etcd's format (docs/start/rollback.md).
+
+use std::{path::Path, sync::Arc};
+
+use api::ids::ClusterId;
+use backend::{
+    Backend, ReadTx,
+    engine::{self, DB_NAME, LmdbBackend, LmdbOptions, Share},
+    image::Image,
+};
+use datadir::{DataDir, Repair, Superseded};
+use export::{EXPORTED_NAME, Files, Target};
+use go_flags::{
+    exit::Failure,
+    flag::{Flag, Flags, Kind},
+};
+use membership::Membership;
+use vfs::os::OsFs;
+
+use crate::{
+    exit::chain,
+    file_store::FileStore,
+    member_dir::MemberDir,
+    migrate::{parse_target, short},
+    open::{self, Database, Timeout},
+    progress::{Progress, Step},
+    rebuild::has_pending_snapshot,
+};
+
+pub(crate) const ALL_STOPPED: Flag = Flag::new(
+    "all-stopped",
+    Kind::Bool,
+    "Confirm that all members are stopped and will be exported for the same version, which \
+     allows lowering the cluster version",
+);
+pub(crate) const TARGET: Flag = Flag::new(
+    "target-version",
+    Kind::Text,
+    "Version of etcd that will use the data directory: 3.5, 3.6 or 3.7 (default: the cluster \
+     version)",
+);
+
+/// Exports the data dir that the flags name, and returns the output.
+pub(crate) fn run(flags: &Flags, timeout: Timeout) -> Result<String, Failure> {
+    let given = |name| Some(flags.text(name)).filter(|text| !text.is_empty());
+    let release = given("target-version").map(parse_target).transpose()?;
+    let target = Target { release, all_stopped: flags.bool("all-stopped") };
+    let (root, wal) = (Path::new(flags.text("data-dir")), given("wal-dir").map(Path::new));
+    let dir = DataDir::locate(root, wal).map_err(chain)?;
+    open::exists(root)?;
+    let _member = MemberDir::hold(&dir, timeout).map_err(chain)?;
+    // etcd ignores the marker, and would bring the old cluster back alongside the recovered one.
+    if dir.path_of::<Superseded>().exists() {
+        return Err(Failure::error(format!(
+            "the cluster was recovered without this member: to rejoin it, run `{}`",
+            dir.command("rebuild --replace")
+        )));
+    }
+    if has_pending_snapshot(&dir) {
+        return Err(Failure::error(format!(
+            "the member has not loaded its new snapshot yet: start it with oxetcd, stop it once \
+             it is healthy, and run `{}` again",
+            dir.command("export")
+        )));
+    }
+    let database = open::find(root)?;
+    if !wal::Wal::exists(&OsFs, dir.wal())? {
+        let wal = wal.unwrap_or(dir.wal()).display();
+        return Err(Failure::error(format!(
+            "no WAL found in {wal}: specify its location with --wal-dir"
+        )));
+    }
+    let _explained = engine::explain_signals(root);
+    match database {
+        Database::Store(path) => from_backend(&dir, &path, target),
+        Database::File(path) => from_file(&dir, &path, target, timeout),
+    }
+}
+
+fn from_backend(dir: &DataDir, path: &Path, target: Target) -> Result<String, Failure> {
+    let backend = LmdbBackend::open(path, LmdbOptions::default()).map_err(|error| match error {
+        backend::Error::Locked(_) => Failure::error(format!("{error}: stop the member first")),
+        error => error.into(),
+    })?;
+    let output = write(dir, &backend, target)?;
+    Ok(format!(
+        "{output}The oxetcd backend was moved to {}. Delete it once etcd is serving requests.\n",
+        dir.snap().join(EXPORTED_NAME).display()
+    ))
+}
+
+/// Repeats an export, which changes something only if the first one was for a newer release.
+fn from_file(
+    dir: &DataDir,
+    path: &Path,
+    target: Target,
+    timeout: Timeout,
+) -> Result<String, Failure> {
+    let db = open::open_db(path, Share::Nobody, timeout)
+        .map_err(|why| Failure::error(format!("open and lock {}: {why}", path.display())))?;
+    let backend = FileStore::new(db)?;
+    let version = Membership::load(&*backend.read()?, ClusterId(0), 0)?.cluster_version();
+    let version = version.unwrap_or(export::OLDEST);
+    if target.release.is_some_and(|release| release < version) {
+        return write(dir, &backend, target);
+    }
+    Ok(format!(
+        "Nothing to do: the data directory is already in the format of etcd {}.\n",
+        short(version)
+    ))
+}
+
+fn write(dir: &DataDir, backend: &dyn Backend, target: Target) -> Result<String, Failure> {
+    let view = backend.read()?;
+    let mut step = Some(Step::begin("Verifying the backend"));
+    let database_bytes = Image::plan(&*view)?.bytes();
+    dir.preflight(Repair::Export { database_bytes }).map_err(chain)?;
+    let warning = fencing_warning(dir, &*view)?;
+    let (files, mut progress) =
+        (Files::new(Arc::new(OsFs), dir.snap(), dir.wal().to_owned()), None);
+    let done = export::export(&files, &*view, target, &mut |bytes, total| {
+        step = None;
+        progress.get_or_insert_with(|| Progress::new("writing the database", total)).add(bytes);
+    })?;
+    Ok(format!(
+        "Exported for etcd {}: {}, {} bytes, up to Raft index {}.\n{warning}",
+        short(done.release),
+        dir.snap().join(DB_NAME).display(),
+        done.bytes,
+        done.index
+    ))
+}
+
+/// Warns if members of the cluster that this one was recovered from may still return.
+fn fencing_warning(dir: &DataDir, view: &dyn ReadTx) -> Result<String, Failure> {
+    let cluster = wal::Wal::owner(&OsFs, dir.wal())?.cluster_id;
+    let members = Membership::load(view, ClusterId(cluster), 0)?;
+    let recoveries = repair::record::load(view, cluster)?;
+    // An old data dir is known to be gone only if a member has started at its address.
+    let is_back = |urls: &[String]| {
+        members
+            .members()
+            .any(|new| new.is_started() && new.peer_urls.iter().any(|url| urls.contains(url)))
+    };
+    let old = recoveries.last().into_iter().flat_map(|recovery| &recovery.expected);
+    let names: Vec<String> =
+        old.filter(|old| !is_back(&old.peer.urls)).map(|old| old.peer.label()).collect();
+    if names.is_empty() {
+        return Ok(String::new());
+    }
+    Ok(format!(
+        "Warning: this cluster was recovered, and these old members have not rejoined it: {}. \
+         etcd does not report the recovery to them, so if they start with their old data, they \
+         may form the old cluster again and accept writes. Move their data directories away \
+         before you start etcd. Or start oxetcd here, which undoes the export, and let them \
+         rejoin first.\n",
+        names.join(", ")
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use datadir::Note;
+
+    use super::*;
+
+    #[test]
+    fn a_member_that_a_recovery_left_behind_is_refused() {
+        static COMMAND: go_flags::Command = go_flags::Command::BASE.flags(&[
+            ALL_STOPPED,
+            TARGET,
+            Flag::new("data-dir", Kind::Text, ""),
+            Flag::new("wal-dir", Kind::Text, ""),
+        ]);
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("member")).unwrap();
+        fs::write(dir.path().join(Superseded::PATH), r#"{"by":1}"#).unwrap();
+        let words = [format!("--data-dir={}", dir.path().display()).into_bytes()];
+        let refused =
+            run(go_flags::parse(vec![&COMMAND], &words).unwrap().flags(), None).unwrap_err();
+        assert!(refused.message().contains("recovered without this member"), "{refused}");
+    }
+}
