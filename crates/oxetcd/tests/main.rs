@@ -7,6 +7,7 @@ mod kubeadm;
 mod process;
 mod proxy;
 mod reference;
+mod repair;
 mod secrets;
 mod sh;
 mod systemd;

@@ -102,19 +102,25 @@ impl Process {
 
     /// A cluster of two members.
     pub(crate) fn pair() -> [Process; 2] {
-        let peers = free_ports::<2>().map(|port| format!("http://127.0.0.1:{port}"));
+        Process::pair_with("http", &[])
+    }
+
+    /// A cluster of two members whose URLs have this scheme, with further arguments.
+    pub(crate) fn pair_with(scheme: &str, extra: &[&str]) -> [Process; 2] {
+        let peers = free_ports::<2>().map(|port| format!("{scheme}://127.0.0.1:{port}"));
         let members = [0, 1].map(|at| {
             let (name, peer) = (format!("m{at}"), &peers[at]);
-            let arguments = vec![
+            let mut arguments = vec![
                 "server".to_owned(),
                 "--data-dir=data".to_owned(),
                 format!("--name={name}"),
-                "--listen-client-urls=http://127.0.0.1:{0}".to_owned(),
-                "--advertise-client-urls=http://127.0.0.1:{0}".to_owned(),
+                format!("--listen-client-urls={scheme}://127.0.0.1:{{0}}"),
+                format!("--advertise-client-urls={scheme}://127.0.0.1:{{0}}"),
                 format!("--listen-peer-urls={peer}"),
                 format!("--initial-advertise-peer-urls={peer}"),
                 format!("--initial-cluster=m0={},m1={}", peers[0], peers[1]),
             ];
+            arguments.extend(extra.iter().map(|word| (*word).to_owned()));
             Process::begin(arguments, SERVES)
         });
         members.iter().for_each(|member| member.wait_for(SERVES));

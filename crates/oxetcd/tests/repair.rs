@@ -1,0 +1,389 @@
+//! The offline repairs, with real processes. Each remedy that a command prints is run as printed. When the
+//! tests run as root, the data dirs belong to another user.
+
+#[path = "repair/interrupt.rs"]
+mod interrupt;
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    io::Write,
+    os::unix::fs::{FileExt, MetadataExt, lchown},
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    time::{Duration, Instant},
+};
+
+use self::interrupt::kill_at;
+use crate::process::{PATIENCE, Process, testdata};
+
+const FLAGS: [&str; 3] = ["--wal-dir=wal", "--heartbeat-interval=20", "--election-timeout=200"];
+const NOBODY: u32 = 65534;
+const RECOVER: &str = "etcdutl recover --yes --data-dir data";
+const REPLACE: &str = "etcdutl rebuild --replace --data-dir data";
+
+fn command(member: &Process, line: &str) -> Command {
+    let mut tool = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+    tool.args(line.split(' ')).current_dir(&member.dir);
+    if line.starts_with("etcdctl") && !line.contains("--endpoints") {
+        tool.env("ETCDCTL_ENDPOINTS", member.address());
+    }
+    tool
+}
+
+/// Runs a command line in the member's directory. A password prompt gets `pw`.
+fn attempt(member: &Process, line: &str) -> (bool, String) {
+    let mut tool = command(member, line);
+    let tool = tool.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = tool.spawn().unwrap();
+    let _may_have_exited = child.stdin.take().unwrap().write_all(b"pw\n");
+    let output = child.wait_with_output().unwrap();
+    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+#[track_caller]
+fn check(member: &Process, line: &str, succeeds: bool, expected: &str) -> String {
+    let (succeeded, output) = attempt(member, line);
+    assert!(succeeded == succeeds && output.contains(expected), "{line}: {output}");
+    output
+}
+
+/// Repeats a command until it succeeds with this output.
+#[track_caller]
+fn eventually(member: &Process, line: &str, expected: &str) -> String {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let (succeeded, output) = attempt(member, line);
+        if succeeded && output.contains(expected) {
+            return output;
+        }
+        assert!(Instant::now() < deadline, "{line}: {output}\n{}", member.log());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// Returns the printed command line that contains `words`.
+#[track_caller]
+fn remedy<'a>(output: &'a str, words: &str) -> &'a str {
+    let mut commands = output.split(['`', '\n']).filter_map(|part| {
+        part.find("etcdutl ").or(part.find("etcdctl ")).map(|start| &part[start..])
+    });
+    commands.find(|line| line.contains(words)).unwrap_or_else(|| panic!("no {words}: {output}"))
+}
+
+fn kill(member: &mut Process) {
+    member.child.kill().unwrap();
+    member.child.wait().unwrap();
+}
+
+fn files_below(path: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    entries.flat_map(|entry| files_below(&entry.path())).chain([path.to_owned()]).collect()
+}
+
+/// Stops the member, and keeps a copy of its files for [`reset`].
+fn save(member: &mut Process) {
+    member.terminate();
+    for path in files_below(member.dir.path()) {
+        if path.metadata().unwrap().uid() == 0 {
+            lchown(&path, Some(NOBODY), Some(NOBODY)).unwrap();
+        }
+        // The rest of a WAL segment is preallocated zeros.
+        if path.parent() == Some(&member.path("wal")) {
+            fs::File::options().write(true).open(path).unwrap().set_len(1 << 18).unwrap();
+        }
+    }
+    fs::create_dir(member.path("saved")).unwrap();
+    copy(member, &["data", "wal", "saved"]);
+}
+
+fn copy(member: &Process, paths: &[&str]) {
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args(paths)
+            .current_dir(&member.dir)
+            .status()
+            .unwrap()
+            .success()
+    );
+}
+
+/// Returns the data dir, the WAL directory, and the staged and old WAL directories.
+fn directories(member: &Process) -> Vec<PathBuf> {
+    let all = fs::read_dir(&member.dir).unwrap().map(|entry| entry.unwrap().path());
+    all.filter(|path| path.is_dir() && !path.ends_with("saved")).collect()
+}
+
+fn reset(member: &mut Process) {
+    kill(member);
+    directories(member).into_iter().for_each(|dir| fs::remove_dir_all(dir).unwrap());
+    copy(member, &["saved/data", "saved/wal", "."]);
+}
+
+#[track_caller]
+fn assert_one_owner(member: &Process) {
+    let owner = member.dir.path().metadata().unwrap().uid();
+    let mut files = directories(member).into_iter().flat_map(|dir| files_below(&dir));
+    assert_eq!(files.find(|path| path.metadata().is_ok_and(|file| file.uid() != owner)), None);
+}
+
+/// Returns two running members that have applied `a=kept`, and have recorded each other's addresses.
+fn pair() -> [Process; 2] {
+    let members = Process::pair_with("http", &FLAGS);
+    eventually(&members[0], "etcdctl put a kept", "OK");
+    for member in &members {
+        eventually(member, "etcdctl get a", "kept");
+        wait_for_roster(member);
+    }
+    members
+}
+
+/// Waits until the member has recorded the names and addresses of all members.
+fn wait_for_roster(member: &Process) {
+    let deadline = Instant::now() + PATIENCE;
+    let roster =
+        || fs::read_to_string(member.path("data/member/oxetcd.members")).unwrap_or_default();
+    while roster().is_empty() || roster().contains(r#""name":"""#) {
+        assert!(Instant::now() < deadline, "{}", member.log());
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// Kills `line` at each of its steps, and calls `after` each time with the member and the step.
+fn kill_everywhere(
+    member: &mut Process,
+    line: &str,
+    steps_min: usize,
+    mut after: impl FnMut(&mut Process, usize),
+) {
+    let mut step = 0;
+    while kill_at(step, command(member, line)) {
+        assert_one_owner(member);
+        after(member, step);
+        step += 1;
+    }
+    assert!(step >= steps_min, "{line} has only {step} steps");
+    assert_one_owner(member);
+}
+
+#[test]
+fn a_recovery_that_is_killed_at_any_step_is_completed_by_running_it_again() {
+    let [mut survivor, gone] = pair();
+    drop(gone);
+    save(&mut survivor);
+    let mut outcomes = BTreeSet::new();
+    kill_everywhere(&mut survivor, RECOVER, 15, |survivor, _| {
+        outcomes.insert(check(survivor, RECOVER, true, "").contains("Recovered: m0"));
+        survivor.restart();
+        eventually(survivor, "etcdctl get a", "kept");
+        assert_one_owner(survivor);
+        reset(survivor);
+    });
+    assert_eq!(outcomes.len(), 2, "kills came both before and after the commit point");
+}
+
+#[test]
+fn an_export_that_is_killed_at_any_step_leaves_a_member_that_starts_and_can_be_exported() {
+    let mut member = Process::member(&FLAGS);
+    member.wait_for("cluster version is updated");
+    eventually(&member, "etcdctl put a kept", "OK");
+    save(&mut member);
+    let export = "etcdutl export --data-dir data";
+    kill_everywhere(&mut member, export, 6, |member, step| {
+        for repeats in [true, false] {
+            if repeats {
+                check(member, export, true, "etcd 3.7");
+            } else {
+                assert!(kill_at(step, command(member, export)));
+            }
+            member.restart();
+            eventually(member, "etcdctl get a", "kept");
+            assert_one_owner(member);
+            reset(member);
+        }
+    });
+}
+
+#[test]
+fn a_rebuild_that_is_killed_at_any_step_is_completed_by_running_it_again() {
+    let [peer, mut member] = pair();
+    save(&mut member);
+    let rebuild = format!("etcdutl rebuild --data-dir data --endpoints {}", peer.address());
+    kill_everywhere(&mut member, &rebuild, 6, |member, step| {
+        check(member, &rebuild, true, "was rebuilt");
+        if step == 0 {
+            check(
+                member,
+                "etcdutl export --data-dir data",
+                false,
+                "has not loaded its new snapshot",
+            );
+        }
+        member.restart();
+        eventually(member, "etcdctl get a", "kept");
+        member.terminate();
+    });
+}
+
+#[test]
+fn a_replacement_that_is_killed_at_any_step_costs_no_quorum_and_is_completed() {
+    let [mut survivor, mut old] = pair();
+    kill(&mut survivor);
+    save(&mut old);
+    check(&survivor, RECOVER, true, "Recovered");
+    survivor.restart();
+    kill_everywhere(&mut old, REPLACE, 15, |old, _| {
+        eventually(&survivor, "etcdctl put b new", "OK");
+        let output = check(old, REPLACE, true, "member promote");
+        old.restart();
+        eventually(old, "etcdctl get b --consistency=s", "new");
+        reset(old);
+        check(&survivor, &remedy(&output, "promote").replace("promote", "remove"), true, "removed");
+    });
+}
+
+#[test]
+fn a_fenced_member_lists_its_newer_writes_and_keeps_them_until_they_are_discarded() {
+    let [mut survivor, mut old] = pair();
+    eventually(&old, "etcdctl put /registry/pods/one x", "OK");
+    eventually(&survivor, "etcdctl get /registry/pods/one", "x");
+    save(&mut survivor);
+    survivor.restart();
+    eventually(&old, "etcdctl get a", "kept");
+    check(&old, "etcdctl --command-timeout=30s put late value", true, "OK");
+    check(&old, "etcdctl --command-timeout=30s del a", true, "1");
+    old.terminate();
+    reset(&mut survivor);
+    let declined = format!("{RECOVER} --dry-run --bump-revision=0");
+    check(&survivor, &declined, true, "You have declined");
+    let output = check(&survivor, RECOVER, true, "The revision must be bumped");
+    assert!(output.contains("at revision 100000000"), "{output}");
+    survivor.restart();
+
+    let refusal = check(&old, REPLACE, false, "holds 2 committed writes");
+    assert!(!old.path("data/member.before-recovery").exists());
+    let listed = check(&old, remedy(&refusal, "lost-writes"), true, "put \"late\" = \"value\"");
+    assert!(listed.contains("delete \"a\"") && !listed.contains("kept"), "{listed}");
+    check(&old, "etcdutl lost-writes --data-dir data -w json", true, "\"key\":\"bGF0ZQ==\"");
+    // Even with --force, a cluster that responds is not overruled.
+    let marked = check(&old, &format!("{RECOVER} --force"), true, "Marked");
+    check(&old, &format!("{} --dry-run", remedy(&marked, "--overrule")), true, "Plan: m1");
+
+    let output = check(&old, remedy(&refusal, "--discard-writes"), true, "may be their only copy");
+    old.restart();
+    eventually(&old, remedy(&output, "promote"), "promoted");
+    eventually(&old, "etcdctl get a", "kept");
+}
+
+#[test]
+fn an_old_member_can_overrule_a_recovery_and_an_export_warns_of_old_members() {
+    let [mut first, mut second] = pair();
+    kill(&mut first);
+    kill(&mut second);
+    check(&first, RECOVER, true, "Recovered");
+    first.restart();
+    check(&second, RECOVER, true, "holds no writes");
+    first.terminate();
+    let refusal = check(&second, RECOVER, false, "has already been recovered");
+    let overrule = format!("{} --yes", remedy(&refusal, "--overrule"));
+    check(&second, &overrule, true, "Recovered: m1");
+    second.restart();
+    eventually(&second, "etcdctl put b new", "OK");
+    check(&first, RECOVER, true, "superseded by an earlier recovery");
+    second.terminate();
+    check(&second, "etcdutl export --data-dir data", true, "old members have not rejoined it: m0");
+}
+
+#[test]
+fn corrupt_rows_of_the_only_survivor_cost_those_rows() {
+    let mut member = Process::member(&FLAGS);
+    for put in ["a <OLD>", "a kept", "b previous", "b <CURRENT>", "<NAME> intact", "c other"] {
+        eventually(&member, &format!("etcdctl put {put}"), "OK");
+    }
+    wait_for_roster(&member);
+    member.terminate();
+    let path = member.path("data/member/snap/oxetcd/data.mdb");
+    let (bytes, file) =
+        (fs::read(&path).unwrap(), fs::File::options().write(true).open(&path).unwrap());
+    // The last pattern is the record in the revision index: version 1, no lease, and the key.
+    for pattern in [&b"<OLD>"[..], b"<CURRENT>", b"\x01\x00<NAME>"] {
+        let places =
+            bytes.windows(pattern.len()).enumerate().filter(|(_, found)| *found == pattern);
+        assert!(places.map(|(at, _)| file.write_all_at(b"?", at as u64 + 3).unwrap()).count() > 0);
+    }
+    let refusal = check(&member, RECOVER, false, "an old value of key \"a\" is lost");
+    let salvage = format!("{} --yes", remedy(&refusal, "--drop-corrupt-rows"));
+    let output = check(&member, &salvage, true, "the current value of key \"b\" is lost");
+    assert!(output.contains("rebuilt without loss"), "{output}");
+    check(&member, "etcdutl check --data-dir data", true, "no fault found");
+    member.restart();
+    let all = eventually(&member, "etcdctl get --from-key !", "other");
+    assert_eq!(all, "<NAME>\nintact\na\nkept\nc\nother\n");
+    check(&member, "etcdctl snapshot save snapshot.db", true, "Snapshot saved");
+}
+
+#[test]
+fn a_restore_from_a_stopped_member_names_the_export_that_makes_it_work() {
+    let mut member = Process::member(&FLAGS);
+    member.wait_for("cluster version is updated");
+    eventually(&member, "etcdctl put a kept", "OK");
+    save(&mut member);
+    check(&member, "etcdutl defrag --data-dir data", true, "");
+    let restore = "etcdutl snapshot restore data/member/snap/db --skip-hash-check --data-dir new";
+    let refusal = check(&member, restore, false, "no such file or directory");
+    for path in ["oxetcd", "oxetcd/data.mdb"] {
+        check(
+            &member,
+            &format!("etcdutl snapshot status data/member/snap/{path}"),
+            false,
+            "etcdutl export",
+        );
+    }
+    check(&member, remedy(&refusal, "export"), true, "Exported");
+    check(&member, "etcdutl migrate --data-dir data --target-version 3.6 --force", true, "");
+    fs::create_dir(member.path("new")).unwrap();
+    let owner = member.dir.path().metadata().unwrap();
+    lchown(member.path("new"), Some(owner.uid()), Some(owner.gid())).unwrap();
+    check(&member, restore, true, "restored snapshot");
+    assert_one_owner(&member);
+}
+
+#[test]
+fn with_mutual_tls_and_authentication_the_data_dir_and_a_password_are_enough() {
+    let [ca, cert, key] = ["bundle.crt", "kubeadm-server.crt", "kubeadm-server.key"].map(testdata);
+    let files = |side: &str| {
+        [("trusted-ca-file", &ca), ("cert-file", &cert), ("key-file", &key)]
+            .map(|(flag, path)| format!("--{side}{flag}={path}"))
+    };
+    let flags = [files(""), files("peer-")].concat();
+    let flags: Vec<&str> = flags.iter().map(String::as_str).chain(FLAGS).collect();
+    let [survivor, mut old] = Process::pair_with("https", &flags);
+    let endpoint = format!("--endpoints=https://{}", survivor.address());
+    let etcdctl =
+        format!("etcdctl {endpoint} --cacert={ca} --cert={cert} --key={key} --command-timeout=30s");
+    eventually(&survivor, &format!("{etcdctl} put a kept"), "OK");
+    for words in ["user add root:pw", "role add root", "user grant-role root root", "auth enable"] {
+        check(&survivor, &format!("{etcdctl} {words}"), true, "");
+    }
+    [&survivor, &old].into_iter().for_each(wait_for_roster);
+    kill(&mut old);
+    check(&survivor, RECOVER, true, "It accepts writes");
+
+    let (record, hidden) = (old.path("data/member/oxetcd.config"), old.path("record"));
+    fs::rename(&record, &hidden).unwrap();
+    let bare = format!("{REPLACE} --wal-dir wal {endpoint}");
+    check(&old, &format!("{bare} --cacert={ca}"), false, "rejected the client certificate");
+    check(
+        &old,
+        &format!("{bare} --cacert={}", testdata("ca-p521.crt")),
+        false,
+        "unknown authority",
+    );
+    fs::rename(hidden, record).unwrap();
+
+    let refusal = check(&old, REPLACE, false, "needs the root role");
+    let output = check(&old, remedy(&refusal, "--user"), true, "was replaced");
+    old.restart();
+    eventually(&old, remedy(&output, "promote"), "promoted");
+}
