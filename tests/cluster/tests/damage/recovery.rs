@@ -109,11 +109,7 @@ fn a_learner_goes_on_when_the_five_voters_are_gone_damaged_or_behind() -> Result
         (2..5).for_each(|slot| cluster.member(slot).kill());
         damage(&cluster.member(1).data_dir(), VALUE)?;
         expect(etcdutl(cluster, "recover --yes", &[2, 3, 4], "")?, false, &["which is a quorum"])?;
-        expect(
-            etcdutl(cluster, "recover --yes", &[1], "")?,
-            false,
-            &["no member with usable data"],
-        )?;
+        expect(etcdutl(cluster, "recover --yes", &[1], "")?, false, &["--drop-corrupt-rows"])?;
 
         let plan = [
             "Plan: m6-0",
@@ -153,6 +149,8 @@ fn of_two_running_survivors_of_five_with_tls_the_better_goes_on_and_the_other_en
         let (ca, pair) = (pki.ca("peer"), pki.pair("peer"));
         let (ca, cert, key) = (ca.display(), pair.cert.display(), pair.key.display());
         let recover = format!("recover --yes --cacert={ca} --cert={cert} --key={key}");
+        // Without its record, nothing says where the member's certificates are.
+        std::fs::remove_file(cluster.member(0).data_dir().join("member/oxetcd.config"))?;
         let blind =
             async || expect(etcdutl(cluster, "recover --dry-run", &[0], "")?, true, &["https://"]);
         until(blind, READY_LIMIT).await?;
