@@ -21,8 +21,8 @@ use crate::{Backend, Bucket, Error, Op, schema::meta};
 #[derive(Default)]
 pub struct Window {
     pending: Mutex<Pending>,
-    /// This is held during a whole flush, so that flushes do not overlap.
-    flush: Mutex<()>,
+    /// Held for a whole flush, so that flushes do not overlap. It is true during the commit.
+    flush: Mutex<bool>,
     bytes: AtomicUsize,
     ops: AtomicUsize,
 }
@@ -89,7 +89,9 @@ impl Window {
     /// Commits everything appended so far, with the consistent index and term, as one transaction.
     /// Returns `None` if there was no new entry, although background operations are still committed.
     pub fn flush(&self, backend: &dyn Backend) -> Result<Option<Flushed>, Error> {
-        let _one_at_a_time = self.flush.lock();
+        let mut in_commit = self.flush.lock();
+        // A commit that panicked has lost its changes, so later ones would leave a gap.
+        assert!(!*in_commit, "nothing is flushed after a commit has panicked");
         let (mut ops, entry) = {
             let mut pending = self.pending.lock();
             let entry = if mem::take(&mut pending.moved) { pending.last } else { None };
@@ -108,7 +110,10 @@ impl Window {
         {
             ops.extend(meta::put_consistent(index, term));
         }
-        if let Err(error) = backend.commit(&ops) {
+        *in_commit = true;
+        let committed = backend.commit(&ops);
+        *in_commit = false;
+        if let Err(error) = committed {
             ops.truncate(count);
             self.put_back(ops, entry.is_some());
             return Err(error);

@@ -54,6 +54,8 @@ pub(super) struct DataFile {
     gate: RwLock<()>,
     /// Whether the map waits for its turn to grow.
     growing: AtomicBool,
+    /// Whether a failed attempt to grow the map has left the file without one.
+    unmapped: AtomicBool,
     writer: Mutex<()>,
     /// Bytes that commits have given back since the store was opened.
     freed: AtomicU64,

@@ -113,6 +113,7 @@ impl DataFile {
             state,
             gate: RwLock::new(()),
             growing: AtomicBool::new(false),
+            unmapped: AtomicBool::new(false),
             writer: Mutex::new(()),
             freed: AtomicU64::new(0),
             freed_until: AtomicU64::new(0),
@@ -130,6 +131,7 @@ impl DataFile {
     pub(in crate::engine) fn view(&self) -> Result<LmdbRead<'_>, Error> {
         // Recursive: a thread may open a second view while growing waits for its first.
         let gate = self.gate.read_recursive();
+        self.check_mapped()?;
         // Before the view is opened: it pins what a commit in between gives back.
         let freed_before = self.freed.load(Ordering::Acquire);
         let txn = loop {
@@ -157,7 +159,7 @@ impl DataFile {
     /// How many bytes of the file can be mapped as it is: fewer than were asked for where the process
     /// may not have so many addresses.
     pub(in crate::engine) fn map_bytes(&self) -> u64 {
-        self.env.info().map_size as u64
+        self.check_mapped().map_or(0, |()| self.env.info().map_size as u64)
     }
 }
 
@@ -180,6 +182,7 @@ impl Backend for DataFile {
 
     fn size(&self) -> Result<Size, Error> {
         let _shared = self.gate.read_recursive();
+        self.check_mapped()?;
         let txn = self.env.read_txn().map_err(engine)?;
         let main = self.env.stat();
         let page_bytes = u64::from(main.page_size);

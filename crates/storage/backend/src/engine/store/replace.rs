@@ -61,6 +61,7 @@ impl DataFile {
     /// The generation that is not the store.
     fn spare(&self) -> Result<usize, Error> {
         let _shared = self.gate.read();
+        self.check_mapped()?;
         let txn = self.env.read_txn().map_err(engine)?;
         Ok(1 - self.active(&txn).map_err(engine)?)
     }

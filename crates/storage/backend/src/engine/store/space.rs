@@ -64,12 +64,20 @@ impl DataFile {
         let step = step(size).ok_or(Error::AddressSpace { bytes: size })?;
         // SAFETY: no transaction is open: each holds the gate shared while it lives.
         if let Err(error) = unsafe { self.env.resize(size + step) } {
-            // The engine has let go of the old map before: whoever reads now reads what is not there.
-            eprintln!("oxetcd: failed to remap the backend file: {error}");
-            std::process::exit(1);
+            // LMDB has already released the old map, so the file must not be accessed again.
+            self.unmapped.store(true, Ordering::Release);
+            return Err(Error::Engine(format!("failed to remap the backend file: {error}")));
         }
         self.forget_lock();
         Ok(())
+    }
+
+    /// Fails if [`DataFile::grow`] has lost the map. Callers hold `gate` or `writer`.
+    pub(super) fn check_mapped(&self) -> Result<(), Error> {
+        match self.unmapped.load(Ordering::Acquire) {
+            true => Err(Error::Engine("failed to remap the backend file".to_owned())),
+            false => Ok(()),
+        }
     }
 
     /// Counts what the last commit gave back. Nobody else commits meanwhile.

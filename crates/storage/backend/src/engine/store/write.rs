@@ -19,6 +19,7 @@ impl DataFile {
         &self,
         mut work: impl FnMut(&mut RwTxn<'_>) -> Result<(), heed::Error>,
     ) -> Result<(), Error> {
+        self.check_mapped()?;
         let mut attempt = || {
             let _shared = self.gate.read();
             let mut txn = self.env.write_txn()?;
