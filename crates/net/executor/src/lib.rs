@@ -3,8 +3,9 @@
 //! Each thread of [`Cores`] has a runtime of its own and keeps its connections. A connection with a large
 //! response moves to a background thread until that is sent ([`LongAnswer`]). Other threads hand over
 //! results by the batch ([`JobBatch`]). Work that blocks or takes long goes to [`blocking`] or to
-//! [`Workers`].
+//! [`Workers`]. The threads of an embedded member belong to a [`FaultDomain`].
 
+mod fault_domain;
 mod migration;
 pub mod priority;
 mod queue;
@@ -12,6 +13,10 @@ mod tasks;
 mod threads;
 mod workers;
 
+pub use fault_domain::{
+    Cause, FaultDomain, guard, guard_task, halt, inherit, is_embedded, must_halt, next_halt_check,
+    spawn_thread,
+};
 pub use migration::LongAnswer;
 pub use queue::{JobBatch, ThreadQueue};
 pub use tasks::{blocking, spawn};

@@ -21,7 +21,7 @@ use std::{
 
 use tokio::runtime::Handle;
 
-use crate::{priority, threads::Task};
+use crate::{fault_domain, priority, threads::Task};
 
 thread_local! {
     /// The long answers of the connection that this thread is polling.
@@ -69,11 +69,14 @@ impl Future for MigratingConnection {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        if fault_domain::must_halt() {
+            return Poll::Ready(());
+        }
         if self.is_away {
             priority::yield_now();
         }
         let before = POLLED.replace(Some(self.answers.clone()));
-        let polled = self.work.as_mut().poll(cx);
+        let polled = fault_domain::guard(|| self.work.as_mut().poll(cx));
         POLLED.set(before);
         if polled.is_ready() {
             return Poll::Ready(());

@@ -11,6 +11,8 @@ use tokio::{
     task::{JoinError, JoinHandle},
 };
 
+use crate::fault_domain::{guard, guard_task};
+
 thread_local! {
     /// On a thread for long answers: the runtime that its connections come back to.
     static HOMEWARD: RefCell<Option<Handle>> = const { RefCell::new(None) };
@@ -27,13 +29,14 @@ pub fn spawn<F>(work: F) -> JoinHandle<F::Output>
 where
     F: Future<Output: Send> + Send + 'static,
 {
-    HOMEWARD.with_borrow(Clone::clone).unwrap_or_else(Handle::current).spawn(work)
+    HOMEWARD.with_borrow(Clone::clone).unwrap_or_else(Handle::current).spawn(guard_task(work))
 }
 
 /// Runs `work` on a thread that may block. Fails when the member stops.
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {
+    let work = move || guard(work);
     let homeward = HOMEWARD.with_borrow(Clone::clone);
     match homeward {
         None => Handle::current().spawn_blocking(work).await,

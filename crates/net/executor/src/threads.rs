@@ -16,7 +16,7 @@ use std::{
 use anyhow::{Context, Result};
 use tokio::{runtime::Handle, sync::mpsc};
 
-use crate::{migration::MigratingConnection, priority, queue, tasks};
+use crate::{fault_domain, migration::MigratingConnection, priority, queue, tasks};
 
 /// The task of a connection.
 pub(crate) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -98,7 +98,7 @@ impl Cores {
 
 impl Core {
     fn start(name: String, begin: impl FnOnce() + Send + 'static) -> Result<Core> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
+        let runtime = fault_domain::inherit(&mut tokio::runtime::Builder::new_current_thread())
             .enable_all()
             .event_interval(TURNS)
             .global_queue_interval(TURNS)
@@ -119,7 +119,7 @@ impl Core {
             // Work that was handed to other threads is not waited for.
             runtime.shutdown_background();
         };
-        let thread = std::thread::Builder::new().name(name).spawn(work);
+        let thread = fault_domain::spawn_thread(&name, work);
         let thread = Some(thread.context("failed to start a thread for client connections")?);
         Ok(Core { new: Some(new), runtime: handle, load: Arc::default(), thread })
     }

@@ -3,13 +3,12 @@
 use std::{
     io,
     sync::{Arc, mpsc},
-    thread,
 };
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::priority;
+use crate::{fault_domain::spawn_thread, priority};
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -26,7 +25,7 @@ impl Workers {
         let jobs = Arc::new(Mutex::new(jobs));
         for number in 0..count {
             let jobs = jobs.clone();
-            thread::Builder::new().name(format!("{name}-{number}")).spawn(move || {
+            spawn_thread(&format!("{name}-{number}"), move || {
                 begin();
                 loop {
                     let job = jobs.lock().recv();

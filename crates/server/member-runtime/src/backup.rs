@@ -92,8 +92,8 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
         verifier: Verifier::new(handle, options.url, options.key_file),
         handle: handle.clone(),
     };
-    let thread = std::thread::Builder::new().name("backup".to_owned());
-    let thread = thread.spawn(move || work.run(&inbox)).context("failed to start a thread")?;
+    let thread = executor::spawn_thread("backup", move || work.run(&inbox));
+    let thread = thread.context("failed to start a thread")?;
     tracing::info!(to = place, "starting continuous backup");
     Ok(Backup::new(messages, status, place, thread))
 }
@@ -131,7 +131,7 @@ impl Shipping {
         executor::priority::set_background();
         let mut end: Option<Instant> = None;
         let mut tick = 0;
-        loop {
+        while !executor::must_halt() {
             // On the tenths of a second of the wall clock: then a whole second has a mark of its own.
             let now_ms = unix_ms();
             let is_tick = std::mem::replace(&mut tick, now_ms / TICK_MS) != tick;

@@ -96,6 +96,10 @@ impl<T> Inbox<T> {
     /// items.
     pub fn push_always(&self, item: T) {
         let mut state = self.state.lock();
+        if executor::must_halt() {
+            // Dropping the item releases a sender that waits for a reply.
+            return;
+        }
         state.urgent.push(item);
         if !std::mem::replace(&mut state.woken, true) {
             self.filled.notify_one();
@@ -140,6 +144,11 @@ impl<T> Inbox<T> {
         state.wake_at = gather.enough();
         state.wake_first = matches!(gather, Gather::For(..));
         loop {
+            if executor::must_halt() {
+                state.take(true, batch);
+                drop(state);
+                executor::halt();
+            }
             let ripe_at = match gather {
                 Gather::For(_, linger) => state.since.map(|since| since + linger),
                 Gather::Nothing => None,
@@ -150,7 +159,7 @@ impl<T> Inbox<T> {
                 state.take(ripe, batch);
                 return;
             }
-            let until = earliest(deadline, ripe_at);
+            let until = earliest(earliest(deadline, ripe_at), executor::next_halt_check());
             let Some(until) = until else {
                 self.filled.wait(&mut state);
                 continue;

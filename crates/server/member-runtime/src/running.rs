@@ -219,10 +219,7 @@ fn spawn(
         }
         work(&handle);
     };
-    std::thread::Builder::new()
-        .name(name.to_owned())
-        .spawn(work)
-        .context("failed to start a thread")
+    executor::spawn_thread(name, work).context("failed to start a thread")
 }
 
 /// Creates the handle of a member whose threads and peer connections have not started yet.

@@ -1,6 +1,7 @@
 //! The server: gRPC services, HTTP handlers, periodic checks, and the start and stop of one member.
 //!
-//! The member's threads are in `driver`. Only [`main`] and its arguments are public.
+//! The member's threads are in `member-runtime`. [`main`] runs a member that owns its process, and
+//! [`embedded`] one that does not.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
@@ -13,6 +14,7 @@ mod config_warnings;
 mod corruption;
 mod damage;
 mod discovery;
+pub mod embedded;
 mod http;
 mod listen;
 mod member;
@@ -32,23 +34,22 @@ mod tls_setup;
 #[cfg(test)]
 mod cluster_tests;
 
-use std::{ffi::OsString, process::ExitCode, sync::Arc, time::Duration};
+use std::{ffi::OsString, process::ExitCode, time::Duration};
 
 use anyhow::{Context, Result};
 use config::Config;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use executor::Cores;
 use member::{Listeners, Member};
 use settings::Settings;
 
-/// How long a member serves before its start is over: peers, clients and monitors have come by then.
+/// How long after startup the memory that startup used is returned to the kernel.
 const SETTLED: Duration = Duration::from_secs(2);
 
 /// The server's requests to the program's allocator.
 #[derive(Clone, Copy, Debug)]
 pub struct Allocator {
-    /// Returns what is free to the kernel; called once the start is over.
+    /// Returns free memory to the kernel. It is called once, after startup.
     pub give_back: fn(),
     /// How many bytes are allocated.
     pub in_use: fn() -> u64,
@@ -71,7 +72,7 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
         Ok(0) => ExitCode::SUCCESS,
         Ok(signal) => exit_by_signal(signal),
         Err(error) => {
-            // etcd's words for whatever keeps it from starting.
+            // etcd logs this message for every error that prevents it from starting.
             logging::fatal!(error = %format!("{error:#}"), "discovery failed")
         }
     }
@@ -88,14 +89,7 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     let mut interrupt =
         signal(SignalKind::interrupt()).context("failed to install the SIGINT handler")?;
     ignore_other_signals()?;
-    let peer = listen::bind_peers(config, &settings.security).await.inspect_err(|error| {
-        tracing::error!(error = %format!("{error:#}"), "creating peer listener failed");
-    })?;
-    let listeners = Listeners {
-        peer,
-        clients: listen::bind_clients(config, &settings.security).await?,
-        cores: Arc::new(Cores::start()?),
-    };
+    let listeners = Listeners::bind(&settings).await?;
     bootstrap::discover(&mut settings).await?;
     config_warnings::warn(config);
     // Joining waits for other members; nothing has been begun that could not be left as it is.
@@ -123,7 +117,7 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     Ok(received)
 }
 
-/// Ends the process where the data dir is something that cannot be one.
+/// Exits if the data directory exists but cannot be listed.
 fn check_data_dir(config: &Config) {
     let dir = config.data_dir();
     if let Err(error) = std::fs::read_dir(dir)
@@ -154,15 +148,15 @@ async fn signalled(terminate: &mut Signal, interrupt: &mut Signal) -> i32 {
     signal
 }
 
-/// Ends the process at once, whatever its threads wait for: a name may be looked up for half a minute.
+/// Exits without waiting for other threads, because a DNS lookup can take half a minute.
 fn leave(signal: i32) -> ! {
     logging::written();
     exit_by_signal(signal);
     std::process::exit(0)
 }
 
-/// Ends the process by the signal it was sent, as etcd does; as the first process of a container,
-/// which no signal ends, with 0.
+/// Raises the signal again with its default action, as etcd does. The first process of a container
+/// cannot be killed that way, so it exits with status 0.
 fn exit_by_signal(signal: i32) -> ExitCode {
     if std::process::id() != 1 {
         // SAFETY: both calls take plain numbers; the handler being replaced is tokio's own.

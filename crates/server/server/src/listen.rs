@@ -1,4 +1,4 @@
-//! Binding listeners from `--listen-*-urls`, before anything else starts.
+//! Binds the listeners of `--listen-*-urls`. This happens before the member starts.
 
 use std::{
     io,
@@ -46,7 +46,7 @@ pub(crate) enum Listener {
     Unix(UnixSocket),
 }
 
-/// A unix socket, whose file goes when it does.
+/// A Unix socket whose file is removed when it is dropped.
 pub(crate) struct UnixSocket {
     listener: UnixListener,
     path: PathBuf,
@@ -59,7 +59,7 @@ impl Drop for UnixSocket {
 }
 
 impl Listener {
-    /// The next connection.
+    /// Accepts the next connection.
     pub(crate) async fn accept(&self) -> io::Result<tls::Socket> {
         match self {
             Listener::Tcp(listener) => {
@@ -128,7 +128,7 @@ async fn bind_url(url: &Url, config: &Config) -> Result<Listener> {
     Ok(Listener::Tcp(tls::listen(url.host(), options).await?))
 }
 
-/// A place to listen at, where several URLs may meet.
+/// An address to listen on, which several URLs may share.
 struct Wanted {
     url: Url,
     place: String,
@@ -141,7 +141,7 @@ fn place(url: &Url) -> String {
     if url.is_unix() { url.socket_path() } else { url.host().to_owned() }
 }
 
-/// Adds a URL. With TLS and without it, one place serves both.
+/// Adds a URL. An address that is listed both with and without TLS serves both.
 fn want(wanted: &mut Vec<Wanted>, url: &Url, acceptor: Acceptor, surface: Surface) {
     let place = place(url);
     match wanted.iter_mut().find(|want| want.place == place) {
@@ -168,19 +168,19 @@ async fn bind_wanted(
     Ok(bound)
 }
 
-/// Binds a unix socket in the place of one that nobody removed.
+/// Binds a Unix socket, replacing a stale socket file.
 fn bind_unix(path: &str) -> io::Result<UnixSocket> {
     let path = Path::new(path);
     if std::fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket()) {
         std::fs::remove_file(path)?;
     }
     let listener = UnixListener::bind(path)?;
-    // Removed by its full name, whatever the current folder is by then.
+    // The path is absolute because the working directory may change before the file is removed.
     Ok(UnixSocket { listener, path: std::path::absolute(path)? })
 }
 
-/// Whether another URL of this member has an address of IPv6 with the port of `url`: `0.0.0.0` must
-/// not take it then.
+/// Whether another URL of this member has an IPv6 address with the port of `url`. If so, `0.0.0.0` must
+/// bind IPv4 only.
 fn ipv6_is_listed(config: &Config, url: &Url) -> bool {
     let lists = [
         config.listen_client_urls(),
@@ -194,8 +194,8 @@ fn ipv6_is_listed(config: &Config, url: &Url) -> bool {
     })
 }
 
-/// How many connections each listener for clients takes. The limit of open files is raised as far
-/// as it goes, as Go does at every start.
+/// Returns how many connections each client listener accepts. Unless the member is embedded, the limit
+/// of open files is first raised to its maximum, as Go does at every start.
 fn connections_max() -> Result<usize> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the pointer is to a live structure of the right type.
@@ -203,7 +203,7 @@ fn connections_max() -> Result<usize> {
         return Err(io::Error::last_os_error())
             .context("failed to read the open file limit (RLIMIT_NOFILE)");
     }
-    if limit.rlim_cur < limit.rlim_max {
+    if limit.rlim_cur < limit.rlim_max && !executor::is_embedded() {
         let raised = libc::rlimit { rlim_cur: limit.rlim_max, ..limit };
         // SAFETY: as above.
         if unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const raised) } == 0 {

@@ -1,4 +1,4 @@
-//! A member and everything around it: from the data dir to listeners, until it ends.
+//! The life cycle of a member: it opens its data directory, serves its listeners, and shuts down.
 
 use std::sync::Arc;
 
@@ -16,16 +16,28 @@ use crate::{
     bootstrap,
     cluster_version::departure,
     corruption, http,
-    listen::{Bound, Listener},
+    listen::{self, Bound, Listener},
     monitors, peer_listener, publish, self_heal,
     settings::Settings,
     startup_log, systemd,
 };
 
-/// A member that runs.
+/// A running member.
 pub(crate) struct Member {
     handle: Handle,
     threads: Threads,
+    _release: Release,
+}
+
+/// Ends background work and peer connections when a member is dropped without a graceful shutdown. The
+/// peer transport and the handle refer to each other, so they would otherwise keep the backend open.
+struct Release(Handle);
+
+impl Drop for Release {
+    fn drop(&mut self) {
+        self.0.progress().set_stopping();
+        self.0.status().network().stop();
+    }
 }
 
 impl Member {
@@ -66,16 +78,16 @@ impl Member {
         crate::record::write(settings);
         let options = options(settings, dial);
         let handle = running::handle(&options, &parts, client)?;
+        let release = Release(handle.clone());
         handle.store().damaged().add(is_damaged.into());
         if parts.had_data && settings.initial_corrupt_check {
             corruption::check_initially(&handle).await?;
         }
         let threads = Threads::start(&handle, &options, parts)?;
-        Ok(Member { handle, threads })
+        Ok(Member { handle, threads, _release: release })
     }
 
     /// Returns the handle to this member's ports.
-    #[cfg(test)]
     pub(crate) fn handle(&self) -> Handle {
         self.handle.clone()
     }
@@ -101,7 +113,7 @@ impl Member {
                 local.clone(),
             ));
         }
-        // Those that stop may wait, too.
+        // Requests still time out during shutdown, so this task outlives the others.
         let expiring =
             handle.tasks().spawn(member_runtime::proposal::expire_waits(handle.proposer().clone()));
         let mut tasks = tokio::task::JoinSet::new();
@@ -126,10 +138,15 @@ impl Member {
             settings.name.clone(),
             settings.client_urls.clone(),
         );
-        handle.tasks().spawn(repairs.clone().admit(publish));
+        handle.tasks().spawn(executor::guard_task(repairs.clone().admit(publish)));
         let lowered = handle.tasks().spawn(departure::follow(handle.clone()));
         tokio::select! {
-            () = stop => handle.proposer().hand_over_leadership().await,
+            () = stop => {
+                if !handle.progress().stopping() {
+                    handle.proposer().hand_over_leadership().await;
+                }
+            }
+            panic = first_panic(&mut tasks) => std::panic::resume_unwind(panic),
             () = handle.progress().wait_removed() => {
                 repairs.removed();
                 let error = "the member has been permanently removed from the cluster";
@@ -159,6 +176,28 @@ pub(crate) struct Listeners {
     pub(crate) cores: Arc<Cores>,
     /// The other members.
     pub(crate) peer: Vec<(Listener, tls::Acceptor)>,
+}
+
+impl Listeners {
+    /// Binds every URL in the settings and starts the threads that serve clients.
+    pub(crate) async fn bind(settings: &Settings) -> Result<Listeners> {
+        let Settings { config, security, .. } = settings;
+        let peer = listen::bind_peers(config, security).await.inspect_err(|error| {
+            tracing::error!(error = %format!("{error:#}"), "creating peer listener failed");
+        })?;
+        let clients = listen::bind_clients(config, security).await?;
+        Ok(Listeners { peer, clients, cores: Arc::new(Cores::start()?) })
+    }
+}
+
+/// Resolves when one of the tasks panics. A member must not keep serving without, say, lease expiry.
+async fn first_panic(tasks: &mut tokio::task::JoinSet<()>) -> Box<dyn std::any::Any + Send> {
+    while let Some(result) = tasks.join_next().await {
+        if let Err(Ok(panic)) = result.map_err(tokio::task::JoinError::try_into_panic) {
+            return panic;
+        }
+    }
+    std::future::pending().await
 }
 
 fn log_bootstrap_failure(error: &anyhow::Error) {

@@ -49,13 +49,9 @@ pub(crate) async fn serve(
                 continue;
             }
         };
-        connections.spawn(serve_connection(
-            stream,
-            acceptor.clone(),
-            ports.clone(),
-            stalled,
-            local.clone(),
-        ));
+        let connection =
+            serve_connection(stream, acceptor.clone(), ports.clone(), stalled, local.clone());
+        connections.spawn(executor::guard_task(connection));
     }
     drop(listener);
     let drained = async { while connections.join_next().await.is_some() {} };

@@ -74,6 +74,9 @@ async fn watchdog(handle: &Handle) {
 }
 
 fn tell(message: &str) {
+    if executor::is_embedded() {
+        return;
+    }
     if let Err(error) = config::notify_supervisor(message) {
         tracing::error!(error = go_text::error::system(&error), "failed to notify systemd");
     }

@@ -73,7 +73,7 @@ impl Objects {
             let _within = threads.enter();
             work();
         };
-        std::thread::Builder::new().name("backup-work".to_owned()).spawn(run).map(drop)
+        executor::spawn_thread("backup-work", run).map(drop)
     }
 
     /// Returns a copy whose requests are given up at `end`.

@@ -62,6 +62,9 @@ impl Verifier {
         let room = size.counted().max(size.in_use) * STORES + ROOM_MIN_BYTES;
         let (how, proven) = if objects.keys.encrypt() && !objects.keys.decrypt() {
             ("checksums", check(objects, plan))
+        } else if executor::is_embedded() {
+            // The executable of this process has no `etcdctl` to run.
+            ("checksums", check(objects, plan))
         } else if size.room < room {
             tracing::warn!(
                 needed = room,

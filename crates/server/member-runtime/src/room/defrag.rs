@@ -146,7 +146,7 @@ async fn on_a_thread(handle: Handle, in_use: u64, spare: u64) -> Result<(), Fail
         drop(handle);
         let _stopping = sender.send(outcome);
     };
-    std::thread::Builder::new().name("defrag".to_owned()).spawn(work).map_err(failed)?;
+    executor::spawn_thread("defrag", work).map_err(failed)?;
     outcome.await.map_err(failed)?
 }
 

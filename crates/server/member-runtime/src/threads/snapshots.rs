@@ -71,7 +71,7 @@ fn remove_slowly(snap_dir: &Path, name: &str) -> io::Result<()> {
     fs::rename(snap_dir.join(name), &going)?;
     let aside = going.clone();
     let work = move || shrink(&aside);
-    match std::thread::Builder::new().name("snap-gone".to_owned()).spawn(work) {
+    match executor::spawn_thread("snap-gone", work) {
         Ok(_detached) => Ok(()),
         Err(_) => fs::remove_file(&going),
     }

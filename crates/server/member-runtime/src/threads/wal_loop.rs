@@ -149,7 +149,7 @@ fn prepare_segment(writer: &mut WalWriter<RestoreSignal>, handle: &Handle) {
             Err(error) => tracing::warn!(%error, "failed to prepare the next WAL segment"),
         }
     };
-    if let Err(error) = std::thread::Builder::new().name("wal-next".to_owned()).spawn(work) {
+    if let Err(error) = executor::spawn_thread("wal-next", work) {
         tracing::warn!(%error, "failed to start a thread for the next WAL segment");
     }
 }

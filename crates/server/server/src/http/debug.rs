@@ -39,6 +39,10 @@ async fn pprof_page(
     name: &str,
     request: Request<Incoming>,
 ) -> Response<Body> {
+    if name == "profile" && executor::is_embedded() {
+        let text = "an embedded member cannot take a CPU profile, which needs a signal handler";
+        return refused(StatusCode::NOT_IMPLEMENTED, text);
+    }
     let query = request.uri().query().unwrap_or_default().to_owned();
     let symbols = match name {
         "symbol" if request.method() == Method::POST => {

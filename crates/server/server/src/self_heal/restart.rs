@@ -9,13 +9,17 @@ const RESTARTED: &str = "OXETCD_RESTARTED";
 
 /// Whether this program was started by [`restart`].
 pub(crate) fn has_restarted() -> bool {
-    std::env::var_os(RESTARTED).is_some()
+    match executor::FaultDomain::current() {
+        Some(domain) => domain.is_restart(),
+        None => std::env::var_os(RESTARTED).is_some(),
+    }
 }
 
 /// Executes the program again in this process. For the data that is a crash, which loses nothing; a
 /// graceful stop would tell systemd that the service is exiting.
 pub(super) fn restart(why: &str) -> ! {
     tracing::warn!("restarting {why}");
+    member_runtime::fatal::restart_if_embedded();
     logging::written();
     diagnostics::profile::stop_before_exec();
     crate::systemd::feed_watchdog();

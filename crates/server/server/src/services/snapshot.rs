@@ -62,7 +62,7 @@ pub(crate) async fn stream(handle: &StoreHandle, with_v2: bool) -> Messages {
             send(&handle, &sender, &last_word, with_v2);
         }
     };
-    if let Err(error) = std::thread::Builder::new().name("snapshot".to_owned()).spawn(work) {
+    if let Err(error) = executor::spawn_thread("snapshot", work) {
         tracing::error!(%error, "failed to start a thread for a database snapshot");
         // There is room for it: nothing was sent.
         let _ = sender.try_send(Err(Status::unavailable(error.to_string())));
