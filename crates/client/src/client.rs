@@ -1,4 +1,4 @@
-//! The handle on a cluster, and how one call is made: metadata, size limits, deadline, retries.
+//! The client, and what it adds to each call: metadata, size limits, the deadline and retries.
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,10 +28,13 @@ use crate::{
 
 /// The API version that requests name.
 const API_VERSION: &str = "3.7";
-/// What a message of a request has beside its bytes on the wire.
+/// The `user-agent` header of requests.
 const USER_AGENT: &str = concat!("oxetcd-client/", env!("CARGO_PKG_VERSION"));
 
-/// A client of a cluster. Clones share connections and token; each may have its own deadline.
+/// A client of a cluster. It is cheap to clone, and clones share their connections and token.
+///
+/// [`Client::kv`] and [`Client::grant`] cover everyday use. Every call of the API is also a method that
+/// takes its request message from [`proto`](crate::proto).
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -55,9 +58,21 @@ struct Options {
     token: Option<MetadataValue<Ascii>>,
 }
 
+impl std::fmt::Debug for Client {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Client").field("endpoints", &self.endpoints()).finish_non_exhaustive()
+    }
+}
+
 impl Client {
-    /// A client for `config`. Does not wait for a connection, unless a password must be exchanged
-    /// for a token; that is bounded by the dial timeout. Must be called within a tokio runtime.
+    /// Creates a client with the default settings for endpoints such as `http://127.0.0.1:2379`. It
+    /// connects in the background, so this succeeds even if the cluster is down.
+    pub async fn connect(endpoints: impl IntoIterator<Item: AsRef<str>>) -> Result<Client, Error> {
+        Client::new(Config::from_endpoints(endpoints)).await
+    }
+
+    /// Creates a client from `config`. It connects in the background, unless it must exchange a password
+    /// for a token, which the dial timeout limits. It must be called within a Tokio runtime.
     ///
     /// Like Go's client, it connects through the proxy that `HTTPS_PROXY` names, except to loopback
     /// addresses and to the hosts in `NO_PROXY`.
@@ -65,7 +80,7 @@ impl Client {
         Client::with_proxy(config, tls::Proxy::from_environment()).await
     }
 
-    /// Like [`Client::new`], but uses this proxy, or none, whatever the environment says.
+    /// Like [`Client::new`], but uses this proxy, or none, regardless of the environment.
     pub async fn with_proxy(config: Config, proxy: Option<tls::Proxy>) -> Result<Client, Error> {
         if config.endpoints.is_empty() {
             return Err(Error::NoEndpoints);
@@ -82,44 +97,46 @@ impl Client {
         Ok(client)
     }
 
-    /// This client with calls that end `timeout` from now.
+    /// Returns a clone with a deadline `timeout` from now. All its calls share that one deadline, so make
+    /// a new clone for each operation.
     pub fn with_timeout(&self, timeout: Duration) -> Client {
         self.with_deadline(Instant::now() + timeout)
     }
 
-    /// This client with calls that end at `deadline`.
+    /// Returns a clone whose calls fail with [`Error::DeadlineExceeded`] after `deadline`.
     pub fn with_deadline(&self, deadline: Instant) -> Client {
         let options = Options { deadline: Some(deadline), ..self.options.clone() };
         Client { shared: self.shared.clone(), options }
     }
 
-    /// This client with calls that have no deadline.
+    /// Returns a clone whose calls have no deadline.
     pub fn without_deadline(&self) -> Client {
         let options = Options { deadline: None, ..self.options.clone() };
         Client { shared: self.shared.clone(), options }
     }
 
-    /// This client with calls that a member without a leader refuses.
+    /// Returns a clone whose calls and watches fail, instead of waiting, on a member that has no leader.
     pub fn require_leader(&self) -> Client {
         let options = Options { require_leader: true, ..self.options.clone() };
         Client { shared: self.shared.clone(), options }
     }
 
-    /// This client with snapshots that hold the keys of the v2 API too, in a bucket of their own. Members
-    /// that know nothing of this leave them out.
+    /// Returns a clone whose snapshots also contain the keys of the v2 API, in a separate bucket. Servers
+    /// that do not support this leave them out.
     pub fn with_v2_keys(&self) -> Client {
         let options = Options { v2_keys: true, ..self.options.clone() };
         Client { shared: self.shared.clone(), options }
     }
 
-    /// This client with calls in the name of somebody else's token, which is never refreshed.
+    /// Returns a clone whose calls use this token, which is never refreshed. Proxies use it to act on
+    /// behalf of their clients.
     pub fn with_token(&self, token: MetadataValue<Ascii>) -> Client {
         let options = Options { token: Some(token), ..self.options.clone() };
         Client { shared: self.shared.clone(), options }
     }
 
-    /// Sends somebody else's call to one of the endpoints as it is: only scheme and authority are
-    /// this client's. Waits for a connection; never tried again once it left.
+    /// Forwards a gRPC request to one of the endpoints, changing only its scheme and authority. It waits
+    /// for a connection, and never retries a request that has been sent.
     pub async fn forward(
         &self,
         request: http::Request<Body>,
@@ -128,12 +145,12 @@ impl Client {
         Ok(channel.call(request).await?.map(Body::new))
     }
 
-    /// The endpoints that calls may go to.
+    /// Returns the endpoints that calls are balanced over.
     pub fn endpoints(&self) -> Vec<Endpoint> {
         self.shared.balancer.endpoints()
     }
 
-    /// Replaces the endpoints; an empty list is refused.
+    /// Replaces the endpoints of this client and its clones. An empty list is an error.
     pub fn set_endpoints(&self, endpoints: Vec<Endpoint>) -> Result<(), Error> {
         if endpoints.is_empty() {
             return Err(Error::NoEndpoints);
@@ -142,9 +159,13 @@ impl Client {
         Ok(())
     }
 
-    /// The settings that the client was made from.
+    /// Returns the settings that the client was created with.
     pub fn config(&self) -> &Config {
         &self.shared.config
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.options.deadline
     }
 
     /// Fetches a token for the configured name and password; a cluster without authentication
@@ -183,7 +204,7 @@ impl Client {
         Ok(())
     }
 
-    /// Makes a unary call, again as often as [`retry`] allows.
+    /// Makes a unary call, and retries it as often as [`retry`] allows.
     pub(crate) async fn unary<M, R>(
         &self,
         path: &'static str,
@@ -231,8 +252,7 @@ impl Client {
         }
     }
 
-    /// Opens a stream of answers to one message. A fresh token is fetched first, as streams are
-    /// not tried again within a call.
+    /// Opens a server stream. It fetches a new token first, because a stream is not retried.
     pub(crate) async fn server_streaming<M, R>(
         &self,
         path: &'static str,
@@ -254,7 +274,7 @@ impl Client {
         Ok(self.bounded(call).await?.into_inner())
     }
 
-    /// Opens a stream both ways.
+    /// Opens a bidirectional stream.
     pub(crate) async fn streaming<M, R, S>(
         &self,
         path: &'static str,
@@ -281,9 +301,12 @@ impl Client {
         self.bounded(async { stream.message().await.map_err(|status| self.error(status)) }).await
     }
 
-    /// `work`, unless the deadline comes first. One that has passed ends it before it begins: the
-    /// timer has a resolution of a millisecond, in which a server can answer.
-    async fn bounded<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    /// Runs `work` until the deadline. If that has passed, `work` does not start: the timer has a resolution
+    /// of a millisecond, in which a server can respond.
+    pub(crate) async fn bounded<T>(
+        &self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
         let Some(deadline) = self.options.deadline else { return work.await };
         let in_time = match deadline <= Instant::now() {
             true => None,
@@ -345,8 +368,8 @@ impl Client {
         }
     }
 
-    /// A status as an error: what the deadline did is the deadline's, and a response above the
-    /// limit is told as gRPC's Go library tells it.
+    /// Converts a status to an error. An expired deadline and an oversized response get the texts of Go's
+    /// gRPC library.
     fn error(&self, status: Status) -> Error {
         let late = self.options.deadline.is_some_and(|deadline| deadline <= Instant::now());
         if late && matches!(status.code(), tonic::Code::DeadlineExceeded | tonic::Code::Cancelled) {
@@ -360,7 +383,7 @@ impl Client {
         status.into()
     }
 
-    /// Tells the log of a failed attempt.
+    /// Logs a failed attempt.
     fn log_failure(&self, method: &'static str, attempt: usize, error: &Error) {
         let text = match error {
             Error::DeadlineExceeded { connecting: Some(why) } => format!(

@@ -1,27 +1,27 @@
-//! What a client is made from.
+//! The settings of a client.
 
 use std::time::Duration;
 
-use crate::endpoint::Endpoint;
+use crate::{endpoint::Endpoint, error::Error};
 
-/// The largest request that etcd's clients send unless told otherwise.
+/// The default limit on the size of a request, as in etcd's Go client.
 pub const DEFAULT_MAX_REQUEST_BYTES: usize = 2 * 1024 * 1024;
-/// The largest response that etcd's clients take unless told otherwise.
+/// The default limit on the size of a response, as in etcd's Go client.
 pub const DEFAULT_MAX_RECV_BYTES: usize = i32::MAX as usize;
-/// Pings closer than this make servers close the connection; gRPC clients never send them.
+/// The shortest interval between pings. Servers close a connection that pings more often.
 pub const MIN_KEEPALIVE_TIME: Duration = Duration::from_secs(10);
 
-/// Who the client is.
+/// How the client authenticates.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Credentials {
-    /// A name and password, exchanged for a token, again when the token is refused.
+    /// A user name and password. The client exchanges them for a token, and again when the token expires.
     Password {
-        /// The user.
+        /// The user name.
         name: String,
         /// The user's password.
         password: String,
     },
-    /// A token that was signed elsewhere; never refreshed.
+    /// A token that was issued elsewhere. It is never refreshed.
     Token(String),
 }
 
@@ -34,30 +34,30 @@ impl std::fmt::Debug for Credentials {
     }
 }
 
-/// Settings of a client.
+/// The settings of a client, for [`Client::new`](crate::Client::new).
 #[derive(Clone)]
 pub struct Config {
-    /// The cluster's endpoints; at least one.
+    /// The client URLs of the cluster. There must be at least one.
     pub endpoints: Vec<Endpoint>,
-    /// Bound on fetching the first token, and on one attempt to connect.
+    /// The time limit for one connection attempt, and for fetching the first token.
     pub dial_timeout: Option<Duration>,
-    /// Ping a connection that has calls but was silent for this long; at least
-    /// [`MIN_KEEPALIVE_TIME`] is waited.
+    /// How long a connection with open calls may be silent before the client pings it. Values below
+    /// [`MIN_KEEPALIVE_TIME`] are raised to it.
     pub keepalive_time: Option<Duration>,
-    /// Close a connection whose ping was not answered for this long.
+    /// How long the client waits for the response to a ping before it closes the connection.
     pub keepalive_timeout: Duration,
-    /// The largest request in bytes.
+    /// The maximum size of a request in bytes.
     pub max_request_bytes: usize,
-    /// The largest response in bytes.
+    /// The maximum size of a response in bytes.
     pub max_recv_bytes: usize,
-    /// Who the client is, if anybody.
+    /// The credentials, if the cluster requires authentication.
     pub credentials: Option<Credentials>,
-    /// What TLS connections are opened with; made by [`connector`]. Without it, `https` endpoints
-    /// must have certificates that the system trusts, and others are spoken to without TLS.
+    /// The TLS settings, from [`Config::with_tls`] or [`connector`]. Without them, `https` endpoints are
+    /// verified against the system's CAs, and other endpoints do not use TLS.
     pub tls: Option<tls::Connector>,
 }
 
-/// A connector for gRPC over TLS, with its files read.
+/// Reads the certificate files in `options` and returns a connector for gRPC over TLS.
 pub fn connector(options: tls::ClientOptions) -> Result<tls::Connector, tls::Error> {
     tls::Connector::new(tls::ClientOptions { protocols: vec![tls::HTTP2], ..options })
 }
@@ -73,7 +73,24 @@ impl std::fmt::Debug for Config {
 }
 
 impl Config {
-    /// The settings of etcd's clients for these endpoints, without credentials.
+    /// Like [`Config::new`], but parses the endpoints from strings.
+    pub fn from_endpoints(endpoints: impl IntoIterator<Item: AsRef<str>>) -> Config {
+        Config::new(endpoints.into_iter().map(|url| Endpoint::parse(url.as_ref())).collect())
+    }
+
+    /// Authenticates as this user.
+    pub fn with_password(self, name: impl Into<String>, password: impl Into<String>) -> Config {
+        let credentials = Credentials::Password { name: name.into(), password: password.into() };
+        Config { credentials: Some(credentials), ..self }
+    }
+
+    /// Uses TLS with these options. Fails if a certificate or key cannot be read.
+    pub fn with_tls(self, options: tls::ClientOptions) -> Result<Config, Error> {
+        let tls = connector(options).map_err(|error| Error::Config(error.to_string()))?;
+        Ok(Config { tls: Some(tls), ..self })
+    }
+
+    /// Returns the default settings for these endpoints, without credentials.
     pub fn new(endpoints: Vec<Endpoint>) -> Config {
         Config {
             endpoints,

@@ -1,10 +1,10 @@
-//! Endpoints of a domain, from its SRV records: `_etcd-client-ssl._tcp` and `_etcd-client._tcp`.
+//! Finds the endpoints of a domain in its SRV records, `_etcd-client-ssl._tcp` and `_etcd-client._tcp`.
 
 use go_text::quote::quote;
 
 use crate::dns::{Resolver, SrvRecord};
 
-/// A member that a record names.
+/// An endpoint that an SRV record names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
     /// Its URL.
@@ -13,8 +13,8 @@ pub struct Found {
     pub record: SrvRecord,
 }
 
-/// The endpoints that `domain` names, those with TLS first; `name` is a suffix of the service, or
-/// empty. An error when neither service has records.
+/// Looks up the endpoints of `domain`, and returns those with TLS first. `name` is a suffix of the service
+/// name, or empty. Fails if neither service has records.
 pub async fn endpoints(
     resolver: &Resolver,
     domain: &str,
@@ -38,8 +38,8 @@ pub async fn endpoints(
     }
 }
 
-/// What command-line tools make of `--discovery-srv`: asks the name servers of the system, waits and,
-/// unless `insecure`, leaves out endpoints without TLS, naming each on standard error.
+/// Implements `--discovery-srv` for command-line tools, and blocks until the lookup is done. Unless
+/// `insecure` is set, it leaves out endpoints without TLS and reports each on standard error.
 pub fn endpoints_for_tools(
     domain: &str,
     name: &str,

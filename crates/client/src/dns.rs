@@ -1,8 +1,7 @@
-//! SRV records, asked of the name servers of `/etc/resolv.conf` (RFC 1035, RFC 2782).
+//! Looks up SRV records with the name servers in `/etc/resolv.conf` (RFC 1035, RFC 2782).
 //!
-//! Over UDP, and over TCP where the answer was cut off. What comes back is matched with the
-//! question: its id, its name, and where it comes from. Shared with the server, which finds the
-//! other members of its cluster so.
+//! A query uses UDP, and TCP if the response is truncated. A response must match the query's ID, name and
+//! server. The server also uses this module, to discover the other members of its cluster.
 
 use std::{
     io,
@@ -26,20 +25,20 @@ const SERVERS_MAX: usize = 3;
 /// The largest answer over UDP that is read.
 const DATAGRAM_MAX: usize = 4096;
 
-/// One record.
+/// An SRV record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SrvRecord {
-    /// Lower ones come first.
+    /// The priority. Records with lower values are tried first.
     pub priority: u16,
-    /// Among equal priorities, higher ones are chosen more often.
+    /// The weight. Among records of equal priority, those with higher values are chosen more often.
     pub weight: u16,
     /// The port.
     pub port: u16,
-    /// The host, without a dot at its end.
+    /// The host name, without a trailing dot.
     pub target: String,
 }
 
-/// Asks name servers.
+/// A DNS resolver for SRV records.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Resolver {
     servers: Vec<SocketAddr>,
@@ -59,7 +58,7 @@ enum Unanswered {
 }
 
 impl Resolver {
-    /// What this machine is configured for.
+    /// Creates a resolver from this machine's configuration.
     pub fn of_system() -> io::Result<Resolver> {
         match std::fs::read_to_string(Path::new("/etc/resolv.conf")) {
             Ok(text) => Ok(Resolver::parse(&text)),
@@ -107,8 +106,8 @@ impl Resolver {
         }
     }
 
-    /// The records of `_service._tcp.domain`, the first to use first. The error is in the words of
-    /// Go's resolver.
+    /// Returns the records of `_service._tcp.domain`, in the order in which to try them. Errors have the
+    /// texts of Go's resolver.
     pub async fn srv(&self, service: &str, domain: &str) -> Result<Vec<SrvRecord>, String> {
         let name = format!("_{service}._tcp.{domain}");
         let mut reason = "no such host".to_owned();

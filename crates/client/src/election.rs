@@ -1,5 +1,6 @@
-//! Leader election, compatible with that of etcd's clients: candidates are keys under `NAME/`,
-//! the oldest leads, and its value is what it proclaims.
+//! Leader election that is compatible with etcd's Go client and `etcdctl elect`.
+//!
+//! Each candidate creates a key under `NAME/`. The oldest key leads, and its value is what it proclaims.
 
 use api::{
     etcdserverpb::{
@@ -13,7 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::{client::Client, error::Error, kv, queue, session::Session};
 
-/// A candidate of an election.
+/// A candidate in an election. It leads until it resigns or its session ends, which [`Session::done`] reports.
 pub struct Election<'a> {
     session: &'a Session,
     prefix: String,
@@ -23,14 +24,14 @@ pub struct Election<'a> {
 }
 
 impl<'a> Election<'a> {
-    /// A handle on the election `name`; no candidate yet.
+    /// Creates a handle to the election `name`, without campaigning.
     pub fn new(session: &'a Session, name: &str) -> Election<'a> {
         let prefix = format!("{name}/");
         let key = format!("{prefix}{:x}", session.lease());
         Election { session, prefix, key, revision: 0, standing: false }
     }
 
-    /// Stands for election with `value` and waits to be elected. A caller that stops waiting must
+    /// Becomes a candidate with `value`, and waits until it is elected. A caller that cancels this call must
     /// [`resign`](Election::resign).
     pub async fn campaign(&mut self, value: &str) -> Result<(), Error> {
         let client = self.session.client();
@@ -55,7 +56,7 @@ impl<'a> Election<'a> {
         queue::wait_for_front(client, &self.prefix, self.revision - 1).await
     }
 
-    /// Changes what this candidate proclaims, if it still stands.
+    /// Changes this candidate's value without a new election. Fails if it is no longer a candidate.
     pub async fn proclaim(&mut self, value: &str) -> Result<(), Error> {
         if !self.standing {
             return Err(Error::Recipe("election: not leader"));
@@ -70,7 +71,7 @@ impl<'a> Election<'a> {
         Ok(())
     }
 
-    /// Stands no more.
+    /// Gives up leadership, or withdraws from the election.
     pub async fn resign(&mut self) -> Result<(), Error> {
         if !self.standing {
             return Ok(());
@@ -85,7 +86,7 @@ impl<'a> Election<'a> {
         Ok(())
     }
 
-    /// The key that stands for this candidate.
+    /// Returns the key of this candidate.
     pub fn key(&self) -> &str {
         &self.key
     }
@@ -100,8 +101,14 @@ impl<'a> Election<'a> {
     }
 }
 
-/// Sends every leader of the election `name`, and everything a leader proclaims, to `leaders`.
-/// Ends when nobody receives, or when the cluster cannot be watched any more.
+/// Returns the key and value of the current leader of the election `name`, if there is one.
+pub async fn leader(client: &Client, name: &str) -> Result<Option<KeyValue>, Error> {
+    let found = client.range(kv::first_created(&format!("{name}/"))).await?;
+    found.kvs.first().map(crate::builders::decode).transpose()
+}
+
+/// Sends each leader of the election `name`, and each value that it proclaims, to `leaders`. Returns when
+/// the receiver is dropped or the watch fails.
 pub async fn observe(client: &Client, name: &str, leaders: mpsc::Sender<RangeResponse>) {
     let prefix = format!("{name}/");
     while let Some((header, leader)) = next_leader(client, &prefix).await {

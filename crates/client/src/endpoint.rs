@@ -1,28 +1,27 @@
-//! What `--endpoints` may hold: `host:port`, `http://`, `https://`, `unix://` and `unixs://`.
+//! The addresses of members: `host:port`, or a URL with the scheme `http`, `https`, `unix` or `unixs`.
 //!
-//! As etcd's clients read them: `unix:///a/b` is an absolute path, `unix://a:1` the file `a:1` of
-//! the working directory; a path after a host is ignored. A host that is left out (`:2379`) is this
-//! machine.
+//! They are read as etcd's clients read them. `unix:///a/b` is an absolute path, and `unix://a:1` is the file
+//! `a:1` in the working directory. A path after a host is ignored, and `:2379` means this machine.
 
 use std::path::PathBuf;
 
 /// Whether connections to an endpoint use TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Security {
-    /// Always: `https`, `unixs`.
+    /// TLS is always used. The scheme is `https` or `unixs`.
     Required,
-    /// Never: `http`.
+    /// TLS is never used. The scheme is `http`.
     Plain,
-    /// When the client is configured for TLS: no scheme, `unix`.
+    /// TLS is used if the client is configured for it. The scheme is `unix`, or there is none.
     Optional,
 }
 
 /// Where an endpoint listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Address {
-    /// `host:port`.
+    /// A TCP address, as `host:port`.
     Tcp(String),
-    /// A socket in the file system.
+    /// The path of a Unix socket.
     Unix(PathBuf),
 }
 
@@ -32,14 +31,14 @@ pub struct Endpoint {
     raw: String,
     /// Where to connect.
     pub address: Address,
-    /// `:authority` of requests; without its port, the name a certificate must have.
+    /// The `:authority` header of requests.
     pub authority: String,
     /// Whether to use TLS.
     pub security: Security,
 }
 
 impl Endpoint {
-    /// Reads one endpoint. Every text is some endpoint; what cannot be dialled fails when it is.
+    /// Parses one endpoint. This never fails: an invalid address is reported when the client connects.
     pub fn parse(raw: &str) -> Endpoint {
         for (scheme, security) in [("unix:", Security::Optional), ("unixs:", Security::Required)] {
             if let Some(rest) = raw.strip_prefix(scheme) {
@@ -71,17 +70,17 @@ impl Endpoint {
         }
     }
 
-    /// Reads a comma-separated list; blanks around an endpoint are dropped.
+    /// Parses a comma-separated list, ignoring spaces around each endpoint.
     pub fn parse_list(list: &str) -> Vec<Endpoint> {
         list.split(',').map(|raw| Endpoint::parse(raw.trim())).collect()
     }
 
-    /// The endpoint as it was given.
+    /// Returns the endpoint as it was given.
     pub fn as_str(&self) -> &str {
         &self.raw
     }
 
-    /// The name that a certificate of the endpoint must have: its host.
+    /// Returns the host name that the endpoint's certificate must contain.
     pub fn server_name(&self) -> &str {
         let host = match self.authority.rsplit_once(':') {
             // An IPv6 address without a port has colons, but stands in brackets.

@@ -1,37 +1,37 @@
-//! What can go wrong with a call, and how etcd's clients say it.
+//! The errors of the client, with the same texts as those of etcd's Go client.
 
 use api::error::CODE_NAMES;
 use tonic::{Code, Status};
 
-/// A failed call.
+/// Why a call failed. Use [`Error::is`] to test for a specific error of etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
-    /// A status, from the server or made where the connection failed.
+    /// A gRPC status, from the server or for a failed connection.
     Status {
         /// The gRPC code.
         code: Code,
-        /// The text.
+        /// The error message.
         message: String,
     },
-    /// The deadline of the call passed; with why no connection was ready, if none was.
+    /// The deadline expired. A write may still have been applied.
     DeadlineExceeded {
-        /// What the last attempt to connect failed with.
+        /// The error of the last connection attempt, if the client was not connected.
         connecting: Option<String>,
     },
-    /// The caller or the end of the client stopped the call.
+    /// The call was canceled.
     Canceled,
-    /// A client without endpoints.
+    /// The list of endpoints is empty.
     NoEndpoints,
-    /// A client whose settings contradict each other or cannot be used.
+    /// The settings contradict each other or cannot be used.
     Config(String),
-    /// A watch that the server did not make, in the server's words.
+    /// The server refused or canceled a watch, for this reason.
     Refused(String),
-    /// A recipe (session, lock, election, mirror) could not go on.
+    /// A session, lock or election could not continue.
     Recipe(&'static str),
 }
 
 impl Error {
-    /// The gRPC code of the failure.
+    /// Returns the gRPC code.
     pub fn code(&self) -> Code {
         match self {
             Error::Status { code, .. } => *code,
@@ -43,7 +43,7 @@ impl Error {
         }
     }
 
-    /// The status's text, without the frame that [`Display`](std::fmt::Display) may add.
+    /// Returns the message, without the `rpc error:` prefix that [`Display`](std::fmt::Display) may add.
     pub fn message(&self) -> String {
         match self {
             Error::Status { message, .. } => message.clone(),
@@ -51,23 +51,23 @@ impl Error {
         }
     }
 
-    /// Whether this is `error` of the table of client-visible errors. As etcd's clients do, only
-    /// the text is compared.
+    /// Whether this is the given error of etcd, such as `EtcdError::Compacted`. As in etcd's clients, only
+    /// the message is compared.
     pub fn is(&self, error: api::error::Error) -> bool {
         matches!(self, Error::Status { message, .. } if message == error.message())
     }
 
-    /// Whether the server does not have the method.
+    /// Whether the server does not implement the method.
     pub fn is_unimplemented(&self) -> bool {
         self.code() == Code::Unimplemented
     }
 
-    /// The error of the table that this is, if any.
+    /// Returns the error of etcd that this is, if any.
     pub fn etcd(&self) -> Option<api::error::Error> {
         api::error::Error::ALL.iter().copied().find(|error| self.is(*error))
     }
 
-    /// How a gRPC library writes the failure: code and text.
+    /// Formats the error as Go's gRPC library does: `rpc error: code = ... desc = ...`.
     pub fn rpc_text(&self) -> String {
         format!("rpc error: code = {} desc = {}", code_name(self.code()), self.message())
     }
@@ -97,7 +97,7 @@ impl From<Status> for Error {
     }
 }
 
-/// A code's name as gRPC's Go library writes it.
+/// Returns the name of a code as Go's gRPC library spells it.
 pub fn code_name(code: Code) -> &'static str {
     CODE_NAMES[code as usize]
 }

@@ -7,18 +7,18 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 pub use tonic::body::Body;
 
-/// Takes the requests of one connection. Clones share it.
+/// Sends requests on one connection. Clones share the connection.
 pub type Sender = SendRequest<Body>;
 
-/// Moves a connection's bytes while it is polled; ends when the connection does.
+/// Drives a connection while it is polled, and resolves when the connection closes.
 pub type Driver = Pin<Box<dyn Future<Output = hyper::Result<()>> + Send>>;
 
-/// The pings of a connection that has calls.
+/// The keepalive settings of a connection with open calls.
 #[derive(Clone, Copy, Debug)]
 pub struct Keepalive {
-    /// The silence after which a ping is sent.
+    /// How long the connection may be silent before a ping is sent.
     pub time: Duration,
-    /// The wait for its answer, after which the connection is closed.
+    /// How long to wait for the response before the connection is closed.
     pub timeout: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! Short ways to write the requests that recipes and tools make.
+//! Functions that construct request messages. Most programs use the builders of [`Kv`](crate::Kv) instead.
 
 use api::{
     etcdserverpb::{
@@ -13,17 +13,17 @@ use api::{
 };
 use bytes::Bytes;
 
-/// Reads one key.
+/// Returns a request for one key.
 pub fn get(key: impl Into<Bytes>) -> RangeRequest {
     RangeRequest { key: key.into(), ..RangeRequest::default() }
 }
 
-/// The oldest key with this prefix, by creation.
+/// Returns a request for the key with this prefix that was created first.
 pub fn first_created(prefix: &str) -> RangeRequest {
     by_creation(prefix, SortOrder::Ascend)
 }
 
-/// The newest key with this prefix that was created at `max` or before.
+/// Returns a request for the newest key with this prefix that was created at or before revision `max`.
 pub fn last_created(prefix: &str, max: i64) -> RangeRequest {
     RangeRequest { max_create_revision: max, ..by_creation(prefix, SortOrder::Descend) }
 }
@@ -38,7 +38,7 @@ fn by_creation(prefix: &str, order: SortOrder) -> RangeRequest {
     }
 }
 
-/// True when a key was created at this revision; 0 when it does not exist.
+/// Returns a condition that holds if the key was created at this revision, or, for 0, does not exist.
 pub fn created_at(key: impl Into<Bytes>, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal.into(),
@@ -49,7 +49,7 @@ pub fn created_at(key: impl Into<Bytes>, revision: i64) -> Compare {
     }
 }
 
-/// True while a key is as it was written at this revision; 0 while it does not exist.
+/// Returns a condition that holds if the key was last modified at this revision, or, for 0, does not exist.
 pub fn written_at(key: impl Into<Bytes>, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal.into(),
@@ -60,27 +60,27 @@ pub fn written_at(key: impl Into<Bytes>, revision: i64) -> Compare {
     }
 }
 
-/// A transaction: `then` if every comparison holds, `otherwise` if not.
+/// Returns a transaction that runs `then` if every condition holds, and `otherwise` if not.
 pub fn txn(compare: Vec<Compare>, then: Vec<RequestOp>, otherwise: Vec<RequestOp>) -> TxnRequest {
     TxnRequest { compare, success: then, failure: otherwise }
 }
 
-/// A read as part of a transaction.
+/// Wraps a read for use in a transaction.
 pub fn range_op(request: RangeRequest) -> RequestOp {
     RequestOp { request: Some(Request::RequestRange(request)) }
 }
 
-/// A put as part of a transaction.
+/// Wraps a put for use in a transaction.
 pub fn put_op(request: PutRequest) -> RequestOp {
     RequestOp { request: Some(Request::RequestPut(request)) }
 }
 
-/// A deletion as part of a transaction.
+/// Wraps a deletion for use in a transaction.
 pub fn delete_op(request: DeleteRangeRequest) -> RequestOp {
     RequestOp { request: Some(Request::RequestDeleteRange(request)) }
 }
 
-/// The answer to the read at `index` of a transaction.
+/// Returns the response at `index` of a transaction, if that operation was a read.
 pub fn range_answer(responses: &[ResponseOp], index: usize) -> Option<&RangeResponse> {
     match responses.get(index)?.response.as_ref()? {
         Response::ResponseRange(range) => Some(range),

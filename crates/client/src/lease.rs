@@ -1,7 +1,7 @@
-//! Keeping leases alive.
+//! Keeps leases alive.
 //!
-//! A lease is renewed after a third of its TTL. While the cluster does not answer, renewals are
-//! sent again every [`PAUSE`], over new streams if need be, until the lease must have expired.
+//! A lease is renewed after a third of its TTL. While the cluster does not respond, the renewal is repeated
+//! every 500 ms, on a new stream if necessary, until the lease must have expired.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ struct Open {
 }
 
 impl Client {
-    /// Begins to keep a lease alive.
+    /// Returns a [`KeepAlive`] for a lease. It sends nothing until it is awaited.
     pub fn keep_alive(&self, id: i64) -> KeepAlive {
         let first = match self.config().dial_timeout {
             Some(timeout) if !timeout.is_zero() => timeout + FIRST_ANSWER,
@@ -57,7 +57,7 @@ impl Client {
         }
     }
 
-    /// Renews a lease once; a lease that is gone is an error.
+    /// Renews a lease once. Fails if the lease has expired or was revoked.
     pub async fn keep_alive_once(&self, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
         loop {
             match self.renew(id).await {
@@ -86,8 +86,8 @@ impl Client {
 }
 
 impl KeepAlive {
-    /// The answer to the next renewal; `None` once the lease has expired or was revoked. May be
-    /// dropped and called again.
+    /// Waits for the response to the next renewal, and returns `None` once the lease has expired or was
+    /// revoked. This is cancel safe.
     pub async fn next(&mut self) -> Option<LeaseKeepAliveResponse> {
         while !self.ended {
             let step = tokio::time::timeout_at(self.expiry, self.step()).await;

@@ -1,13 +1,37 @@
-//! A client of the etcd API over gRPC: several endpoints behind one handle, retries that never
-//! repeat a write which may have been applied, tokens, watches that resume, leases kept alive, and
-//! the lock and election recipes.
+//! An asynchronous client for etcd and oxetcd, built on Tokio.
 //!
-//! [`client::Client`] is cheap to clone; a clone may carry a deadline or ask for a leader. Every
-//! unary call of the API is a method that takes the request message ([`rpc`]).
+//! ```no_run
+//! # async fn example() -> Result<(), client::Error> {
+//! let client = client::Client::connect(["http://127.0.0.1:2379"]).await?;
+//! let kv = client.kv();
+//! let mut events = kv.watch_prefix("/config/").await?;
 //!
-//! **Architecture invariant:** knows the API only; nothing of the server's crates.
+//! kv.put("/config/color", "green").await?;
+//! assert_eq!(kv.get("/config/color").await?.unwrap().value, "green");
+//!
+//! while let Some(event) = events.next().await {
+//!     println!("{:?}", event?.kv);
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! | To | Use |
+//! |---|---|
+//! | Connect, optionally with TLS or a password | [`Client::connect`], [`Config`] |
+//! | Get, put, delete, watch, or run a transaction | [`Client::kv`], [`Kv`], [`Compare`] |
+//! | Make keys expire | [`Client::grant`], [`Lease`], [`Session`] |
+//! | Take a lock or elect a leader | [`Mutex`], [`Election`] |
+//! | Make any other call of the API | The methods of [`Client`], with the messages in [`proto`] |
+//!
+//! The client balances requests over its endpoints and reconnects automatically. It retries reads, but
+//! never repeats a write that may have been applied. A request waits for a connection for as long as it
+//! takes, unless it has a timeout or a [deadline](Client::with_timeout).
+//!
+//! The manual page is `docs/reference/client.md`. This crate depends on none of the server's crates.
 
 mod balancer;
+pub mod builders;
 mod channel;
 pub mod client;
 pub mod config;
@@ -29,3 +53,33 @@ pub mod rpc;
 pub mod session;
 pub mod stream;
 pub mod watch;
+
+pub use api::{
+    self,
+    error::Error as EtcdError,
+    etcdserverpb::{
+        self as proto,
+        range_request::{SortOrder, SortTarget},
+    },
+    kv::KeyValue,
+    mvccpb::event::EventType,
+};
+pub use bytes::Bytes;
+pub use futures_core::Stream;
+pub use tls::{self, ClientOptions as TlsOptions};
+pub use tonic::Code;
+
+pub use crate::{
+    builders::{
+        Compare, DeleteResult, Event, Events, Kv, Lease, ListResult, OpResult, PutResult, TxnResult,
+    },
+    client::Client,
+    config::{Config, Credentials},
+    election::Election,
+    endpoint::Endpoint,
+    error::Error,
+    lease::KeepAlive,
+    mutex::Mutex,
+    session::Session,
+    watch::{WatchResponse, Watcher},
+};

@@ -1,30 +1,47 @@
-//! A lock over the cluster, compatible with that of etcd's clients: the oldest key under
-//! `NAME/` is the owner's; keys are named by the session's lease.
+//! A distributed lock that is compatible with those of etcd's Go client and `etcdctl lock`.
+//!
+//! Each contender creates a key under `NAME/`, named after its session's lease. The oldest key owns the lock.
 
 use api::etcdserverpb::{DeleteRangeRequest, PutRequest, ResponseHeader};
 
-use crate::{error::Error, kv, queue, session::Session};
+use crate::{builders::Condition, error::Error, kv, queue, session::Session};
 
-/// A place in the queue for a lock.
+/// A distributed lock. It is held until [`Mutex::unlock`] or the end of the session, not until it is dropped.
+/// Contenders need separate sessions: two mutexes with the same session and name are the same contender.
 pub struct Mutex<'a> {
     session: &'a Session,
     prefix: String,
     key: String,
     revision: i64,
     header: ResponseHeader,
+    is_locked: bool,
 }
 
 impl<'a> Mutex<'a> {
-    /// A handle on the lock `name`; takes no place yet.
+    /// Creates a handle to the lock `name`, without acquiring it.
     pub fn new(session: &'a Session, name: &str) -> Mutex<'a> {
         let prefix = format!("{name}/");
         let key = format!("{prefix}{:x}", session.lease());
-        Mutex { session, prefix, key, revision: 0, header: ResponseHeader::default() }
+        Mutex {
+            session,
+            prefix,
+            key,
+            revision: 0,
+            header: ResponseHeader::default(),
+            is_locked: false,
+        }
     }
 
-    /// Takes the lock; waits while others have it. When waiting fails, the place is given up. A
-    /// caller that stops waiting must [`unlock`](Mutex::unlock).
+    /// Acquires the lock, waiting behind earlier contenders. If waiting fails, it leaves the queue. A caller
+    /// that cancels this call must [`unlock`](Mutex::unlock).
     pub async fn lock(&mut self) -> Result<(), Error> {
+        self.is_locked = false;
+        self.acquire().await?;
+        self.is_locked = true;
+        Ok(())
+    }
+
+    async fn acquire(&mut self) -> Result<(), Error> {
         let client = self.session.client();
         let put = kv::put_op(PutRequest {
             key: self.key.clone().into(),
@@ -68,7 +85,7 @@ impl<'a> Mutex<'a> {
         Ok(Ok(()))
     }
 
-    /// Gives up the lock, or the place in its queue.
+    /// Releases the lock, or leaves its queue.
     pub async fn unlock(&mut self) -> Result<(), Error> {
         let request =
             DeleteRangeRequest { key: self.key.clone().into(), ..DeleteRangeRequest::default() };
@@ -76,12 +93,18 @@ impl<'a> Mutex<'a> {
         Ok(())
     }
 
-    /// The key that stands for the place.
+    /// Returns a transaction condition that holds while the lock that [`Mutex::lock`] acquired is held.
+    /// Before that call has succeeded, the condition never holds.
+    pub fn is_owner(&self) -> Condition {
+        kv::created_at(self.key.clone(), if self.is_locked { self.revision } else { -1 })
+    }
+
+    /// Returns the key of this contender.
     pub fn key(&self) -> &str {
         &self.key
     }
 
-    /// The header of the answer that gave the lock; its revision orders owners.
+    /// Returns the header of the response that granted the lock. Its revision can serve as a fencing token.
     pub fn header(&self) -> ResponseHeader {
         self.header
     }

@@ -28,24 +28,24 @@ macro_rules! calls {
 }
 
 calls! {
-    /// Reads keys.
+    /// Reads keys. [`Kv::get`](crate::Kv::get) is the builder for this call.
     range(RangeRequest) -> RangeResponse, Repeatable "KV/Range";
-    /// Puts one key.
+    /// Sets a key. [`Kv::put`](crate::Kv::put) is the builder for this call.
     put(PutRequest) -> PutResponse, Once "KV/Put";
-    /// Deletes keys.
+    /// Deletes keys. [`Kv::delete`](crate::Kv::delete) is the builder for this call.
     delete_range(DeleteRangeRequest) -> DeleteRangeResponse, Once "KV/DeleteRange";
-    /// Runs a transaction.
+    /// Runs a transaction. [`Kv::txn`](crate::Kv::txn) is the builder for this call.
     txn(TxnRequest) -> TxnResponse, Once "KV/Txn";
-    /// Forgets the history before a revision.
+    /// Discards the history before a revision.
     compact(CompactionRequest) -> CompactionResponse, Once "KV/Compact";
-    /// Makes a lease.
+    /// Grants a lease.
     lease_grant(LeaseGrantRequest) -> LeaseGrantResponse, Once "Lease/LeaseGrant";
-    /// Ends a lease and deletes its keys.
+    /// Revokes a lease and deletes its keys.
     lease_revoke(LeaseRevokeRequest) -> LeaseRevokeResponse, Once "Lease/LeaseRevoke";
-    /// What is left of a lease.
+    /// Returns the remaining TTL of a lease, and optionally its keys.
     lease_time_to_live(LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse,
         Repeatable "Lease/LeaseTimeToLive";
-    /// All leases.
+    /// Lists all leases.
     lease_leases(LeaseLeasesRequest) -> LeaseLeasesResponse, Repeatable "Lease/LeaseLeases";
     /// Adds a member.
     member_add(MemberAddRequest) -> MemberAddResponse, Once "Cluster/MemberAdd";
@@ -53,19 +53,19 @@ calls! {
     member_remove(MemberRemoveRequest) -> MemberRemoveResponse, Once "Cluster/MemberRemove";
     /// Changes the peer URLs of a member.
     member_update(MemberUpdateRequest) -> MemberUpdateResponse, Once "Cluster/MemberUpdate";
-    /// The members.
+    /// Lists the members.
     member_list(MemberListRequest) -> MemberListResponse, Repeatable "Cluster/MemberList";
-    /// Makes a learner a voter.
+    /// Promotes a learner to a voting member.
     member_promote(MemberPromoteRequest) -> MemberPromoteResponse, Once "Cluster/MemberPromote";
-    /// The state of the member that answers.
+    /// Returns the status of the member that responds.
     status(StatusRequest) -> StatusResponse, Repeatable "Maintenance/Status";
-    /// Defragments the member that answers.
+    /// Defragments the backend of the member that responds.
     defragment(DefragmentRequest) -> DefragmentResponse, Once "Maintenance/Defragment";
-    /// A hash of the whole store of the member that answers.
+    /// Returns a hash of the whole backend of the member that responds.
     hash(HashRequest) -> HashResponse, Repeatable "Maintenance/Hash";
-    /// A hash of the keys up to a revision, of the member that answers.
+    /// Returns a hash of the keys up to a revision, from the member that responds.
     hash_kv(HashKvRequest) -> HashKvResponse, Repeatable "Maintenance/HashKV";
-    /// Asks the leader to hand over.
+    /// Asks the leader to transfer leadership.
     move_leader(MoveLeaderRequest) -> MoveLeaderResponse, Repeatable "Maintenance/MoveLeader";
     /// Validates, starts or cancels a downgrade.
     downgrade(DowngradeRequest) -> DowngradeResponse, Once "Maintenance/Downgrade";
@@ -73,15 +73,15 @@ calls! {
     auth_enable(AuthEnableRequest) -> AuthEnableResponse, Once "Auth/AuthEnable";
     /// Turns authentication off.
     auth_disable(AuthDisableRequest) -> AuthDisableResponse, Once "Auth/AuthDisable";
-    /// Whether authentication is on.
+    /// Returns whether authentication is enabled.
     auth_status(AuthStatusRequest) -> AuthStatusResponse, Once "Auth/AuthStatus";
     /// Exchanges a name and password for a token.
     authenticate(AuthenticateRequest) -> AuthenticateResponse, Once "Auth/Authenticate";
     /// Adds a user.
     user_add(AuthUserAddRequest) -> AuthUserAddResponse, Once "Auth/UserAdd";
-    /// The roles of a user.
+    /// Returns the roles of a user.
     user_get(AuthUserGetRequest) -> AuthUserGetResponse, Repeatable "Auth/UserGet";
-    /// All users.
+    /// Lists all users.
     user_list(AuthUserListRequest) -> AuthUserListResponse, Repeatable "Auth/UserList";
     /// Deletes a user.
     user_delete(AuthUserDeleteRequest) -> AuthUserDeleteResponse, Once "Auth/UserDelete";
@@ -91,21 +91,21 @@ calls! {
     /// Grants a role to a user.
     user_grant_role(AuthUserGrantRoleRequest) -> AuthUserGrantRoleResponse,
         Once "Auth/UserGrantRole";
-    /// Takes a role from a user.
+    /// Revokes a role from a user.
     user_revoke_role(AuthUserRevokeRoleRequest) -> AuthUserRevokeRoleResponse,
         Once "Auth/UserRevokeRole";
     /// Adds a role.
     role_add(AuthRoleAddRequest) -> AuthRoleAddResponse, Once "Auth/RoleAdd";
-    /// The permissions of a role.
+    /// Returns the permissions of a role.
     role_get(AuthRoleGetRequest) -> AuthRoleGetResponse, Repeatable "Auth/RoleGet";
-    /// All roles.
+    /// Lists all roles.
     role_list(AuthRoleListRequest) -> AuthRoleListResponse, Repeatable "Auth/RoleList";
     /// Deletes a role.
     role_delete(AuthRoleDeleteRequest) -> AuthRoleDeleteResponse, Once "Auth/RoleDelete";
     /// Grants a permission to a role.
     role_grant_permission(AuthRoleGrantPermissionRequest) -> AuthRoleGrantPermissionResponse,
         Once "Auth/RoleGrantPermission";
-    /// Takes a permission from a role.
+    /// Revokes a permission from a role.
     role_revoke_permission(AuthRoleRevokePermissionRequest) -> AuthRoleRevokePermissionResponse,
         Once "Auth/RoleRevokePermission";
 }
@@ -119,9 +119,9 @@ impl Client {
     }
 }
 
-/// Calls that members of oxetcd have and those of etcd have not.
+/// Calls that oxetcd implements and etcd does not.
 impl Client {
-    /// The state of the member that answers, and its view of the others.
+    /// Returns the state of the member that responds, and its view of the others.
     pub async fn inspect(&self) -> Result<InspectResponse, Error> {
         self.unary("/oxetcdpb.Operations/Inspect", Policy::Repeatable, InspectRequest {}).await
     }
@@ -134,7 +134,7 @@ impl Client {
         self.unary("/oxetcdpb.Operations/SetAutopilot", Policy::Once, request).await
     }
 
-    /// How the continuous backup of the member that answers is.
+    /// Returns the status of the continuous backup of the member that responds.
     pub async fn backup_status(
         &self,
         request: BackupStatusRequest,
@@ -142,7 +142,7 @@ impl Client {
         self.unary("/oxetcdpb.Backup/Status", Policy::Repeatable, request).await
     }
 
-    /// Asks the leader for a new base of the backup.
+    /// Asks the leader to take a new full backup.
     pub async fn backup_make_base(
         &self,
         request: MakeBaseRequest,

@@ -1,4 +1,4 @@
-//! A lease that is kept alive in the background: what locks and elections hang on.
+//! A lease that is kept alive in the background. Locks and elections are built on it.
 
 use std::time::Duration;
 
@@ -7,10 +7,11 @@ use tokio::{sync::watch, task::AbortHandle};
 
 use crate::{client::Client, error::Error};
 
-/// The TTL of a session in seconds unless told otherwise.
+/// The TTL in seconds that etcd's Go client gives a session by default.
 pub const DEFAULT_TTL: i64 = 60;
 
-/// A lease of this client, alive until the session is dropped or the cluster lets it expire.
+/// A lease that a background task renews. Dropping the session stops the renewals, so the lease expires
+/// after its TTL. [`Session::close`] revokes it at once.
 pub struct Session {
     client: Client,
     lease: i64,
@@ -34,23 +35,23 @@ impl Session {
         Ok(Session { client, lease, ttl, alive, task: task.abort_handle() })
     }
 
-    /// The client of the session.
+    /// Returns the session's client.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// The session's lease.
+    /// Returns the ID of the session's lease.
     pub fn lease(&self) -> i64 {
         self.lease
     }
 
-    /// Returns when the lease is kept alive no more: it expired or was revoked.
+    /// Waits until the lease has expired or was revoked. Its locks and leaderships are then lost.
     pub async fn done(&self) {
         let mut alive = self.alive.clone();
         while alive.changed().await.is_ok() {}
     }
 
-    /// Revokes the lease.
+    /// Revokes the lease, which releases its locks and deletes its keys.
     pub async fn close(self) -> Result<(), Error> {
         self.task.abort();
         // After the TTL the lease is gone anyway.

@@ -1,4 +1,4 @@
-//! Calls that answer with many messages: snapshots and streamed ranges.
+//! Calls whose response is a stream: snapshots and streamed reads.
 
 use api::etcdserverpb::{
     RangeRequest, RangeResponse, RangeStreamResponse, SnapshotRequest, SnapshotResponse,
@@ -7,7 +7,7 @@ use tonic::{Code, Streaming};
 
 use crate::{client::Client, error::Error, retry};
 
-/// The answers of one call, in order.
+/// The responses of one streaming call, in order.
 pub struct Answers<R> {
     client: Client,
     stream: Streaming<R>,
@@ -16,8 +16,8 @@ pub struct Answers<R> {
 }
 
 impl<R> Answers<R> {
-    /// The next answer; `None` after the last. The deadline of the client that made the call
-    /// bounds this too.
+    /// Waits for the next response, and returns `None` after the last one. The deadline of the client that
+    /// made the call applies.
     pub async fn next(&mut self) -> Result<Option<R>, Error> {
         match self.first.take() {
             Some(answer) => Ok(Some(answer)),
@@ -27,8 +27,8 @@ impl<R> Answers<R> {
 }
 
 impl Client {
-    /// Asks one member for a snapshot of its store. Until the first piece has come, the call is
-    /// made again while the cluster is unavailable.
+    /// Downloads a snapshot of one member's backend. Until the first chunk arrives, the call is retried
+    /// while the cluster is unavailable.
     pub async fn snapshot(&self) -> Result<Answers<SnapshotResponse>, Error> {
         let mut attempt = 0;
         loop {
@@ -52,7 +52,7 @@ impl Client {
         Ok(Answers { client: self.clone(), stream, first })
     }
 
-    /// Reads keys as a stream of pieces. Not repeated when it fails.
+    /// Reads keys as a stream of chunks. The call is not retried if it fails.
     pub async fn range_stream(
         &self,
         request: RangeRequest,
@@ -61,7 +61,7 @@ impl Client {
         Ok(Answers { client: self.clone(), stream, first: None })
     }
 
-    /// Reads keys as a stream and puts the pieces together into what `range` would answer.
+    /// Reads keys as a stream, and combines the chunks into the response that [`Client::range`] would return.
     pub async fn range_collected(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
         let mut pieces = self.range_stream(request).await?;
         let mut whole = RangeResponse::default();

@@ -1,10 +1,16 @@
-//! Watches that survive the loss of a connection, as those of etcd's clients do.
+//! Watches that resume after a lost connection, at the first revision that was not delivered.
 //!
-//! Each watch has a stream of its own, so that one which is read slowly holds up no other; the
-//! HTTP/2 window of the stream is what bounds what waits for the reader. After a loss the watch is
-//! made again at the first revision that was not delivered.
+//! Each watch has its own gRPC stream, so a slow reader does not delay other watches. The stream's HTTP/2
+//! window limits how much is buffered. [`Kv::watch`](crate::Kv::watch) adds decoded events on top of this.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    fmt,
+    future::poll_fn,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
 
 use api::{
     etcdserverpb::{
@@ -13,6 +19,7 @@ use api::{
     },
     mvccpb::Event,
 };
+use futures_core::{Stream, future::BoxFuture};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -29,25 +36,25 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 /// The watch id of answers that concern every watch of a stream, and of refused watches.
 const NO_WATCH: i64 = -1;
 
-/// What a watch delivers: the events of one or more revisions, progress, or its end.
+/// One response of a watch: the events of one or more revisions, a progress notification, or its end.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct WatchResponse {
-    /// Cluster, member, and the store's revision when this was sent.
+    /// The cluster, the member, and the revision of the key space when the response was sent.
     pub header: ResponseHeader,
-    /// Changes in the order of their revisions; a revision is never divided.
+    /// The changes, in revision order. The events of one revision are never split across responses.
     pub events: Vec<Event>,
-    /// The compaction that overtook the watch, if one did.
+    /// The compaction revision, if the watch ended because its next revision was compacted. Otherwise 0.
     pub compact_revision: i64,
-    /// This is the last response.
+    /// Whether this is the last response.
     pub canceled: bool,
-    /// Why the watch ended, when it did not by compaction.
+    /// Why the watch ended, if the reason was not a compaction.
     pub failure: Option<Error>,
     /// Whether this is the response to a progress request, as opposed to a periodic notification.
     pub requested: bool,
 }
 
 impl WatchResponse {
-    /// Why the watch ended, if this is its end.
+    /// Returns why the watch ended, if this is its last response.
     pub fn error(&self) -> Option<Error> {
         if let Some(failure) = &self.failure {
             return Some(failure.clone());
@@ -62,7 +69,7 @@ impl WatchResponse {
         Some(Error::Status { code: Code::OutOfRange, message: etcd.message().to_owned() })
     }
 
-    /// Whether this only tells how far the watch is.
+    /// Whether this is a progress notification, which has a revision but no events.
     pub fn is_progress(&self) -> bool {
         self.events.is_empty()
             && !self.canceled
@@ -74,8 +81,21 @@ impl WatchResponse {
 /// Requests of one watch's stream; empty while there is none.
 type Requests = Arc<Mutex<Option<mpsc::Sender<WatchRequest>>>>;
 
-/// A watch. Dropping it ends the watch.
+/// The responses of a watch, from [`Client::watch`]. This is a [`Stream`], and dropping it cancels the
+/// watch.
 pub struct Watcher {
+    header: ResponseHeader,
+    requests: Requests,
+    /// `None` while `pending` owns it.
+    state: Option<Box<State>>,
+    /// The unfinished call of `poll_next`. The mutex is never locked, and only keeps the watcher `Sync`.
+    pending: Mutex<Option<BoxFuture<'static, Step>>>,
+}
+
+type Step = (Box<State>, Option<WatchResponse>);
+
+/// The connection of a watch, and its position.
+struct State {
     client: Client,
     /// The request, whose revision follows what was delivered.
     request: WatchCreateRequest,
@@ -92,13 +112,13 @@ pub struct Watcher {
     pause: Duration,
 }
 
-/// Asks for the progress of a watch from elsewhere than where it is read.
+/// Requests progress notifications for a watch, from any task.
 #[derive(Clone)]
 pub struct ProgressHandle(Requests);
 
 impl ProgressHandle {
-    /// Asks the server how far the watch is; the answer comes as a response of the watch. Lost
-    /// when the connection is.
+    /// Asks the server for a progress notification, which arrives as a response of the watch. The request
+    /// is lost if the connection is.
     pub async fn request(&self) {
         let sender = self.0.lock().clone();
         if let Some(sender) = sender {
@@ -119,10 +139,10 @@ impl ProgressHandle {
 }
 
 impl Client {
-    /// Begins a watch, and waits until it is made or refused; a refusal is its first and last
-    /// response. The client's deadline does not bound a watch.
+    /// Starts a watch, and waits until the server has created or refused it. A refusal is the watcher's
+    /// only response. The client's deadline does not apply.
     pub async fn watch(&self, request: WatchCreateRequest) -> Watcher {
-        let mut watcher = Watcher {
+        let mut watcher = State {
             client: self.without_deadline(),
             request,
             requests: Requests::default(),
@@ -140,14 +160,67 @@ impl Client {
                 break;
             }
         }
-        watcher
+        Watcher {
+            header: watcher.header,
+            requests: watcher.requests.clone(),
+            state: Some(Box::new(watcher)),
+            pending: Mutex::new(None),
+        }
     }
 }
 
 impl Watcher {
-    /// The next response; `None` once the watch has ended. May be dropped and called again without
-    /// losing anything.
+    /// Waits for the next response, and returns `None` once the watch has ended. This is cancel safe, so
+    /// it can be used in `tokio::select!`.
     pub async fn next(&mut self) -> Option<WatchResponse> {
+        match &mut self.state {
+            Some(state) => state.next().await,
+            None => poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await,
+        }
+    }
+
+    /// Returns the header with which the server confirmed the watch. It is empty if the watch was refused.
+    pub fn header(&self) -> ResponseHeader {
+        self.header
+    }
+
+    /// Returns a handle that requests progress notifications.
+    pub fn progress_handle(&self) -> ProgressHandle {
+        ProgressHandle(self.requests.clone())
+    }
+
+    /// Returns why the server refused a watch that has not been read yet.
+    pub(crate) fn refusal(&self) -> Option<Error> {
+        self.state.as_ref()?.first.as_ref()?.error()
+    }
+}
+
+impl Stream for Watcher {
+    type Item = WatchResponse;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<WatchResponse>> {
+        let Watcher { state, pending, .. } = self.get_mut();
+        let step = pending.get_mut().get_or_insert_with(|| {
+            let mut state = state.take().expect("a watcher has its state unless a call is pending");
+            Box::pin(async move {
+                let response = state.next().await;
+                (state, response)
+            })
+        });
+        let (returned, response) = ready!(step.as_mut().poll(cx));
+        (*state, *pending.get_mut()) = (Some(returned), None);
+        Poll::Ready(response)
+    }
+}
+
+impl fmt::Debug for Watcher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Watcher").field("header", &self.header).finish_non_exhaustive()
+    }
+}
+
+impl State {
+    async fn next(&mut self) -> Option<WatchResponse> {
         if let Some(first) = self.first.take() {
             return Some(first);
         }
@@ -159,17 +232,7 @@ impl Watcher {
         None
     }
 
-    /// What the server said when it made the watch; empty if it was refused.
-    pub fn header(&self) -> ResponseHeader {
-        self.header
-    }
-
-    /// A handle to ask for progress with.
-    pub fn progress_handle(&self) -> ProgressHandle {
-        ProgressHandle(self.requests.clone())
-    }
-
-    /// One step: make the watch, or take one message.
+    /// Opens the stream if there is none, and otherwise receives one message.
     async fn advance(&mut self) -> Option<WatchResponse> {
         let Some(stream) = &mut self.stream else {
             return match self.open().await {
