@@ -87,6 +87,15 @@ impl File for WalFile {
     }
 }
 
+/// Sends puts, none of which may be acknowledged, until `has_stopped` holds.
+async fn fail_puts_until(kv: &Kv, has_stopped: impl Fn() -> bool) {
+    eventually(async || {
+        kv.put("during", "1").timeout(Duration::from_millis(300)).await.unwrap_err();
+        has_stopped()
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_failed_wal_sync_or_a_panic_stops_that_member_alone() {
     let (disk, bystander) = (Disk::default(), Member::start().await.unwrap());
@@ -95,7 +104,7 @@ async fn a_failed_wal_sync_or_a_panic_stops_that_member_alone() {
         let kv = kv(&member).await;
         put(&kv, "before", expected).await;
         disk.set(mode);
-        kv.put("during", "1").timeout(Duration::from_secs(1)).await.unwrap_err();
+        fail_puts_until(&kv, || !member.is_running()).await;
         let error = soon(member.wait()).await.unwrap_err();
         assert!(
             matches!(&error, Error::Fatal(why) if why.ends_with(expected)
@@ -119,8 +128,7 @@ async fn members_of_a_cluster_commit_nothing_after_their_wal_syncs_fail() {
     let kv = cluster.client().await.unwrap().kv();
     put(&kv, "before", "1").await;
     disk.set(FAILS);
-    kv.put("during", "1").timeout(Duration::from_secs(1)).await.unwrap_err();
-    eventually(async || cluster.members().iter().any(|member| !member.is_running())).await;
+    fail_puts_until(&kv, || cluster.members().iter().any(|member| !member.is_running())).await;
     let error = soon(cluster.stop()).await.unwrap_err();
     assert!(matches!(&error, Error::Fatal(why) if why.ends_with("(os error 5)")), "{error}");
     disk.set(WORKS);

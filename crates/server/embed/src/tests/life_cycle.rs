@@ -136,3 +136,18 @@ async fn a_client_connects_with_tls_and_a_password() {
     let root = Client::new(config.with_password("root", "secret")).await.unwrap();
     assert_eq!(value(&root.kv(), "a").await, None);
 }
+
+/// The binary executes itself again when it finds a recovery request. This one is invalid, so the
+/// restarted member reports that and continues with its data.
+#[tokio::test]
+async fn a_recovery_request_restarts_the_member_in_process() {
+    let mut member = Builder::new().flag("self-heal", true).start().await.unwrap();
+    let kv = kv(&member).await;
+    put(&kv, "a", "1").await;
+    let dir = member.data_dir().join("member");
+    std::fs::write(dir.join("oxetcd.recover"), "invalid").unwrap();
+    eventually(async || dir.join("oxetcd.recover-failed").exists() || !member.is_running()).await;
+    member.ready().await.unwrap();
+    assert_eq!(value(&kv, "a").await.unwrap(), "1");
+    member.stop().await.unwrap();
+}
