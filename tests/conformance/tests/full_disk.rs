@@ -1,15 +1,18 @@
-//! A disk that is full: the member refuses writes, and goes on with all else.
+//! A full disk: the member rejects puts, continues with everything else, and can get out again.
 
 use std::{
     fs,
-    os::unix::fs::PermissionsExt,
+    os::unix::fs::{PermissionsExt, symlink},
     path::{Path, PathBuf},
     process::Command,
 };
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
-use cluster::measure::noise;
+use cluster::{
+    cluster::{READY_LIMIT, until},
+    measure::noise,
+};
 use conformance::member::{Binary, Kind, Member};
 use tonic::Code;
 
@@ -43,29 +46,85 @@ async fn on_a_disk_of(mebibytes: u32) -> Result<Option<(Member, PathBuf)>> {
     Ok(Some((member, ballast)))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_member_on_a_full_disk_reads_deletes_and_recovers() -> Result<()> {
-    let Some((mut member, ballast)) = on_a_disk_of(150).await? else { return Ok(()) };
-    let mut client = member.client().await;
-    client.put("first", "1").await?;
-    // Something else fills the disk; the log has the room that it needs.
-    fs::write(&ballast, vec![1; 65 << 20])?;
+/// Fills the disk with another file to the last byte.
+fn fill(ballast: &Path) -> Result<()> {
+    let free =
+        Command::new("stat").args(["-fc", "%a %S"]).arg(ballast.with_file_name("")).output()?;
+    let free = String::from_utf8(free.stdout)?;
+    let free: Result<usize, _> = free.split_whitespace().map(str::parse::<usize>).product();
+    // The member may take some of the space in the meantime.
+    if let Err(error) = fs::write(ballast, vec![1; free?]) {
+        assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
+    }
+    Ok(())
+}
 
-    let value = noise(1_000_000);
+/// Puts values under `prefix` until the disk is full, and returns their number.
+async fn put_until_full(member: &Member, prefix: &str, value: &[u8]) -> Result<usize> {
+    let mut client = member.client().await;
     let (mut taken, mut committed) = (0, 0);
-    let refused = loop {
-        match client.put(format!("k{taken}"), value.clone()).await {
+    loop {
+        match client.put(format!("{prefix}{taken}"), value.to_vec()).await {
             Ok(_) => taken += 1,
-            Err(status) if committed == taken => break status,
+            Err(status) if committed == taken => {
+                assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
+                return Ok(taken);
+            }
             // Puts that wait for a slow commit count twice. A hash commits them.
             Err(_) => {
                 client.maintenance.hash(pb::HashRequest {}).await?;
                 committed = taken;
             }
         }
-        assert!(taken < 30, "more than the disk has");
-    };
-    assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
+    }
+}
+
+/// Runs the command that the doctor prints first for a full disk, exactly as printed, and returns it.
+fn follow_the_doctor(member: &Member) -> Result<String> {
+    let links = tempfile::tempdir()?;
+    symlink(Binary::under_test()?.path().canonicalize()?, links.path().join("etcdctl"))?;
+    let shell =
+        |line: &str| Command::new("/bin/sh").args(["-c", line]).env("PATH", links.path()).output();
+    let printed = shell(&format!("etcdctl doctor --endpoints={}", member.client_url()))?.stdout;
+    let printed = String::from_utf8(printed)?;
+    let finding = printed.lines().find(|line| line.contains("enlarge the volume"));
+    let command = finding.and_then(|line| line.split('`').nth(1)).context(printed.clone())?;
+    let output = shell(command)?;
+    ensure!(output.status.success(), "{command}: {output:?}");
+    Ok(command.to_owned())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_a_third_of_the_data_frees_a_disk_that_has_no_space_for_a_copy() -> Result<()> {
+    let Some((mut member, _)) = on_a_disk_of(190).await? else { return Ok(()) };
+    let (mut client, value) = (member.client().await, noise(1_000_000));
+    let stored = put_until_full(&member, "k", &value).await?;
+    assert!(stored > 90, "the WAL must leave most of the disk to the backend, not {stored} MB");
+    for number in (0..stored).step_by(3) {
+        client.delete(format!("k{number}")).await?;
+    }
+    assert!(follow_the_doctor(&member)?.starts_with("etcdctl compaction"));
+    assert!(client.maintenance.defragment(pb::DefragmentRequest {}).await.is_err());
+    assert!(client.status().await?.errors.is_empty());
+    // This is more than the WAL has space for, so it must reuse its segments.
+    for number in 0..stored / 3 - 5 {
+        let put = async || Ok(client.put(format!("new{number}"), value.clone()).await.map(drop)?);
+        until(put, READY_LIMIT).await?;
+    }
+    member.terminate().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_on_a_full_disk_reads_deletes_and_recovers() -> Result<()> {
+    let Some((mut member, ballast)) = on_a_disk_of(150).await? else { return Ok(()) };
+    let mut client = member.client().await;
+    client.put("first", "1").await?;
+    // Something else fills the disk.
+    fs::write(&ballast, vec![1; 65 << 20])?;
+
+    let value = noise(1_000_000);
+    let taken = put_until_full(&member, "k", &value).await?;
+    assert!(taken > 0);
     member.log_with("no space left on device").await;
     // That is this member's own matter: the cluster is not stopped.
     let alarms = client.maintenance.alarm(pb::AlarmRequest::default()).await?.into_inner().alarms;
@@ -76,10 +135,8 @@ async fn a_member_on_a_full_disk_reads_deletes_and_recovers() -> Result<()> {
         assert!(found.is_some_and(|kv| kv.value == value), "k{number} was acknowledged");
         client.delete(format!("k{number}")).await?;
     }
-    assert_eq!(
-        client.put("more", value.clone()).await.unwrap_err().code(),
-        Code::ResourceExhausted
-    );
+    // Without a compaction, only a WAL segment can have been released.
+    assert!(put_until_full(&member, "more", &value).await? < 10);
     fs::remove_file(&ballast)?;
     for number in 0..5 {
         client.put(format!("k{number}"), value.clone()).await?;
@@ -91,33 +148,25 @@ async fn a_member_on_a_full_disk_reads_deletes_and_recovers() -> Result<()> {
 async fn delete_compact_and_defragment_free_a_disk_without_a_byte_left() -> Result<()> {
     let Some((mut member, ballast)) = on_a_disk_of(200).await? else { return Ok(()) };
     let mut client = member.client().await;
-    for number in 0..30 {
+    for number in 0..50 {
         client.put(format!("k{number}"), noise(1_000_000)).await?;
     }
     // A hash commits the store.
     client.maintenance.hash(pb::HashRequest {}).await?;
-    let left =
-        Command::new("stat").args(["-fc", "%a %S"]).arg(ballast.with_file_name("")).output()?;
-    let left = String::from_utf8(left.stdout)?;
-    let left: Result<usize, _> = left.split_whitespace().map(str::parse::<usize>).product();
-    // The member may take some of it meanwhile.
-    if let Err(error) = fs::write(&ballast, vec![1; left?]) {
-        assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
-    }
+    fill(&ballast)?;
     member.log_with("released the reserve").await;
 
     let refused = client.maintenance.defragment(pb::DefragmentRequest {}).await.unwrap_err();
     assert!(refused.message().contains("delete keys and compact"), "{refused}");
     assert_eq!(client.put("a", "b").await.unwrap_err().code(), Code::ResourceExhausted);
-    assert!(client.status().await?.errors.concat().contains("etcdctl defrag"));
-    for number in 2..30 {
+    assert!(client.status().await?.errors.concat().contains("etcdctl doctor"));
+    for number in 2..50 {
         client.delete(format!("k{number}")).await?;
     }
-    let revision = client.status().await?.header.expect("a header").revision;
-    client.compact(revision).await?;
-    // The store has free pages now, which are of no use to the log.
+    assert!(follow_the_doctor(&member)?.starts_with("etcdctl compaction"));
+    // The backend has free pages now, which are of no use to the WAL.
     assert_eq!(client.put("a", "b").await.unwrap_err().code(), Code::ResourceExhausted);
-    client.maintenance.defragment(pb::DefragmentRequest {}).await?;
+    assert!(follow_the_doctor(&member)?.starts_with("etcdctl defrag"));
     client.put("a", "b").await?;
     assert_eq!(client.list("k").await?.len(), 2);
     assert!(client.status().await?.errors.is_empty());

@@ -79,6 +79,11 @@ impl Applier {
         self.at
     }
 
+    /// Takes a Raft snapshot after the next batch of entries, even if none is due.
+    pub fn request_snapshot(&mut self) {
+        self.cuts.at_once();
+    }
+
     /// Applies entries that were committed together.
     pub fn run(&mut self, entries: &[Entry], hooks: &mut impl ApplyHooks) {
         let Some(last) = entries.last() else { return };

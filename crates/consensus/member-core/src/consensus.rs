@@ -30,6 +30,7 @@ use self::inline::InlinePolicy;
 use crate::{
     apply::At,
     disk::{DiskWatch, Verdict},
+    priority::Priority,
     snapshots::Snapshots,
     wal_writer::PersistRequest,
 };
@@ -95,6 +96,9 @@ pub enum Ticked {
     /// The tick was passed to Raft, and this leader began to transfer leadership because its disk is
     /// stalled.
     HandingOver,
+    /// The tick was passed to Raft, and this leader began to transfer leadership to a member with a
+    /// higher priority.
+    Yielding(MemberId),
     /// This leader stepped down, because its disk is stalled and the transfer took too long.
     SteppedDown,
     /// The tick was withheld, because a member with a stalled disk must not campaign.
@@ -107,6 +111,9 @@ pub struct Consensus {
     node: Node,
     snapshots: Snapshots,
     disk: DiskWatch,
+    priority: Priority,
+    /// The last result of [`Consensus::set_health`].
+    is_healthy: bool,
     role: Role,
     serves_reads: bool,
     inline: InlinePolicy,
@@ -132,6 +139,8 @@ impl Consensus {
             node,
             snapshots,
             disk: DiskWatch::new(election_timeout_ms),
+            priority: Priority::new(election_timeout_ms),
+            is_healthy: true,
             role: Role::Follower,
             serves_reads: false,
             inline: InlinePolicy::new(inline_entries_max),
@@ -140,6 +149,21 @@ impl Consensus {
             outputs: Vec::new(),
             jobs: Vec::new(),
         }
+    }
+
+    /// Sets `--leader-priority`, which is 0 by default.
+    pub fn set_priority(&mut self, priority: i32) {
+        self.priority.set(priority);
+    }
+
+    /// Reports what consensus cannot see about this member's ability to lead: whether the rest of the
+    /// member works, and to which members it is connected. A member that could not win the election or
+    /// serve afterwards does not attract leadership, whatever its priority.
+    pub fn set_health(&mut self, works: bool, is_connected: impl Fn(MemberId) -> bool) {
+        let voters = &self.snapshots.members().voters;
+        let reachable =
+            voters.iter().filter(|id| **id == self.id.0 || is_connected(MemberId(**id)));
+        self.is_healthy = works && reachable.count() > voters.len() / 2;
     }
 
     /// Returns the Raft node, for inspection.
@@ -164,6 +188,7 @@ impl Consensus {
                 self.last_persisted = *ready;
                 self.disk.end(*ready);
             }
+            Input::Message(message) if self.leads() => self.priority.receive(message, now_ms),
             Input::Applied { index } => self.snapshots.applied(*index),
             Input::SnapshotStatus { delivered: true, .. } => self.snapshots.store_delivered(now_ms),
             _ => {}
@@ -176,7 +201,12 @@ impl Consensus {
     /// persist its vote.
     pub fn tick(&mut self, now_ms: u64) -> Ticked {
         let leads = self.leads();
-        let ticked = match self.check_disk(now_ms) {
+        let verdict = self.check_disk(now_ms);
+        let can_lead =
+            self.is_healthy && verdict == Verdict::Fine && !self.snapshots.is_restoring();
+        self.priority.assess(can_lead, &self.node.positions(), now_ms);
+        let ticked = match verdict {
+            Verdict::Fine if leads => self.yield_to_priority(now_ms),
             Verdict::Fine => Ticked::Passed,
             Verdict::HandOver if leads => {
                 if let Some(transferee) = self.transferee() {
@@ -193,6 +223,16 @@ impl Consensus {
         };
         self.handle(Input::Tick, now_ms);
         ticked
+    }
+
+    fn yield_to_priority(&mut self, now_ms: u64) -> Ticked {
+        let node = &self.node;
+        let Some(transferee) = self.priority.transferee(&node.status(), || node.peers(), now_ms)
+        else {
+            return Ticked::Passed;
+        };
+        self.handle(Input::TransferLeader(transferee), now_ms);
+        Ticked::Yielding(transferee)
     }
 
     fn check_disk(&mut self, now_ms: u64) -> Verdict {
@@ -314,7 +354,8 @@ impl Consensus {
                 self.snapshots.members_changed(conf_state, index);
                 return None;
             }
-            Output::Send(messages) => {
+            Output::Send(mut messages) => {
+                self.priority.offer(&mut messages);
                 let is_snapshot = |message: &Message| message.r#type == MessageType::MsgSnap as i32;
                 if messages.iter().any(is_snapshot) {
                     self.snapshots.store_sent(now_ms);

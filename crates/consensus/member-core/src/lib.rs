@@ -14,6 +14,7 @@ mod disk;
 pub mod history;
 pub mod lookout;
 pub mod order;
+mod priority;
 pub mod reads;
 pub mod renewals;
 pub mod snapshots;

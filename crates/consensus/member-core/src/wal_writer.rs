@@ -125,6 +125,8 @@ pub struct WalWriter<T> {
     fs: Arc<dyn Fs>,
     snap_dir: PathBuf,
     keep: Keep,
+    /// Whether the WAL is kept as small as possible. See [`WalWriter::shrink`].
+    is_shrunk: bool,
     /// The readies that will share the next sync.
     batch: Batch,
     /// The next step of the current job.
@@ -168,7 +170,7 @@ impl<T> WalWriter<T> {
     /// Creates a writer without pending work. The directory `snap_dir` must exist.
     pub fn new(wal: Wal, fs: Arc<dyn Fs>, snap_dir: PathBuf, keep: Keep) -> WalWriter<T> {
         let (batch, next, restoring) = (Batch::default(), None, None);
-        WalWriter { wal, fs, snap_dir, keep, batch, next, restoring }
+        WalWriter { wal, fs, snap_dir, keep, is_shrunk: false, batch, next, restoring }
     }
 
     /// Takes the next step, or returns `None` when all jobs are finished. Consecutive
@@ -217,6 +219,27 @@ impl<T> WalWriter<T> {
     /// has not uploaded them yet. `None` removes the hold.
     pub fn hold_from(&mut self, index: Option<RaftIndex>) {
         self.wal.hold_from(index);
+    }
+
+    /// Switches to segments of `segment_bytes`. With `is_shrunk`, it also deletes every segment as soon
+    /// as neither a restart nor a backup needs it, unless all are to be kept. The WAL then reuses a small
+    /// amount of space, so that a member with a nearly full disk can still write.
+    pub fn shrink(&mut self, is_shrunk: bool, segment_bytes: u64) -> Result<Purged, WalError> {
+        self.is_shrunk = is_shrunk;
+        self.wal.set_segment_bytes(segment_bytes).attempt("failed to resize the WAL segment")?;
+        let mut purged = Purged::default();
+        purged.error = self.purge(&mut purged).err();
+        Ok(purged)
+    }
+
+    /// Returns whether the WAL is being kept small.
+    pub fn is_shrunk(&self) -> bool {
+        self.is_shrunk
+    }
+
+    /// Returns whether the WAL is being kept small and a Raft snapshot would release a segment.
+    pub fn needs_snapshot(&self) -> bool {
+        self.is_shrunk && self.keep.segments > 0 && self.wal.locked_segments() > 1
     }
 
     /// Writes and syncs any buffered data, and closes the WAL.
@@ -283,7 +306,8 @@ impl<T> WalWriter<T> {
             }
         }
         if self.keep.segments > 0 {
-            purged.segments = self.wal.purge(self.keep.segments)?;
+            purged.segments =
+                self.wal.purge(if self.is_shrunk { 1 } else { self.keep.segments })?;
         }
         Ok(())
     }

@@ -31,3 +31,4 @@ pub use config::{Config, Error, Recovered};
 pub use input::Input;
 pub use node::{Node, PeerProgress, ReplicationState, Status};
 pub use output::{Output, Refusal, Role};
+pub use progress::Positions;

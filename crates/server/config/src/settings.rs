@@ -139,6 +139,8 @@ settings! {
     copy autopilot: bool = false;
     /// `--autopilot-dead-after`.
     copy autopilot_dead_after: GoDuration = GoDuration::from_secs(5 * 60);
+    /// `--leader-priority`.
+    copy leader_priority: i64 = 0;
     /// `--autopilot-start-within`.
     copy autopilot_start_within: GoDuration = GoDuration::from_secs(10 * 60);
     /// `--autopilot-permanent-learners`.

@@ -26,6 +26,10 @@ pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), St
     check_times(config)?;
     check_autopilot_time("--autopilot-dead-after", config.autopilot_dead_after.to_std())?;
     check_autopilot_time("--autopilot-start-within", config.autopilot_start_within.to_std())?;
+    if !(-1000..=1000).contains(&config.leader_priority) {
+        let priority = config.leader_priority;
+        return Err(format!("--leader-priority must be between -1000 and 1000, but is {priority}"));
+    }
     if config.advertise_client_urls.is_empty() {
         return Err(ADVERTISE_MISSING.to_string());
     }

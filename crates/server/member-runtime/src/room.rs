@@ -1,10 +1,16 @@
-//! Room in the store: whether a write fits, and how much of it a long view may keep. [`keeper`] does what
-//! follows from that, [`defrag`] gives free pages back, and [`stalls`] watches for disks that hang.
+//! Disk space and the quota: whether a write fits, and how much space a long read transaction may pin.
+//! [`keeper`] enforces that, [`defrag`] returns free pages to the file system, and [`stalls`] detects
+//! stalled disks.
 //!
 //! The quota limits the logical size, and the pages in use take at most [`backend::Size::EXPANSION_MAX`]
 //! times as much. A read transaction that keeps more than the quota of freed pages from being reused is
 //! aborted. A snapshot from the leader is stored next to the old data until it replaces it. Free disk
 //! space is checked against the real pages, independently of the quota.
+//!
+//! The backend file shrinks only through a copy, which does not fit on a full disk. So a member must be
+//! able to continue with the free pages inside that file, and for that the WAL must still be able to
+//! write. On a disk that is low on space, the WAL therefore cycles through small segments, and the backend
+//! stops growing early enough to leave it the space for them.
 
 pub mod defrag;
 pub mod keeper;
@@ -25,9 +31,17 @@ use crate::failure::Failure;
 use pulse::Pulse;
 use volume::Volumes;
 
-/// Bytes that the next commit may need beyond the pending writes: it writes pages anew, and the old
-/// ones are free only one commit later.
+/// The space that the next commit may need beyond the pending writes. It copies the pages that it
+/// changes, and the originals become free only one commit later.
 const COMMIT_BYTES: u64 = 8 << 20;
+
+/// With less free space than two normal segments, the WAL switches to small ones.
+const WAL_DISK_LOW_BYTES: u64 = 128 << 20;
+/// The size of those segments.
+pub(crate) const SMALL_SEGMENT_BYTES: u64 = 8 << 20;
+/// The space that a growing backend leaves to a WAL on the same disk: the next segment, and as much
+/// again for the writes in progress and for the tombstones of deleted keys.
+const WAL_HEADROOM_BYTES: u64 = 3 * SMALL_SEGMENT_BYTES;
 
 /// Bytes of writes after which the disks are measured again, also before a commit has ended: another
 /// program may have filled them. Only one write waits for that; if those beside it do not fit, their
@@ -50,6 +64,14 @@ pub struct Room {
     counting: tokio::sync::Mutex<()>,
     /// Whether a commit waits for room on the disk.
     disk_full: AtomicBool,
+    /// Whether puts were being rejected for lack of disk space at the last measurement.
+    rejects_puts: AtomicBool,
+    /// Whether the WAL wants a Raft snapshot, so that it can delete segments.
+    snapshot_request: AtomicBool,
+    /// How long the oldest write to the WAL or the backend has been pending.
+    stalled_seconds: AtomicU64,
+    /// [`WAL_HEADROOM_BYTES`], or 0 if the WAL has its own disk.
+    wal_headroom: u64,
     warned: Mutex<Option<Instant>>,
     volumes: Mutex<Volumes>,
     /// Free bytes on the disk of the store, the reserve included.
@@ -67,11 +89,16 @@ pub struct Room {
 impl Room {
     /// The room of a member that has store and log in these folders.
     pub(crate) fn new(store: &Path, log: &Path) -> Room {
+        let volumes = Volumes::new(store, log);
         Room {
+            rejects_puts: AtomicBool::new(false),
+            snapshot_request: AtomicBool::new(false),
+            stalled_seconds: AtomicU64::new(0),
+            wal_headroom: if volumes.are_shared() { WAL_HEADROOM_BYTES } else { 0 },
             counting: tokio::sync::Mutex::default(),
             disk_full: AtomicBool::new(false),
             warned: Mutex::default(),
-            volumes: Mutex::new(Volumes::new(store, log)),
+            volumes: Mutex::new(volumes),
             store_free: AtomicU64::new(u64::MAX),
             log_room: AtomicU64::new(u64::MAX),
             asked: AtomicU64::new(0),
@@ -85,6 +112,28 @@ impl Room {
     /// Bytes by which puts may let the log grow.
     pub(crate) fn log_room(&self) -> u64 {
         self.log_room.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the WAL must be kept small.
+    pub(crate) fn is_wal_disk_low(&self) -> bool {
+        self.log_room() <= WAL_DISK_LOW_BYTES
+    }
+
+    /// Asks the apply thread for a Raft snapshot.
+    pub(crate) fn request_snapshot(&self) {
+        self.snapshot_request.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether a Raft snapshot was requested since the last call.
+    pub(crate) fn take_snapshot_request(&self) -> bool {
+        self.snapshot_request.load(Ordering::Relaxed)
+            && self.snapshot_request.swap(false, Ordering::Relaxed)
+    }
+
+    /// Returns whether the disks have space and respond. This never blocks.
+    pub(crate) fn is_usable(&self) -> bool {
+        let is_full = self.rejects_puts.load(Ordering::Relaxed) || self.is_disk_full();
+        !is_full && self.stalled_seconds.load(Ordering::Relaxed) == 0
     }
 
     /// The writes to the log.
@@ -127,6 +176,8 @@ struct Space {
     room: u64,
     /// By which the log can.
     log_room: u64,
+    /// The part of `room` that the backend must leave to the WAL.
+    wal_headroom: u64,
     /// Changes that wait for the log, or for the next commit.
     waiting: u64,
 }
@@ -142,8 +193,9 @@ impl Space {
 
     fn lacks_disk(&self, cost: u64) -> bool {
         let needed = cost + 2 * self.waiting + COMMIT_BYTES;
-        // Free pages of the file are as good as those of the disk, but not for the log.
-        self.in_use + needed > self.allocated.saturating_add(self.room) || needed > self.log_room
+        // The backend can use the free pages of its file, but the WAL cannot.
+        let capacity = self.allocated.saturating_add(self.room.saturating_sub(self.wal_headroom));
+        self.in_use + needed > capacity || needed > self.log_room
     }
 
     /// Whether a view that keeps so much from being used again must go.
@@ -169,6 +221,7 @@ mod tests {
             counted: in_use,
             room,
             log_room: u64::MAX,
+            wal_headroom: 0,
             waiting,
         }
     }
@@ -185,6 +238,17 @@ mod tests {
         let log_is_full = Space { log_room: 8 * MIB, ..space(quota, [80, 50, 1000, 0]) };
         assert_eq!(log_is_full.lacks(MIB), Some(Short::Disk));
         assert_eq!(space(-1, [80, 50, u64::MAX / MIB, 0]).lacks(u64::MAX / 2), None);
+    }
+
+    #[test]
+    fn a_backend_that_has_stopped_growing_leaves_the_wal_a_segment_and_reuses_its_pages() {
+        let on_one_disk = |in_use, free| Space {
+            log_room: free * MIB,
+            wal_headroom: WAL_HEADROOM_BYTES,
+            ..space(-1, [3000, in_use, free, 0])
+        };
+        let free = (0..100).find(|free| on_one_disk(3000, *free).lacks(MIB).is_none()).unwrap() - 1;
+        assert_eq!(on_one_disk(2000, free - SMALL_SEGMENT_BYTES / MIB).lacks(MIB), None);
     }
 
     #[test]

@@ -359,6 +359,7 @@ fn node_loop(
     }
     let patience_ms = options.limits.election_timeout.as_millis() as u64;
     let many = options.limits.one_thread_entries_max;
-    let consensus = Consensus::new(node, snapshots, patience_ms, many);
+    let mut consensus = Consensus::new(node, snapshots, patience_ms, many);
+    consensus.set_priority(options.config.leader_priority().try_into()?);
     Ok(NodeLoop { consensus, workers, tick: options.limits.heartbeat, ticked_at: None })
 }

@@ -337,6 +337,18 @@ impl Wal {
         self.held_from = index;
     }
 
+    /// Changes the size of the current segment and of later ones. Space that the current one has
+    /// reserved beyond the new size is released.
+    pub fn set_segment_bytes(&mut self, bytes: u64) -> Result<(), Error> {
+        self.options.segment_bytes = bytes;
+        self.guarded(Wal::trim_tail)
+    }
+
+    /// Returns the number of segments that a restart would read, which [`Wal::purge`] cannot remove.
+    pub fn locked_segments(&self) -> usize {
+        self.segments.len()
+    }
+
     /// Deletes segments, oldest first, until `keep` remain, and returns how many it deleted. It stops
     /// at a segment that any process has locked or that [`Wal::hold_from`] protects.
     pub fn purge(&mut self, keep: usize) -> Result<usize, Error> {

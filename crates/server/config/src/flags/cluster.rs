@@ -38,6 +38,10 @@ pub(super) const CLUSTERING: &[Flag] = rows! { Group::Clustering;
      number of revisions).";
     "max-learners", Kind::Int("int", |c| &mut c.max_learners), AS_IN_ETCD,
     "Maximum number of learners (non-voting members) in the cluster.";
+    "leader-priority", Kind::Int("int", |c| &mut c.leader_priority), Status::Extension,
+    "Preference for this member as the leader, from -1000 to 1000. A leader transfers leadership \
+     to a healthy, caught-up voting member that has a higher priority. Elections are not \
+     affected. Members that run etcd have priority 0.";
     "autopilot", Kind::Bool(|c| &mut c.autopilot), Status::Extension,
     "While this member is the leader, automatically promote learners that have caught up, \
      replace dead voting members with them, and remove members that never started. Set it on \

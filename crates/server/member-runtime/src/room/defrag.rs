@@ -65,6 +65,21 @@ pub async fn request(handle: &StoreHandle, patience: Duration) -> Result<(), Fai
     }
 }
 
+/// Returns how many bytes a requested defragmentation would release. Returns 0 if its copy would not fit,
+/// or if the backend would soon take those bytes again.
+pub fn gain(handle: &StoreHandle) -> u64 {
+    let (allocated, in_use) = handle.status().progress().db_size();
+    let fits = handle.room().store_free.load(Ordering::Relaxed)
+        >= in_use + spare(handle, REQUESTED_SPARE_BYTES);
+    let gain = allocated.saturating_sub(in_use);
+    if fits && gain >= 2 * COMMIT_BYTES { gain } else { 0 }
+}
+
+/// Returns the space that a copy must leave free, which is less once puts are being rejected anyway.
+fn spare(handle: &StoreHandle, usual: u64) -> u64 {
+    if keeper::trouble(handle).is_some() { COMMIT_BYTES } else { usual }
+}
+
 /// Serves requests and watches the file, until the member stops.
 pub async fn run(handle: Handle, automatic: Automatic) {
     let Automatic { percent, delay, at_start_bytes } = automatic;
@@ -77,8 +92,7 @@ pub async fn run(handle: Handle, automatic: Automatic) {
         let (allocated, in_use) = handle.progress().db_size();
         let size = Size { allocated, in_use, ..Size::default() };
         let is_requested = !handle.store().room().requests.lock().is_empty();
-        let spare =
-            |usual| if keeper::trouble(handle.store()).is_some() { COMMIT_BYTES } else { usual };
+        let spare = |usual| spare(handle.store(), usual);
         if is_requested {
             defragment(&handle, "request", spare(REQUESTED_SPARE_BYTES)).await;
         } else if trigger.is_due(size, handle.status().clock().now_ms()) {
@@ -188,7 +202,7 @@ fn check_room(handle: &Handle, needed: u64) -> Result<(), Failure> {
     }
     let message = format!(
         "no space left on device to defragment: {} required, {} available; free up disk space, \
-         or delete keys and compact",
+         or delete keys and compact, which frees space inside the backend without a copy",
         size::bytes(needed),
         size::bytes(free)
     );

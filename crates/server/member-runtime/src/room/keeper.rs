@@ -23,8 +23,8 @@ const FULL_PAUSE: Duration = Duration::from_millis(100);
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 /// The message about a full disk, in the log and in `Status`.
 const FULL: &str = "no space left on device, or address space exhausted: writes are rejected, but reads and \
-     deletes still work; free up disk space, or delete keys and run `etcdctl compact` and \
-     `etcdctl defrag`";
+     deletes still work; free up disk space, or delete keys and compact (`etcdctl doctor` prints \
+     the commands)";
 
 fn space(handle: &StoreHandle) -> Space {
     let (allocated, in_use) = handle.status().progress().db_size();
@@ -35,6 +35,7 @@ fn space(handle: &StoreHandle) -> Space {
         counted: handle.status().progress().db_counted(),
         room: handle.status().progress().db_room(),
         log_room: handle.room().log_room(),
+        wal_headroom: handle.room().wal_headroom,
         waiting: (handle.window().pending_bytes() + handle.status().progress().unsynced()) as u64,
     }
 }
@@ -130,6 +131,7 @@ pub(crate) fn measure(handle: &StoreHandle) -> Result<(), backend::Error> {
         .set_db_size(backend::Size { room: size.room.min(store.for_puts), ..size });
     handle.room().store_free.store(store.in_all, Ordering::Relaxed);
     handle.room().log_room.store(log.for_puts, Ordering::Relaxed);
+    handle.room().rejects_puts.store(space(handle).lacks_disk(0), Ordering::Relaxed);
     for (of, free) in [("store", store), ("log", log)] {
         let bytes = i64::try_from(free.for_puts).unwrap_or(i64::MAX);
         handle.observers().metrics().store.free.with_label_values(&[of]).set(bytes);

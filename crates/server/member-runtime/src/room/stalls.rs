@@ -2,7 +2,10 @@
 //! itself, and outlives the threads that do.
 
 use std::{
-    sync::mpsc::{Receiver, RecvTimeoutError},
+    sync::{
+        atomic::Ordering,
+        mpsc::{Receiver, RecvTimeoutError},
+    },
     time::Duration,
 };
 
@@ -35,6 +38,8 @@ pub(crate) fn run(handle: &Handle, limit: Duration, ended: &Receiver<()>) {
                 act(handle, of, stall.seconds(), finding);
             }
         }
+        let longest = watches.iter().map(|(_, _, stall, _)| stall.seconds()).max().unwrap_or(0);
+        handle.store().room().stalled_seconds.store(longest, Ordering::Relaxed);
     }
 }
 
@@ -64,4 +69,9 @@ pub fn troubles(handle: &StoreHandle) -> impl Iterator<Item = String> {
             handle.observers().metrics().store.stalled.with_label_values(&[of]).get() as u64;
         (seconds >= HANGS_AFTER).then(|| text(of, seconds))
     })
+}
+
+/// Returns how long the oldest disk write has been pending, in whole seconds.
+pub fn longest(handle: &StoreHandle) -> Duration {
+    Duration::from_secs(handle.room().stalled_seconds.load(Ordering::Relaxed))
 }

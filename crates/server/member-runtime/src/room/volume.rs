@@ -48,6 +48,11 @@ impl Volumes {
         Volumes { store: volume(store), log: (device(store) != device(log)).then(|| volume(log)) }
     }
 
+    /// Returns whether the WAL and the backend are on the same file system.
+    pub(super) fn are_shared(&self) -> bool {
+        self.log.is_none()
+    }
+
     /// Measures those of store and log, and takes or gives up their reserves.
     pub(super) fn look(&mut self, is_commit_refused: bool) -> (Free, Free) {
         let store = self.store.look(is_commit_refused);

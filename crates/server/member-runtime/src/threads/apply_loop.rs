@@ -86,6 +86,9 @@ impl ApplyLoop {
 
     /// Applies entries that were committed together.
     pub(crate) fn apply_batch(&mut self, handle: &Handle, entries: &[Entry]) {
+        if handle.store().room().take_snapshot_request() {
+            self.applier.request_snapshot();
+        }
         self.applier.run(entries, &mut MemberHooks::new(handle, &self.outputs));
     }
 

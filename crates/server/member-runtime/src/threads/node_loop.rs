@@ -91,8 +91,16 @@ impl NodeLoop {
     fn tick(&mut self, handle: &Handle, now: Instant, now_ms: u64) {
         // This comes first, because the tick may make a late leader step down.
         self.warn_of_late_heartbeats(handle, now);
+        let (status, store) = (handle.status(), handle.store());
+        let is_serving = status.progress().is_ready() && !status.progress().stopping();
+        let works = is_serving && store.room().is_usable() && store.damaged().reason().is_none();
+        self.consensus.set_health(works, |member| status.active_since(member).is_some());
         match self.consensus.tick(now_ms) {
             Ticked::Passed => {}
+            Ticked::Yielding(transferee) => tracing::info!(
+                "transferee-member-id" = %transferee,
+                "transferring leadership to a member that has a higher priority"
+            ),
             Ticked::HandingOver => {
                 tracing::warn!("the WAL disk is stalled; transferring leadership");
             }

@@ -12,7 +12,7 @@ use member_core::wal_writer::{Keep, Purged, WalJob, WalStep, WalWriter};
 use wal::Wal;
 
 use super::{NodeEvent, snapshots, spread::Spread, worker::WorkerThread};
-use crate::{fatal::fatal, handle::Handle};
+use crate::{fatal::fatal, handle::Handle, room::SMALL_SEGMENT_BYTES};
 
 /// Notifies the apply thread that the WAL has durably recorded a snapshot from the leader.
 pub(crate) type RestoreSignal = mpsc::Sender<()>;
@@ -22,8 +22,6 @@ const PREPARE_AFTER_BYTES: u64 = 24 << 20;
 /// The rate of that preparation in bytes per second. The WAL would have to grow by 30 MB/s to overtake
 /// it.
 const PREPARE_RATE: f64 = (48 << 20) as f64;
-/// No segment is prepared with less free space than two segments, because the backend needs it sooner.
-const PREPARE_ROOM_BYTES: u64 = 128 << 20;
 /// A write and sync that takes longer than this is logged.
 const SYNC_SLOW: Duration = Duration::from_secs(1);
 
@@ -33,6 +31,8 @@ pub(crate) struct WalLoop {
     /// The number of bytes that had been written when the current segment was started.
     segment_began_at: u64,
     segments_cut: u64,
+    /// Whether a Raft snapshot was requested to release segments, and has not been recorded yet.
+    awaits_snapshot: bool,
 }
 
 /// Runs the WAL thread, which acknowledges each sync with [`NodeEvent::Persisted`].
@@ -50,7 +50,7 @@ impl WalLoop {
         let keep =
             Keep { segments: handle.limits().wals_max, snapshots: handle.limits().snapshots_max };
         let writer = WalWriter::new(wal, handle.fs().clone(), handle.snap_dir().to_owned(), keep);
-        WalLoop { writer, segment_began_at: 0, segments_cut: 0 }
+        WalLoop { writer, segment_began_at: 0, segments_cut: 0, awaits_snapshot: false }
     }
 
     /// Runs jobs to completion. After each group commit, it calls `on_persisted` with the number of the
@@ -62,6 +62,7 @@ impl WalLoop {
         on_persisted: impl Fn(u64),
     ) {
         while let Some(done) = self.step(handle, &mut jobs) {
+            self.awaits_snapshot &= !matches!(done, WalStep::Released(..) | WalStep::Restored(..));
             match done {
                 WalStep::Persisted { ready, .. } => on_persisted(ready),
                 WalStep::SnapshotFileWritten | WalStep::SnapshotRecorded => {}
@@ -85,8 +86,9 @@ impl WalLoop {
         handle: &Handle,
         jobs: &mut impl Iterator<Item = WalJob<RestoreSignal>>,
     ) -> Option<WalStep<RestoreSignal>> {
+        self.writer.hold_from(handle.progress().log_held_from());
+        self.follow_free_space(handle);
         let writer = &mut self.writer;
-        writer.hold_from(handle.progress().log_held_from());
         let syncs = writer.stats().syncs;
         let began = Instant::now();
         let done = handle.store().room().log_pulse().during(|| writer.step(jobs));
@@ -113,6 +115,29 @@ impl WalLoop {
         Some(done)
     }
 
+    /// Keeps the WAL small while its disk is low on space.
+    fn follow_free_space(&mut self, handle: &Handle) {
+        let room = handle.store().room();
+        let is_low = room.is_wal_disk_low();
+        if is_low != self.writer.is_shrunk() {
+            let size =
+                if is_low { SMALL_SEGMENT_BYTES } else { wal::Options::default().segment_bytes };
+            let purged = room.log_pulse().during(|| self.writer.shrink(is_low, size));
+            let purged = purged.unwrap_or_else(|failed| fatal(failed.what, &failed.error));
+            tracing::info!(
+                "free-bytes" = room.log_room(),
+                "segment-bytes" = size,
+                "purged-segments" = purged.segments,
+                error = purged.error.map(|error| error.to_string()),
+                "adjusted the size of the WAL to the free disk space"
+            );
+        }
+        if self.writer.needs_snapshot() && !self.awaits_snapshot {
+            self.awaits_snapshot = true;
+            room.request_snapshot();
+        }
+    }
+
     /// Starts preparing the next segment once enough of the current one is used.
     fn prepare_segment_if_due(&mut self, handle: &Handle) {
         let stats = self.writer.stats();
@@ -120,9 +145,7 @@ impl WalLoop {
             self.segments_cut = stats.segments_cut;
             self.segment_began_at = stats.bytes;
         }
-        if stats.bytes - self.segment_began_at > PREPARE_AFTER_BYTES
-            && handle.store().room().log_room() > PREPARE_ROOM_BYTES
-        {
+        if stats.bytes - self.segment_began_at > PREPARE_AFTER_BYTES && !self.writer.is_shrunk() {
             prepare_segment(&mut self.writer, handle);
         }
     }

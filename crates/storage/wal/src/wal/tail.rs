@@ -64,6 +64,15 @@ impl Wal {
         Ok(())
     }
 
+    /// Releases the space that lies beyond both the last record and the segment size.
+    pub(super) fn trim_tail(&mut self) -> Result<(), Error> {
+        let needed = self.offset.max(self.options.segment_bytes);
+        if self.at_tail(self.file().len(), "measure")? > needed {
+            self.at_tail(self.file().truncate(needed), "truncate")?;
+        }
+        Ok(())
+    }
+
     /// Encodes the records with which every segment begins.
     pub(super) fn write_header(&mut self) {
         self.encoder.crc();

@@ -74,6 +74,8 @@ pub(super) enum Happened {
     /// A leader's disk is stuck: leadership goes elsewhere, or is given up.
     HandingOver,
     SteppedDown,
+    /// The leader transfers leadership to this member, because of its priority.
+    Yielding(MemberId),
     /// A defragmented copy became the store.
     Swapped,
     /// The member has started from a checkpoint of its index.
@@ -205,6 +207,7 @@ impl Live {
             Input::Tick => match self.consensus.tick(now_ms) {
                 Ticked::Passed | Ticked::Skipped => {}
                 Ticked::HandingOver => self.workers.env.happened.push(Happened::HandingOver),
+                Ticked::Yielding(to) => self.workers.env.happened.push(Happened::Yielding(to)),
                 Ticked::SteppedDown => self.workers.env.happened.push(Happened::SteppedDown),
             },
             input => self.consensus.handle(input, now_ms),

@@ -69,6 +69,15 @@ fn the_autopilot_promotes_replaces_and_clears() {
 }
 
 #[test]
+fn leadership_moves_to_a_member_with_a_higher_priority() {
+    let moves = |seed| {
+        let report = run(seed).unwrap_or_else(|what| panic!("{what}"));
+        report.faults.contains_key("leaders yield to a higher priority")
+    };
+    assert!((5..200).step_by(16).any(moves));
+}
+
+#[test]
 fn the_same_seed_gives_the_same_run() {
     let (one, other) = (run(3).expect("runs clean"), run(3).expect("runs clean"));
     assert_eq!(one.digest, other.digest);

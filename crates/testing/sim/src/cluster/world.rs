@@ -9,6 +9,7 @@ mod faults;
 mod healing;
 mod lockers;
 mod network;
+mod priority;
 mod reads;
 mod recovery;
 mod restore;
@@ -148,6 +149,7 @@ pub(crate) struct World {
     next_member: u64,
     faulty: bool,
     pilots: Option<Pilots>,
+    priorities: Option<priority::Priorities>,
     /// Clients ask for nothing more.
     quiet: bool,
     backup: Option<Backup>,

@@ -34,6 +34,7 @@ pub fn run(seed: u64) -> Result<Report, String> {
     let mut world = World::new(rng, swarm.clone());
     world.backup = Backup::draw(seed);
     world.draw_autopilot(seed);
+    world.draw_priorities(seed);
     world.work().map_err(told)?;
     world.try_recoveries(seed).map_err(told)?;
     world.recover().map_err(told)?;
@@ -73,6 +74,7 @@ impl World {
             next_member: swarm.members + 1,
             faulty: true,
             pilots: None,
+            priorities: None,
             quiet: false,
             backup: None,
             report: Report::default(),
@@ -211,6 +213,7 @@ impl World {
         let members = self.members();
         !members.is_empty()
             && self.autopilot_is_done()
+            && self.has_preferred_leader()
             && members.iter().all(|id| {
                 let live = self.slots.get(id).and_then(|slot| slot.live.as_ref());
                 live.is_some_and(|live| live.applied().0 == committed)

@@ -41,6 +41,7 @@ impl World {
                 if self.lives(member, life) {
                     let pace = self.slots[&member].tick_pace;
                     self.after(TICK_US * pace / 1000, Event::Tick { member, life });
+                    self.report_priority(member);
                     self.feed(member, Input::Tick)?;
                 }
             }
@@ -351,6 +352,7 @@ impl World {
                 }
             }
             Happened::HandingOver => self.count("leaders with a stuck disk hand over"),
+            Happened::Yielding(to) => self.check_yield(member, to.0)?,
             Happened::SteppedDown => self.count("leaders with a stuck disk step down"),
             Happened::Resumed => self.count("starts from a checkpoint of the index"),
             Happened::Swapped => self.count("defragmented copies become the store"),

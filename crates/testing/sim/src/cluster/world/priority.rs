@@ -1,0 +1,71 @@
+//! `--leader-priority` in one seed of sixteen. Leadership must only move upwards, not in quick succession,
+//! and must end up at the highest priority once the faults have stopped.
+
+use std::collections::BTreeMap;
+
+use super::World;
+
+/// A leader waits 5 s for its transferee, but its clock may run fast or jump.
+const SPACING_US: u64 = 2_000_000;
+
+/// The state of a run in which members have different priorities.
+pub(super) struct Priorities {
+    seed: u64,
+    /// When each member last yielded.
+    yielded_us: BTreeMap<u64, u64>,
+}
+
+impl World {
+    /// Gives the members priorities if the seed is one of those that have them.
+    pub(super) fn draw_priorities(&mut self, seed: u64) {
+        self.priorities =
+            (seed % 16 == 5).then(|| Priorities { seed, yielded_us: BTreeMap::new() });
+    }
+
+    /// Returns -1, 0 or 1.
+    fn priority(&self, member: u64) -> i32 {
+        let of = |it: &Priorities| (it.seed / 16 / 3_u64.pow(member as u32 % 4) + member) % 3;
+        self.priorities.as_ref().map_or(0, |it| of(it) as i32 - 1)
+    }
+
+    /// Tells a member its priority and its health, as the server does before each tick.
+    pub(super) fn report_priority(&mut self, member: u64) {
+        if self.priorities.is_none() {
+            return;
+        }
+        let is_linked = |id| !self.cut.contains(&(member, id)) && !self.cut.contains(&(id, member));
+        let running = self.slots.iter().filter(|(_, slot)| slot.live.is_some()).map(|(id, _)| *id);
+        let connected: Vec<u64> = running.filter(|id| is_linked(*id)).collect();
+        let priority = self.priority(member);
+        let slot = self.slot(member);
+        if let Some(live) = &mut slot.live {
+            live.consensus.set_priority(priority);
+            live.consensus.set_health(!slot.damaged, |id| connected.contains(&id.0));
+        }
+    }
+
+    /// Checks a leader's decision to transfer leadership.
+    pub(super) fn check_yield(&mut self, from: u64, to: u64) -> Result<(), String> {
+        self.count("leaders yield to a higher priority");
+        let now_us = self.now_us;
+        let last_us = self.priorities.as_mut().and_then(|it| it.yielded_us.insert(from, now_us));
+        if self.priority(to) <= self.priority(from) {
+            return Err(format!("member {from} yields to {to}, which has no higher priority"));
+        }
+        if last_us.is_some_and(|last_us| now_us - last_us < SPACING_US) {
+            return Err(format!("member {from} yields again immediately"));
+        }
+        Ok(())
+    }
+
+    /// Returns whether no voter has a higher priority than the leader. A slow disk is a lasting fault
+    /// that may rightly keep leadership elsewhere.
+    pub(super) fn has_preferred_leader(&self) -> bool {
+        if self.priorities.is_none() || self.swarm.slow_disk.is_some() || self.swarm.slow_syncs > 0
+        {
+            return true;
+        }
+        let highest = self.voters().into_iter().map(|voter| self.priority(voter)).max();
+        self.leader().map(|leader| self.priority(leader)) >= highest
+    }
+}
