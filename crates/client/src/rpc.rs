@@ -123,7 +123,12 @@ impl Client {
 impl Client {
     /// Returns the state of the member that responds, and its view of the others.
     pub async fn inspect(&self) -> Result<InspectResponse, Error> {
-        self.unary("/oxetcdpb.Operations/Inspect", Policy::Repeatable, InspectRequest {}).await
+        self.inspect_with(InspectRequest::default()).await
+    }
+
+    /// Like [`Client::inspect`], with the options of the request.
+    pub async fn inspect_with(&self, request: InspectRequest) -> Result<InspectResponse, Error> {
+        self.unary("/oxetcdpb.Operations/Inspect", Policy::Repeatable, request).await
     }
 
     /// Changes settings of the autopilot.

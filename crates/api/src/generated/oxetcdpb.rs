@@ -352,8 +352,31 @@ pub mod certificate {
         }
     }
 }
+/// How a member was started.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MemberSetup {
+    /// Differs between processes, even if they have the same member ID.
+    #[prost(uint64, tag = "1")]
+    pub instance: u64,
+    /// The value of --initial-advertise-peer-urls; empty if that is the default.
+    #[prost(string, repeated, tag = "2")]
+    pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The names and peer URLs in --initial-cluster that have never belonged to the cluster.
+    #[prost(message, repeated, tag = "3")]
+    pub absent: ::prost::alloc::vec::Vec<super::etcdserverpb::Member>,
+    /// The absolute paths of --data-dir and --wal-dir. Only administrators receive them.
+    #[prost(string, tag = "4")]
+    pub data_dir: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub wal_dir: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct InspectRequest {}
+pub struct InspectRequest {
+    /// Also returns the result of HashKV for this revision, which learners otherwise reject. Only
+    /// administrators may set it.
+    #[prost(int64, optional, tag = "1")]
+    pub hash_revision: ::core::option::Option<i64>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct InspectResponse {
     #[prost(message, optional, tag = "1")]
@@ -382,6 +405,33 @@ pub struct InspectResponse {
     /// The member's clock.
     #[prost(uint64, tag = "9")]
     pub unix_ms: u64,
+    /// How the member was started.
+    #[prost(message, optional, tag = "20")]
+    pub setup: ::core::option::Option<MemberSetup>,
+    /// How long the oldest disk write has been pending, to the second.
+    #[prost(uint64, tag = "21")]
+    pub stalled_ms: u64,
+    /// The revision of the last compaction.
+    #[prost(int64, tag = "22")]
+    pub compact_revision: i64,
+    /// The bytes that a defragmentation would release; 0 if they are few or its copy would not fit.
+    #[prost(uint64, tag = "23")]
+    pub defrag_frees_bytes: u64,
+    /// The response to `hash_revision`.
+    #[prost(message, optional, tag = "24")]
+    pub hash: ::core::option::Option<super::etcdserverpb::HashKvResponse>,
+    /// The names of the members that have not rejoined since a recovery.
+    #[prost(string, repeated, tag = "25")]
+    pub expected: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The state of self-healing on this member, in sentences.
+    #[prost(string, repeated, tag = "26")]
+    pub repair: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The learners that replace members which heal themselves or rejoin.
+    #[prost(uint64, repeated, tag = "27")]
+    pub replacements: ::prost::alloc::vec::Vec<u64>,
+    /// The other clusters that were recovered from the same one, in a sentence each.
+    #[prost(string, repeated, tag = "28")]
+    pub twins: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Requests to the bucket of the backup that failed since the last success.
     #[prost(uint64, tag = "10")]
     pub backup_failures: u64,

@@ -12,6 +12,12 @@ impl Damaged {
         self.0.fetch_add(rows as u64, Ordering::Relaxed) == 0
     }
 
+    /// Subtracts rows that no longer exist.
+    pub fn remove(&self, rows: usize) {
+        let subtract = |count: u64| Some(count.saturating_sub(rows as u64));
+        let _always = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
+    }
+
     /// Whether there are any, in words.
     pub fn reason(&self) -> Option<String> {
         let rows = self.0.load(Ordering::Relaxed);

@@ -34,6 +34,7 @@ pub mod reconfig;
 pub mod request_id;
 pub mod room;
 pub mod running;
+pub mod setup;
 pub mod slow;
 pub mod store_handle;
 pub mod threads;

@@ -6,6 +6,8 @@ use member_core::autopilot::Policy;
 use membership::Membership;
 use parking_lot::Mutex;
 
+use crate::setup::Setup;
+
 /// The findings at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
@@ -26,6 +28,7 @@ pub struct Findings {
 /// The findings, and the flags of the autopilot.
 pub struct Oversight {
     flags: Policy,
+    setup: Setup,
     findings: Mutex<Findings>,
 }
 
@@ -37,7 +40,12 @@ impl Oversight {
             start_within_ms: config.autopilot_start_within().to_std().as_millis() as u64,
             permanent_learners: config.autopilot_permanent_learners().join(","),
         };
-        Oversight { flags, findings: Mutex::default() }
+        Oversight { flags, setup: Setup::new(config), findings: Mutex::default() }
+    }
+
+    /// Returns how the member was started.
+    pub fn setup(&self) -> &Setup {
+        &self.setup
     }
 
     /// Returns the autopilot's settings in force: the cluster's, and this member's flags for the rest.

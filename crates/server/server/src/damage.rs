@@ -6,6 +6,7 @@
 //! depends on a corrupt row, the member exits rather than diverge. Self-healing or `etcdutl rebuild` repairs it.
 
 use std::{
+    collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -32,12 +33,15 @@ const POSITION_NAME: &str = "oxetcd.scrub";
 
 /// Reports the corruption that reads have found, until the member stops.
 pub(crate) async fn watch(handle: Handle) {
+    let mut known = BTreeSet::new();
     loop {
         tokio::select! {
             () = tokio::time::sleep(INTERVAL) => {}
             () = handle.progress().wait_stopping() => return,
         }
-        let found = handle.store().backend().take_damage();
+        forget_compacted(&handle, &mut known).await;
+        let mut found = handle.store().backend().take_damage();
+        found.retain(|damage| known.insert(damage.clone()));
         if found.is_empty() {
             continue;
         }
@@ -49,6 +53,27 @@ pub(crate) async fn watch(handle: Handle) {
             tracing::warn!("transferring leadership because the backend is corrupt");
             handle.proposer().hand_over_leadership().await;
         }
+    }
+}
+
+/// Stops counting the corrupt rows that a compaction or a snapshot from the leader has removed.
+async fn forget_compacted(handle: &Handle, known: &mut BTreeSet<Damage>) {
+    if handle.store().damaged().reason().is_none() {
+        return known.clear();
+    }
+    let compacted = handle.shared().store().compact_revision();
+    let is_old = |row: &&Damage| row.revision().is_some_and(|it| it.main <= compacted);
+    let mut rows: Vec<Damage> = known.iter().filter(is_old).cloned().collect();
+    let backend = handle.store().backend().clone();
+    let gone = executor::blocking(move || {
+        let view = backend.read().ok()?;
+        rows.retain(|row| matches!(view.get(row.bucket, &row.key), Ok(None)));
+        Some(rows)
+    });
+    for row in gone.await.ok().flatten().unwrap_or_default() {
+        tracing::info!(%row, "a compaction has removed a corrupt row");
+        known.remove(&row);
+        handle.store().damaged().remove(1);
     }
 }
 

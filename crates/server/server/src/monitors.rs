@@ -7,7 +7,9 @@ use tokio::task::JoinSet;
 use member_runtime::{handle::Handle, leadership, room::defrag};
 
 use crate::{
-    autopilot, certificates,
+    autopilot,
+    bootstrap::contradictions,
+    certificates,
     cluster_version::monitor,
     compactor::{self, Compactor},
     corruption, damage, sync_times,
@@ -51,6 +53,7 @@ pub(crate) fn spawn(
     tasks.spawn(until_stop(handle.clone(), autopilot::run(handle.clone())));
     tasks.spawn(until_stop(handle.clone(), certificates::watch(handle.clone(), security.clone())));
     tasks.spawn(until_stop(handle.clone(), sync_times::watch(handle.clone())));
+    tasks.spawn(until_stop(handle.clone(), contradictions::warn(handle.clone())));
     tasks.spawn(monitor::watch_cluster(handle.clone(), settings.version_check));
     tasks.spawn(monitor::watch_storage(handle.clone(), settings.version_check));
     tasks.spawn(leadership::watch_streams(handle.status().clone()));

@@ -80,7 +80,9 @@ fn settings_made_at_run_time_last_and_decide_about_learners() -> Result<()> {
         learner.says(status, 0, &["in_sync", "no, because it is a permanent learner"]).await?;
         measured(&[cluster.server(2).address], &["oxetcd_autopilot_enabled 1"]).await?;
         ctl.says("autopilot reset", 0, &["is off", "none"]).await?;
-        learner.says("doctor", 0, &["has caught up; run `etcdctl member promote"]).await?;
+        learner
+            .says("doctor", 0, &["has caught up; run `etcdctl member promote", "hashes match"])
+            .await?;
         ctl.says("autopilot enable --permanent-learners=", 0, &["is on", "none"]).await?;
         ctl.says(LIST, 0, &[&format!("{name}, voter")]).await?;
         ctl.says("autopilot disable", 0, &["is off"]).await

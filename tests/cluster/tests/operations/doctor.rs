@@ -1,84 +1,226 @@
-//! `etcdctl doctor` in one kind of trouble after another.
+//! `etcdctl doctor` with one fault after another. Each printed command is run, and must cure its fault.
 
-use anyhow::Result;
-use api::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
-use cluster::cluster::{Cluster, Options};
+use std::{fs, time::Duration};
 
-use crate::{Ctl, add_learner, options};
+use anyhow::{Context, Result, ensure};
+use api::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, alarm_request::AlarmAction};
+use cluster::{
+    binary::Binary,
+    cluster::{Cluster, Options, READY_LIMIT},
+};
+
+use crate::{Ctl, add_learner, options, remedy::PASSWORD};
+
+/// Restarts a member with a peer certificate that the others reject.
+async fn cut_off(cluster: &mut Cluster, slot: usize) -> Result<()> {
+    let stranger = cluster.certificates().context("the cluster has no TLS")?.pair("stranger");
+    cluster.member(slot).kill();
+    cluster.member(slot).once = vec![
+        format!("--peer-cert-file={}", stranger.cert.display()),
+        format!("--peer-key-file={}", stranger.key.display()),
+    ];
+    cluster.member(slot).start()
+}
 
 #[test]
-fn members_that_are_cut_off_or_down_are_named_until_none_is_left() -> Result<()> {
+fn lost_members_are_reported_until_the_printed_recovery_restores_quorum() -> Result<()> {
     Cluster::with(options(3)?.tls(), async |cluster| {
         let (ctl, third) = (Ctl::at(cluster, 0)?, cluster.member(2).name());
         ctl.says("doctor", 0, &["healthy: 3 of 3 voting members", "failure tolerance is 1"])
             .await?;
         cluster.member(2).terminate().await?;
         ctl.says("doctor", 10, &[&third, "is down", "will cause a loss of quorum"]).await?;
-
-        let stranger = cluster.certificates().expect("the cluster has TLS").pair("stranger");
-        cluster.member(2).once = vec![
-            format!("--peer-cert-file={}", stranger.cert.display()),
-            format!("--peer-key-file={}", stranger.key.display()),
-        ];
-        cluster.member(2).start()?;
+        cut_off(cluster, 2).await?;
         ctl.says("doctor", 10, &[&third, "has not responded to the leader"]).await?;
         cluster.member(1).kill();
         ctl.says("doctor", 20, &["2 of 3 voting members respond, but no leader"]).await?;
         cluster.member(2).kill();
-        ctl.says("doctor", 20, &["quorum is lost", &third, "etcdutl recover"]).await?;
+        ctl.remedy("no-quorum").await?.follow("yes").await?;
+        ctl.says("put key value", 0, &["OK"]).await?;
+        ctl.says("doctor", 10, &["was recovered", &third]).await?;
         cluster.member(0).kill();
         ctl.says("doctor", 2, &["no voting member responded", "connection refused"]).await
     })
 }
 
 #[test]
-fn alarms_unstarted_members_and_missing_rights_are_told() -> Result<()> {
+fn a_removed_member_among_the_endpoints_is_reported_and_rejoins_as_printed() -> Result<()> {
+    Cluster::with(options(3)?.tls(), async |cluster| {
+        let (ctl, third) = (Ctl::at(cluster, 0)?, Ctl::at(cluster, 2)?);
+        cluster.member(2).terminate().await?;
+        ctl.remedy("down").await?.follow("").await?;
+        ctl.says("doctor", 0, &["healthy: 2 of 2"]).await?;
+        cut_off(cluster, 2).await?;
+        let both = format!("doctor --endpoints={}", cluster.member(2).client_url());
+        ctl.says(&both, 10, &["is no longer a member"]).await?;
+        let remedy = third.remedy("removed-member").await?;
+        cluster.member(2).terminate().await?;
+        remedy.follow("").await?;
+        cluster.member(2).start()?;
+        third.says("doctor", 0, &["healthy", "hashes match"]).await?;
+        ensure!(cluster.members().await?.len() == 3);
+        Ok(())
+    })
+}
+
+#[test]
+fn a_suspended_member_is_not_reported_as_down_and_the_wait_is_announced() -> Result<()> {
+    Cluster::with(options(3)?, async |cluster| {
+        let leader = cluster.wait_leader(READY_LIMIT).await?;
+        let (ctl, follower) = (Ctl::at(cluster, leader)?, cluster.member((leader + 1) % 3));
+        follower.pause()?;
+        let waiting = format!("waiting for a response from {}", follower.client_url());
+        let texts = ["accepts connections but does not respond", &waiting];
+        ctl.says("doctor --command-timeout=2s", 10, &texts).await?;
+        follower.resume()?;
+        ctl.says("doctor", 0, &["healthy: 3 of 3"]).await
+    })
+}
+
+#[test]
+#[ignore = "needs root and loop devices"]
+fn a_stalled_disk_is_never_reported_as_a_dead_member() -> Result<()> {
+    Cluster::with(Options::of(Binary::under_test()?, 3).disks(), async |cluster| {
+        let leader = cluster.wait_leader(READY_LIMIT).await?;
+        let (ctl, follower) = (Ctl::at(cluster, leader)?, (leader + 1) % 3);
+        cluster.member(follower).freeze_disk()?;
+        cluster.connection(leader).put("key", "value").await?;
+        ctl.says("doctor", 20, &["is running, but its disk is stalled"]).await?;
+        cluster.member(follower).thaw_disk()?;
+        cluster.wait_equal(READY_LIMIT).await.map(drop)
+    })
+}
+
+#[test]
+fn the_commands_for_alarms_the_quota_and_learners_work_as_printed() -> Result<()> {
     let options =
         options(1)?.spare(1).flag("--quota-backend-bytes=2000000").flag("--bcrypt-cost=4");
     Cluster::with(options, async |cluster| {
         let (ctl, mut connection) = (Ctl::at(cluster, 0)?, cluster.connection(0));
         add_learner(cluster, 1).await?;
-        let id = cluster.id_of(1).await?;
-        let removal = format!("member remove {id:x}");
-        ctl.says("doctor", 10, &["has never started", &removal]).await?;
-        ctl.says("doctor -w json", 10, &[&format!(r#""code":"unstarted","member_id":"{id:x}""#)])
-            .await?;
-        ctl.says(&removal, 0, &[]).await?;
+        ctl.remedy("unstarted").await?.follow("").await?;
+        ctl.says("doctor", 0, &["healthy: 1 of 1"]).await?;
 
         let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Corrupt.into());
         let member_id = cluster.id_of(0).await?;
         connection.maintenance.alarm(AlarmRequest { action, member_id, alarm }).await?;
-        ctl.says("doctor", 20, &["critical: requests are rejected", "alarm CORRUPT"]).await?;
-        ctl.says("alarm disarm", 0, &[]).await?;
+        ctl.remedy("corrupt").await?.follow("").await?;
 
-        // The doctor's remedy cures it.
-        while connection.put("key", &"x".repeat(100_000)).await.is_ok() {}
-        let revision = connection.status().await?.header.unwrap_or_default().revision;
-        let remedy =
-            [&format!("compaction --physical {revision}"), "defrag --cluster", "alarm disarm"];
-        ctl.says("doctor", 20, &remedy).await?;
-        for command in remedy {
+        let value = "x".repeat(100_000);
+        for _ in 0..17 {
+            connection.put("key", &value).await?;
+        }
+        ctl.remedy("quota-near").await?.follow("").await?;
+        ctl.says("doctor", 0, &["healthy: "]).await?;
+
+        for command in [&format!("user add root:{PASSWORD}"), "user add guest:guest"] {
             ctl.says(command, 0, &[]).await?;
         }
-        ctl.says("doctor", 0, &["healthy"]).await?;
+        while connection.put("key", &value).await.is_ok() {}
+        ctl.says("auth enable", 0, &[]).await?;
+        // etcdctl rejects a flag whose environment variable is set, so the commands must not repeat it.
+        let variables = [("ETCDCTL_ENDPOINTS", cluster.member(0).client_url())];
+        let root = Ctl(Binary::under_test()?, vec![format!("--user=root:{PASSWORD}")]);
+        root.remedy_with("no-space", &variables).await?.follow(PASSWORD).await?;
+        ctl.says(&format!("put key value --user=root:{PASSWORD}"), 0, &["OK"]).await?;
 
-        for command in ["user add root:secret", "user add guest:secret", "auth enable"] {
-            ctl.says(command, 0, &[]).await?;
-        }
         ctl.says("doctor", 2, &["authenticate with --user"]).await?;
-        ctl.says("doctor --user=guest:secret", 0, &["healthy"]).await?;
-        ctl.says("autopilot enable --user=guest:secret", 1, &["permission denied"]).await?;
-        ctl.says("autopilot enable --user=root:secret", 0, &["is on"]).await
+        let partly = ["healthy as far as checked", "certificates of m1"];
+        ctl.says("doctor --user=guest:guest", 0, &partly).await?;
+        ctl.says("autopilot enable --user=guest:guest", 1, &["permission denied"]).await?;
+        ctl.says(&format!("autopilot enable --user=root:{PASSWORD}"), 0, &["is on"]).await
     })
 }
 
 #[test]
-fn endpoints_of_two_clusters_are_told_apart() -> Result<()> {
-    Cluster::with(Options { spare: 1, ..options(1)? }, async |cluster| {
-        let stray = cluster.member(1);
-        stray.join_as(&stray.initial_entry(), "new");
-        stray.start()?;
-        let both = format!("doctor --endpoints={}", stray.client_url());
-        Ctl::at(cluster, 0)?.says(&both, 20, &["clients that use both see different data"]).await
+fn corrupt_rows_of_the_only_member_are_cured_as_printed() -> Result<()> {
+    Cluster::with(options(1)?, async |cluster| {
+        let ctl = Ctl::at(cluster, 0)?;
+        for (is_overwritten, value) in [(true, "an-old-revision"), (false, "a-current-revision")] {
+            ctl.says(&format!("put {value} {value}-value"), 0, &[]).await?;
+            let revision = match is_overwritten {
+                true => cluster.connection(0).put(value, "new").await? - 1,
+                false => 0,
+            };
+            cluster.member(0).terminate().await?;
+            let path = cluster.member(0).data_dir().join("member/snap/oxetcd/data.mdb");
+            let (mut bytes, text) = (fs::read(&path)?, format!("{value}-value"));
+            while let Some(at) = bytes.windows(text.len()).position(|it| it == text.as_bytes()) {
+                bytes[at] ^= 1;
+            }
+            fs::write(&path, bytes)?;
+            cluster.member(0).start()?;
+            ctl.says(&format!("get {value} --rev={revision}"), 1, &["corrupt"]).await?;
+            ctl.remedy("damaged").await?.follow("").await?;
+            if !is_overwritten {
+                let remedy = ctl.remedy("damaged").await?;
+                cluster.member(0).terminate().await?;
+                remedy.follow("yes").await?;
+                cluster.member(0).start()?;
+            }
+            ctl.says("doctor", 0, &["healthy: 1 of 1"]).await?;
+        }
+        ctl.says("get an-old-revision", 0, &["new"]).await
+    })
+}
+
+#[test]
+fn writes_and_compactions_are_not_mistaken_for_different_data() -> Result<()> {
+    compare_under_load(options(3)?)
+}
+
+#[test]
+#[ignore = "needs etcd as the reference binary"]
+fn members_that_run_etcd_are_not_mistaken_for_different_data() -> Result<()> {
+    let binaries = vec![Binary::under_test()?, Binary::reference()?];
+    compare_under_load(Options { binaries, ..options(3)? })
+}
+
+fn compare_under_load(options: Options) -> Result<()> {
+    Cluster::with(options, async |cluster| {
+        let (path, mut connection) =
+            (Binary::under_test()?.path().to_owned(), cluster.connection(0));
+        let (ctl, idle) = (Ctl::at(cluster, 0)?, cluster.connection(0));
+        let load = async {
+            for count in 1_u64.. {
+                // An election on a busy machine may fail a request.
+                let revision = connection.put(&format!("key{}", count % 7), "value").await;
+                if let (Ok(revision), 0) = (revision, count % 20) {
+                    let _ = connection
+                        .kv
+                        .compact(CompactionRequest { revision, physical: false })
+                        .await;
+                }
+                tokio::time::sleep(Duration::from_millis(2)).await;
+            }
+        };
+        let checks = async {
+            for _ in 0..15 {
+                let mut doctor = tokio::process::Command::new(&path);
+                let output = doctor.args(["ctl", "doctor"]).args(&ctl.1).output().await?;
+                let text = String::from_utf8(output.stdout)?;
+                ensure!(!text.contains("different data"), "{text}");
+            }
+            ctl.says("doctor", 0, &["hashes match"]).await
+        };
+        tokio::select! {
+            checked = checks => checked?,
+            () = load => {}
+        }
+        let revision = idle.put("last", "value").await?;
+        ctl.says(&format!("compaction {revision}"), 0, &[]).await?;
+        ctl.says("doctor", 0, &["hashes match"]).await?;
+        ctl.says("doctor --skip-hashes", 0, &["healthy as far as checked"]).await
+    })
+}
+
+#[test]
+fn different_autopilot_flags_are_overridden_as_printed() -> Result<()> {
+    Cluster::with(options(2)?, async |cluster| {
+        let ctl = Ctl::at(cluster, 0)?;
+        cluster.member(1).once = vec!["--autopilot".to_owned()];
+        cluster.restart(1).await?;
+        ctl.remedy("autopilot-differs").await?.follow("").await?;
+        ctl.says("doctor", 0, &["healthy: 2 of 2"]).await
     })
 }

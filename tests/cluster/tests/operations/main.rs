@@ -1,9 +1,12 @@
-//! The autopilot, the doctor and the ends of certificates, as an operator meets them: through etcdctl,
-//! metrics and logs. With `--nocapture` the tests print their transcripts.
+//! The autopilot, the doctor, leader priority and certificate expiry, as an operator sees them: through
+//! etcdctl, metrics and logs. With `--nocapture` the tests print their transcripts.
 
 mod autopilot;
 mod certificates;
 mod doctor;
+mod priority;
+mod remedy;
+mod restores;
 
 use anyhow::{Result, ensure};
 use cluster::{
@@ -30,7 +33,13 @@ impl Ctl {
         Ok(Ctl(Binary::under_test()?, flags))
     }
 
-    /// Runs a command until it ends with `code` and has said all of `texts`.
+    /// Adds a flag to every command.
+    fn with(mut self, flag: &str) -> Ctl {
+        self.1.push(flag.to_owned());
+        self
+    }
+
+    /// Runs a command until it exits with `code` and has printed all of `texts`.
     async fn says(&self, line: &str, code: i32, texts: &[&str]) -> Result<()> {
         // Only the doctor waits for members that are down.
         let timeout = if line.starts_with("doctor") { "1s" } else { "30s" };

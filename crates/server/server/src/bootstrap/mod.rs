@@ -5,10 +5,12 @@
 //! entries and a store that is older, or a log whose last snapshot came from the leader while the
 //! store has not been replaced by it yet. Each is made good here.
 
+pub(crate) mod contradictions;
 mod discover;
 mod force;
 mod initial;
 mod join;
+mod pairing;
 mod recover;
 mod takeover;
 

@@ -13,7 +13,7 @@ use backend::{Backend, engine::DbSum, schema::meta};
 use raft_node::Recovered;
 use wal::Wal;
 
-use super::{Identity, Parts, check_learners, force, initial, takeover, wal_options};
+use super::{Identity, Parts, check_learners, force, initial, pairing, takeover, wal_options};
 use member_runtime::{threads::snapshots, v2};
 
 use member_runtime::peers;
@@ -61,6 +61,14 @@ pub(super) fn recover(
     let (mut machine, (applied, applied_term)) =
         StateMachine::open_from(backend.clone(), config, Some(&dir))
             .context("failed to load the backend")?;
+    let pair = pairing::Pair {
+        applied: (applied, applied_term),
+        has_revisions: machine.shared().store().revision() > 1,
+        snapshot: at.index,
+        entries: &entries,
+        commit: hard_state.commit,
+    };
+    pairing::check(settings, &snap_dir, pair)?;
     seed_v2(&*backend, snapshot_at(&**fs, &snap_dir, &at).as_ref(), &mut machine, &entries)?;
     let last = entries.last().map_or(at.index, |entry| entry.index);
     ensure!(

@@ -233,8 +233,9 @@ impl Plan {
             ensure!(
                 received.exists(),
                 "database file ({} index {applied}) does not match with snapshot (index {}): the \
-                 entries in between are not in the WAL. If a previous takeover left db.adopted, rename \
-                 it to db; otherwise restore a snapshot, or remove the member and add it again",
+                 entries in between are not in the WAL. After a restore, check that --wal-dir is not \
+                 the WAL from before it. If a previous takeover left db.adopted, rename it to db; \
+                 otherwise restore a snapshot, or remove the member and add it again",
                 adoption.source().display(),
                 newest.index
             );

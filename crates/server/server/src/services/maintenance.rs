@@ -137,17 +137,7 @@ impl Maintenance for MaintenanceService {
     ) -> Result<Response<HashKvResponse>, Status> {
         let (caller, HashKvRequest { revision }) = Caller::split(request);
         self.auth.require_admin(&caller).await?;
-        let handle = self.store.clone();
-        let began = Instant::now();
-        let hash =
-            blocking(move || Ok(handle.status().shared().store().hash_kv(revision)?)).await?;
-        self.observers.metrics().store.hash_rev.observe(began.elapsed().as_secs_f64());
-        Ok(Response::new(HashKvResponse {
-            header: Some(self.status.header(0)),
-            hash: hash.hash,
-            compact_revision: hash.compact_revision,
-            hash_revision: hash.revision,
-        }))
+        Ok(Response::new(hash_kv(&self.store, revision).await?))
     }
 
     async fn snapshot(
@@ -195,6 +185,19 @@ impl Maintenance for MaintenanceService {
     }
 }
 
+/// Hashes the history up to `revision`.
+pub(super) async fn hash_kv(store: &StoreHandle, revision: i64) -> Result<HashKvResponse, Failure> {
+    let (handle, began) = (store.clone(), Instant::now());
+    let hash = blocking(move || Ok(handle.status().shared().store().hash_kv(revision)?)).await?;
+    store.observers().metrics().store.hash_rev.observe(began.elapsed().as_secs_f64());
+    Ok(HashKvResponse {
+        header: Some(store.status().header(0)),
+        hash: hash.hash,
+        compact_revision: hash.compact_revision,
+        hash_revision: hash.revision,
+    })
+}
+
 /// Runs `work` where blocking is allowed.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
@@ -202,7 +205,23 @@ pub(super) async fn blocking<T: Send + 'static>(
     executor::blocking(work).await.unwrap_or_else(|_| Err(Error::Stopped.into()))
 }
 
-pub(super) fn status(handle: &StoreHandle) -> StatusResponse {
+fn status(handle: &StoreHandle) -> StatusResponse {
+    let mut status = status_in_memory(handle);
+    if room::stalls::troubles(handle).next().is_none() {
+        match cluster_version::storage::version(handle) {
+            Ok(version) => {
+                status.storage_version = version.map(|it| it.to_string()).unwrap_or_default()
+            }
+            // The operator of a corrupt member needs the rest of the status.
+            Err(failure) => status.errors.push(failure.message().to_owned()),
+        }
+    }
+    status
+}
+
+/// Returns the status without the storage version. Even opening a read transaction can block on a
+/// stalled disk, so this does not touch the backend.
+pub(super) fn status_in_memory(handle: &StoreHandle) -> StatusResponse {
     let in_use = handle.status().progress().db_counted();
     let leader = handle.status().progress().leader();
     let mut errors = Vec::new();
@@ -211,22 +230,14 @@ pub(super) fn status(handle: &StoreHandle) -> StatusResponse {
     }
     errors.extend(handle.status().shared().alarms().texts());
     errors.extend(room::keeper::trouble(handle));
-    let hanging: Vec<String> = room::stalls::troubles(handle).collect();
-    let stored =
-        if hanging.is_empty() { cluster_version::storage::version(handle) } else { Ok(None) };
-    errors.extend(hanging);
-    // The rest is what an operator of a damaged member needs to see.
-    let storage_version = stored.unwrap_or_else(|failure| {
-        errors.push(failure.message().to_owned());
-        None
-    });
-    let storage_version = storage_version.map(|version| version.to_string()).unwrap_or_default();
+    errors.extend(room::stalls::troubles(handle));
     let downgrade_info = {
         let membership = handle.status().shared().membership();
         let Downgrade { enabled, target_version } = membership.downgrade().clone();
         DowngradeInfo { enabled, target_version }
     };
     StatusResponse {
+        // The doctor relies on the revision being read before the commit index.
         header: Some(handle.status().header(0)),
         version: version::SERVER.to_owned(),
         // Reports the size that the quota counts: free pages are used again, and cost nothing.
@@ -238,7 +249,7 @@ pub(super) fn status(handle: &StoreHandle) -> StatusResponse {
         errors,
         db_size_in_use: in_use as i64,
         is_learner: handle.status().is_learner(),
-        storage_version,
+        storage_version: String::new(),
         db_size_quota: handle.status().limits().quota_bytes,
         downgrade_info: Some(downgrade_info),
     }

@@ -20,6 +20,7 @@ use member_runtime::{
     handle::Handle,
     member_status::MemberStatus,
     oversight::Oversight,
+    room::{defrag, stalls},
     store_handle::StoreHandle,
 };
 use tonic::{Request, Response, Status};
@@ -54,13 +55,24 @@ impl Operations for OperationsService {
         &self,
         request: Request<InspectRequest>,
     ) -> Result<Response<InspectResponse>, Status> {
-        let caller = Caller::split(request).0;
+        let (caller, InspectRequest { hash_revision }) = Caller::split(request);
         self.auth.require_user(&caller).await?;
-        let is_admin = self.auth.require_admin(&caller).await.is_ok();
+        let admin = self.auth.require_admin(&caller).await;
+        let is_admin = admin.is_ok();
+        let mut hash = None;
+        if let Some(revision) = hash_revision {
+            admin?;
+            hash = Some(maintenance::hash_kv(&self.store, revision).await?);
+        }
         let store = self.store.clone();
-        let status = maintenance::blocking(move || Ok(maintenance::status(&store))).await?;
+        let measure = move || Ok((maintenance::status_in_memory(&store), defrag::gain(&store)));
+        let (status, defrag_frees_bytes) = maintenance::blocking(measure).await?;
+        let is_ready = self.status.progress().is_ready();
         let findings = self.oversight.findings();
         let members = self.status.shared().membership().clone();
+        let learners = members.learners().map(|learner| learner.id);
+        let replacements =
+            learners.filter(|id| repair::healing::awaited_vote(&members, *id).is_some());
         Ok(Response::new(InspectResponse {
             status: Some(status),
             members: members.members().map(membership::Member::to_proto).collect(),
@@ -71,6 +83,15 @@ impl Operations for OperationsService {
             room_bytes: Some(self.status.progress().db_room()),
             sync_ms: findings.sync_ms,
             unix_ms: unix_ms(),
+            setup: Some(self.oversight.setup().to_proto(is_ready.then_some(&members), is_admin)),
+            stalled_ms: stalls::longest(&self.store).as_millis() as u64,
+            compact_revision: self.status.shared().store().compact_revision(),
+            defrag_frees_bytes,
+            hash,
+            expected: findings.expected,
+            repair: findings.repair.into_iter().collect(),
+            twins: findings.twins,
+            replacements: replacements.map(|id| id.0).collect(),
             backup_failures: self
                 .backup
                 .get()

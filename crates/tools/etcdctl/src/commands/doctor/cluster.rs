@@ -1,78 +1,84 @@
-//! Findings about the cluster as a whole.
+//! Findings about the cluster as a whole, and about the endpoints that lead to it.
 
 use std::collections::BTreeSet;
 
-use api::error::Error as Etcd;
+use api::{error::Error as Etcd, etcdserverpb::Member};
 
 use super::{
     finding::{
         Finding,
-        Level::{Critical, Healthy, Note, Unknown, Warning},
-        seconds,
+        Level::{Critical, Note, Unknown, Warning},
+        list, seconds,
     },
+    remedy::{LONG_TIMEOUT, shell_word},
     visits::{Visit, Visits, cause},
 };
 
-/// Clocks may differ by this much; etcd's members warn beyond it, too.
+/// Clocks may differ by this much. Beyond it, etcd warns too.
 const CLOCKS_MS: i64 = 1_000;
 
-/// Says so if nobody told who the members are.
+/// Returns a finding if no endpoint returned a member list.
 pub(super) fn unknown(visits: &Visits) -> Option<Finding> {
     if !visits.members().is_empty() {
         return None;
     }
     let refusals = [Etcd::UserEmpty, Etcd::AuthFailed, Etcd::PermissionDenied];
-    let denied = visits.failed.iter().find(|(_, error)| refusals.iter().any(|it| error.is(*it)));
-    if let Some((endpoint, error)) = denied {
-        let problem = format!("{endpoint} denied the request ({error})");
-        return Some(Unknown.of(
-            "denied",
-            problem,
-            "authenticate with --user, or with --cert and --key",
-        ));
+    let denied = visits.failed.iter().find(|miss| refusals.iter().any(|it| miss.error.is(*it)));
+    if let Some(miss) = denied {
+        let problem = format!("{} denied the request ({})", miss.endpoint, miss.error);
+        let remedy = "authenticate with --user, or with --cert and --key";
+        return Some(Unknown.of("denied", problem, remedy));
     }
-    let failed = visits.failed.iter().map(|(at, error)| format!("{at}: {}", cause(error)));
+    let failed = visits.failed.iter().map(|miss| match miss.is_unresponsive {
+        true => format!("{}: accepts connections but does not respond", miss.endpoint),
+        false => format!("{}: {}", miss.endpoint, cause(&miss.error)),
+    });
     let new =
         visits.answered.iter().map(|visit| format!("{}: returned no member list", visit.endpoint));
     let problem = format!("no voting member responded ({})", list(failed.chain(new)));
-    let remedy = "check that the members are running and that --endpoints, --cacert, --cert \
-                  and --key are correct (password authentication also fails without quorum)";
+    let remedy = "check that the members are running, that their disks respond, and that \
+                  --endpoints, --cacert, --cert and --key are correct (password authentication \
+                  also fails without quorum)";
     Some(Unknown.of("unreachable", problem, remedy))
 }
 
-/// Says so if the endpoints are of several clusters; nothing else can be judged then.
+/// Returns a finding if the endpoints belong to several clusters. Nothing else can be judged then.
 pub(super) fn several(visits: &Visits) -> Option<Finding> {
-    let first = visits.answered.first()?;
-    let other = visits.answered.iter().find(|visit| visit.cluster != first.cluster)?;
-    let of = |visit: &Visit| format!("{} belongs to cluster {:x}", visit.endpoint, visit.cluster);
-    let problem =
-        format!("{} but {}, so clients that use both see different data", of(first), of(other));
-    let remedy = "correct the endpoint list, or stop the misconfigured member and add it \
-                  again with an empty data directory";
-    Some(Critical.of("two-clusters", problem, remedy))
-}
-
-/// Sums up a cluster that nothing is wrong with.
-pub(super) fn healthy(visits: &Visits) -> Finding {
-    let voters = visits.voters().count();
-    let leader =
-        visits.leader().map(|leader| format!(", {} is the leader", visits.name(leader.id)));
-    let (leader, spare) = (leader.unwrap_or_default(), voters.saturating_sub(visits.quorum()));
-    let state = format!(
-        "{voters} of {voters} voting members are serving{leader}, and the failure tolerance \
-         is {spare}"
+    let all = &visits.answered;
+    let mut pairs =
+        all.iter().enumerate().flat_map(|(at, a)| all[..at].iter().map(move |b| (b, a)));
+    // Clusters that were restored with the same flags have the same IDs.
+    let (one, other) = pairs.find(|(a, b)| a.cluster != b.cluster || a.id == b.id)?;
+    let (a, b) = (&one.endpoint, &other.endpoint);
+    let facts = match one.cluster == other.cluster {
+        true => format!(
+            "{a} and {b} are separate servers that both run as member {:x} of cluster {:x}",
+            one.id, one.cluster
+        ),
+        false => format!(
+            "{a} belongs to cluster {:x} but {b} belongs to cluster {:x}",
+            one.cluster, other.cluster
+        ),
+    };
+    let save = |visit: &Visit, file| {
+        let endpoint = std::slice::from_ref(&visit.endpoint);
+        visits.commands.etcdctl(&format!("snapshot save {file}"), endpoint, &[LONG_TIMEOUT])
+    };
+    let remedy = format!(
+        "correct the endpoint list, or if they were meant to be one cluster, stop all writes, run \
+         {} and {}, and restore all members from the snapshot that you want to keep, with the \
+         same --initial-cluster",
+        save(one, "first.db"),
+        save(other, "second.db")
     );
-    Healthy.of("healthy", state, "no action is needed")
+    let problem = format!("{facts}, so clients that use both see different data");
+    Some(Critical.of("two-clusters", problem, &remedy))
 }
 
 /// Returns all other findings.
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
-    let checks = [quorum, no_space, corrupt, clocks, autopilot, strays, versions, even];
-    checks.iter().filter_map(|check| check(visits)).collect()
-}
-
-fn list(items: impl Iterator<Item = String>) -> String {
-    items.collect::<Vec<_>>().join(", ")
+    let checks = [quorum, twins, absent, expected, clocks, autopilot, strays, versions, even];
+    checks.iter().filter_map(|check| check(visits)).chain(removed(visits)).collect()
 }
 
 fn quorum(visits: &Visits) -> Option<Finding> {
@@ -87,58 +93,99 @@ fn quorum(visits: &Visits) -> Option<Finding> {
             "check that they can reach each other at {urls}, and check their peer \
              certificates and disks"
         );
-        return Some(Critical.of(
-            "no-leader",
-            format!("{count}, but no leader is serving requests"),
-            &remedy,
-        ));
+        let problem = format!("{count}, but no leader is serving requests");
+        return Some(Critical.of("no-leader", problem, &remedy));
     }
     let problem = format!("quorum is lost: {count}, and {} are needed", visits.quorum());
+    // If another survivor is more up to date, `recover` finds that out and names it.
+    let recover = visits.of_members().find_map(|survivor| {
+        let command = survivor.etcdutl("recover", "")?;
+        Some(format!("run {command} on the host of {}", visits.name(survivor.id)))
+    });
     let remedy = format!(
-        "start at least {} of {}, or run `etcdutl recover` if they are permanently lost",
+        "bring back at least {} of {}, or if they are permanently lost, {}",
         visits.quorum() - up.len(),
-        list(down.iter().map(|voter| visits.name(voter.id)))
+        visits.names(down.iter().map(|voter| voter.id)),
+        recover.as_deref().unwrap_or("use etcdutl recover on a survivor's data directory")
     );
     Some(Critical.of("no-quorum", problem, &remedy))
 }
 
-/// Names the members that have an alarm, if any has. A status tells them without a quorum, too.
-fn alarmed(visits: &Visits, alarm: &str) -> Option<String> {
-    let name = |text: &str| {
-        let id =
-            text.split_whitespace().find_map(|word| word.strip_prefix("memberID:")?.parse().ok());
-        id.map_or("the cluster".to_owned(), |id| visits.name(id))
-    };
-    let raised = visits.answered.first()?.status.errors.iter().filter(|text| text.contains(alarm));
-    Some(list(raised.map(|text| name(text)))).filter(|names| !names.is_empty())
+/// Passes on that a member has met a second cluster that was recovered from the same one.
+fn twins(visits: &Visits) -> Option<Finding> {
+    let (visit, twin) = visits.of_members().find_map(|it| Some((it, it.told.twins.first()?)))?;
+    let problem = format!("{} reports: {twin}", visits.name(visit.id));
+    let remedy = "read the server log of the other cluster's members, which has the commands that \
+                  list their writes and make them rejoin, and restart this member to clear the report";
+    Some(Warning.of("twin-cluster", problem, remedy).about(visit.id))
 }
 
-fn no_space(visits: &Visits) -> Option<Finding> {
-    let names = alarmed(visits, "alarm:NOSPACE")?;
-    let problem =
-        format!("puts are rejected because {names} reached the backend quota (alarm NOSPACE)");
-    let revision = visits.answered.first()?.status.header.unwrap_or_default().revision;
-    let remedy = format!(
-        "free space with `etcdctl compaction --physical {revision}` and `etcdctl defrag \
-         --cluster`, or raise --quota-backend-bytes, then run `etcdctl alarm disarm`"
-    );
-    Some(Critical.of("no-space", problem, &remedy))
-}
-
-fn corrupt(visits: &Visits) -> Option<Finding> {
-    let names = alarmed(visits, "alarm:CORRUPT")?;
+/// Finds members that `--initial-cluster` lists but that have never belonged to the cluster.
+fn absent(visits: &Visits) -> Option<Finding> {
+    let mut serving = visits.of_members().filter(|visit| visit.serves);
+    let (visit, absent) = serving.find_map(|visit| {
+        let absent = &visit.told.setup.as_ref()?.absent;
+        (!absent.is_empty()).then_some((visit, absent))
+    })?;
     let problem = format!(
-        "requests are rejected because the data of {names} is inconsistent with the other \
-         members (alarm CORRUPT)"
+        "--initial-cluster of {} lists {}, which never belonged to this cluster and may be \
+         running separately, as after a restore without the cluster flags",
+        visits.name(visit.id),
+        list(absent.iter().map(|member| member.name.clone()))
     );
-    let remedy = "find the member whose hash differs with `etcdctl endpoint hashkv \
-                  --cluster`, stop it, run `etcdutl rebuild` on it, then run `etcdctl alarm \
-                  disarm`";
-    Some(Critical.of("corrupt", problem, remedy))
+    let Member { name, peer_urls, .. } = &absent[0];
+    let (word, urls) = (shell_word(name), shell_word(&peer_urls.join(",")));
+    let remedy = format!(
+        "correct the flag, or to have {name} join this cluster, stop it, move its data directory \
+         away, run {}, and start it with the settings that the command prints",
+        visits.etcdctl(&format!("member add {word} --learner --peer-urls={urls}"))
+    );
+    Some(Warning.of("missing-members", problem, &remedy).about(visit.id))
+}
+
+/// Returns the names of the members that have not rejoined since a recovery.
+fn not_rejoined(visits: &Visits) -> &[String] {
+    visits.answered.first().map_or(&[], |visit| &visit.told.expected)
+}
+
+fn expected(visits: &Visits) -> Option<Finding> {
+    let members = Some(not_rejoined(visits)).filter(|members| !members.is_empty())?;
+    let problem = format!(
+        "the cluster was recovered from a loss of quorum, and is still without {}",
+        members.join(", ")
+    );
+    let remedy = "start those members: with --self-heal they rejoin automatically, and otherwise, \
+                  or if they hold writes that the recovery lost, they log the command to run";
+    Some(Warning.of("members-expected", problem, remedy))
+}
+
+/// Finds endpoints whose member has been removed and has not learned of it.
+fn removed(visits: &Visits) -> impl Iterator<Item = Finding> {
+    let removed = visits.answered.iter().filter(|visit| visits.member(visit.id).is_none());
+    removed.map(|visit| {
+        let problem = format!(
+            "{} is {}, which is no longer a member of the cluster, so it accepts no writes and \
+             its data is stale",
+            visit.endpoint,
+            visits.name(visit.id)
+        );
+        let sources = visits.serving(|_| true);
+        let rejoin = visit.etcdutl("rebuild --replace", &visits.commands.rebuild_flags(&sources));
+        let rejoin = rejoin.filter(|_| !sources.is_empty()).map(|command| {
+            format!(
+                ", or to have it rejoin, stop it, run {command} on its host, and start it again"
+            )
+        });
+        let remedy = format!(
+            "stop it and remove it from the endpoint lists of your clients{}",
+            rejoin.unwrap_or_default()
+        );
+        Warning.of("removed-member", problem, &remedy).about(visit.id)
+    })
 }
 
 fn clocks(visits: &Visits) -> Option<Finding> {
-    let clocks = visits.answered.iter().filter_map(|visit| Some((visit.clock_ahead_ms?, visit.id)));
+    let clocks = visits.of_members().filter_map(|visit| Some((visit.clock_ahead_ms?, visit.id)));
     let (ahead_ms, fast) = clocks.clone().map(|((least, _), id)| (least, id)).max()?;
     let (behind_ms, slow) = clocks.map(|((_, most), id)| (most, id)).min()?;
     let apart_ms = Some(ahead_ms.saturating_sub(behind_ms)).filter(|ms| *ms > CLOCKS_MS)?;
@@ -148,7 +195,7 @@ fn clocks(visits: &Visits) -> Option<Finding> {
 }
 
 fn autopilot(visits: &Visits) -> Option<Finding> {
-    let serving = visits.answered.iter().filter(|visit| visit.serves);
+    let serving = visits.of_members().filter(|visit| visit.serves);
     let mut all = serving.filter_map(|visit| Some((visit.id, visit.told.autopilot.as_ref()?)));
     let (one, settings) = all.clone().find(|(_, settings)| settings.enabled())?;
     let (other, _) = all.find(|(_, others)| *others != settings)?;
@@ -157,24 +204,39 @@ fn autopilot(visits: &Visits) -> Option<Finding> {
         "{one} and {other} have different autopilot settings, so the behavior depends on \
          which member is the leader"
     );
-    let remedy = "start all members with the same autopilot flags, or set cluster-wide \
-                  values with `etcdctl autopilot enable`";
-    Some(Warning.of("autopilot-differs", problem, remedy))
+    let enable = visits.etcdctl(&format!(
+        "autopilot enable --dead-after={}ms --start-within={}ms --permanent-learners={}",
+        settings.dead_after_ms(),
+        settings.start_within_ms(),
+        shell_word(settings.permanent_learners())
+    ));
+    let remedy = format!(
+        "start all members with the same autopilot flags, or run {enable} to use the settings of \
+         {one} everywhere"
+    );
+    Some(Warning.of("autopilot-differs", problem, &remedy))
 }
 
-/// Finds endpoints that failed although every member answered elsewhere.
+/// Finds endpoints that failed although every member responded at another.
 fn strays(visits: &Visits) -> Option<Finding> {
-    let all_answered = visits.members().iter().all(|member| visits.of(member.id).is_some());
-    let (endpoint, error) = visits.failed.first().filter(|_| all_answered)?;
-    let problem =
-        format!("every member responds, but the endpoint {endpoint} does not ({})", cause(error));
+    let is_complete = visits.members().iter().all(|member| visits.of(member.id).is_some())
+        && not_rejoined(visits).is_empty();
+    let given = visits.failed.iter().find(|it| visits.commands.endpoints.contains(&it.endpoint));
+    let miss = given.filter(|_| is_complete)?;
+    let (endpoint, why) = (&miss.endpoint, cause(&miss.error));
+    let problem = format!("every member responds, but the endpoint {endpoint} does not ({why})");
     Some(Note.of("stray-endpoint", problem, "remove it from the endpoint lists of your clients"))
 }
 
 fn versions(visits: &Visits) -> Option<Finding> {
-    let all: BTreeSet<_> = visits.answered.iter().map(|it| it.status.version.clone()).collect();
+    let all: BTreeSet<_> = visits.of_members().map(|it| it.status.version.clone()).collect();
+    let mut downgrades = visits.of_members().filter_map(|it| it.status.downgrade_info.as_ref());
+    let remedy = match downgrades.find(|downgrade| downgrade.enabled) {
+        Some(downgrade) => format!("finish the downgrade to {}", downgrade.target_version),
+        None => "finish the upgrade or rollback".to_owned(),
+    };
     let problem = format!("members run different versions: {}", list(all.iter().cloned()));
-    (all.len() > 1).then(|| Note.of("mixed-versions", problem, "finish the upgrade"))
+    (all.len() > 1).then(|| Note.of("mixed-versions", problem, &remedy))
 }
 
 fn even(visits: &Visits) -> Option<Finding> {

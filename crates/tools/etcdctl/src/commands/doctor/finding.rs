@@ -1,4 +1,4 @@
-//! One thing that the doctor has to say.
+//! A problem that the doctor reports, with its remedy.
 
 use std::time::Duration;
 
@@ -6,12 +6,15 @@ use go_flags::exit::Code;
 
 use crate::printer::{Record, Value};
 
-/// The weight of a finding, in the order in which they are shown.
+/// The code of the verdict on a cluster in which no problem was found, although not everything was checked.
+pub(super) const PARTLY_CHECKED: &str = "partly-checked";
+
+/// The severity of a finding, in the order in which findings are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Level {
-    /// No member could be asked.
+    /// No member could be queried.
     Unknown,
-    /// Requests fail or data is damaged, now or within days.
+    /// Requests fail or data is corrupt, now or within days.
     Critical,
     /// The cluster serves, and somebody has to act.
     Warning,
@@ -22,7 +25,7 @@ pub(super) enum Level {
 }
 
 impl Level {
-    /// Returns the exit code. Those of findings are apart from etcdctl's own, such as 1 for a bad flag.
+    /// Returns the exit code. The codes of findings differ from etcdctl's own, such as 1 for a bad flag.
     pub(super) fn exit_code(self) -> u8 {
         match self {
             Level::Unknown => Code::BadConnection as u8,
@@ -46,7 +49,7 @@ impl Level {
 #[derive(Clone, Debug)]
 pub(super) struct Finding {
     pub(super) level: Level,
-    /// The name that scripts go by.
+    /// The name that scripts rely on.
     pub(super) code: &'static str,
     member: Option<u64>,
     problem: String,
@@ -54,17 +57,18 @@ pub(super) struct Finding {
 }
 
 impl Finding {
-    /// Names the member that it is about.
+    /// Sets the member that the finding is about.
     pub(super) fn about(self, member: u64) -> Finding {
         Finding { member: Some(member), ..self }
     }
 
-    /// Returns it as one sentence.
+    /// Formats the finding as one line.
     pub(super) fn line(&self) -> String {
-        format!("{}: {}; {}.\n", self.level.word(), self.problem, self.remedy)
+        let qualifier = if self.code == PARTLY_CHECKED { " as far as checked" } else { "" };
+        format!("{}{qualifier}: {}; {}.\n", self.level.word(), self.problem, self.remedy)
     }
 
-    /// Returns it for the other formats.
+    /// Returns the finding for the structured output formats.
     pub(super) fn record(&self) -> Record {
         let columns = [
             ("level", self.level.word()),
@@ -78,7 +82,12 @@ impl Finding {
     }
 }
 
-/// Writes a time in whole seconds.
+/// Formats a duration in whole seconds.
 pub(super) fn seconds(ms: u64) -> String {
     go_text::duration::format(Duration::from_secs(ms / 1000))
+}
+
+/// Joins items with commas.
+pub(super) fn list(items: impl IntoIterator<Item = String>) -> String {
+    items.into_iter().collect::<Vec<_>>().join(", ")
 }

@@ -1,56 +1,139 @@
-//! Trouble that processes on one machine do not get into; `tests/cluster/tests/operations/doctor.rs` has
-//! the rest.
+//! Faults that are hard to produce with processes on one machine. `tests/cluster/tests/operations` has
+//! the others, and runs the printed commands.
 
 use api::{
-    etcdserverpb::Member,
-    oxetcdpb::{AutopilotSettings, Replication, replication::State},
+    etcdserverpb::{DowngradeInfo, Member},
+    oxetcdpb::{AutopilotSettings, MemberSetup, Replication, replication::State},
 };
 
-use super::{visits::Visit, *};
+use super::{
+    remedy::shell_word,
+    visits::{Skipped, Visit},
+    *,
+};
 
-/// Changes the answers of three healthy members, of which the first leads.
-#[track_caller]
-fn check(code: &str, exit: u8, change: impl FnOnce(&mut Vec<Visit>)) {
+/// Returns the responses of three healthy members, of which the first is the leader.
+fn healthy() -> Visits {
     let member = |id| Member { id, name: format!("m{id}"), ..Member::default() };
     let visit = |id| {
-        let mut visit =
-            Visit { id, serves: true, clock_ahead_ms: Some((0, 9)), ..Visit::default() };
+        let (endpoint, clock_ahead_ms) = (format!("m{id}:2379"), Some((0, 9)));
+        let mut visit = Visit { id, endpoint, serves: true, clock_ahead_ms, ..Visit::default() };
         visit.status.leader = 1;
         visit.told.members = (1..=3).map(member).collect();
         visit.told.autopilot = Some(AutopilotSettings::default());
+        visit.told.setup = Some(MemberSetup { data_dir: "/my data".into(), ..Default::default() });
         visit.told.replication =
-            (1..=3).map(|id| Replication { id, ..Default::default() }).collect();
+            (1..=3).map(|id| Replication { id, match_index: 9, ..Default::default() }).collect();
         visit
     };
-    let mut answered = (1..=3).map(visit).collect();
-    change(&mut answered);
-    let findings = diagnose(&Visits { answered, failed: Vec::new() });
-    let found: Vec<_> = findings.iter().map(|it| (it.code, it.level.exit_code())).collect();
-    assert_eq!(found, [(code, exit)]);
+    Visits { answered: (1..=3).map(visit).collect(), ..Visits::default() }
+}
+
+/// Checks the codes of the findings and the exit code, and returns the printed text.
+#[track_caller]
+fn check_all(codes: &[&str], exit: u8, change: impl FnOnce(&mut Visits)) -> String {
+    let mut visits = healthy();
+    change(&mut visits);
+    let findings = diagnose(&visits);
+    let found: Vec<_> = findings.iter().map(|finding| finding.code).collect();
+    assert_eq!((&found[..], findings[0].level.exit_code()), (codes, exit));
+    findings.iter().map(Finding::line).collect()
+}
+
+#[track_caller]
+fn check(code: &str, exit: u8, change: impl FnOnce(&mut Vec<Visit>)) -> String {
+    check_all(&[code], exit, |visits| change(&mut visits.answered))
 }
 
 #[test]
-fn each_trouble_gives_one_finding() {
+fn each_fault_gives_one_finding() {
     check("healthy", 0, |_| ());
     check("no-leader", 20, |all| all.iter_mut().for_each(|visit| visit.serves = false));
     check("not-serving", 10, |all| all[2].serves = false);
     check("client-url", 10, |all| all.truncate(2));
-    check("behind", 10, |all| all[0].told.replication[2].set_state(State::Behind));
-    check("damaged", 20, |all| all[1].told.damage = "2 stored rows are damaged".to_owned());
+    check("damaged", 20, |all| all[1].told.damage = "2 backend rows are corrupt".to_owned());
     check("disk-full", 20, |all| all[1].status.errors.push("no space left on device".into()));
-    let hangs = "the disk of the log has not answered for 12s";
-    check("disk-hangs", 20, |all| all[1].status.errors.push(hangs.into()));
+    let stall = "the disk of the log has not answered for 12s";
+    check("disk-hangs", 20, |all| all[1].status.errors.push(stall.into()));
+    check("disk-hangs", 20, |all| (all[1].serves, all[1].told.stalled_ms) = (false, 2_000));
     check("disk-low", 10, |all| all[1].told.room_bytes = Some(100_000_000));
     check("disk-slow", 10, |all| all[1].told.sync_ms = 150);
-    check("backup-fails", 10, |all| all[0].told.backup_failures = 3);
     check("quota-near", 10, |all| (all[1].status.db_size, all[1].status.db_size_quota) = (8, 10));
+    check("members-expected", 10, |all| all[0].told.expected.push("m4".into()));
+    check("twin-cluster", 10, |all| all[0].told.twins.push("cluster 7 was recovered too".into()));
+    check("self-healing", 10, |all| all[1].told.repair.push("cannot heal because".into()));
     check("autopilot-differs", 10, |all| {
         all[1].told.autopilot.as_mut().unwrap().enabled = Some(true)
     });
 }
 
 #[test]
-fn a_slow_answer_is_not_taken_for_a_wrong_clock() {
+fn a_slow_response_is_not_mistaken_for_a_wrong_clock() {
     check("healthy", 0, |all| all[1].clock_ahead_ms = Some((-10, 4_000)));
     check("clocks-differ", 10, |all| all[1].clock_ahead_ms = Some((3_990, 4_000)));
+}
+
+#[test]
+fn a_member_is_not_behind_just_because_the_leader_is_new() {
+    let behind = |behind_ms| {
+        let state = State::Behind.into();
+        Replication { id: 3, state, entries_behind: 890, behind_ms, ..Default::default() }
+    };
+    check("healthy", 0, |all| all[0].told.replication[2] = behind(250));
+    check("behind", 10, |all| all[0].told.replication[2] = behind(1_250));
+    check("down", 10, |all| {
+        all[0].told.replication[2] = behind(250);
+        all.truncate(2);
+    });
+}
+
+#[test]
+fn a_replacement_that_has_not_started_is_not_to_be_removed() {
+    let text = check("healing", 10, |all| {
+        all[0].told.members.push(Member { id: 4, is_learner: true, ..Member::default() });
+        all[0].told.replacements.push(4);
+    });
+    assert!(!text.contains("member remove"), "{text}");
+}
+
+#[test]
+fn a_downgrade_is_not_called_an_upgrade() {
+    let text = check_all(&["healthy", "mixed-versions"], 0, |visits| {
+        let status = &mut visits.answered[0].status;
+        status.version = "3.7.1".into();
+        status.downgrade_info = Some(DowngradeInfo { enabled: true, target_version: "3.6".into() });
+    });
+    assert!(text.contains("finish the downgrade to 3.6"), "{text}");
+}
+
+#[test]
+fn the_verdict_is_qualified_or_withheld_if_something_was_not_checked() {
+    let skip = |why| move |visits: &mut Visits| visits.comparison.skipped.push((2, why));
+    let partly = ["partly-checked", "unchecked"];
+    assert!(check_all(&partly, 0, skip(Skipped::Denied)).starts_with("healthy as far as checked"));
+    check_all(&partly, 0, |visits| visits.answered[1].clock_ahead_ms = None);
+    check_all(&partly, 0, |visits| visits.answered[1].told.setup = None);
+    check_all(&["unchecked"], 10, skip(Skipped::Failed("the request timed out".into())));
+}
+
+#[test]
+fn a_member_is_rebuilt_only_from_a_quorum_that_agrees() {
+    let split = |sets: &'static [&[u64]]| {
+        move |visits: &mut Visits| {
+            visits.comparison.groups =
+                sets.iter().map(|ids| (ids.to_vec(), String::new())).collect();
+        }
+    };
+    let text = check_all(&["data-differs"], 20, split(&[&[1], &[2, 3]]));
+    let command = "`etcdutl rebuild --data-dir='/my data' --endpoints=m2:2379,m3:2379`";
+    assert!(text.contains(command), "{text}");
+    let text = check_all(&["data-differs"], 20, split(&[&[1], &[2], &[3]]));
+    assert!(!text.contains("rebuild"), "{text}");
+}
+
+#[test]
+fn words_from_members_are_quoted_for_the_shell() {
+    assert_eq!(shell_word("https://a:1,https://b:2"), "https://a:1,https://b:2");
+    assert_eq!(shell_word("it's $HOME"), r"'it'\''s $HOME'");
+    assert_eq!(shell_word(""), "''");
 }

@@ -1,157 +1,260 @@
-//! Asks the endpoints, then the other members that they name, each round all at once.
-
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+//! Everything that the doctor has learned about a cluster.
 
 use api::{
     error::Error as Etcd,
-    etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse},
-    oxetcdpb::{InspectResponse, Replication},
+    etcdserverpb::{Member, StatusResponse},
+    oxetcdpb::{InspectResponse, MemberSetup, Replication},
 };
-use client::{client::Client, config::Config, error::Error, kv};
-use go_flags::exit::Failure;
-use tracing::subscriber::{NoSubscriber, set_default};
+use client::error::Error;
 
-use crate::{global::Spec, session::Session};
+use super::{
+    finding::list,
+    remedy::{Commands, LONG_TIMEOUT, shell_word},
+};
 
-/// The answers of one member.
+/// The responses of one member.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Visit {
     pub(super) endpoint: String,
     pub(super) id: u64,
     pub(super) cluster: u64,
     pub(super) status: StatusResponse,
-    /// A member of etcd tells only `members`.
+    /// For a member that runs etcd, only `members` is set.
     pub(super) told: InspectResponse,
-    /// Whether a read came through consensus; never at a learner.
+    /// Whether a linearizable read passed through consensus. Always false for a learner.
     pub(super) serves: bool,
-    /// The least and the most that its clock is ahead of this machine's, in milliseconds.
+    /// The lower and upper bound of how far its clock is ahead of ours, in milliseconds.
     pub(super) clock_ahead_ms: Option<(i64, i64)>,
 }
 
-/// The answers of all members.
+impl Visit {
+    /// Returns whether the member responded to `Inspect`, which etcd does not have.
+    pub(super) fn is_inspected(&self) -> bool {
+        self.clock_ahead_ms.is_some()
+    }
+
+    /// Returns the member's current revision.
+    pub(super) fn revision(&self) -> i64 {
+        self.status.header.unwrap_or_default().revision
+    }
+
+    /// Returns the error in the member's status that contains these words.
+    pub(super) fn error_with(&self, words: &str) -> Option<&String> {
+        self.status.errors.iter().find(|error| error.contains(words))
+    }
+
+    /// Returns whether a disk write is stalled: for 5 s, or for less if reads already fail.
+    pub(super) fn is_stalled(&self) -> bool {
+        let fails = !self.serves && !self.status.is_learner;
+        self.error_with("has not answered for").is_some() || fails && self.told.stalled_ms >= 2_000
+    }
+
+    /// Returns whether both visits reached the same server process.
+    pub(super) fn is_same_process(&self, other: &Visit) -> bool {
+        let instance = |visit: &Visit| visit.told.setup.as_ref().map(|setup| setup.instance);
+        let published = |visit: &Visit| {
+            let own = visit.told.members.iter().find(|member| member.id == visit.id);
+            own.map(|own| (own.name.clone(), own.client_urls.clone()))
+        };
+        (self.cluster, self.id) == (other.cluster, other.id)
+            && match instance(self).zip(instance(other)) {
+                Some((one, another)) => one == another,
+                None => published(self).zip(published(other)).is_none_or(|(a, b)| a == b),
+            }
+    }
+
+    /// Returns an etcdutl command for the member's data directory, in backticks. Returns `None` if the
+    /// member has not disclosed that directory.
+    pub(super) fn etcdutl(&self, arguments: &str, flags: &str) -> Option<String> {
+        let MemberSetup { data_dir, wal_dir, .. } =
+            self.told.setup.as_ref().filter(|setup| !setup.data_dir.is_empty())?;
+        let mut dirs = format!("--data-dir={}", shell_word(data_dir));
+        if !wal_dir.is_empty() {
+            dirs += &format!(" --wal-dir={}", shell_word(wal_dir));
+        }
+        Some(format!("`etcdutl {arguments} {dirs}{flags}`"))
+    }
+}
+
+/// An endpoint that did not respond.
+#[derive(Debug)]
+pub(super) struct Miss {
+    pub(super) endpoint: String,
+    pub(super) error: Error,
+    /// Whether it accepts connections and then stays silent, which means that a process exists.
+    pub(super) is_unresponsive: bool,
+}
+
+/// Why the data of a member was not compared.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Skipped {
+    /// `--skip-hashes` was given.
+    OnRequest,
+    /// Hashes require the root role.
+    Denied,
+    /// It is a learner that does not compute hashes for clients.
+    Learner,
+    /// The attempt failed for this reason.
+    Failed(String),
+}
+
+/// The result of comparing the members' data.
+#[derive(Debug, Default)]
+pub(super) struct Comparison {
+    /// If the data differs: the sets of members with equal data, each with a description of that data.
+    pub(super) groups: Vec<(Vec<u64>, String)>,
+    /// The revision at which the hashes of two or more members were equal.
+    pub(super) equal_at: Option<i64>,
+    pub(super) skipped: Vec<(u64, Skipped)>,
+}
+
+/// The responses of all members.
 #[derive(Debug, Default)]
 pub(super) struct Visits {
-    /// One for each member that answered, the most advanced first.
+    /// One for each process that responded, in descending order of applied index.
     pub(super) answered: Vec<Visit>,
-    /// Endpoints that did not.
-    pub(super) failed: Vec<(String, Error)>,
+    pub(super) failed: Vec<Miss>,
+    /// Each endpoint that responded, with the ID of its member.
+    pub(super) reached: Vec<(String, u64)>,
+    pub(super) comparison: Comparison,
+    pub(super) commands: Commands,
 }
 
 impl Visits {
-    /// Asks everybody.
-    pub(super) fn make(session: &Session) -> Result<Visits, Failure> {
-        // Failed calls become findings; the client's lines about them would bury these.
-        let _quiet = (!session.flags().bool("debug")).then(|| set_default(NoSubscriber::new()));
-        let mut visits = Visits::default();
-        visits.round(session, &session.spec().endpoints)?;
-        let missing = visits.members().iter().filter(|member| visits.of(member.id).is_none());
-        let mut urls: Vec<String> = missing.flat_map(|member| member.client_urls.clone()).collect();
-        urls.retain(|url| !session.spec().endpoints.contains(url));
-        visits.round(session, &urls)?;
-        Ok(visits)
-    }
-
-    fn round(&mut self, session: &Session, endpoints: &[String]) -> Result<(), Failure> {
-        let mut calls = Vec::new();
-        for endpoint in endpoints {
-            let config =
-                Spec { endpoints: vec![endpoint.clone()], ..session.spec().clone() }.config()?;
-            calls.push(session.runtime().spawn(visit(endpoint.clone(), config, session.timeout())));
-        }
-        for (endpoint, call) in endpoints.iter().zip(calls) {
-            match session.run(call)? {
-                Ok(visit) if self.of(visit.id).is_some_and(|it| it.cluster == visit.cluster) => {}
-                Ok(visit) => self.answered.push(visit),
-                Err(error) => self.failed.push((endpoint.clone(), error)),
-            }
-        }
-        self.answered.sort_by_key(|visit| std::cmp::Reverse(visit.status.raft_applied_index));
-        Ok(())
-    }
-
-    /// Returns the answers of a member.
+    /// Returns the responses of a member.
     pub(super) fn of(&self, id: u64) -> Option<&Visit> {
         self.answered.iter().find(|visit| visit.id == id)
     }
 
-    /// Returns the members, as the most advanced one knows them.
+    /// Returns the responses of the current members, which excludes removed ones.
+    pub(super) fn of_members(&self) -> impl Iterator<Item = &Visit> + Clone {
+        self.answered.iter().filter(|visit| self.member(visit.id).is_some())
+    }
+
+    /// Returns the members, as the most up-to-date one lists them.
     pub(super) fn members(&self) -> &[Member] {
         let mut lists = self.answered.iter().map(|visit| &visit.told.members[..]);
         lists.find(|list| !list.is_empty()).unwrap_or_default()
     }
 
-    /// Returns those that vote.
+    /// Returns a current member.
+    pub(super) fn member(&self, id: u64) -> Option<&Member> {
+        self.members().iter().find(|member| member.id == id)
+    }
+
+    /// Returns the voting members.
     pub(super) fn voters(&self) -> impl Iterator<Item = &Member> {
         self.members().iter().filter(|member| !member.is_learner)
     }
 
-    /// Returns how many voters are a quorum.
+    /// Returns the number of voting members in a quorum.
     pub(super) fn quorum(&self) -> usize {
         self.voters().count() / 2 + 1
     }
 
-    /// Says whether a read came through consensus anywhere.
+    /// Returns whether any member served a linearizable read.
     pub(super) fn serves(&self) -> bool {
-        self.answered.iter().any(|visit| visit.serves)
+        self.of_members().any(|visit| visit.serves)
     }
 
-    /// Returns the answers of the leader of the newest term.
+    /// Returns the responses of the leader with the highest term.
     pub(super) fn leader(&self) -> Option<&Visit> {
-        let leaders = self.answered.iter().filter(|visit| visit.status.leader == visit.id);
+        let leaders = self.of_members().filter(|visit| visit.status.leader == visit.id);
         leaders.max_by_key(|visit| visit.status.raft_term)
     }
 
-    /// Returns a member as the leader sees it.
+    /// Returns the leader's replication status for a member.
     pub(super) fn replication(&self, id: u64) -> Option<&Replication> {
         self.leader()?.told.replication.iter().find(|replication| replication.id == id)
     }
 
-    /// Returns a member's name and id, for a sentence.
+    /// Returns why a member's client URL failed.
+    pub(super) fn miss(&self, member: &Member) -> Option<&Miss> {
+        self.failed.iter().find(|miss| member.client_urls.contains(&miss.endpoint))
+    }
+
+    /// Returns whether a member rejected the login because it is a learner, which proves that it runs.
+    pub(super) fn rejects_logins(&self, member: &Member) -> bool {
+        self.miss(member).is_some_and(|miss| miss.error.is(Etcd::NotSupportedForLearner))
+    }
+
+    /// Returns a member's name and ID, for use in a sentence.
     pub(super) fn name(&self, id: u64) -> String {
-        match self.members().iter().find(|member| member.id == id && !member.name.is_empty()) {
+        let mut known = self.answered.iter().flat_map(|visit| &visit.told.members);
+        match known.find(|member| member.id == id && !member.name.is_empty()) {
             Some(member) => format!("{} ({id:x})", member.name),
             None => format!("{id:x}"),
         }
     }
-}
 
-async fn visit(endpoint: String, config: Config, timeout: Duration) -> Result<Visit, Error> {
-    let client = Client::new(config).await?;
-    let call = || client.with_timeout(timeout);
-    let asked_ms = unix_ms();
-    let (mut told, clock_ahead_ms) = match call().inspect().await {
-        Ok(told) => {
-            let ahead = |own_ms| told.unix_ms.cast_signed().saturating_sub(own_ms);
-            let ahead_ms = (ahead(unix_ms()), ahead(asked_ms));
-            (told, Some(ahead_ms))
+    /// Returns the names and IDs of several members.
+    pub(super) fn names(&self, ids: impl IntoIterator<Item = u64>) -> String {
+        list(ids.into_iter().map(|id| self.name(id)))
+    }
+
+    /// Returns the names of the members that have an alarm, if any has. This needs no quorum.
+    pub(super) fn alarmed(&self, alarm: &str) -> Option<String> {
+        let name = |text: &String| {
+            let mut words = text.split_whitespace();
+            let id = words.find_map(|word| word.strip_prefix("memberID:")?.parse().ok());
+            id.map_or("the cluster".to_owned(), |id| self.name(id))
+        };
+        let raised = self.answered.first()?.status.errors.iter().filter(|it| it.contains(alarm));
+        Some(list(raised.map(name))).filter(|names| !names.is_empty())
+    }
+
+    /// Returns the endpoints of the members that serve requests and that `keep` accepts.
+    pub(super) fn serving(&self, keep: impl Fn(&Visit) -> bool) -> Vec<String> {
+        let serving = self.of_members().filter(|visit| visit.serves && keep(visit));
+        let mut endpoints: Vec<_> = serving.map(|visit| visit.endpoint.clone()).collect();
+        endpoints.sort();
+        endpoints
+    }
+
+    /// Returns the endpoints for a remedy: those of the doctor that serve requests, or else those of
+    /// the other members that do.
+    fn endpoints(&self, except: Option<u64>) -> Vec<String> {
+        let works = |id| Some(id) != except && self.of_members().any(|it| it.id == id && it.serves);
+        let mut given = self.commands.endpoints.clone();
+        given.retain(|endpoint| self.reached.iter().any(|(at, id)| at == endpoint && works(*id)));
+        let choices = [given, self.serving(|visit| works(visit.id))];
+        let found = choices.into_iter().find(|endpoints| !endpoints.is_empty());
+        found.unwrap_or_else(|| self.commands.endpoints.clone())
+    }
+
+    /// Returns a complete etcdctl command, in backticks.
+    pub(super) fn etcdctl(&self, arguments: &str) -> String {
+        self.commands.etcdctl(arguments, &self.endpoints(None), &[])
+    }
+
+    /// Returns a complete etcdctl command whose duration depends on the size of the backend.
+    pub(super) fn slow_etcdctl(&self, arguments: &str) -> String {
+        self.commands.etcdctl(arguments, &self.endpoints(None), &[LONG_TIMEOUT])
+    }
+
+    /// Returns the command that removes a member, through the other members.
+    pub(super) fn removal(&self, id: u64) -> String {
+        self.commands.etcdctl(&format!("member remove {id:x}"), &self.endpoints(Some(id)), &[])
+    }
+
+    /// Returns the steps that replace a member's data with that of the members at `sources`.
+    pub(super) fn rebuild(&self, visit: &Visit, sources: &[String]) -> String {
+        let name = self.name(visit.id);
+        match visit.etcdutl("rebuild", &self.commands.rebuild_flags(sources)) {
+            Some(command) => format!("stop {name}, run {command} on its host, and start it again"),
+            None if visit.told.setup.is_some() => AS_ROOT.to_owned(),
+            None => format!(
+                "run {}, and add {name} again with an empty data directory",
+                self.removal(visit.id)
+            ),
         }
-        Err(error) if error.is_unimplemented() || error.is(Etcd::NotSupportedForLearner) => {
-            let status = call().status(StatusRequest {}).await?;
-            let members = match status.is_learner {
-                true => Vec::new(),
-                false => call().member_list(MemberListRequest::default()).await?.members,
-            };
-            (InspectResponse { status: Some(status), members, ..Default::default() }, None)
-        }
-        Err(error) => return Err(error),
-    };
-    let status = told.status.take().unwrap_or_default();
-    // These refusals come after consensus has answered.
-    let came_through = |error: Error| {
-        matches!(error.etcd(), Some(Etcd::PermissionDenied | Etcd::UserEmpty | Etcd::Corrupt))
-    };
-    let serves =
-        !status.is_learner && call().range(kv::get("health")).await.err().is_none_or(came_through);
-    let header = status.header.unwrap_or_default();
-    let (id, cluster) = (header.member_id, header.cluster_id);
-    Ok(Visit { endpoint, id, cluster, status, told, serves, clock_ahead_ms })
+    }
 }
 
-fn unix_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
-}
+/// The remedy if the real one needs a data directory, which members disclose only to root.
+pub(super) const AS_ROOT: &str = "run the doctor as a user with the root role to get the command";
 
-/// Says why a call failed.
+/// Describes why a call failed.
 pub(super) fn cause(error: &Error) -> String {
     match error {
         Error::DeadlineExceeded { connecting: Some(why) } => {

@@ -1,0 +1,81 @@
+//! The flags that describe a member's place in its cluster. They matter only at the first start, so a
+//! later contradiction with the stored membership would otherwise go unnoticed.
+
+use std::{collections::BTreeSet, path::Path};
+
+use api::{etcdserverpb::Member, ids::MemberId, oxetcdpb::MemberSetup};
+use config::Config;
+use membership::Membership;
+
+/// How this process was started.
+pub struct Setup {
+    instance: u64,
+    /// `--initial-advertise-peer-urls`, or nothing if that has its default.
+    peer_urls: Vec<String>,
+    /// The names and peer URLs in `--initial-cluster`.
+    listed: Vec<Member>,
+    data_dir: String,
+    wal_dir: String,
+}
+
+impl Setup {
+    pub(crate) fn new(config: &Config) -> Setup {
+        let mut peer_urls = config.initial_advertise_peer_urls().texts();
+        if peer_urls == Config::default().initial_advertise_peer_urls().texts() {
+            peer_urls.clear();
+        }
+        let listed = config.initial_members().into_iter().flat_map(|members| members.0);
+        let listed = listed.map(|(name, urls)| {
+            let peer_urls = urls.iter().map(ToString::to_string).collect();
+            Member { name, peer_urls, ..Member::default() }
+        });
+        let absolute = |dir: &str| match std::path::absolute(Path::new(dir)) {
+            Ok(path) => path.display().to_string(),
+            Err(_) => dir.to_owned(),
+        };
+        Setup {
+            instance: rand::random(),
+            peer_urls,
+            listed: listed.collect(),
+            data_dir: absolute(config.data_dir()),
+            wal_dir: absolute(config.wal_dir()),
+        }
+    }
+
+    /// Returns the advertised and the stored peer URLs of member `own`, if they differ.
+    pub fn peer_url_conflict(&self, members: &Membership, own: MemberId) -> Option<[String; 2]> {
+        let stored = &members.member(own)?.peer_urls;
+        let differ = BTreeSet::from_iter(stored) != BTreeSet::from_iter(&self.peer_urls);
+        (differ && !self.peer_urls.is_empty()).then(|| [self.peer_urls.join(","), stored.join(",")])
+    }
+
+    /// Returns the members in `--initial-cluster` that have never belonged to the cluster. The names of
+    /// removed members are not stored, so this finds nothing once any member has been removed.
+    pub fn absent(&self, members: &Membership) -> Vec<Member> {
+        // The default value lists one member, whatever the cluster looks like.
+        if self.listed.len() < 2 || members.removed().next().is_some() {
+            return Vec::new();
+        }
+        let is_absent = |listed: &&Member| {
+            !members.members().any(|member| {
+                member.name == listed.name
+                    || member.peer_urls.iter().any(|url| listed.peer_urls.contains(url))
+            })
+        };
+        // A member that was renamed and moved is not absent.
+        let is_short = members.members().count() < self.listed.len();
+        self.listed.iter().filter(|_| is_short).filter(is_absent).cloned().collect()
+    }
+
+    /// Describes the setup for `Inspect`. `members` is `None` while the member may still be catching up.
+    pub fn to_proto(&self, members: Option<&Membership>, is_admin: bool) -> MemberSetup {
+        let secret = |dir: &String| if is_admin { dir.clone() } else { String::new() };
+        MemberSetup {
+            instance: self.instance,
+            peer_urls: self.peer_urls.clone(),
+            absent: members.map(|members| self.absent(members)).unwrap_or_default(),
+            data_dir: secret(&self.data_dir),
+            wal_dir: secret(&self.wal_dir),
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Refuses a WAL and a backend that come from different histories.
+//!
+//! A restore gives the members the same IDs as before, so the IDs cannot tell an old `--wal-dir` from
+//! the right one, and replaying it would undo the restore. Neither etcd nor earlier releases mark their
+//! files, so each rule rests on evidence that the files of a single history do not show.
+
+use std::path::Path;
+
+use anyhow::{Result, bail};
+use api::{
+    ids::{RaftIndex, Term},
+    raftpb::{Entry, EntryType},
+};
+use wal::Wal;
+
+use crate::settings::Settings;
+
+/// The term of a cluster's first entries, which add its members. A restored backend has applied only those.
+const FIRST_TERM: u64 = 1;
+
+/// What the data directory and the WAL say about each other.
+#[derive(Clone, Copy)]
+pub(super) struct Pair<'a> {
+    /// The last entry that the backend has applied.
+    pub(super) applied: (RaftIndex, Term),
+    /// Whether the backend's key space has ever been written to.
+    pub(super) has_revisions: bool,
+    /// The index of the WAL's newest snapshot record, the entries after it, and its commit index.
+    pub(super) snapshot: u64,
+    pub(super) entries: &'a [Entry],
+    pub(super) commit: u64,
+}
+
+/// The traces that a restore leaves in the data directory.
+#[derive(Clone, Copy, Default)]
+struct Restore {
+    /// The `.snap` file at the applied index.
+    has_snap_file: bool,
+    /// A WAL that ends at the applied index and is not the one in use, while no member has run here.
+    has_unused_wal: bool,
+}
+
+/// Fails if the WAL cannot be the one that produced the backend.
+pub(super) fn check(settings: &Settings, snap_dir: &Path, pair: Pair<'_>) -> Result<()> {
+    let (index, term) = pair.applied;
+    // etcd 3.4 records no term.
+    let restore = match term.0 <= FIRST_TERM && index.0 > 0 {
+        true => Restore {
+            has_snap_file: snap_dir.join(wal::snap::name(Term(FIRST_TERM), index)).exists(),
+            has_unused_wal: has_unused_wal(settings, index.0),
+        },
+        false => Restore::default(),
+    };
+    let Some(evidence) = conflict(pair, restore) else { return Ok(()) };
+    let (wal_dir, own) = (settings.wal_dir.display(), settings.data_dir.join("member/wal"));
+    let remedy = match restore.has_unused_wal {
+        true => format!(
+            "The restore wrote the matching WAL to {}: start without --wal-dir, or move {wal_dir} \
+             away and put that directory in its place",
+            own.display()
+        ),
+        false => "Set --wal-dir to the WAL that belongs to this data directory, or restore again \
+                  with an empty --wal-dir"
+            .to_owned(),
+    };
+    bail!(
+        "the WAL in {wal_dir} and the backend in {} come from different histories: {evidence}. \
+         {remedy}",
+        settings.data_dir.display()
+    )
+}
+
+fn has_unused_wal(settings: &Settings, applied: u64) -> bool {
+    let (fs, own) = (&*settings.fs, settings.data_dir.join("member/wal"));
+    let is_in_use = own.canonicalize().ok() == settings.wal_dir.canonicalize().ok();
+    // The operator may have copied the WAL to `--wal-dir` and left the original behind.
+    let has_run = !datadir::DataDir::new(&settings.data_dir, None).roster().is_empty();
+    if is_in_use || has_run {
+        return false;
+    }
+    let records = Wal::valid_snapshots(fs, &own).unwrap_or_default();
+    let record = records.iter().find(|record| record.index == applied);
+    record.is_some_and(|at| Wal::read_only(fs, &own, at).is_ok_and(|log| log.entries.is_empty()))
+}
+
+fn conflict(pair: Pair<'_>, restore: Restore) -> Option<String> {
+    let (RaftIndex(applied), Term(term)) = pair.applied;
+    let is_request =
+        |entry: &Entry| entry.r#type() == EntryType::EntryNormal && !entry.data.is_empty();
+    let (before, after) =
+        pair.entries.split_at(pair.entries.partition_point(|it| it.index <= applied));
+    // A committed entry never changes its term. A first term may be left over from a restore by 3.4.
+    if let Some(entry) = before.last().filter(|it| it.index == applied && it.index <= pair.commit)
+        && term > FIRST_TERM
+        && entry.term > FIRST_TERM
+        && entry.term != term
+    {
+        return Some(format!(
+            "entry {applied} has term {} in the WAL, but term {term} in the backend",
+            entry.term
+        ));
+    }
+    // A restore records a snapshot in its own WAL, because those first entries do not produce the data.
+    let lacks_record = restore.has_snap_file && pair.snapshot == 0;
+    if lacks_record && pair.has_revisions && !before.iter().any(is_request) {
+        return Some(
+            "the backend was restored from a snapshot, and this WAL has no record of that".into(),
+        );
+    }
+    let has_run_on = after.iter().any(|entry| entry.index <= pair.commit && is_request(entry));
+    (restore.has_unused_wal && has_run_on).then(|| {
+        "the backend has not been used since it was restored, but this WAL has later writes".into()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RESTORED: Restore = Restore { has_snap_file: true, has_unused_wal: false };
+    const ELSEWHERE: Restore = Restore { has_snap_file: true, has_unused_wal: true };
+
+    /// Three additions of members in term 1, and then writes in term 2, of which 8 entries are committed.
+    fn is_refused(
+        snapshot: u64,
+        applied: (u64, u64),
+        has_revisions: bool,
+        restore: Restore,
+    ) -> bool {
+        let entry = |index| {
+            let (term, kind) = match index {
+                ..=3 => (1, EntryType::EntryConfChange),
+                _ => (2, EntryType::EntryNormal),
+            };
+            Entry { term, index, r#type: kind as i32, data: vec![1].into() }
+        };
+        let entries: Vec<_> = (snapshot + 1..=10).map(entry).collect();
+        let applied = (RaftIndex(applied.0), Term(applied.1));
+        let pair = Pair { applied, has_revisions, snapshot, entries: &entries, commit: 8 };
+        conflict(pair, restore).is_some()
+    }
+
+    #[test]
+    fn a_wal_from_before_a_restore_or_from_another_term_is_refused() {
+        assert!(is_refused(0, (3, 1), true, RESTORED));
+        assert!(is_refused(0, (3, 0), true, RESTORED), "restored by etcdctl 3.4");
+        assert!(is_refused(3, (3, 1), true, ELSEWHERE), "the old WAL began with a restore too");
+        assert!(is_refused(0, (3, 1), false, ELSEWHERE), "the snapshot was empty");
+        assert!(is_refused(0, (6, 3), true, Restore::default()));
+    }
+
+    #[test]
+    fn the_files_of_one_history_are_accepted() {
+        let none = Restore::default();
+        assert!(!is_refused(0, (0, 0), false, none), "crashed before the first backend commit");
+        assert!(!is_refused(0, (3, 1), false, RESTORED), "crashed before the snapshot record");
+        assert!(!is_refused(0, (3, 1), true, none), "began with a prepared database");
+        assert!(!is_refused(3, (3, 1), true, RESTORED), "crashed right after a restore");
+        assert!(!is_refused(0, (6, 2), true, none));
+        assert!(!is_refused(0, (6, 0), true, none), "etcd 3.4 records no term");
+        assert!(!is_refused(0, (9, 3), true, none), "the WAL lost an overwrite without fsync");
+    }
+}

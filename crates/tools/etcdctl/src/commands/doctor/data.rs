@@ -1,0 +1,100 @@
+//! Findings about the members' data: differences between them, corrupt rows and the CORRUPT alarm.
+
+use super::{
+    finding::{Finding, Level::Critical},
+    storage::compaction,
+    visits::{AS_ROOT, Visit, Visits},
+};
+
+/// Returns the findings in the order in which their remedies must be applied.
+pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
+    let mut findings = differences(visits);
+    findings.extend(visits.of_members().filter_map(|visit| corrupt_rows(visits, visit)));
+    findings.extend(corrupt_alarm(visits));
+    findings
+}
+
+/// Returns the members that have equal data and form a quorum, if the data differs.
+fn majority(visits: &Visits) -> Option<&Vec<u64>> {
+    let votes = |ids: &Vec<u64>| visits.voters().filter(|voter| ids.contains(&voter.id)).count();
+    visits.comparison.groups.iter().map(|(ids, _)| ids).find(|ids| votes(ids) >= visits.quorum())
+}
+
+/// Returns the endpoints of the members from which another can be rebuilt.
+fn sources(visits: &Visits) -> Vec<String> {
+    let agrees = |id| {
+        visits.comparison.groups.is_empty() || majority(visits).is_some_and(|it| it.contains(&id))
+    };
+    visits.serving(|visit| visit.told.damage.is_empty() && agrees(visit.id))
+}
+
+fn differences(visits: &Visits) -> Vec<Finding> {
+    let groups = &visits.comparison.groups;
+    if groups.is_empty() {
+        return Vec::new();
+    }
+    let describe =
+        |(ids, data): &(Vec<u64>, String)| format!("{}: {data}", visits.names(ids.clone()));
+    let evidence = groups.iter().map(describe).collect::<Vec<_>>().join("; ");
+    let sources = sources(visits);
+    let Some(majority) = majority(visits).filter(|_| !sources.is_empty()) else {
+        let problem = format!("the members have different data, and no quorum agrees ({evidence})");
+        let remedy = "stop all writes, save a snapshot of each member, decide which one is \
+                      correct, and restore all members from that one snapshot";
+        return vec![Critical.of("data-differs", problem, remedy)];
+    };
+    let minority = groups.iter().flat_map(|(ids, _)| ids).filter(|id| !majority.contains(id));
+    let finding = |visit: &Visit| {
+        let problem = format!(
+            "{} has different data from the majority, so reads depend on the endpoint ({evidence})",
+            visits.name(visit.id)
+        );
+        let remedy = format!("to keep the majority's data, {}", visits.rebuild(visit, &sources));
+        Critical.of("data-differs", problem, &remedy).about(visit.id)
+    };
+    minority.filter_map(|id| visits.of(*id)).map(finding).collect()
+}
+
+fn corrupt_rows(visits: &Visits, visit: &Visit) -> Option<Finding> {
+    let damage = Some(&visit.told.damage).filter(|damage| !damage.is_empty())?;
+    let problem = format!("{} detected corruption in its backend: {damage}", visits.name(visit.id));
+    let sources = sources(visits);
+    let salvage = visit.etcdutl("recover", " --drop-corrupt-rows");
+    let remedy = match (salvage, compaction(visits)) {
+        _ if !sources.is_empty() => visits.rebuild(visit, &sources),
+        (_, Some(compaction)) if visits.serves() => format!(
+            "no other member can supply the data, so run {compaction}, which discards the \
+             corrupt rows if they are old revisions, and then run the doctor again"
+        ),
+        (Some(salvage), _) => format!(
+            "no other member can supply the data, so restore a backup, or stop the member and \
+             run {salvage} on its host to give up only the corrupt rows"
+        ),
+        (None, _) if visit.told.setup.is_some() => AS_ROOT.to_owned(),
+        (None, _) => "no other member can supply the data, so restore a backup".to_owned(),
+    };
+    Some(Critical.of("damaged", problem, &remedy).about(visit.id))
+}
+
+fn corrupt_alarm(visits: &Visits) -> Option<Finding> {
+    let names = visits.alarmed("alarm:CORRUPT")?;
+    let problem = format!(
+        "requests are rejected because the data of {names} was found to be inconsistent with \
+         the other members (alarm CORRUPT)"
+    );
+    let (comparison, disarm) = (&visits.comparison, visits.etcdctl("alarm disarm"));
+    let is_complete = comparison.skipped.is_empty()
+        && visits.members().iter().all(|member| {
+            visits.of(member.id).is_some_and(|visit| visit.serves || member.is_learner)
+        });
+    let remedy = if !comparison.groups.is_empty() {
+        format!("repair the members whose data differs, and then run {disarm}")
+    } else if is_complete {
+        format!("no difference remains, so run {disarm}")
+    } else {
+        "not all members could be compared, so resolve the other findings, and run the doctor \
+         again before you clear the alarm"
+            .to_owned()
+    };
+    Some(Critical.of("corrupt", problem, &remedy))
+}

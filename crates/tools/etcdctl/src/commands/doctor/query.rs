@@ -1,0 +1,226 @@
+//! Queries the endpoints, and then every member that any response lists. The calls of one round run
+//! concurrently.
+
+use std::{
+    collections::BTreeMap,
+    io::Write,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use api::{
+    error::Error as Etcd,
+    etcdserverpb::{MemberListRequest, RangeRequest, StatusRequest},
+    oxetcdpb::InspectResponse,
+};
+use client::{
+    client::Client,
+    config::Config,
+    endpoint::{Address, Endpoint},
+    error::Error,
+    kv,
+};
+use go_flags::exit::Failure;
+use tokio::{
+    net::{TcpStream, UnixStream},
+    time::{Instant, timeout, timeout_at},
+};
+
+use super::{
+    finding::list,
+    remedy::Commands,
+    visits::{Miss, Visit, Visits, cause},
+};
+use crate::{global::Spec, session::Session};
+
+/// How long the doctor waits before it reports what it is waiting for, and between further reports.
+const FIRST_REPORT: Duration = Duration::from_secs(1);
+const NEXT_REPORT: Duration = Duration::from_secs(5);
+/// How long an endpoint that has timed out may take to accept a plain connection.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The connections to the members.
+pub(super) struct Querier<'a> {
+    pub(super) session: &'a Session,
+    clients: BTreeMap<String, Client>,
+}
+
+impl Querier<'_> {
+    pub(super) fn new(session: &Session) -> Querier<'_> {
+        Querier { session, clients: BTreeMap::new() }
+    }
+
+    /// Returns the client through which a member was visited. Its calls have the command's timeout.
+    pub(super) fn client(&self, visit: &Visit) -> Client {
+        self.clients[&visit.endpoint].with_timeout(self.session.timeout())
+    }
+
+    /// Visits all members.
+    pub(super) fn visit_all(&mut self, commands: Commands) -> Result<Visits, Failure> {
+        let mut next = commands.endpoints.clone();
+        let mut visits = Visits { commands, ..Visits::default() };
+        let mut tried = Vec::new();
+        // A removed or lagging member has an outdated list, so each round can reveal further members.
+        while !next.is_empty() {
+            self.round(&mut visits, &next)?;
+            tried.append(&mut next);
+            let missing = visits.members().iter().filter(|member| visits.of(member.id).is_none());
+            next.extend(missing.flat_map(|member| member.client_urls.clone()));
+            next.retain(|url| !tried.contains(url));
+        }
+        self.refresh(&mut visits)?;
+        Ok(visits)
+    }
+
+    fn round(&mut self, visits: &mut Visits, endpoints: &[String]) -> Result<(), Failure> {
+        let mut calls = Vec::new();
+        for endpoint in endpoints {
+            let spec = Spec { endpoints: vec![endpoint.clone()], ..self.session.spec().clone() };
+            let call = connect_and_visit(endpoint.clone(), spec.config()?, self.session.timeout());
+            calls.push((endpoint.clone(), call));
+        }
+        for outcome in self.wait_for("a response", calls)? {
+            match outcome {
+                Ok((visit, client)) => {
+                    visits.reached.push((visit.endpoint.clone(), visit.id));
+                    if !visits.answered.iter().any(|known| known.is_same_process(&visit)) {
+                        self.clients.insert(visit.endpoint.clone(), client);
+                        visits.answered.push(visit);
+                    }
+                }
+                Err(miss) => visits.failed.push(miss),
+            }
+        }
+        visits.answered.sort_by_key(|visit| std::cmp::Reverse(visit.status.raft_applied_index));
+        Ok(())
+    }
+
+    /// Repeats the visits that may be outdated: the leader's, if the doctor has waited for a member
+    /// since, and that of a member which had not yet applied its own promotion.
+    fn refresh(&self, visits: &mut Visits) -> Result<(), Failure> {
+        let votes = |id| visits.voters().any(|voter| voter.id == id);
+        let has_waited = !visits.failed.is_empty() || visits.answered.iter().any(|it| !it.serves);
+        let is_outdated = |visit: &&Visit| {
+            has_waited && visit.serves && visit.status.leader == visit.id
+                || visit.status.is_learner && votes(visit.id)
+        };
+        let calls = visits.answered.iter().filter(is_outdated).map(|old| {
+            let (endpoint, client) = (old.endpoint.clone(), self.client(old));
+            let limit = self.session.timeout();
+            (endpoint.clone(), async move { visit(endpoint, &client, limit).await })
+        });
+        for fresh in self.wait_for("a response", calls.collect())?.into_iter().flatten() {
+            let is_same = |old: &&mut Visit| old.endpoint == fresh.endpoint && old.id == fresh.id;
+            if let Some(old) = visits.answered.iter_mut().find(is_same) {
+                *old = fresh;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs one call per endpoint, and reports on standard error which of them it is waiting for.
+    pub(super) fn wait_for<T: Send + 'static>(
+        &self,
+        what: &str,
+        calls: Vec<(String, impl Future<Output = T> + Send + 'static)>,
+    ) -> Result<Vec<T>, Failure> {
+        let spawn = |(endpoint, call)| (endpoint, self.session.runtime().spawn(call));
+        let mut tasks: Vec<_> = calls.into_iter().map(spawn).collect();
+        self.session.run(async {
+            let (mut results, mut report_at) = (Vec::new(), Instant::now() + FIRST_REPORT);
+            while let Some((_, task)) = tasks.get_mut(results.len()) {
+                if let Ok(result) = timeout_at(report_at, task).await {
+                    results.push(result.map_err(Failure::error)?);
+                    continue;
+                }
+                let pending = tasks.iter().filter(|(_, task)| !task.is_finished());
+                let pending = list(pending.map(|(endpoint, _)| endpoint.clone()));
+                // Progress is optional, so a closed standard error is not a failure.
+                let _ = writeln!(std::io::stderr(), "waiting for {what} from {pending}");
+                report_at = Instant::now() + NEXT_REPORT;
+            }
+            Ok(results)
+        })
+    }
+}
+
+async fn connect_and_visit(
+    endpoint: String,
+    config: Config,
+    limit: Duration,
+) -> Result<(Visit, Client), Miss> {
+    let attempt = async {
+        let client = Client::new(config).await?;
+        Ok((visit(endpoint.clone(), &client, limit).await?, client))
+    };
+    let error: Error = match attempt.await {
+        Ok(visited) => return Ok(visited),
+        Err(error) => error,
+    };
+    let why = cause(&error);
+    let timed_out =
+        ["timed out", "timeout", "deadline", "keepalive"].iter().any(|it| why.contains(it));
+    let is_unresponsive = timed_out && accepts_connections(&endpoint).await;
+    Err(Miss { endpoint, error, is_unresponsive })
+}
+
+/// The kernel accepts connections for a process that is blocked, but not for one that has exited.
+async fn accepts_connections(endpoint: &str) -> bool {
+    let connect = async {
+        match &Endpoint::parse(endpoint).address {
+            Address::Tcp(address) => TcpStream::connect(address.as_str()).await.is_ok(),
+            Address::Unix(path) => UnixStream::connect(path).await.is_ok(),
+        }
+    };
+    timeout(PROBE_TIMEOUT, connect).await == Ok(true)
+}
+
+async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result<Visit, Error> {
+    let mut visit = describe(&endpoint, client, limit).await?;
+    // A read would block one of the member's threads on its stalled disk.
+    if visit.status.is_learner || visit.error_with("has not answered for").is_some() {
+        return Ok(visit);
+    }
+    let request = RangeRequest { count_only: true, ..kv::get("health") };
+    // These errors are returned after consensus has confirmed the read.
+    let is_confirmed = |error: Error| {
+        matches!(error.etcd(), Some(Etcd::PermissionDenied | Etcd::UserEmpty | Etcd::Corrupt))
+    };
+    visit.serves = client.with_timeout(limit).range(request).await.err().is_none_or(is_confirmed);
+    if visit.serves || !visit.is_inspected() {
+        return Ok(visit);
+    }
+    // By now the member may know why the read failed.
+    describe(&endpoint, client, limit).await.or_else(|error| match visit.told.stalled_ms {
+        0 => Err(error),
+        _ => Ok(visit),
+    })
+}
+
+async fn describe(endpoint: &str, client: &Client, limit: Duration) -> Result<Visit, Error> {
+    let call = || client.with_timeout(limit);
+    let asked_ms = unix_ms();
+    let (mut told, clock_ahead_ms) = match call().inspect().await {
+        Ok(told) => {
+            let ahead = |own_ms| told.unix_ms.cast_signed().saturating_sub(own_ms);
+            let ahead_ms = (ahead(unix_ms()), ahead(asked_ms));
+            (told, Some(ahead_ms))
+        }
+        Err(error) if error.is_unimplemented() || error.is(Etcd::NotSupportedForLearner) => {
+            let status = call().status(StatusRequest {}).await?;
+            let members = match status.is_learner {
+                true => Vec::new(),
+                false => call().member_list(MemberListRequest::default()).await?.members,
+            };
+            (InspectResponse { status: Some(status), members, ..Default::default() }, None)
+        }
+        Err(error) => return Err(error),
+    };
+    let status = told.status.take().unwrap_or_default();
+    let header = status.header.unwrap_or_default();
+    let (endpoint, id, cluster) = (endpoint.to_owned(), header.member_id, header.cluster_id);
+    Ok(Visit { endpoint, id, cluster, status, told, serves: false, clock_ahead_ms })
+}
+
+fn unix_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+}

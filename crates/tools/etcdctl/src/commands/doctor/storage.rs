@@ -1,0 +1,131 @@
+//! Findings about disks and the backend quota.
+
+use go_text::size::bytes;
+
+use super::{
+    finding::{
+        Finding,
+        Level::{Critical, Warning},
+        seconds,
+    },
+    remedy::LONG_TIMEOUT,
+    visits::{Visit, Visits},
+};
+
+/// At this use of the quota there is still time to compact.
+const QUOTA_PERCENT: i64 = 80;
+/// Less free space than this is low: the WAL normally keeps five segments of 64 MB and prepares another.
+const FREE_BYTES_LOW: u64 = 6 * 64_000_000;
+/// A disk is slow if a sync takes a whole default heartbeat interval on average.
+const SYNC_SLOW_MS: u64 = 100;
+
+/// Returns the findings of all members.
+pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
+    let mut findings: Vec<_> = no_space_alarm(visits).into_iter().collect();
+    for visit in visits.of_members() {
+        let found =
+            [stall, free_space, quota, syncs].into_iter().filter_map(|it| it(visits, visit));
+        findings.extend(found.map(|finding| finding.about(visit.id)));
+    }
+    findings
+}
+
+/// Returns the command that discards all old revisions, unless there are none.
+pub(super) fn compaction(visits: &Visits) -> Option<String> {
+    let newest = visits.answered.first()?;
+    let revision = newest.revision();
+    let compacted = visits.of_members().map(|visit| visit.told.compact_revision).max()?;
+    (compacted < revision)
+        .then(|| visits.slow_etcdctl(&format!("compaction --physical {revision}")))
+}
+
+/// Returns the next step that reduces the data. Deletions create revisions, so the compaction that
+/// must follow them cannot be printed in advance.
+fn reduce_data(visits: &Visits) -> String {
+    let delete = format!(
+        "delete keys ({} shows the largest prefixes) and run the doctor again for the next step",
+        visits.etcdctl("du")
+    );
+    match compaction(visits) {
+        Some(compaction) => {
+            format!(
+                "run {compaction} to discard old revisions, and if that is not enough, {delete}"
+            )
+        }
+        None => delete,
+    }
+}
+
+fn defragmentation(visits: &Visits, endpoints: &[String]) -> String {
+    visits.commands.etcdctl("defrag", endpoints, &[LONG_TIMEOUT])
+}
+
+fn no_space_alarm(visits: &Visits) -> Option<Finding> {
+    let names = visits.alarmed("alarm:NOSPACE")?;
+    let problem =
+        format!("puts are rejected because {names} reached the backend quota (alarm NOSPACE)");
+    // Only etcd counts free pages against the quota.
+    let etcd = visits.serving(|visit| !visit.is_inspected());
+    let defragmentation = (!etcd.is_empty()).then(|| defragmentation(visits, &etcd));
+    let steps = [compaction(visits), defragmentation, Some(visits.etcdctl("alarm disarm"))];
+    let remedy = format!(
+        "run {}, and if the alarm returns, delete keys or raise --quota-backend-bytes first",
+        steps.into_iter().flatten().collect::<Vec<_>>().join(", then ")
+    );
+    Some(Critical.of("no-space", problem, &remedy))
+}
+
+fn free_space(visits: &Visits, visit: &Visit) -> Option<Finding> {
+    let name = visits.name(visit.id);
+    let defragment = (visit.told.defrag_frees_bytes > 0 && !visit.status.is_learner).then(|| {
+        let command = defragmentation(visits, std::slice::from_ref(&visit.endpoint));
+        format!("run {command} to release {}", bytes(visit.told.defrag_frees_bytes))
+    });
+    let step = defragment.unwrap_or_else(|| reduce_data(visits));
+    let remedy = format!("enlarge the volume or delete other files from it, or {step}");
+    if visit.error_with("no space left on device").is_some() {
+        let problem = format!("{name} rejects puts because its disk is full");
+        return Some(Critical.of("disk-full", problem, &remedy));
+    }
+    let free = bytes(visit.told.room_bytes.filter(|free| *free < FREE_BYTES_LOW)?);
+    let problem = format!("the disk of {name} has only {free} of free space");
+    Some(Warning.of("disk-low", problem, &remedy))
+}
+
+fn stall(visits: &Visits, visit: &Visit) -> Option<Finding> {
+    if !visit.is_stalled() {
+        return None;
+    }
+    let stall = visit.error_with("has not answered for").cloned().unwrap_or_else(|| {
+        format!("a write has been pending for {}", seconds(visit.told.stalled_ms))
+    });
+    let problem = format!("{} is running, but its disk is stalled: {stall}", visits.name(visit.id));
+    let remedy = "check the storage device and the kernel log on its host, and direct clients to \
+                  the other members; the member resumes when the disk does";
+    Some(Critical.of("disk-hangs", problem, remedy))
+}
+
+fn quota(visits: &Visits, visit: &Visit) -> Option<Finding> {
+    let status = &visit.status;
+    let percent = status.db_size.saturating_mul(100).checked_div(status.db_size_quota.max(0))?;
+    if percent < QUOTA_PERCENT || visits.alarmed("alarm:NOSPACE").is_some() {
+        return None;
+    }
+    let (name, quota) = (visits.name(visit.id), bytes(status.db_size_quota.unsigned_abs()));
+    let problem = format!("the backend of {name} uses {percent}% of its {quota} quota");
+    // Only etcd counts free pages against the quota.
+    let is_fragmented = status.db_size_in_use < status.db_size_quota / 100 * QUOTA_PERCENT;
+    let step = match is_fragmented && !visit.is_inspected() {
+        true => format!("run {}", defragmentation(visits, std::slice::from_ref(&visit.endpoint))),
+        false => reduce_data(visits),
+    };
+    Some(Warning.of("quota-near", problem, &format!("raise --quota-backend-bytes, or {step}")))
+}
+
+fn syncs(visits: &Visits, visit: &Visit) -> Option<Finding> {
+    let ms = Some(visit.told.sync_ms).filter(|ms| *ms >= SYNC_SLOW_MS)?;
+    let name = visits.name(visit.id);
+    let problem = format!("WAL fsync on {name} took {ms}ms on average in the last minute");
+    let remedy = "reduce other I/O on that disk, or move the WAL to a faster disk";
+    Some(Warning.of("disk-slow", problem, remedy))
+}

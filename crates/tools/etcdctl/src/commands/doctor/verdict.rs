@@ -1,0 +1,100 @@
+//! Reports what the doctor could not check, and gives the verdict if it has found no problem.
+
+use super::{
+    finding::{
+        Finding,
+        Level::{Healthy, Note, Warning},
+        PARTLY_CHECKED,
+    },
+    visits::{Skipped, Visit, Visits},
+};
+
+const UNCHECKED: &str = "unchecked";
+
+/// Completes the findings.
+pub(super) fn conclude(visits: &Visits, findings: &mut Vec<Finding>) {
+    let gaps = [uncompared(visits), uninspected(visits)].concat();
+    let is_complete = gaps.is_empty();
+    findings.extend(gaps);
+    if findings.iter().all(|finding| finding.level.exit_code() == 0) {
+        findings.push(healthy(visits, is_complete));
+    }
+}
+
+fn healthy(visits: &Visits, is_complete: bool) -> Finding {
+    let voters = visits.voters().count();
+    let mut state = format!("{voters} of {voters} voting members are serving");
+    if let Some(leader) = visits.leader() {
+        state += &format!(", {} is the leader", visits.name(leader.id));
+    }
+    if let Some(revision) = visits.comparison.equal_at {
+        state += &format!(", the hashes match at revision {revision}");
+    }
+    state += &format!(", and the failure tolerance is {}", voters.saturating_sub(visits.quorum()));
+    match is_complete {
+        true => Healthy.of("healthy", state, "no action is needed"),
+        false => Healthy.of(PARTLY_CHECKED, state, "the notes list what was not checked"),
+    }
+}
+
+/// Returns one finding for each reason why hashes were not compared. A check that was impossible is a
+/// note, but one that was attempted and failed is a warning.
+fn uncompared(visits: &Visits) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let mut skipped = visits.comparison.skipped.clone();
+    while let Some((_, reason)) = skipped.first().cloned() {
+        let ids = skipped.extract_if(.., |(_, other)| *other == reason).map(|(id, _)| id);
+        let problem = format!("the hash of the data was not compared for {}", visits.names(ids));
+        findings.push(match reason {
+            Skipped::OnRequest => {
+                Note.of(UNCHECKED, problem, &format!("run {}", visits.etcdctl("doctor")))
+            }
+            Skipped::Denied => {
+                Note.of(UNCHECKED, problem, "run the doctor as a user with the root role")
+            }
+            Skipped::Learner => {
+                Note.of(UNCHECKED, problem, "only learners that run this release report a hash")
+            }
+            Skipped::Failed(why) => {
+                let remedy = format!("run {}", visits.slow_etcdctl("doctor"));
+                Warning.of(UNCHECKED, format!("{problem} ({why})"), &remedy)
+            }
+        });
+    }
+    findings
+}
+
+/// Returns the findings about members that withheld part of their state.
+fn uninspected(visits: &Visits) -> Vec<Finding> {
+    let those = |which: fn(&Visit) -> bool| {
+        visits.names(visits.of_members().filter(|visit| which(visit)).map(|visit| visit.id))
+    };
+    let learners = visits.members().iter().filter(|member| visits.rejects_logins(member));
+    let gaps = [
+        (
+            "disks, certificates, clocks and flags",
+            those(|visit| !visit.is_inspected()),
+            "etcd does not report them",
+        ),
+        (
+            "flags",
+            those(|visit| visit.is_inspected() && visit.told.setup.is_none()),
+            "earlier releases of oxetcd do not report them",
+        ),
+        (
+            "certificates",
+            those(|visit| visit.told.setup.as_ref().is_some_and(|it| it.data_dir.is_empty())),
+            "run the doctor as a user with the root role",
+        ),
+        (
+            "data, disks and certificates",
+            visits.names(learners.map(|member| member.id)),
+            "learners do not accept passwords, so authenticate with --cert and --key",
+        ),
+    ];
+    let gaps = gaps.into_iter().filter(|(_, names, _)| !names.is_empty());
+    let finding = |(what, names, remedy)| {
+        Note.of(UNCHECKED, format!("the {what} of {names} were not checked"), remedy)
+    };
+    gaps.map(finding).collect()
+}

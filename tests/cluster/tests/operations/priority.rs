@@ -1,0 +1,30 @@
+//! `--leader-priority` with real processes. `member_core::priority` tests the rule itself.
+
+use anyhow::{Result, ensure};
+use cluster::cluster::{Cluster, READY_LIMIT, until};
+
+use crate::{logged, options};
+
+#[test]
+fn a_member_with_a_low_priority_gives_up_leadership_but_still_votes() -> Result<()> {
+    let options = options(3)?.flag("--heartbeat-interval=50").flag("--election-timeout=500");
+    Cluster::with(options, async |cluster| {
+        cluster.member(0).once = vec!["--leader-priority=-1".to_owned()];
+        cluster.restart(0).await?;
+        until(async || cluster.move_leader(0).await, READY_LIMIT).await?;
+        let moved = async || {
+            // An election on a busy machine can take leadership away first.
+            if !cluster.member(0).log().contains("has a higher priority") {
+                cluster.move_leader(0).await?;
+            }
+            ensure!(cluster.leader().await.is_some_and(|leader| leader != 0));
+            Ok(())
+        };
+        until(moved, READY_LIMIT).await?;
+        logged(cluster, &["transferring leadership", "has a higher priority"]).await?;
+        let leader = cluster.wait_leader(READY_LIMIT).await?;
+        cluster.member(leader.max(1)).kill();
+        until(async || Ok(cluster.connection(0).put("key", "value").await.map(drop)?), READY_LIMIT)
+            .await
+    })
+}

@@ -1,0 +1,93 @@
+//! Follows the doctor's advice word for word: the commands in a remedy are passed to a shell unchanged.
+
+use std::{os::unix::fs::symlink, process::Stdio};
+
+use anyhow::{Context, Result, ensure};
+use cluster::cluster::{READY_LIMIT, until};
+use tokio::{io::AsyncWriteExt, process::Command};
+
+use crate::Ctl;
+
+/// The password of root in tests with authentication. No output may contain it.
+pub(crate) const PASSWORD: &str = "s3cr3t";
+
+/// The commands in the remedy of one finding.
+pub(crate) struct Remedy {
+    commands: Vec<String>,
+    directory: tempfile::TempDir,
+    environment: Vec<(String, String)>,
+}
+
+impl Ctl {
+    /// Runs the doctor until it reports `code`, and returns that finding's remedy.
+    pub(crate) async fn remedy(&self, code: &str) -> Result<Remedy> {
+        self.remedy_with(code, &[]).await
+    }
+
+    /// Like [`Ctl::remedy`], in a shell that has these variables.
+    pub(crate) async fn remedy_with(
+        &self,
+        code: &str,
+        variables: &[(&str, &str)],
+    ) -> Result<Remedy> {
+        let environment: Vec<_> =
+            variables.iter().map(|&(a, b)| (a.to_owned(), b.to_owned())).collect();
+        let mut commands = Vec::new();
+        let attempt = async || {
+            let mut doctor = Command::new(self.0.path());
+            doctor.args(["ctl", "doctor", "-w", "json", "--command-timeout=1s"]).args(&self.1);
+            let output = doctor.envs(environment.clone()).kill_on_drop(true).output().await?;
+            let text = String::from_utf8(output.stdout)?;
+            assert!(!text.contains(PASSWORD), "{text}");
+            let findings: Vec<serde_json::Value> =
+                serde_json::from_str(&text).context(text.clone())?;
+            let finding = findings.iter().find(|finding| finding["code"] == code);
+            let finding = finding.with_context(|| format!("no finding {code} in {text}"))?;
+            println!("{code}: {}; {}", finding["problem"], finding["remedy"]);
+            let remedy = finding["remedy"].as_str().context("no remedy")?;
+            commands = remedy.split('`').skip(1).step_by(2).map(str::to_owned).collect();
+            ensure!(!commands.is_empty(), "no command in {finding}");
+            Ok(())
+        };
+        until(attempt, READY_LIMIT).await?;
+        let directory = tempfile::tempdir()?;
+        for tool in ["etcdctl", "etcdutl"] {
+            symlink(self.0.path().canonicalize()?, directory.path().join(tool))?;
+        }
+        Ok(Remedy { commands, directory, environment })
+    }
+}
+
+impl Remedy {
+    /// Runs the commands in order, types `typed` into each, and returns what they printed. A command is
+    /// repeated if it fails, because a cluster rejects membership changes for seconds after a start.
+    pub(crate) async fn follow(&self, typed: &str) -> Result<String> {
+        let mut printed = String::new();
+        for line in &self.commands {
+            let attempt = async || {
+                let mut shell = Command::new("/bin/sh");
+                shell.args(["-c", line]).current_dir(self.directory.path());
+                shell.env("PATH", self.directory.path()).envs(self.environment.clone());
+                shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+                let mut child = shell.kill_on_drop(true).spawn()?;
+                let mut input = child.stdin.take().context("no input")?;
+                // A command that reads nothing may have exited already.
+                let _ = input.write_all(format!("{typed}\n").as_bytes()).await;
+                drop(input);
+                let output = child.wait_with_output().await?;
+                let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+                ensure!(output.status.success(), "$ {line}\n{text}[{}]", output.status);
+                println!("$ {line}\n{text}");
+                printed += &text;
+                Ok(())
+            };
+            until(attempt, READY_LIMIT).await?;
+        }
+        Ok(printed)
+    }
+
+    /// Returns the path of a file that a command has written to its working directory.
+    pub(crate) fn file(&self, name: &str) -> std::path::PathBuf {
+        self.directory.path().join(name)
+    }
+}

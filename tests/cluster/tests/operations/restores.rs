@@ -1,0 +1,148 @@
+//! Restores and forced restarts that went wrong: the member refuses to start, or the doctor reports it.
+
+use std::{fs, path::Path};
+
+use anyhow::{Context, Result, ensure};
+use cluster::{
+    cluster::{Cluster, READY_LIMIT, until},
+    recovery::etcdutl,
+};
+
+use crate::{Ctl, logged, options, remedy::PASSWORD};
+
+/// Replaces a member's data directory with a restored one, and leaves the member stopped. With
+/// `cluster_flags`, it gets the name, URLs and IDs that it had before.
+fn restore(cluster: &mut Cluster, slot: usize, file: &Path, cluster_flags: bool) -> Result<()> {
+    let member = cluster.member(slot);
+    member.kill();
+    fs::remove_dir_all(member.data_dir())?;
+    let wanted =
+        ["--name=", "--initial-cluster=", "--initial-cluster-token=", "--initial-advertise"];
+    let mut flags = member.arguments()?;
+    flags.retain(|flag| cluster_flags && wanted.iter().any(|name| flag.starts_with(name)));
+    let words = format!("snapshot restore {} {}", file.display(), flags.join(" "));
+    let (done, output) = etcdutl(cluster, &words, &[slot], "")?;
+    ensure!(done, "{output}");
+    Ok(())
+}
+
+#[test]
+fn a_member_that_was_restored_from_another_snapshot_is_found_and_rebuilt_as_printed() -> Result<()>
+{
+    Cluster::with(options(3)?.tls().flag("--bcrypt-cost=4"), async |cluster| {
+        let ctl = Ctl::at(cluster, 0)?.with(&format!("--user=root:{PASSWORD}"));
+        for command in [&format!("user add root:{PASSWORD}"), "auth enable"] {
+            ctl.says(command, 0, &[]).await?;
+        }
+        let [old, new] = ["old", "new"].map(|name| cluster.directory().join(name));
+        for (value, file) in [("old", &old), ("new", &new)] {
+            ctl.says(&format!("put key {value}"), 0, &[]).await?;
+            ctl.says(&format!("snapshot save {}", file.display()), 0, &[]).await?;
+        }
+        for (slot, file) in [&old, &new, &new].into_iter().enumerate() {
+            restore(cluster, slot, file, true)?;
+        }
+        (0..3).try_for_each(|slot| cluster.member(slot).start())?;
+        let first = cluster.member(0).name();
+        ctl.says("doctor", 20, &[&format!("critical: {first}"), "only revision 2"]).await?;
+        let remedy = ctl.remedy("data-differs").await?;
+        cluster.member(0).terminate().await?;
+        remedy.follow(PASSWORD).await?;
+        cluster.member(0).start()?;
+        ctl.says("doctor", 0, &["healthy: 3 of 3", "hashes match"]).await?;
+        ctl.says("get key", 0, &["new"]).await
+    })
+}
+
+#[test]
+fn members_that_were_restored_without_cluster_flags_are_found_and_joined_as_printed() -> Result<()>
+{
+    Cluster::with(options(2)?, async |cluster| {
+        let (ctl, file) = (Ctl::at(cluster, 0)?, cluster.directory().join("snapshot"));
+        ctl.says(&format!("snapshot save {}", file.display()), 0, &[]).await?;
+        (0..2).try_for_each(|slot| restore(cluster, slot, &file, false))?;
+        (0..2).try_for_each(|slot| cluster.member(slot).start())?;
+        logged(cluster, &["differs from the peer URLs in the membership", "localhost:2380"])
+            .await?;
+        logged(cluster, &["never belonged to this cluster", "m2-0"]).await?;
+
+        let both =
+            Ctl::at(cluster, 0)?.with(&format!("--endpoints={}", cluster.member(1).client_url()));
+        let remedy = both.remedy("two-clusters").await?;
+        remedy.follow("").await?;
+        ensure!(remedy.file("first.db").exists() && remedy.file("second.db").exists());
+
+        ctl.remedy("peer-urls").await?.follow("").await?;
+        let remedy = ctl.remedy("missing-members").await?;
+        let second = cluster.member(1);
+        second.terminate().await?;
+        fs::remove_dir_all(second.data_dir())?;
+        let printed = remedy.follow("").await?;
+        let listed = printed.lines().find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER="));
+        second.join_as(listed.context("no settings")?.trim_matches('"'), "existing");
+        second.start()?;
+        ctl.remedy("learner-ready").await?.follow("").await?;
+        both.says("doctor", 0, &["healthy: 2 of 2", "hashes match"]).await
+    })
+}
+
+#[test]
+fn endpoints_of_clusters_with_different_ids_are_told_apart() -> Result<()> {
+    Cluster::with(options(1)?.spare(1), async |cluster| {
+        let stray = cluster.member(1);
+        stray.join_as(&stray.initial_entry(), "new");
+        stray.start()?;
+        let both = format!("doctor --endpoints={}", stray.client_url());
+        Ctl::at(cluster, 0)?.says(&both, 20, &["clients that use both see different data"]).await
+    })
+}
+
+#[test]
+fn an_old_wal_dir_does_not_undo_a_restore() -> Result<()> {
+    Cluster::with(options(1)?, async |cluster| {
+        let (ctl, file) = (Ctl::at(cluster, 0)?, cluster.directory().join("snapshot"));
+        let (wal_dir, own) =
+            (cluster.directory().join("wal"), cluster.member(0).data_dir().join("member/wal"));
+        let start = |cluster: &mut Cluster| {
+            cluster.member(0).once = vec![format!("--wal-dir={}", wal_dir.display())];
+            cluster.member(0).start()
+        };
+        ctl.says("put key value", 0, &[]).await?;
+        ctl.says(&format!("snapshot save {}", file.display()), 0, &[]).await?;
+        cluster.member(0).terminate().await?;
+        fs::rename(&own, &wal_dir)?;
+        start(cluster)?;
+        // The second time, the old WAL itself begins with a restore.
+        for evidence in ["this WAL has no record of that", "this WAL has later writes"] {
+            ctl.says("del key", 0, &[]).await?;
+            restore(cluster, 0, &file, true)?;
+            start(cluster)?;
+            ensure!(cluster.member(0).wait_end(READY_LIMIT).await? == Some(1));
+            logged(cluster, &["different histories", evidence, "put that directory in its place"])
+                .await?;
+            fs::remove_dir_all(&wal_dir)?;
+            fs::rename(&own, &wal_dir)?;
+            start(cluster)?;
+            ctl.says("get key", 0, &["value"]).await?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_removed_member_refuses_to_force_a_new_cluster_or_serves() -> Result<()> {
+    Cluster::with(options(3)?, async |cluster| {
+        until(async || cluster.remove(2).await, READY_LIMIT).await?;
+        cluster.member(2).wait_end(READY_LIMIT).await?;
+        cluster.member(2).once = vec!["--force-new-cluster".to_owned()];
+        cluster.member(2).start()?;
+        // It can exit on the others' word, before its WAL records that the removal was committed.
+        let settled = async || {
+            if !cluster.member(2).log().contains("cannot force a new cluster") {
+                cluster.connection(2).put("key", "value").await?;
+            }
+            Ok(())
+        };
+        until(settled, READY_LIMIT).await
+    })
+}
