@@ -135,7 +135,7 @@ impl Priority {
         // Proposals wait during a transfer, until the transferee has the whole log.
         let (peers, mark) = (peers(), self.committed.0);
         let keeps_up = |peer: &PeerProgress| {
-            !peer.learner && peer.state == ReplicationState::Replicate && peer.matched >= mark
+            !peer.learner && peer.state != ReplicationState::Snapshot && peer.matched >= mark
         };
         self.candidates.retain(|id, _| peers.iter().any(|peer| peer.id == *id && keeps_up(peer)));
         let forget_ms = FORGET_TIMEOUTS * self.election_ms;

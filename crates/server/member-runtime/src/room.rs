@@ -43,16 +43,16 @@ pub(crate) const SMALL_SEGMENT_BYTES: u64 = 8 << 20;
 /// again for the writes in progress and for the tombstones of deleted keys.
 const WAL_HEADROOM_BYTES: u64 = 3 * SMALL_SEGMENT_BYTES;
 
-/// Bytes of writes after which the disks are measured again, also before a commit has ended: another
-/// program may have filled them. Only one write waits for that; if those beside it do not fit, their
-/// commit waits for room.
+/// The disks are measured again after this many bytes of writes, even during a commit, because another
+/// program may have filled them. Only one write waits for that. If concurrent ones do not fit, their
+/// commit waits for space.
 const MEASURE_EVERY_BYTES: u64 = COMMIT_BYTES / 2;
 
-/// Freed pages that a view may keep without a quota, or as many bytes as the store has.
+/// Without a quota, a read transaction may pin this much, or the size of the backend if that is more.
 const PINNED_BYTES_WITHOUT_QUOTA: u64 = 2 << 30;
-/// A disk that has less than this left is needed for commits: views that keep something are given up.
+/// With less free space than this, commits need the pinned pages, so read transactions are aborted.
 const DISK_SHORT_BYTES: u64 = 64 << 20;
-/// So little is nothing.
+/// A read transaction may always pin this much.
 const PINNED_BYTES_MIN: u64 = 8 << 20;
 
 /// A request for a defragmentation: the revision that was compacted to by then, and its answer.
@@ -60,7 +60,7 @@ type Request = (i64, oneshot::Sender<Result<(), Failure>>);
 
 /// State shared by the writes that check for free space.
 pub struct Room {
-    /// One counts, the others take what it found.
+    /// Held while measuring, so that concurrent writes share one measurement.
     counting: tokio::sync::Mutex<()>,
     /// Whether a commit waits for room on the disk.
     disk_full: AtomicBool,
@@ -87,7 +87,7 @@ pub struct Room {
 }
 
 impl Room {
-    /// The room of a member that has store and log in these folders.
+    /// Creates the state for a member with its backend and WAL in these directories.
     pub(crate) fn new(store: &Path, log: &Path) -> Room {
         let volumes = Volumes::new(store, log);
         Room {
@@ -170,11 +170,11 @@ struct Space {
     quota: apply::Quota,
     allocated: u64,
     in_use: u64,
-    /// Against the quota.
+    /// The size that counts against the quota.
     counted: u64,
-    /// By which the file can grow.
+    /// The bytes by which the backend file can grow.
     room: u64,
-    /// By which the log can.
+    /// The bytes by which the WAL can grow.
     log_room: u64,
     /// The part of `room` that the backend must leave to the WAL.
     wal_headroom: u64,

@@ -1,5 +1,4 @@
-//! Keeps room in the store: refuses writes that do not fit, counts what was given back, waits for a full
-//! disk.
+//! Rejects writes that exceed the quota or the free disk space, and retries commits on a full disk.
 
 use std::{
     sync::atomic::Ordering,
@@ -15,11 +14,11 @@ use backend::ReadTx;
 use super::{Short, Space};
 use crate::{failure::Failure, store_handle::StoreHandle, threads::storage_loop};
 
-/// How long a write that finds no room waits for a compaction that is making some.
+/// How long a write that does not fit waits for a running compaction.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// Between two attempts to commit to a full disk.
+/// The pause between attempts to commit to a full disk.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
-/// Between two warnings of one.
+/// The pause between warnings about a full disk.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 /// The message about a full disk, in the log and in `Status`.
 const FULL: &str = "no space left on device, or address space exhausted: writes are rejected, but reads and \
@@ -41,9 +40,8 @@ fn space(handle: &StoreHandle) -> Space {
 }
 
 impl StoreHandle {
-    /// Refuses a write for which there is no room, as etcd does before it looks at anything else in the
-    /// request. That of the quota raises the alarm for it; a full disk is this member's own matter, and
-    /// over once there is room.
+    /// Rejects a write that does not fit. Like etcd, callers check this before anything else. Exceeding
+    /// the quota raises the NOSPACE alarm. A full disk affects only this member, until there is space.
     pub async fn check_quota(&self, cost: u64) -> Result<(), Failure> {
         if self.room().count_write(cost) {
             Box::pin(measure_aside(self)).await;
@@ -51,12 +49,12 @@ impl StoreHandle {
         if cost == 0 || space(self).lacks(cost).is_none() {
             return Ok(());
         }
-        // Rare: it is not to make the futures of all puts larger.
+        // This path is rare, so it is boxed to keep the future of every put small.
         Box::pin(look_again(self, cost)).await
     }
 }
 
-/// Measures on another thread, for a disk may hang. Then it keeps one thread, not one for each call.
+/// Measures on another thread, because the disk may stall. A stall then blocks only one such thread.
 async fn measure_aside(handle: &StoreHandle) {
     if handle.room().volumes.is_locked() {
         return;
@@ -79,8 +77,8 @@ async fn look_again(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
     Err(Error::NoSpace.into())
 }
 
-/// Counts what deletes and compactions have given back by now, unless that is `known` by the time that
-/// it is this one's turn.
+/// Measures the space that deletes and compactions have freed. Callers take turns, and one skips the work
+/// if `known` is true when its turn comes.
 pub async fn count(handle: &StoreHandle, known: impl Fn() -> bool) {
     let _one_counts = handle.room().counting.lock().await;
     if known() {
@@ -91,15 +89,15 @@ pub async fn count(handle: &StoreHandle, known: impl Fn() -> bool) {
     }
     let counting = handle.clone();
     let work = executor::blocking(move || match counting.room().is_disk_full() {
-        // A commit would wait for room: only what there is of it is looked at.
+        // A commit would wait for space, so only the current size is measured.
         true => storage_loop::refresh_size(&counting),
         false => storage_loop::flush(&counting),
     });
     let _in_time = tokio::time::timeout(PATIENCE, work).await;
 }
 
-/// Makes a commit, again and again while the disk is full: writes are refused meanwhile, reads go on, and
-/// somebody may make room. What is not committed is in the log; there is a limit to what may wait.
+/// Commits, and retries while the disk is full and the pending changes are within their limit. Those
+/// changes are safe in the WAL. Meanwhile puts are rejected and reads continue.
 pub(crate) fn while_full<T>(
     handle: &StoreHandle,
     commit: impl Fn() -> Result<T, backend::Error>,
@@ -119,7 +117,7 @@ pub(crate) fn while_full<T>(
     }
 }
 
-/// Measures the store and its disks.
+/// Measures the backend and the disks.
 pub(crate) fn measure(handle: &StoreHandle) -> Result<(), backend::Error> {
     // Held throughout: an older measurement must not take the place of a newer one.
     let mut volumes = handle.room().volumes.lock();
@@ -160,7 +158,7 @@ fn warn(handle: &StoreHandle) {
     }
 }
 
-/// Whether a view keeps so much freed space from being used again that it must be given up.
+/// Returns whether a read transaction pins so much freed space that it must be aborted.
 pub fn pins_too_much(handle: &StoreHandle, view: &dyn ReadTx) -> bool {
     space(handle).pins_too_much(view.pinned_bytes())
 }

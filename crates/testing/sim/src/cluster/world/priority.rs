@@ -65,7 +65,8 @@ impl World {
         {
             return true;
         }
-        let highest = self.voters().into_iter().map(|voter| self.priority(voter)).max();
+        let intact = self.voters().into_iter().filter(|voter| !self.slots[voter].damaged);
+        let highest = intact.map(|voter| self.priority(voter)).max();
         self.leader().map(|leader| self.priority(leader)) >= highest
     }
 }
