@@ -15,7 +15,8 @@ pub(super) const FEATURES: &[Flag] = rows! { Group::Features;
      disables scrubbing.";
     "self-heal", Kind::Bool(|c| &mut c.self_heal), Status::Extension,
     "When this member's backend or WAL is corrupt, automatically replace the member with a copy \
-     from healthy peers. It gets a new member ID. Set it on every member.";
+     from healthy peers. After `etcdutl recover`, automatically rejoin the recovered cluster. The \
+     member gets a new ID. Set it on every member.";
     "compaction-batch-limit", Kind::Int("int", |c| &mut c.compaction_batch_limit), AS_IN_ETCD,
     "Maximum number of revisions deleted in one compaction batch; 0 means 1000.";
     "compaction-sleep-interval", Kind::Duration(|c| &mut c.compaction_sleep_interval), AS_IN_ETCD,
