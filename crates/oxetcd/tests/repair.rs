@@ -290,7 +290,9 @@ fn an_old_member_can_overrule_a_recovery_and_an_export_warns_of_old_members() {
     check(&second, &overrule, true, "Recovered: m1");
     second.restart();
     eventually(&second, "etcdctl put b new", "OK");
-    check(&first, RECOVER, true, "superseded by an earlier recovery");
+    let members = eventually(&second, "etcdctl member list", "m1");
+    let peer_url = members.split(", ").nth(3).unwrap();
+    check(&first, &format!("{RECOVER} --peer-urls {peer_url}"), true, "superseded by an earlier");
     second.terminate();
     check(&second, "etcdutl export --data-dir data", true, "old members have not rejoined it: m0");
 }
