@@ -158,6 +158,14 @@ fn azure(place: &Place, options: &Options, root: Path) -> Result<Store, String> 
         _ => Some(AzureKeys::find(place, options)?),
     };
     let (named, its_endpoint) = keys.as_ref().map(AzureKeys::location).unwrap_or_default();
+    if let (Some(wanted), Some(named), None) = (&place.account, &named, &place.endpoint)
+        && wanted != named
+    {
+        return Err(format!(
+            "the URL names the storage account {wanted}, but the connection string is for \
+             {named}; correct one of them, or set endpoint= in the URL"
+        ));
+    }
     let account = place.account.as_deref().or(named.as_deref());
     let account = account.or(options.variable("AZURE_STORAGE_ACCOUNT"));
     let account = account.or(options.variable("AZURE_STORAGE_ACCOUNT_NAME")).ok_or(

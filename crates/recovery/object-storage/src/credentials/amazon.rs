@@ -211,10 +211,15 @@ impl Transport {
         {
             request.headers_mut().insert(AUTHORIZATION, token);
         }
-        // A web identity token ends the query, and the library keeps the line break of its file.
-        let uri = request.uri().to_string();
-        if let Ok(uri) = uri.trim_end_matches("%0A").trim_end_matches("%0D").parse() {
-            *request.uri_mut() = uri;
+        // A web identity token ends the query, and the library sends its file untrimmed.
+        if let Some((start, token)) = request.uri().to_string().split_once("&WebIdentityToken=") {
+            let token: String =
+                url::form_urlencoded::parse(token.as_bytes()).map(|pair| pair.0).collect();
+            let token = token.trim_start_matches('\u{feff}').trim();
+            let token: String = url::form_urlencoded::byte_serialize(token.as_bytes()).collect();
+            if let Ok(uri) = format!("{start}&WebIdentityToken={token}").parse() {
+                *request.uri_mut() = uri;
+            }
         }
         let body = self.issuer.send(request).await?;
         Ok(HttpResponse::new(body.trim_ascii().to_vec().into()))

@@ -133,8 +133,14 @@ impl AzureKeys {
             Source::Instance { url } => {
                 let mut query =
                     "api-version=2018-02-01&resource=https%3A%2F%2Fstorage.azure.com".to_owned();
-                // A machine with several identities must say which one it wants.
-                if let Some(id) = self.options.variable("AZURE_CLIENT_ID") {
+                // A machine with several identities must say which one it wants. Together with
+                // a secret or a token file, the variable names an application instead.
+                let of_application = ["AZURE_CLIENT_SECRET", "AZURE_FEDERATED_TOKEN_FILE"]
+                    .iter()
+                    .any(|name| self.options.variable(name).is_some());
+                if let Some(id) = self.options.variable("AZURE_CLIENT_ID")
+                    && !of_application
+                {
                     query += "&client_id=";
                     query.extend(url::form_urlencoded::byte_serialize(id.as_bytes()));
                 }

@@ -77,7 +77,7 @@ async fn files_are_read_again() {
 async fn a_web_identity_is_exchanged() {
     let server = Server::start().await;
     let folder = tempfile::tempdir().unwrap();
-    let token = file(&folder, "token", "a.b-c\n");
+    let token = file(&folder, "token", "\u{feff} a.b-c \r\n");
     let options = Options::default()
         .with("AWS_WEB_IDENTITY_TOKEN_FILE", &token)
         .with("AWS_ROLE_ARN", "arn:aws:iam::1:role/r")
@@ -239,6 +239,14 @@ async fn azure_connection_strings_name_the_account_and_its_secret() {
     assert_eq!(sas.location(), location("https://a.blob.test/"));
     let pairs = [("sv", "1"), ("sig", "x=")].map(|(name, value)| (name.into(), value.into()));
     assert_eq!(*sas.get_credential().await.unwrap(), AzureCredential::SASToken(pairs.into()));
+}
+
+#[tokio::test]
+async fn a_connection_string_for_another_account_is_refused() {
+    let text = "BlobEndpoint=https://prod.blob.test/;SharedAccessSignature=sv=1&sig=x";
+    let options = Options::default().with("AZURE_STORAGE_CONNECTION_STRING", text);
+    let refusal = crate::Bucket::open("az://b/p?account=dr", &options).err().unwrap().to_string();
+    assert!(refusal.contains("the connection string is for prod"), "{refusal}");
 }
 
 #[tokio::test]
