@@ -105,17 +105,17 @@ impl Member {
         let local = self_heal::Local::new(settings);
         let mut peer_tasks = tokio::task::JoinSet::new();
         for (listener, acceptor) in listeners.peer {
-            peer_tasks.spawn(peer_listener::serve(
+            peer_tasks.spawn(executor::guard_task(peer_listener::serve(
                 listener,
                 acceptor,
                 (&handle).into(),
                 settings.peer_stalled,
                 local.clone(),
-            ));
+            )));
         }
         // Requests still time out during shutdown, so this task outlives the others.
-        let expiring =
-            handle.tasks().spawn(member_runtime::proposal::expire_waits(handle.proposer().clone()));
+        let expiring = member_runtime::proposal::expire_waits(handle.proposer().clone());
+        let expiring = handle.tasks().spawn(executor::guard_task(expiring));
         let mut tasks = tokio::task::JoinSet::new();
         for bound in listeners.clients {
             let settings = settings.http.clone();

@@ -31,17 +31,18 @@ pub async fn run(handle: Handle) {
         for action in actions {
             match action {
                 LeaseAction::Revoke(ids) => {
-                    handle.tasks().spawn(revoke_all(handle.clone(), ids, term, permits.clone()));
+                    let revoking = revoke_all(handle.clone(), ids, term, permits.clone());
+                    handle.tasks().spawn(executor::guard_task(revoking));
                 }
                 LeaseAction::Checkpoint(checkpoints) => {
                     let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints });
                     let request = InternalRaftRequest { lease_checkpoint, ..Default::default() };
                     let (tasks, handle) = (handle.tasks().clone(), handle.clone());
-                    tasks.spawn(async move {
+                    tasks.spawn(executor::guard_task(async move {
                         if let Err(failure) = handle.auth().propose_as_leader(request, term).await {
                             tracing::warn!(error = %failure.message(), "failed to checkpoint leases");
                         }
-                    });
+                    }));
                 }
             }
         }
@@ -71,10 +72,10 @@ async fn revoke_all(handle: Handle, ids: Vec<LeaseId>, term: Term, permits: Arc<
             return;
         }
         let (tasks, handle) = (handle.tasks().clone(), handle.clone());
-        tasks.spawn(async move {
+        tasks.spawn(executor::guard_task(async move {
             revoke(&handle, id, term).await;
             drop(permit);
-        });
+        }));
     }
 }
 
