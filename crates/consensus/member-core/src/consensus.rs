@@ -1,7 +1,7 @@
 //! Drives the Raft node and turns its output into [`Job`]s.
 //!
 //! The caller passes in events with [`Consensus::handle`] and then calls [`Consensus::settle`], which
-//! gives every resulting job to an [`Executor`]. The server's executor is `Workers` in
+//! gives every resulting job to a [`JobRunner`]. The server's runner is `Workers` in
 //! `member-runtime/src/threads/node_loop.rs`, and the simulator has its own. Jobs run in one of two
 //! modes:
 //!
@@ -35,7 +35,7 @@ use crate::{
     wal_writer::PersistRequest,
 };
 
-/// A unit of work for an [`Executor`]. Jobs must be executed in the order in which they are issued.
+/// A unit of work for a [`JobRunner`]. Jobs must be executed in the order in which they are issued.
 #[derive(Debug)]
 pub enum Job {
     /// Persist entries and the hard state in the WAL, and acknowledge that with [`Input::Persisted`].
@@ -75,12 +75,12 @@ impl Job {
 }
 
 /// Executes the jobs of a [`Consensus`].
-pub trait Executor {
+pub trait JobRunner {
     /// A disk failure, after which the member must stop.
     type Error;
 
     /// Switches between the inline and the threaded mode. Inline, a job is finished when
-    /// [`Executor::execute`] returns. Otherwise the WAL and the state machine run on their own threads.
+    /// [`JobRunner::execute`] returns. Otherwise the WAL and the state machine run on their own threads.
     /// All earlier jobs must finish before the switch to inline.
     fn set_inline(&mut self, inline: bool) -> Result<(), Self::Error>;
 
@@ -267,20 +267,20 @@ impl Consensus {
 
     /// Issues all jobs that follow from the events so far, including those that follow from inline
     /// jobs.
-    pub fn settle<E: Executor>(&mut self, now_ms: u64, executor: &mut E) -> Result<(), E::Error> {
+    pub fn settle<R: JobRunner>(&mut self, now_ms: u64, runner: &mut R) -> Result<(), R::Error> {
         self.node.keep_pace(now_ms);
-        while self.step(now_ms, executor)? {}
+        while self.step(now_ms, runner)? {}
         Ok(())
     }
 
     /// Issues the jobs that are due. Returns `true` if it persisted entries inline, in which case
     /// further jobs may be due and it must be called again.
-    pub fn step<E: Executor>(&mut self, now_ms: u64, executor: &mut E) -> Result<bool, E::Error> {
+    pub fn step<R: JobRunner>(&mut self, now_ms: u64, runner: &mut R) -> Result<bool, R::Error> {
         let is_idle = self.is_idle();
         self.poll(now_ms);
         let entries = self.jobs.iter().map(Job::entries).max().unwrap_or(0);
         if let Some(choice) = self.inline.choose(self.has_others(), entries, is_idle) {
-            executor.set_inline(choice)?;
+            runner.set_inline(choice)?;
         }
         let mut persisted = None;
         let mut jobs = mem::take(&mut self.jobs);
@@ -289,10 +289,10 @@ impl Consensus {
                 persisted = Some(request.ready);
                 if is_on(Mutant::AnsweredBeforeSaved) {
                     self.handle(Input::Persisted { ready: request.ready }, now_ms);
-                    self.step(now_ms, executor)?;
+                    self.step(now_ms, runner)?;
                 }
             }
-            executor.execute(job)?;
+            runner.execute(job)?;
         }
         self.jobs = jobs;
         if let Some(ready) = persisted {

@@ -12,7 +12,7 @@ use crate::snapshots;
 #[derive(Default)]
 struct Recorder(Vec<String>);
 
-impl Executor for Recorder {
+impl JobRunner for Recorder {
     type Error = Infallible;
 
     fn set_inline(&mut self, inline: bool) -> Result<(), Infallible> {

@@ -17,7 +17,7 @@ use api::{
 };
 use config::GoDuration;
 use member_core::{
-    consensus::{Consensus, Executor, Job, Ticked},
+    consensus::{Consensus, Job, JobRunner, Ticked},
     wal_writer::WalJob,
 };
 use raft_node::{Input, Refusal};
@@ -191,7 +191,7 @@ pub(crate) struct Workers {
     pub(crate) apply: Worker<ApplyLoop, ApplyJob>,
 }
 
-impl Executor for Workers {
+impl JobRunner for Workers {
     /// A disk failure is fatal, so it is never returned.
     type Error = Infallible;
 

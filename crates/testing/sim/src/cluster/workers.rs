@@ -1,4 +1,4 @@
-//! The simulator's [`consensus::Executor`] and [`ApplyHooks`]. They run a member's WAL and state
+//! The simulator's [`consensus::JobRunner`] and [`ApplyHooks`]. They run a member's WAL and state
 //! machine on a simulated disk, and correspond to `Workers` and `MemberHooks` in the server.
 
 use std::{
@@ -142,7 +142,7 @@ impl ApplyHooks for Environment {
     }
 }
 
-impl consensus::Executor for Workers {
+impl consensus::JobRunner for Workers {
     type Error = Died;
 
     fn set_inline(&mut self, inline: bool) -> Result<(), Died> {
