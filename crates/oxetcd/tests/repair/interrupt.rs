@@ -22,7 +22,6 @@ struct SyscallInfo {
 }
 
 /// Runs a command, and kills it before its sync number `step`. Returns `false` if it succeeded before that.
-#[expect(clippy::zombie_processes, reason = "the tracer reaps the child with waitpid")]
 pub(super) fn kill_at(step: usize, mut command: Command) -> bool {
     let ptrace = |request: libc::c_long, pid: i32, address: usize, data: usize| {
         // SAFETY: the only pointer that is passed is to a buffer of the size given with it.
