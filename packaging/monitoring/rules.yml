@@ -136,6 +136,22 @@ groups:
 
   - name: oxetcd-backup
     rules:
+      - alert: EtcdBackupUnhealthy
+        expr: max by (job, problem) (oxetcd_backup_problem{job=~".*etcd.*"}) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backup of {{ $labels.job }} has the problem {{ $labels.problem }}."
+
+      - alert: EtcdBackupConflict
+        expr: max by (job) (oxetcd_backup_problem{job=~".*etcd.*", problem="conflict"}) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has lost its data, or shares its backup URL with another cluster."
+
       - alert: EtcdBackupNotRunning
         expr: sum by (job) (oxetcd_backup_is_shipping{job=~".*etcd.*"}) == 0
         for: 10m

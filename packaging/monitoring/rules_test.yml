@@ -114,6 +114,8 @@ tests:
       - {series: 'etcd_server_is_leader{job="etcd", instance="b"}', values: 0+0x40}
       - {series: 'oxetcd_backup_lag_seconds{job="etcd", instance="a"}', values: 600+0x40}
       - {series: 'oxetcd_backup_lag_seconds{job="etcd", instance="b"}', values: 600+0x40}
+      - {series: 'oxetcd_backup_problem{job="etcd", instance="a", problem="conflict"}', values: 1+0x40}
+      - {series: 'oxetcd_backup_problem{job="etcd", instance="a", problem="delete"}', values: 0+0x40}
       - {series: 'oxetcd_backup_is_shipping{job="etcd", instance="a"}', values: 0+0x40}
       - {series: 'oxetcd_backup_verify_failed{job="etcd", instance="a"}', values: 1+0x40}
       - {series: 'oxetcd_backup_base_time_seconds{job="etcd", instance="a"}', values: 0+0x40}
@@ -124,6 +126,8 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples:
+          - {labels: '{alertname="EtcdBackupUnhealthy"}', value: 1}
+          - {labels: '{alertname="EtcdBackupConflict"}', value: 1}
           - {labels: '{alertname="EtcdBackupNotRunning"}', value: 1}
           - {labels: '{alertname="EtcdBackupLagging"}', value: 1}
           - {labels: '{alertname="EtcdBackupMissing"}', value: 1}

@@ -1,6 +1,8 @@
 //! What operators type about the continuous backup: `etcdctl backup`, against a member that ships into a
 //! folder.
 
+#[path = "backup/health.rs"]
+mod health;
 #[path = "backup/restore.rs"]
 mod restore;
 

@@ -1,59 +1,75 @@
-//! Merging: neighbours become one larger segment, so that a restore has few to fetch and a listing stays
-//! short.
+//! Merging: neighbouring segments become one object, so that a restore fetches few and a listing stays short.
 //!
-//! Every merge fetches and stores again what was there. So nothing is merged while there are few segments;
-//! then the newest ones become one, as far back as they are small beside all that is newer.
-//! `the_cost_is_bounded` in the tests computes how often a byte is copied. [`crate::pack`] does the copying.
+//! Each byte is copied at most twice. Before each listing, the leader combines the segments that it has just
+//! uploaded, from memory. Later, the combined segments of about 20 minutes are downloaded and merged into a
+//! *final* segment, which is never merged again. This module chooses the second kind of merge from the object
+//! names alone, so a new leader continues where the last one stopped. [`crate::pack`] does the copying.
 
 use std::ops::Range;
 
-use crate::names;
+use crate::names::Segment;
 
-/// When to merge, and how far.
+/// When to merge, and the bounds of one merge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
-    /// So many segments may stay as they are, not counting those that are full. (What a leader has shipped
-    /// since it last looked comes on top.)
+    /// The most segments that one merge reads.
     pub count: usize,
-    /// Bytes, as they are stored, from which on a segment is full. Newer segments wait
-    /// while a merge runs, and one of this size takes ten seconds at 1 Gbit/s.
+    /// A segment of this stored size is final.
     pub full_bytes: u64,
+    /// A segment that covers this many milliseconds is final.
+    pub span_ms: u64,
 }
 
 impl Default for Policy {
     fn default() -> Policy {
-        // With the two that lead across its base and the next, a restore reads twelve.
-        Policy { count: 10, full_bytes: 1 << 30 }
+        // 72 objects a day: the default retention of a week fits into one page of a listing.
+        Policy { count: 512, full_bytes: 64 << 20, span_ms: 20 * 60_000 }
     }
 }
 
-/// Which neighbours of a chain to merge now, if any. The chain is in order, each segment with its bytes.
-pub fn choose(chain: &[(names::Segment, u64)], policy: &Policy) -> Option<Range<usize>> {
-    let is_full = |(_, bytes): &(names::Segment, u64)| *bytes >= policy.full_bytes;
-    let growing = chain.iter().rposition(is_full).map_or(0, |full| full + 1);
-    if chain.len() - growing <= policy.count.max(1) {
-        return None;
+impl Policy {
+    /// Whether the segment at `at` stays as it is. It also does if its span is unknown, because the segment
+    /// before it is missing or has no time.
+    pub fn is_final(&self, segments: &[(Segment, u64)], at: usize) -> bool {
+        let (segment, bytes) = &segments[at];
+        let before = at.checked_sub(1).map(|before| &segments[before].0);
+        before.is_none_or(|before| {
+            before.last.next() < segment.first || self.is_enough(before, segment, *bytes)
+        })
     }
-    // The more places there are behind a segment, the more has to gather in them before it is copied again.
-    let end = growing + policy.count.max(1);
-    let is_outgrown = |at: &usize| {
-        let newer: u64 = chain[at + 1..].iter().map(|(_, bytes)| bytes).sum();
-        chain[*at].1 * (end - at) as u64 <= newer * 2
-    };
-    let from = (growing..end).find(is_outgrown).unwrap_or(end - 1);
-    // No further than one that is full.
-    let mut to = from;
-    let mut joined = 0;
-    while to < chain.len() && (joined < policy.full_bytes || to < from + 2) {
-        joined += chain[to].1;
-        to += 1;
+
+    fn is_enough(&self, before: &Segment, last: &Segment, bytes: u64) -> bool {
+        let span_ms = last.time_ms.saturating_sub(before.time_ms);
+        bytes >= self.full_bytes || span_ms >= self.span_ms
     }
-    Some(from..to)
 }
 
-/// The name of what the segments of a chain are merged to; `None` without any.
-pub fn name(chain: &[names::Segment]) -> Option<names::Segment> {
-    chain.iter().copied().reduce(|merged, next| names::Segment {
+/// Chooses the oldest neighbours that are due to be merged. The segments are in order, each with its stored
+/// size, and none covers another.
+pub fn choose(segments: &[(Segment, u64)], policy: &Policy) -> Option<Range<usize>> {
+    let (mut start, mut bytes) = (0, 0);
+    for (at, (segment, size)) in segments.iter().enumerate() {
+        if policy.is_final(segments, at) {
+            if at - start >= 2 {
+                return Some(start..at);
+            }
+            (start, bytes) = (at + 1, 0);
+            continue;
+        }
+        bytes += size;
+        let count = at + 1 - start;
+        if count >= 2
+            && (count >= policy.count || policy.is_enough(&segments[start - 1].0, segment, bytes))
+        {
+            return Some(start..at + 1);
+        }
+    }
+    None
+}
+
+/// The name of the result of merging a chain; `None` if the chain is empty.
+pub fn name(chain: &[Segment]) -> Option<Segment> {
+    chain.iter().copied().reduce(|merged, next| Segment {
         first: merged.first,
         revision: merged.revision.max(next.revision),
         time_ms: merged.time_ms.max(next.time_ms),

@@ -1,25 +1,35 @@
-//! Retention: which objects nobody needs any more, from a listing and the time alone.
+//! Retention: decides from a listing and the time which objects are no longer needed.
 //!
-//! Every moment of the last days can be restored: that takes the newest base from before them and everything
-//! after it. Of the time before, one base a day stays. The newest base and what joins to it always stay,
-//! however old they are: a cluster that has stopped, or whose clock runs ahead, keeps its backup. So does
-//! the base that was last proven to be whole, and for as long as daily bases stay, all segments after it.
+//! Every point in time of the last days stays restorable, which takes the newest full backup from before them
+//! and everything after it. Of the time before, one full backup per day stays. So does the full backup that was
+//! verified last, and its segments for as long as daily backups are kept.
+//!
+//! **Invariants**
+//! - Only the caller's own timeline and those that it supersedes are touched ([`crate::lineage`]).
+//! - The newest full backup and the segments after it always stay.
+//! - Data ages only while backups are being taken. A jump of the clock or a long shutdown does not count.
 
-use api::ids::ClusterId;
+use std::collections::{BTreeMap, BTreeSet};
+
+use mutants::{Mutant, is_on};
 
 use crate::{
     catalog::Catalog,
-    names::{Base, Object, Proof},
+    lineage::{Marker, has_data},
+    names::{Base, History, Object, Proof},
 };
 
 const DAY_MS: u64 = 24 * 3_600_000;
+/// A full backup is taken every day, and the daily ones that stay are less than two days apart. A longer
+/// interval is a jump of the clock or a shutdown.
+const INTERVAL_MAX_MS: u64 = 3 * DAY_MS;
 
 /// What is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keep {
-    /// Any moment of so many last milliseconds can be restored.
+    /// Every point in time of this many milliseconds can be restored.
     pub moments_ms: u64,
-    /// One base for each of so many last days.
+    /// One full backup per day is kept for this many days.
     pub days: u64,
 }
 
@@ -29,67 +39,123 @@ impl Default for Keep {
     }
 }
 
-/// The objects of a cluster that may go at a time (unix milliseconds), in the order in which they should: a
-/// base loses its info first, so that what is half deleted does not count. The listing must be
-/// whole.
-pub fn expired(catalog: &Catalog, cluster: ClusterId, now_ms: u64, keep: &Keep) -> Vec<Object> {
-    let since_ms = now_ms.saturating_sub(keep.moments_ms);
-    let daily_ms = now_ms.saturating_sub(keep.days.saturating_mul(DAY_MS));
+/// The time that has passed while backups were being taken.
+struct Ages {
+    /// The current time and those of the full backups before it, each with its age.
+    points: BTreeMap<u64, u64>,
+    /// The age of each full backup.
+    bases: BTreeMap<(History, Base), u64>,
+}
+
+impl Ages {
+    /// The full backups are in the order in which they were taken.
+    fn new(bases: &[(History, Base)], now_ms: u64) -> Ages {
+        let mut ages = Ages { points: BTreeMap::from([(now_ms, 0)]), bases: BTreeMap::new() };
+        // A time in the future, or before that of an earlier full backup, comes from a wrong clock.
+        let mut latest_ms = 0;
+        let plausible = bases.iter().map(|(_, base)| {
+            let is_plausible = (latest_ms..=now_ms).contains(&base.time_ms);
+            is_plausible.then(|| latest_ms = base.time_ms).is_some()
+        });
+        let plausible: Vec<bool> = plausible.collect();
+        // Such a full backup is at least as old as the next one.
+        let mut age_ms = 0;
+        for ((timeline, base), is_plausible) in bases.iter().zip(plausible).rev() {
+            if is_plausible {
+                age_ms = ages.of(base.time_ms);
+                ages.points.insert(base.time_ms, age_ms);
+            }
+            ages.bases.insert((*timeline, *base), age_ms);
+        }
+        ages
+    }
+
+    fn of(&self, time_ms: u64) -> u64 {
+        let Some((next_ms, age_ms)) = self.points.range(time_ms..).next() else { return 0 };
+        let interval_ms = next_ms - time_ms;
+        let counts = interval_ms <= INTERVAL_MAX_MS || is_on(Mutant::RetentionTrustsClock);
+        age_ms + if counts { interval_ms } else { 0 }
+    }
+}
+
+/// The objects that the writer of `own` may delete at a time (Unix milliseconds), in order: a full backup loses
+/// its `info.json` first, so that a half-deleted one does not count. The listing must be complete.
+pub fn expired(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> Vec<Object> {
+    let lineage = catalog.lineage(own);
+    let timelines = || catalog.histories.iter().filter(|(timeline, _)| lineage.contains(timeline));
+    let bases = timelines().flat_map(|(of, contents)| contents.bases.keys().map(|b| (*of, *b)));
+    let ages = Ages::new(&bases.collect::<Vec<_>>(), now_ms);
+    let daily_ms = keep.days.saturating_mul(DAY_MS);
+    let verified = [false, true].map(|restored| newest_proof(catalog, &lineage, restored, now_ms));
+
     let mut objects = Vec::new();
-    // Whether a newer history has a base from before the moments that are kept: it is all they need.
-    let mut is_replaced = false;
-    let mut is_newest = true;
-    let proofs = [false, true].map(|only_restores| catalog.proof(cluster, only_restores));
-    for (history, contents) in catalog.histories.iter().rev() {
-        if history.cluster != cluster {
-            continue;
-        }
-        // The one that the oldest of these moments begins with.
-        let old = contents.bases.keys().rfind(|base| base.time_ms <= since_ms);
-        let anchor = old.filter(|_| !is_replaced).copied();
-        let needed = |base: &Base| match anchor {
-            Some(anchor) => *base >= anchor,
-            None => !is_replaced,
-        };
-        // It proves that a log joins to this history.
-        let end = contents.ends().pop().filter(|_| is_newest);
-        let (proven, outdated): (Vec<Proof>, Vec<Proof>) =
-            contents.proofs.iter().partition(|proof| proofs.contains(&Some(**proof)));
-        objects.extend(outdated.into_iter().map(|proof| Object::Proof(*history, proof)));
-        // Not for ever: proofs may have been switched off.
-        let last_proof =
-            proofs[0].filter(|proof| proven.contains(proof) && proof.time_ms >= daily_ms);
+    // Timelines whose successor has a full backup from before the retention period.
+    let mut replaced = BTreeSet::new();
+    for (&timeline, contents) in timelines().rev() {
+        let age_ms = |base: &Base| ages.bases[&(timeline, *base)];
+        let is_replaced = replaced.contains(&timeline);
+        // The full backup that the retention period begins with.
+        let anchor = contents.bases.keys().rfind(|base| age_ms(base) >= keep.moments_ms);
+        let (proofs, outdated): (Vec<Proof>, Vec<Proof>) =
+            contents.proofs.iter().partition(|proof| verified.contains(&Some(**proof)));
+        let outdated = outdated.into_iter().filter(|proof| proof.time_ms <= now_ms);
+        objects.extend(outdated.map(|proof| Object::Proof(timeline, proof)));
+
         let mut day = None;
-        for base in contents.bases.keys() {
-            // The first of each day.
+        let bases = contents.bases.keys().filter(|base| {
             let of = Some(base.time_ms / DAY_MS);
-            let is_daily = std::mem::replace(&mut day, of) != of && base.time_ms >= daily_ms;
-            if !needed(base) && !is_daily && proven.iter().all(|proof| proof.base != *base) {
-                objects.push(Object::Info(*history, *base));
-                objects.push(Object::Image(*history, *base));
-            }
+            let is_daily = std::mem::replace(&mut day, of) != of && age_ms(base) <= daily_ms;
+            let is_needed = !is_replaced && anchor.is_none_or(|anchor| *base >= anchor);
+            !is_needed && !is_daily && proofs.iter().all(|proof| proof.base != **base)
+        });
+        // No upload takes this long.
+        let abandoned = contents.fragments.keys().filter(|base| ages.of(base.time_ms) > DAY_MS);
+        for base in bases.chain(abandoned) {
+            objects.extend([Object::Info(timeline, *base), Object::Image(timeline, *base)]);
         }
-        for base in contents.fragments.keys() {
-            // Nobody is still at work on it.
-            if base.time_ms + DAY_MS < now_ms {
-                objects.push(Object::Info(*history, *base));
-                objects.push(Object::Image(*history, *base));
-            }
-        }
+
+        // The next leader compares its Raft log with the last segment.
+        let end = contents.ends().pop().filter(|_| timeline == own);
+        // Not for ever, because verification may have been turned off.
+        let last_proof = verified[0]
+            .filter(|proof| proofs.contains(proof) && ages.of(proof.time_ms) <= daily_ms);
         for segment in contents.segments.keys() {
-            let is_needed = match anchor {
-                Some(anchor) => segment.last > anchor.index,
-                None => !is_replaced,
-            };
-            let is_proven = last_proof.is_some_and(|proof| segment.last > proof.base.index);
-            if !is_needed && !is_proven && end != Some(*segment) {
-                objects.push(Object::Segment(*history, *segment));
+            let is_needed = !is_replaced && anchor.is_none_or(|anchor| segment.last > anchor.index);
+            let is_verified = last_proof.is_some_and(|proof| segment.last > proof.base.index);
+            if !is_needed && !is_verified && end != Some(*segment) {
+                objects.push(Object::Segment(timeline, *segment));
             }
         }
-        is_replaced |= anchor.is_some();
-        is_newest &= contents.bases.is_empty();
+        if anchor.is_some() {
+            replaced.append(&mut catalog.lineage(timeline));
+        }
     }
     objects
+}
+
+/// The markers of superseded timelines that are empty and no longer link to any data.
+pub fn expired_markers(catalog: &Catalog, own: History) -> Vec<Marker> {
+    let is_empty = |timeline: &History| {
+        let contents = catalog.histories.get(timeline);
+        *timeline != own && contents.is_none_or(|it| !has_data(it) && it.fragments.is_empty())
+    };
+    let unused = catalog.lineage(own).into_iter();
+    let unused = unused.filter(|old| is_empty(old) && catalog.lineage(*old).iter().all(is_empty));
+    unused.flat_map(|timeline| catalog.markers_of(timeline)).collect()
+}
+
+/// The latest verification in a lineage, or the latest test restore. One that is dated in the future says
+/// nothing about the present.
+pub(crate) fn newest_proof(
+    catalog: &Catalog,
+    lineage: &BTreeSet<History>,
+    only_restores: bool,
+    now_ms: u64,
+) -> Option<Proof> {
+    let timelines = lineage.iter().filter_map(|timeline| catalog.histories.get(timeline));
+    let proofs = timelines.flat_map(|contents| &contents.proofs);
+    let counts = |proof: &&Proof| proof.time_ms <= now_ms && (proof.is_restored || !only_restores);
+    proofs.filter(counts).max().copied()
 }
 
 #[cfg(test)]

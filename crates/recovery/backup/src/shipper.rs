@@ -1,32 +1,42 @@
-//! The shipper: brings everything that raft commits into a bucket, as a pure machine. The server runs one on a
-//! thread of each member, the simulator runs many against a bucket that fails.
+//! The shipper: a pure state machine that copies everything that Raft commits to object storage. The server
+//! runs one on a thread of each member, and the simulator runs many against storage that fails.
 //!
 //! ```text
-//! Log, Done, Hash, ...  -> Shipper::handle -> requests: read the log, list, put, merge, delete, make a base
-//!                          Shipper::hold      what must stay in the log
+//! Log, Done, Hash, ...  -> Shipper::handle -> requests: read the WAL, list, put, merge, delete, full backup
+//!                          Shipper::hold      what must stay in the WAL
 //!                          Shipper::status    what operators see
 //! ```
 //!
-//! Only the leader writes; others look on, so that they can take over. Nothing rests on there being one
-//! leader: what two of them write about an entry is the same.
+//! The leader writes, and the followers watch so that they can take over. Nothing depends on there being only
+//! one writer: what two members of a cluster write about an entry is the same.
+//!
+//! Each listing is followed by the same steps: `join` decides which timeline is this cluster's, `line` finds
+//! missing segments, `confirm` reads new ones back and determines the restore point, `base` takes full backups,
+//! and `upkeep` merges, deletes and verifies.
 //!
 //! **Invariants**
-//! - The log is held from the last entry on that a *listing* of the bucket has shown to be there. What a bucket
-//!   says when it is given an object does not count.
-//! - A history is continued only by a member whose own log has the entry that it ends with: index, term and
-//!   checksum. Otherwise a new one begins, with a new base.
-//! - An object goes when a larger one that was read back covers it, or by [`crate::retention`].
-//! - Every request has a deadline, and its answer counts only before it. What failed is tried again after
-//!   growing pauses.
+//! - The restore point, and with it the release of the WAL, advances only over objects that a listing has shown
+//!   and that the leader has read back. The response to an upload does not count.
+//! - A member continues a timeline only if its own Raft log has the entry that the timeline ends with. It never
+//!   writes to or deletes from a timeline of another Raft log.
+//! - An object is deleted when a larger one that was read back covers it, or by [`crate::retention`].
+//! - Each kind of operation has its own requests, deadlines, pauses and error state, so none blocks or hides
+//!   another.
 
+mod base;
 mod calls;
+mod clock;
+mod confirm;
 mod event;
+mod health;
+mod join;
 mod line;
+mod listing;
 mod notes;
+mod report;
 mod settings;
 mod status;
 mod upkeep;
-mod verify;
 
 use std::collections::VecDeque;
 
@@ -34,96 +44,99 @@ use api::ids::{ClusterId, RaftIndex};
 use mvcc::HashKv;
 
 use self::{
-    calls::{Call, Calls, Pause},
+    calls::{Call, Calls},
+    clock::Clocks,
+    health::{Commits, Errors},
+    join::{Identity, Review},
     line::{Line, Put, Stored},
+    listing::Listing,
     notes::Notes,
     upkeep::Upkeep,
-    verify::Verify,
 };
 pub use self::{
     event::{Answer, Event, LogState, Request, Work},
     settings::Settings,
-    status::{Doing, Status},
+    status::{Aspect, Doing, Problem, Status},
 };
-use crate::{catalog::Catalog, names};
+use crate::names::History;
 
-/// Hashes that wait for their entry to be shipped.
+/// The most hashes that wait for their entry to be shipped.
 const HASHES_MAX: usize = 16;
+/// A longer interval between two ticks is a stall, during which Raft may not have run either.
+const TICK_MAX_MS: u64 = 200;
 
 /// The shipper of one member.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Shipper {
     settings: Settings,
     cluster: ClusterId,
+    identity: Identity,
     state: LogState,
-    /// The log is known to have nothing before this entry.
+    /// The monotonic time of `state`.
+    tick_ms: u64,
+    /// How long this member has been running as the leader of its term.
+    led_ms: u64,
+    /// The WAL is known to have nothing before this entry.
     first: RaftIndex,
     notes: Notes,
+    commits: Commits,
+    clocks: Clocks,
     hashes: VecDeque<(RaftIndex, HashKv)>,
     calls: Calls,
-    /// The bucket, as it was listed last.
-    catalog: Catalog,
-    /// When to list next, and when everything.
+    errors: Errors,
+    listing: Listing,
+    /// When the last successful listing began.
+    listed_ms: Option<u64>,
+    /// When to list next, and when to list the whole prefix.
     list_at_ms: u64,
     audit_at_ms: u64,
-    /// The last committed entry at the last listing.
-    listed_at: RaftIndex,
-    /// What is being written; only a leader has it.
+    /// A listing that is still being compared with the Raft log.
+    review: Option<Review>,
+    /// When the listing began that the restore point was last determined from.
+    looked_ms: u64,
+    /// The timeline that this member writes.
     line: Option<Line>,
-    /// Segments that are on their way.
+    /// Segments that are being uploaded.
     puts: Vec<Put>,
-    /// Segments that the bucket says to have, until a listing must show them.
+    /// Uploaded segments, until a listing must show them.
     stored: VecDeque<Stored>,
-    /// The log is held from here on.
+    /// The WAL is retained from this entry on.
     hold: RaftIndex,
-    /// A base was asked for, or is needed because something is missing.
+    /// A full backup was requested, or is needed because something is missing.
     wants_base: bool,
-    /// A base that was just made may not be listed yet.
+    /// Until this time, the last full backup may not be listed yet.
     base_at_ms: u64,
     upkeep: Upkeep,
-    verify: Verify,
-    /// The history that the own log was last seen to join.
-    joined: Option<names::History>,
+    drain: Option<Drain>,
     is_stopping: bool,
-    list_pause: Pause,
-    put_pause: Pause,
-    base_pause: Pause,
     status: Status,
 }
 
+/// The last entries that a member uploads although it does not lead: those that it committed as the leader, or
+/// those that nobody else is known to upload when it stops.
+#[derive(Clone, Copy, Debug)]
+struct Drain {
+    to: RaftIndex,
+    until_ms: u64,
+    has_led: bool,
+}
+
 impl Shipper {
-    /// A shipper that has not seen anything yet. Until it has, all of the log is held.
+    /// A shipper that has not listed the backup yet. Until it has, the whole WAL is retained.
     pub fn new(settings: Settings, cluster: ClusterId) -> Shipper {
-        Shipper {
-            settings,
-            cluster,
-            state: LogState::default(),
-            first: RaftIndex(0),
-            notes: Notes::default(),
-            hashes: VecDeque::new(),
-            calls: Calls::default(),
-            catalog: Catalog::default(),
-            list_at_ms: 0,
-            audit_at_ms: 0,
-            listed_at: RaftIndex(0),
-            line: None,
-            puts: Vec::new(),
-            stored: VecDeque::new(),
-            hold: RaftIndex(0),
-            wants_base: false,
-            base_at_ms: 0,
-            upkeep: Upkeep::default(),
-            verify: Verify::default(),
-            joined: None,
-            is_stopping: false,
-            list_pause: Pause::default(),
-            put_pause: Pause::default(),
-            base_pause: Pause::default(),
-            status: Status::default(),
-        }
+        Shipper { settings, cluster, ..Shipper::default() }
     }
 
-    /// Takes an event in; what is to be done now is added to `out`. `now_ms` is a monotonic clock.
+    /// Sets what the member knows of its past: the last [`Status::history`] of this data directory, and the
+    /// clusters that this one was recovered from.
+    pub fn with_past(mut self, timeline: Option<History>, ancestors: Vec<ClusterId>) -> Shipper {
+        self.status.history = timeline.filter(|timeline| timeline.cluster == self.cluster);
+        self.identity.own.extend(self.status.history);
+        self.identity.ancestors = ancestors;
+        self
+    }
+
+    /// Handles an event, and adds the resulting requests to `out`. `now_ms` is a monotonic clock.
     pub fn handle(&mut self, event: Event, now_ms: u64, out: &mut Vec<Request>) {
         match event {
             Event::Log(state) => self.log(state, now_ms),
@@ -139,115 +152,226 @@ impl Shipper {
                     self.hashes.pop_front();
                 }
             }
-            Event::MakeBase => (self.wants_base, self.list_at_ms) = (true, now_ms),
-            Event::Stop => self.is_stopping = true,
+            Event::StorageTime(time_ms) => self.clocks.note_storage(time_ms, now_ms),
+            Event::Key(Ok(key)) => {
+                self.errors.clear(Aspect::Key);
+                if std::mem::replace(&mut self.identity.key, key) != key {
+                    self.leave(now_ms);
+                }
+            }
+            Event::Key(Err(error)) => self.errors.failed(Aspect::Key, error, now_ms, (0, 0)),
+            Event::MakeBase { accept } => {
+                self.errors.hurry(Aspect::FullBackup);
+                (self.wants_base, self.list_at_ms) = (true, now_ms);
+                if accept && self.state.leads {
+                    self.identity.accepts = true;
+                    self.renew(now_ms);
+                }
+            }
+            Event::Stop => self.stop(now_ms),
         }
         if self.state.time_ms > 0 {
+            self.review(now_ms, out);
             self.list(now_ms, out);
             self.ship(now_ms, out);
-            self.next_errand(now_ms, out);
+            self.end_drain(now_ms);
         }
     }
 
-    /// The first entry that must stay in the log on the disk; `None` if the log is too large to be kept
-    /// for the backup.
+    /// The first entry that must stay in the WAL; `None` if the WAL is too large to be retained.
     pub fn hold(&self) -> Option<RaftIndex> {
         (self.state.log_bytes <= self.settings.log_bytes_max).then_some(self.hold)
     }
 
-    /// How the backup is.
-    pub fn status(&self) -> Status {
-        let index = self.shipped().unwrap_or(self.hold);
-        let waits_since = self.notes.first_after(index).unwrap_or(self.state.time_ms);
-        let entries_behind = self.state.committed.0.saturating_sub(index.0);
-        let is_behind = entries_behind > 0;
-        let behind_ms = if is_behind { self.state.time_ms.saturating_sub(waits_since) } else { 0 };
-        Status { doing: self.doing(), index, entries_behind, behind_ms, ..self.status.clone() }
+    /// Whether a stopping member has nothing left that it could upload.
+    pub fn is_drained(&self) -> bool {
+        let to = self.drain.map_or(self.state.committed, |drain| drain.to);
+        match self.shipped() {
+            Some(shipped) => to <= shipped,
+            None => !self.writes() || self.errors.get(Aspect::List).is_some(),
+        }
     }
 
-    fn doing(&self) -> Doing {
-        match &self.line {
-            _ if self.hold().is_none() => Doing::Overflowing,
-            _ if self.listed_at == RaftIndex(0) => Doing::Starting,
-            None if self.state.leads => Doing::Joining,
-            None => Doing::Following,
-            Some(line) if !self.has_base(line) => Doing::Beginning,
-            Some(_) => Doing::Shipping,
-        }
+    fn writes(&self) -> bool {
+        self.state.leads || self.drain.is_some()
+    }
+
+    /// The wall clock, or the storage's clock if they disagree.
+    fn time_ms(&self) -> u64 {
+        self.state.time_ms.saturating_add_signed(self.clocks.ahead_ms().saturating_neg())
     }
 
     fn log(&mut self, mut state: LogState, now_ms: u64) {
         state.first = state.first.max(self.first);
-        let led = std::mem::replace(&mut self.state, state).leads;
+        let before = std::mem::replace(&mut self.state, state);
+        let passed_ms = now_ms.saturating_sub(std::mem::replace(&mut self.tick_ms, now_ms));
+        self.led_ms += passed_ms.min(TICK_MAX_MS);
+        self.clocks.note_wall(state.time_ms, now_ms);
+        self.notes.distrust_clock(self.clocks.ahead_ms() != 0);
         self.notes.note(&state);
-        if led != state.leads {
-            // Whoever leads now writes. What this member knew of the end may be old when it leads again.
-            self.leave();
-            self.list_at_ms = now_ms;
+        self.commits.note(state.committed, now_ms);
+        if state.leads && (!before.leads || before.term != state.term) {
+            // What this member knew of the end of the timeline is out of date.
+            (self.drain, self.led_ms) = (None, 0);
+            self.identity.doubts.clear();
+            self.leave(now_ms);
+        } else if before.leads && !state.leads {
+            self.identity.accepts = false;
+            self.begin_drain(true, now_ms);
         }
         for call in self.calls.expired(now_ms) {
             self.failed(call, "the request timed out".to_owned(), now_ms);
         }
     }
 
-    /// Writes no history any more.
-    fn leave(&mut self) {
-        self.line = None;
+    fn stop(&mut self, now_ms: u64) {
+        self.is_stopping = true;
+        self.errors.hurry(Aspect::Segment);
+        if !self.writes() && self.hold < self.state.committed {
+            self.begin_drain(false, now_ms);
+        }
+    }
+
+    fn begin_drain(&mut self, has_led: bool, now_ms: u64) {
+        let until_ms = now_ms + self.settings.request_ms;
+        self.drain = Some(Drain { to: self.state.committed, until_ms, has_led });
+        if self.line.is_none() {
+            self.list_at_ms = now_ms;
+        }
+    }
+
+    fn end_drain(&mut self, now_ms: u64) {
+        let Some(drain) = self.drain else { return };
+        if drain.until_ms <= now_ms || self.shipped().is_some_and(|shipped| drain.to <= shipped) {
+            self.drain = None;
+            self.leave(now_ms);
+            self.errors.stop_writing();
+        }
+    }
+
+    /// Stops writing the timeline, and lists the backup to find out how to continue.
+    fn leave(&mut self, now_ms: u64) {
+        (self.line, self.review, self.list_at_ms) = (None, None, now_ms);
         self.puts.clear();
         self.stored.clear();
-        self.upkeep = Upkeep::default();
+        self.upkeep.leave();
         self.calls.forget_line();
     }
 
-    /// Looks at the bucket, if it is time.
+    /// Lists the backup, if that is due.
     fn list(&mut self, now_ms: u64, out: &mut Vec<Request>) {
-        let is_due = self.list_at_ms <= now_ms && self.list_pause.is_over(now_ms);
-        let has_news =
-            self.state.leads || self.state.committed > self.hold || self.audit_at_ms <= now_ms;
-        if !is_due || !has_news || self.calls.any(|call| matches!(call, Call::List { .. })) {
+        let is_audit = self.audit_at_ms <= now_ms;
+        let has_news = self.writes()
+            || self.state.committed > self.status.index.min(self.hold)
+            || self.errors.get(Aspect::List).is_some()
+            || self.is_suspect();
+        if self.list_at_ms > now_ms
+            || !(has_news || is_audit)
+            || !self.errors.may_try(Aspect::List, now_ms)
+            || self.review.is_some()
+            || self.calls.any(|call| matches!(call, Call::List { .. } | Call::Begin { .. }))
+            || self.combine(now_ms, out)
+        {
             return;
         }
-        // Newer histories have later names.
-        let known = self.newest().filter(|_| self.audit_at_ms > now_ms);
-        let (after, is_whole) = (known.map(|known| known.prefix()), known.is_none());
-        let after = after.unwrap_or_default();
-        let call = Call::List { began_ms: now_ms, is_whole };
-        let deadline_ms = now_ms + self.settings.request_ms;
-        self.calls.ask(call, Work::List { after }, deadline_ms, out);
+        let is_placed = self.line.as_ref().map_or(!self.writes(), |line| self.has_base(line));
+        // Newer timelines have later names, so a listing from the own one on shows them too.
+        let own = self.status.history.filter(|_| is_placed && !is_audit);
+        let after = own.map(|own| self.list_from(own)).unwrap_or_default();
+        let limit_ms = if own.is_some() { self.settings.request_ms } else { self.settings.base_ms };
+        let work = Work::List { after: after.clone() };
+        self.calls.ask(Call::List { began_ms: now_ms, after }, work, now_ms + limit_ms, out);
+        self.list_at_ms = now_ms + self.settings.follow_ms;
+    }
+
+    /// Whether a follower has a problem that only another listing can clear.
+    fn is_suspect(&self) -> bool {
+        !self.identity.rivals.is_empty() || self.clocks.ahead_ms() != 0
+    }
+
+    /// The name after which the next listing of a timeline starts.
+    fn list_from(&mut self, timeline: History) -> String {
+        let count = self.listing.catalog.histories.get(&timeline).map(|it| it.segments.len());
+        let changed = self.upkeep.changed.take();
+        if count.unwrap_or(0) <= self.settings.listed_max || changed == Some(RaftIndex(0)) {
+            return timeline.prefix();
+        }
+        // Nothing is merged across a final segment.
+        let outer = self.listing.layers(timeline).outer;
+        let last = (0..outer.len()).rfind(|at| self.settings.merge.is_final(&outer, *at));
+        let from = last.map_or(RaftIndex(0), |at| outer[at].0.last);
+        format!("{}{:016x}", timeline.log_prefix(), changed.unwrap_or(from).min(from).0)
+    }
+
+    fn listed(&mut self, after: &str, objects: Vec<(String, u64)>, began_ms: u64, now_ms: u64) {
+        let gaps = |shipper: &Shipper| {
+            let own = shipper.status.history.filter(|own| after > own.prefix().as_str())?;
+            Some(shipper.listing.catalog.histories.get(&own)?.ends().len())
+        };
+        let before = gaps(self);
+        self.listing.update(after, objects);
+        if gaps(self) > before {
+            // The missing entries may have been merged into an object before the listed part.
+            (self.audit_at_ms, self.list_at_ms) = (now_ms, now_ms);
+            return;
+        }
+        if after.is_empty() {
+            self.audit_at_ms = now_ms + self.settings.audit_ms;
+            self.upkeep.is_audited = true;
+        }
+        self.listed_ms = Some(began_ms);
+        self.review = Some(Review::new(began_ms, after.is_empty()));
+    }
+
+    /// Makes the next listing follow the last one within the leader's interval.
+    fn list_soon(&mut self) {
+        let began_ms = self.calls.listing_since().or(self.listed_ms).unwrap_or(0);
+        self.list_at_ms = self.list_at_ms.min(began_ms + self.settings.list_ms);
     }
 
     fn answered(&mut self, call: Call, answer: Answer, now_ms: u64, out: &mut Vec<Request>) {
+        if let Answer::Failed(error) = answer {
+            return self.failed(call, error, now_ms);
+        }
+        self.errors.clear(call.aspect());
         match (call, answer) {
-            (call, Answer::Failed(error)) => self.failed(call, error, now_ms),
-            (Call::List { began_ms, is_whole }, Answer::Listing(listing)) => {
-                self.list_pause.over();
-                self.status.failures_in_a_row = 0;
-                self.listed(listing, is_whole, began_ms, now_ms, out);
+            (Call::List { began_ms, after }, Answer::Listing(objects)) => {
+                self.listed(&after, objects, began_ms, now_ms);
             }
-            (Call::Prove { history, end }, Answer::Entries(entries)) => match entries.first() {
-                Some(entry) => self.proven(history, end, entry, now_ms, out),
-                None => self.list_at_ms = now_ms + self.settings.cut_ms,
-            },
-            (Call::Begin { history }, Answer::Entries(entries)) => match entries.first() {
-                Some(entry) => self.begun(history, entry),
-                None => self.list_at_ms = now_ms + self.settings.cut_ms,
-            },
-            (Call::Read, Answer::Entries(entries)) => self.cut(&entries, now_ms, out),
-            (Call::Prove { end: names::Segment { last, .. }, .. }, Answer::Gone) => {
-                self.gone(last, now_ms);
+            (Call::Compare { timeline, end }, Answer::Entries(entries)) if !entries.is_empty() => {
+                self.compared(timeline, end, &entries[0]);
             }
-            (Call::Begin { .. }, Answer::Gone) => self.list_at_ms = now_ms + self.settings.cut_ms,
-            (Call::Read, Answer::Gone) => {
-                let next = self.line.as_ref().map(Line::next);
-                self.gone(next.unwrap_or_default(), now_ms);
+            (Call::Compare { end, .. }, Answer::Gone) => self.purged(end.last),
+            (Call::Begin { timeline, origins }, Answer::Entries(entries))
+                if !entries.is_empty() =>
+            {
+                self.begun(timeline, &origins, &entries[0], now_ms, out);
             }
-            (Call::Put(segment), Answer::Done) => self.put_done(segment, now_ms),
-            (Call::Base, Answer::Base(base)) => self.base_done(base, now_ms),
-            (
-                Call::Upkeep(errand),
-                answer @ (Answer::Done | Answer::Damaged(..) | Answer::Deleted { .. }),
-            ) => {
-                self.errand_done(errand, answer, now_ms);
+            (Call::Compare { .. } | Call::Begin { .. }, Answer::Entries(_) | Answer::Gone) => {
+                self.review = None;
+                self.look_again(now_ms);
+            }
+            (Call::Read, Answer::Entries(entries)) => self.cut(&entries, now_ms),
+            (Call::Read, Answer::Gone) => self.gone(now_ms),
+            (Call::Put(segment), Answer::Stored(pack)) => self.put_done(segment, pack, now_ms),
+            (Call::Mark, Answer::Done) => {
+                if !self.calls.has(Aspect::Marker) {
+                    self.list_at_ms = now_ms;
+                }
+            }
+            (Call::Base, Answer::Base(_)) => self.base_done(now_ms),
+            (Call::Combine(parts) | Call::Merge(parts), Answer::Done) => {
+                self.merged(&parts, now_ms, out);
+            }
+            (Call::Confirm(segments) | Call::Check(segments), Answer::Done) => {
+                self.read_back(segments, now_ms, out);
+            }
+            (Call::Confirm(_) | Call::Check(_) | Call::Merge(_), Answer::Damaged(segment, why)) => {
+                self.found_corrupt(segment, why, now_ms);
+            }
+            (Call::Verify, Answer::Done) => self.verified(true, now_ms),
+            (Call::Delete(names), Answer::Deleted { refused }) => {
+                self.deleted(&names, refused, now_ms, out);
             }
             (call, answer) => {
                 let kind = std::mem::discriminant(&answer);
@@ -258,26 +382,40 @@ impl Shipper {
 
     fn failed(&mut self, call: Call, error: String, now_ms: u64) {
         self.status.failures += 1;
-        self.status.failures_in_a_row += 1;
-        self.status.last_error = error;
-        let pauses = self.settings.pause_ms;
+        self.status.last_error.clone_from(&error);
+        let (aspect, mut pauses) = (call.aspect(), self.settings.pause_ms);
         match call {
-            Call::List { .. } => self.list_pause.failed(now_ms, pauses),
-            // The next listing tries again.
-            Call::Prove { .. } | Call::Begin { .. } => self.list_pause.failed(now_ms, pauses),
-            Call::Read => self.put_pause.failed(now_ms, pauses),
+            Call::List { .. } => {
+                self.upkeep.changed = Some(RaftIndex(0));
+                self.list_at_ms = now_ms;
+            }
+            Call::Compare { .. } | Call::Begin { .. } => self.review = None,
             Call::Put(segment) => {
-                self.put_pause.failed(now_ms, pauses);
-                for put in self.puts.iter_mut().filter(|put| put.name == segment) {
-                    put.is_sent = false;
-                }
+                let failed = self.puts.iter_mut().filter(|put| put.name == segment);
+                failed.for_each(|put| put.is_sent = false);
             }
             Call::Base => {
-                self.base_pause.failed(now_ms, pauses);
+                // Each attempt may upload the whole backend.
+                pauses.1 *= 10;
                 self.wants_base = true;
             }
-            Call::Upkeep(errand) => self.errand_failed(&errand, now_ms),
+            Call::Combine(_) => self.list_at_ms = now_ms,
+            Call::Verify => {
+                pauses = (self.settings.verify_first_ms, self.settings.verify_every_ms);
+                self.verified(false, now_ms);
+            }
+            Call::Delete(_) => self.upkeep.covered.clear(),
+            Call::Read | Call::Mark | Call::Confirm(_) | Call::Check(_) | Call::Merge(_) => {}
         }
+        self.errors.failed(aspect, error, now_ms, pauses);
+        self.list_soon();
+    }
+
+    /// Counts objects that the storage had accepted and that are now missing or corrupt.
+    fn lost(&mut self, what: String) {
+        self.status.lost += 1;
+        self.status.last_error.clone_from(&what);
+        self.status.last_loss = what;
     }
 }
 

@@ -193,6 +193,8 @@ settings! {
     lend backup_url: String = String::new();
     /// `--backup-encryption-key`; empty for none.
     lend backup_encryption_key: String = String::new();
+    /// `--backup-upload-interval`.
+    copy backup_upload_interval: GoDuration = GoDuration::from_nanos(500_000_000);
     /// `--backup-wal-limit` in bytes.
     copy backup_log_limit: u64 = 4 << 30;
     /// `--backup-keep`.

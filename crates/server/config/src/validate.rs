@@ -52,11 +52,14 @@ pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), St
     for (name, time) in [
         ("auto-defrag-delay", config.auto_defrag_delay),
         ("disk-stall-timeout", config.disk_stall_timeout),
+        ("backup-keep", config.backup_keep),
+        ("backup-verify-interval", config.backup_verify_interval),
     ] {
         if time.nanos() < 0 {
             return Err(format!("--{name} must not be negative (set to {time})"));
         }
     }
+    check_backup(config, notices)?;
     if config.name == DEFAULT_NAME {
         let text = "it isn't recommended to use default name, please set a value for --name. \
                     Note that etcd might run into issue when multiple members have the same \
@@ -64,6 +67,20 @@ pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), St
         notices.push(Notice::new(Severity::Warn, text).text("name", DEFAULT_NAME));
     }
     check_tls_versions(config)
+}
+
+fn check_backup(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String> {
+    let interval = config.backup_upload_interval;
+    if !(Duration::from_millis(100)..=Duration::from_secs(600)).contains(&interval.to_std()) {
+        return Err(format!(
+            "--backup-upload-interval must be between 100ms and 10m (set to {interval})"
+        ));
+    }
+    if config.backup_url.is_empty() && !config.backup_encryption_key.is_empty() {
+        let text = "--backup-encryption-key is set without --backup-url, so no backup is made";
+        notices.push(Notice::new(Severity::Warn, text));
+    }
+    Ok(())
 }
 
 /// Refuses a time that is too short for the autopilot to give up a member after it.

@@ -1,21 +1,23 @@
-//! Ships the backup of a member: a thread that runs `backup::shipper` with the log on the disk, the store and
-//! a bucket.
+//! Runs a member's continuous backup: a thread that connects `backup::shipper` to the WAL, the backend and the
+//! object storage.
 //!
 //! ```text
-//! log on the disk -> log.rs -> shipper -> objects.rs -> bucket
-//! store           -> base.rs -----------------^
+//! WAL     -> log.rs -> shipper -> objects.rs -> object storage
+//! backend -> base.rs ------------------^
 //! ```
 //!
-//! Nothing here is in the way of a client: the log is read as a file, and the store through a view. A
-//! bucket that does not answer costs room on the disk, up to a limit.
+//! Nothing here delays a client: the WAL is read as a file, and the backend in a read transaction. Storage that
+//! does not respond costs disk space, up to a limit.
 
 mod base;
 mod hashes;
+mod keys;
 mod log;
 mod objects;
+mod timeline_file;
 mod verify;
 pub mod view;
-mod watchman;
+mod warnings;
 
 use std::{
     collections::VecDeque,
@@ -30,37 +32,44 @@ use ::backup::{
     shipper::{Answer, Doing, Event, Request, Settings, Shipper, Status, Work},
 };
 use anyhow::{Context, Result};
+use api::ids::ClusterId;
 use parking_lot::Mutex;
 
 use self::{
     hashes::Hashes,
+    keys::{KeyFile, fingerprint},
     log::LogOnDisk,
     objects::Objects,
+    timeline_file::TimelineFile,
     verify::Verifier,
     view::{Backup, Message},
-    watchman::Watchman,
+    warnings::Warnings,
 };
 use crate::{clock::unix_ms, handle::Handle};
 
 /// How often the shipper is told how the log is. Moments are marked so often, too.
 const TICK_MS: u64 = 100;
-/// How long a member that stops goes on to ship what is not in the bucket.
-const FAREWELL: Duration = Duration::from_secs(5);
+/// How long a member that shuts down continues to upload its last entries.
+const DRAIN_LIMIT: Duration = Duration::from_secs(5);
+/// Requests to a directory are free, so uploads are confirmed at this shorter interval.
+const DIRECTORY_LIST_MS: u64 = 1000;
 
 /// The settings of the backup.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Where the backup goes (`--backup-url`).
+    /// `--backup-url`.
     pub url: String,
-    /// The keys that it is encrypted for (`--backup-encryption-key`).
+    /// `--backup-encryption-key`.
     pub key_file: Option<PathBuf>,
-    /// The size limit of the log while the bucket does not take it (`--backup-log-limit`).
+    /// `--backup-upload-interval`.
+    pub upload_every: Duration,
+    /// `--backup-wal-limit`.
     pub log_bytes_max: u64,
-    /// The retention (`--backup-keep`, `--backup-keep-daily`).
+    /// `--backup-keep` and `--backup-keep-daily`.
     pub keep: Keep,
-    /// How often the backup is proven (`--backup-verify-interval`); zero for never.
+    /// `--backup-verify-interval`; zero disables verification.
     pub verify_every: Duration,
-    /// Where the log is.
+    /// The WAL directory.
     pub wal_dir: PathBuf,
     /// `--max-learners`: a restore needs it.
     pub max_learners: usize,
@@ -68,25 +77,37 @@ pub struct Options {
     pub store_checkpoints: bool,
 }
 
-/// Starts the thread. Wrong settings are found here; whether the bucket answers, the thread finds out.
+/// Starts the thread. Invalid settings fail here; whether the storage responds, the thread finds out.
 pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
-    let objects = Objects::open(&options.url, options.key_file.as_deref())?;
+    let key_file = KeyFile::new(options.key_file.clone());
+    let objects = Objects::open(&options.url, key_file.read()?)?;
     let place = objects.place();
-    let settings = Settings {
+    let mut settings = Settings {
         log_bytes_max: options.log_bytes_max,
         keep: options.keep,
         verify_every_ms: options.verify_every.as_millis() as u64,
-        ..Settings::default()
+        ..Settings::uploading_every(options.upload_every.as_millis() as u64)
     };
+    if place.starts_with("file:") {
+        settings.list_ms = DIRECTORY_LIST_MS;
+    }
+    let timeline_file = TimelineFile::open(handle);
+    // A recovery records the ID of the old cluster among the removed members.
+    let ancestors = handle.shared().membership().removed().map(|id| ClusterId(id.0)).collect();
+    let mut shipper =
+        Shipper::new(settings, handle.cluster()).with_past(timeline_file.timeline, ancestors);
+    shipper.handle(Event::Key(Ok(fingerprint(&objects.keys))), 0, &mut Vec::new());
     let (messages, inbox) = mpsc::channel();
-    let status = Arc::new(Mutex::new(Status::default()));
+    let status = Arc::new(Mutex::new(shipper.status()));
     let mut work = Shipping {
-        shipper: Shipper::new(settings, handle.cluster()),
+        shipper,
+        key_file,
+        timeline_file,
         log: LogOnDisk::new(handle, options.wal_dir.clone()),
         objects,
         messages: messages.clone(),
         status: status.clone(),
-        watchman: Watchman::default(),
+        warnings: Warnings::default(),
         about: about(handle, &options),
         hashes: Hashes::new(options.verify_every),
         verifier: Verifier::new(handle, options.url, options.key_file),
@@ -120,7 +141,9 @@ struct Shipping {
     /// For the answers of requests.
     messages: mpsc::Sender<Message>,
     status: Arc<Mutex<Status>>,
-    watchman: Watchman,
+    warnings: Warnings,
+    key_file: KeyFile,
+    timeline_file: TimelineFile,
     about: Info,
     hashes: Hashes,
     verifier: Verifier,
@@ -141,30 +164,55 @@ impl Shipping {
                 Some(Err(_)) => continue,
                 Some(Ok(Message::Tell(event))) => event,
                 Some(Ok(Message::Stop)) => {
-                    end = Some(Instant::now() + FAREWELL);
+                    end = Some(Instant::now() + DRAIN_LIMIT);
                     let state = self.log.state();
                     self.tell(Event::Log(state));
                     Event::Stop
                 }
             };
             let status = self.tell(event);
-            self.watchman.look(&status, Instant::now());
+            self.warnings.log(&status, Instant::now());
+            self.timeline_file.record(status.history);
+            self.reload_keys();
             if status.doing == Doing::Shipping
                 && self.hashes.is_due(status.revision, Instant::now())
             {
                 let handle = self.handle.clone();
                 let _or_the_next = self.aside(move || hashes::compute(&handle));
             }
-            let has_more = status.doing == Doing::Shipping && status.entries_behind > 0;
-            if end.is_some_and(|end| !has_more || end <= Instant::now()) {
+            if end.is_some_and(|end| self.shipper.is_drained() || end <= Instant::now()) {
+                if !self.shipper.is_drained() {
+                    tracing::warn!(
+                        error = status.last_error,
+                        "shutting down before the last writes were uploaded to the backup"
+                    );
+                }
                 return;
             }
         }
     }
 
-    /// Tells the shipper of an event, and does or begins what follows from it.
+    /// Requests that are in flight keep the previous keys; they belong to the previous timeline.
+    fn reload_keys(&mut self) {
+        let Some(keys) = self.key_file.reload() else { return };
+        let key = keys.map_err(|error| error.to_string()).map(|keys| {
+            if keys.recipients() != self.objects.keys.recipients() {
+                let recipients = keys.recipients().join(",");
+                tracing::info!(recipients, "the backup encryption key has changed");
+            }
+            self.objects.keys = keys;
+            fingerprint(&self.objects.keys)
+        });
+        self.tell(Event::Key(key));
+    }
+
+    /// Passes an event to the shipper, and performs or starts the resulting requests.
     fn tell(&mut self, event: Event) -> Status {
-        let mut events = VecDeque::from([event]);
+        // Each response may have brought a newer reading of the storage's clock.
+        let storage_ms = self.objects.bucket.server_time_ms();
+        let storage_ms = storage_ms.filter(|_| matches!(event, Event::Done { .. }));
+        let mut events: VecDeque<Event> =
+            storage_ms.map(Event::StorageTime).into_iter().chain([event]).collect();
         let mut requests = Vec::new();
         while let Some(event) = events.pop_front() {
             if matches!(event, Event::Log(_)) {
@@ -191,7 +239,7 @@ impl Shipping {
         status
     }
 
-    /// Has the bucket asked for something; the answer comes as a message.
+    /// Starts a request to the storage; the response arrives as a message.
     fn begin(&self, number: u64, deadline_ms: u64, work: Work) {
         let time = Duration::from_millis(
             deadline_ms.saturating_sub(self.handle.status().clock().now_ms()),
@@ -202,11 +250,12 @@ impl Shipping {
         let begun = self.aside(move || {
             let answer = match work {
                 Work::List { after } => objects.list(&after).map(Answer::Listing),
-                Work::Put { name, bytes } => objects.put(&name, bytes).map(|()| Answer::Done),
+                Work::Put { name, bytes } => objects.put(&name, bytes).map(Answer::Stored),
+                Work::Store { name, bytes } => objects.store(&name, bytes).map(|()| Answer::Done),
                 Work::Copy { history, chain, into } => objects.copy(history, &chain, into),
                 Work::Delete { names } => objects.delete(&names),
-                Work::Base { history } => {
-                    base::make(&handle, &objects, history, about).map(Answer::Base)
+                Work::Base { history, clock_ahead_ms } => {
+                    base::make(&handle, &objects, history, clock_ahead_ms, about).map(Answer::Base)
                 }
                 Work::Verify(plan) => verifier.run(&handle, &objects, &plan).map(|()| Answer::Done),
                 Work::Read { .. } => unreachable!("the thread of the backup reads the log itself"),

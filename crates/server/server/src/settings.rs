@@ -124,6 +124,7 @@ fn backup(config: &Config, wal_dir: &Path) -> Option<member_runtime::backup::Opt
     (!config.backup_url().is_empty()).then(|| member_runtime::backup::Options {
         url: config.backup_url().clone(),
         key_file: (!key_file.is_empty()).then(|| key_file.into()),
+        upload_every: config.backup_upload_interval().to_std(),
         log_bytes_max: config.backup_log_limit(),
         verify_every: config.backup_verify_interval().to_std(),
         keep: Keep {

@@ -154,6 +154,12 @@ mutants! {
         "a timeline is continued without checking that the Raft log matches its last entry";
     PartsDeletedUnverified = "parts-deleted-unverified", "oxetcd", "backup::shipper",
         "the parts of a merged segment are deleted before it is listed and read back";
+    RestorePointUnconfirmed = "restore-point-unconfirmed", "oxetcd", "backup::shipper",
+        "the reported restore point advances when an upload is acknowledged, before it is read back";
+    AnyTimelineSuperseded = "any-timeline-superseded", "oxetcd", "backup::shipper",
+        "a new timeline supersedes every older one with the same cluster ID, even after an empty restart";
+    RetentionTrustsClock = "retention-trusts-clock", "oxetcd", "backup::retention",
+        "a jump of the clock counts towards the age of backups";
     IndexBehind = "index-behind", "oxetcd", "backend::Window",
         "writes are committed without their consistent index, so they are applied again";
     RestoreTakesLaterState = "restore-takes-later-state", "oxetcd", "backup::replay",

@@ -1,42 +1,51 @@
-//! Merging costs what it is said to cost.
+//! Merges are bounded, and copy each byte once.
 
 use api::ids::{RaftIndex, Term};
 
 use super::*;
 
-/// All segments between two bases, looked at every 10 seconds: a day of a quiet cluster, 256 MB of a busy
-/// one, 2 GB of a very busy one.
-#[test]
-fn the_cost_is_bounded() {
-    for (segments, bytes, most) in
-        [(172_800, 1_000, 9.5), (13_000, 20_000, 5.0), (500, 4_000_000, 2.0)]
-    {
-        let policy = Policy::default();
-        let mut chain: Vec<(names::Segment, u64)> = Vec::new();
-        let (mut stored, mut merged, mut longest) = (0u64, 0u64, 0);
-        for at in 1..=segments {
-            let (first, last) = (RaftIndex(at), RaftIndex(at));
-            let name =
-                names::Segment { first, last, term: Term(1), crc: 0, revision: 1, time_ms: 0 };
-            chain.push((name, bytes));
-            stored += bytes;
-            if at % 20 != 0 {
-                continue;
-            }
-            while let Some(run) = choose(&chain, &policy) {
-                let total = chain[run.clone()].iter().map(|(_, bytes)| bytes).sum();
-                merged += total;
-                let joined =
-                    names::Segment { last: chain[run.end - 1].0.last, ..chain[run.start].0 };
-                chain.splice(run, [(joined, total)]);
-            }
-            longest = longest.max(chain.iter().filter(|(_, b)| *b < policy.full_bytes).count());
-        }
-        let cost = merged as f64 / stored as f64;
-        println!("{segments} of {bytes} bytes: {cost:.2} times merged, {longest} growing");
-        assert!(cost < most, "{segments} segments of {bytes} bytes: merged {cost:.2} times");
-        assert!(longest <= policy.count);
-        let full = chain.len().saturating_sub(policy.count) as u64;
-        assert!(full <= stored / policy.full_bytes + 1, "{full} full ones");
+fn segment(at: u64, time_ms: u64) -> Segment {
+    let (first, last) = (RaftIndex(at), RaftIndex(at));
+    Segment { first, last, term: Term(1), crc: 0, revision: 1, time_ms }
+}
+
+/// Does all merges that are due, and returns the bytes that they copied.
+fn merge_all(chain: &mut Vec<(Segment, u64)>, policy: &Policy) -> u64 {
+    let mut copied = 0;
+    while let Some(run) = choose(chain, policy) {
+        let (parts, sizes): (Vec<Segment>, Vec<u64>) = chain[run.clone()].iter().copied().unzip();
+        let bytes: u64 = sizes.iter().sum();
+        assert!(parts.len() <= policy.count && bytes < 2 * policy.full_bytes);
+        copied += bytes;
+        chain.splice(run, [(name(&parts).unwrap(), bytes)]);
     }
+    copied
+}
+
+#[test]
+fn each_byte_is_merged_once_at_any_rate() {
+    let policy = Policy::default();
+    for (every_ms, bytes) in [(10_000, 1_000), (10_000, 4 << 20), (500, 1 << 20), (900_000, 100)] {
+        let (mut chain, mut copied) = (Vec::new(), 0);
+        for at in 1..=1000 {
+            chain.push((segment(at, at * every_ms), bytes));
+            copied += merge_all(&mut chain, &policy);
+        }
+        assert!((bytes * 800..=bytes * 1000).contains(&copied), "{every_ms} {bytes}: {copied}");
+    }
+}
+
+#[test]
+fn a_backlog_is_merged_in_bounded_steps_whatever_the_clock_shows() {
+    for time_ms in [|at| at * 500, |_| 0, |at| u64::MAX - at] {
+        let mut chain: Vec<_> = (1..=5000).map(|at| (segment(at, time_ms(at)), 100)).collect();
+        merge_all(&mut chain, &Policy::default());
+        assert!(chain.len() <= 513, "{}", chain.len());
+    }
+}
+
+#[test]
+fn a_merge_never_crosses_a_gap() {
+    let chain = [1, 2, 3, 5, 6].map(|at| (segment(at, at), 1));
+    assert_eq!(choose(&chain, &Policy::default()), Some(1..3));
 }

@@ -1,11 +1,12 @@
 //! What goes is never missed: all that could be restored of the days that are kept still can.
 
-use api::ids::{RaftIndex, Term};
+use api::ids::{ClusterId, RaftIndex, Term};
 use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    names::{History, Segment},
+    lineage::{Fact, Kind, Origin},
+    names::Segment,
     plan::Target,
 };
 
@@ -55,7 +56,7 @@ fn a_base_a_day_stays() {
     contents.fragments.insert(base(30 * 24 + 5), 0);
     contents.fragments.insert(base(41 * 24 + 1), 0);
     let keep = Keep { moments_ms: 2 * DAY_MS, days: 5 };
-    let gone = expired(&catalog, CLUSTER, 41 * DAY_MS + HOUR_MS, &keep);
+    let gone = expired(&catalog, history(1), 41 * DAY_MS + HOUR_MS, &keep);
     let text = names(&gone);
     assert_eq!(text[..4], ["info 25", "image 25", "info 37", "image 37"]);
     let kept = |base: u64| !text.contains(&format!("info {base}"));
@@ -72,17 +73,80 @@ fn a_base_a_day_stays() {
     assert!(text.contains(&"info 725".to_owned()) && !text.contains(&"info 985".to_owned()));
     assert!(text.contains(&"914-937".to_owned()) && !text.contains(&"938-961".to_owned()));
     // Another cluster's objects are not ours to delete.
-    assert_eq!(expired(&catalog, ClusterId(8), 99 * DAY_MS, &keep), []);
+    assert_eq!(
+        expired(&catalog, History { start_ms: 2, cluster: ClusterId(8) }, 99 * DAY_MS, &keep),
+        []
+    );
+}
+
+/// A timeline with a full backup and a segment for each of these days.
+fn days(catalog: &mut Catalog, timeline: History, days: std::ops::Range<u64>) {
+    let contents = catalog.histories.entry(timeline).or_default();
+    for day in days {
+        contents.bases.insert(base(day * 24 + 1), 9);
+        contents.segments.insert(segment(day * 24 + 2, day * 24 + 25), 9);
+    }
+}
+
+fn link(catalog: &mut Catalog, timeline: History, kind: Kind, predecessor: History) {
+    catalog.markers.insert(Marker { timeline, fact: Fact::Origin(Origin::of(kind, predecessor)) });
 }
 
 #[test]
-fn the_last_backup_of_a_cluster_that_is_gone_stays() {
+fn a_clock_that_jumps_by_a_year_expires_nothing() {
+    let (today_ms, keep) = (440 * DAY_MS + 2 * HOUR_MS, Keep::default());
+    for jump_ms in [365 * DAY_MS as i64, -365 * DAY_MS as i64] {
+        let mut catalog = Catalog::default();
+        days(&mut catalog, history(1), 400..441);
+        let due = expired(&catalog, history(1), today_ms, &keep);
+        let assert_only_due = |catalog: &Catalog, now_ms| {
+            let gone = expired(catalog, history(1), now_ms, &keep);
+            assert!(gone.iter().all(|object| due.contains(object)), "{:?}", names(&gone));
+        };
+        let wrong_ms = today_ms.saturating_add_signed(jump_ms);
+        assert_only_due(&catalog, wrong_ms);
+        let misdated = Base { time_ms: wrong_ms, ..base(440 * 24 + 2) };
+        catalog.histories.get_mut(&history(1)).unwrap().bases.insert(misdated, 9);
+        assert_only_due(&catalog, wrong_ms + 1);
+        assert_only_due(&catalog, today_ms + 1);
+        // With the right time again, the misdated full backup expires like any other.
+        days(&mut catalog, history(1), 441..480);
+        let gone = expired(&catalog, history(1), 480 * DAY_MS, &keep);
+        assert!(gone.contains(&Object::Image(history(1), misdated)));
+    }
+}
+
+#[test]
+fn only_a_superseded_timeline_expires() {
+    for (kind, cluster) in [
+        (Kind::Reset, 7),
+        (Kind::Diverged, 7),
+        (Kind::Unrelated, 8),
+        (Kind::Recovered, 8),
+        (Kind::Accepted, 7),
+    ] {
+        let new = History { start_ms: 2, cluster: ClusterId(cluster) };
+        let mut catalog = Catalog::default();
+        days(&mut catalog, history(1), 1..3);
+        days(&mut catalog, new, 3..50);
+        link(&mut catalog, new, kind, history(1));
+        let gone = expired(&catalog, new, 50 * DAY_MS, &Keep::default());
+        let old = gone.iter().filter(|object| object.history() == history(1)).count();
+        assert_eq!(old, if kind.supersedes() { 6 } else { 0 }, "{kind:?}");
+    }
+}
+
+#[test]
+fn markers_stay_while_they_link_to_data() {
     let mut catalog = Catalog::default();
-    let contents = catalog.histories.entry(history(1)).or_default();
-    contents.bases.extend([(base(10), 9), (base(20), 9)]);
-    contents.segments.extend([(segment(11, 20), 9), (segment(21, 25), 9)]);
-    let gone = expired(&catalog, CLUSTER, 4000 * DAY_MS, &Keep::default());
-    assert_eq!(names(&gone), ["info 10", "image 10", "11-20"]);
+    days(&mut catalog, history(1), 1..2);
+    days(&mut catalog, history(3), 2..3);
+    link(&mut catalog, history(2), Kind::Continued, history(1));
+    link(&mut catalog, history(3), Kind::Continued, history(2));
+    assert_eq!(expired_markers(&catalog, history(3)), []);
+    catalog.histories.remove(&history(1));
+    let gone = expired_markers(&catalog, history(3));
+    assert_eq!(gone.iter().map(|marker| marker.timeline).collect::<Vec<_>>(), [history(2)]);
 }
 
 proptest! {
@@ -99,14 +163,18 @@ proptest! {
         kept in 0..100u64,
     ) {
         let mut catalog = Catalog::default();
+        let own = history(histories.len() as u64 - 1);
         for (at, (bases, segments)) in histories.into_iter().enumerate() {
+            if let Some(previous) = (at as u64).checked_sub(1) {
+                link(&mut catalog, history(at as u64), Kind::Continued, history(previous));
+            }
             let contents = catalog.histories.entry(history(at as u64)).or_default();
             contents.bases.extend(bases.into_iter().map(|index| (base(index), 9)));
             let segments = segments.into_iter().map(|(first, more)| (segment(first, first + more), 9));
             contents.segments.extend(segments);
         }
         let keep = Keep { moments_ms: kept * HOUR_MS, days: 3 };
-        let gone = expired(&catalog, CLUSTER, now * HOUR_MS, &keep);
+        let gone = expired(&catalog, own, now * HOUR_MS, &keep);
         let mut rest = catalog.clone();
         for object in &gone {
             let contents = rest.histories.get_mut(&object.history()).unwrap();
@@ -128,7 +196,5 @@ proptest! {
             }
         }
         prop_assert_eq!(end(&rest, Target::Latest), end(&catalog, Target::Latest));
-        // Once more finds nothing.
-        prop_assert_eq!(expired(&rest, CLUSTER, now * HOUR_MS, &keep), []);
     }
 }

@@ -1,49 +1,67 @@
-//! Requests that are under way, and the pauses after those that failed.
+//! The requests that are in flight.
 
 use std::collections::BTreeMap;
 
-use super::event::{Request, Work};
-use crate::names::{History, Segment};
+use super::{
+    event::{Request, Work},
+    status::Aspect,
+};
+use crate::{
+    lineage::Origin,
+    names::{History, Segment},
+};
 
-/// What a request is for.
+/// The purpose of a request.
 #[derive(Debug)]
 pub(super) enum Call {
-    /// A listing, of everything or from the history on that is being written.
-    List { began_ms: u64, is_whole: bool },
-    /// The entry that a history ends with.
-    Prove { history: History, end: Segment },
-    /// The entry that a new history begins after.
-    Begin { history: History },
-    /// Entries of the next segment.
+    /// A listing of the names after `after`.
+    List { began_ms: u64, after: String },
+    /// Reads the entry that a segment ends with from the WAL.
+    Compare { timeline: History, end: Segment },
+    /// Reads the first entry of a new timeline from the WAL.
+    Begin { timeline: History, origins: Vec<Origin> },
+    /// Reads the entries of the next segment from the WAL.
     Read,
-    /// The segment of this name.
+    /// Uploads a segment.
     Put(Segment),
-    /// A base.
+    /// Uploads a marker.
+    Mark,
+    /// Takes a full backup.
     Base,
-    /// Something for [`super::upkeep`].
-    Upkeep(Errand),
-}
-
-/// What a request of the upkeep is for.
-#[derive(Debug)]
-pub(super) enum Errand {
-    /// The segments of these names become one.
-    Merge(Vec<String>),
-    /// A segment is read back; if it is whole, those of these names go.
-    Check(Vec<String>),
-    /// The backup is proven.
+    /// Uploads these segments as one, from memory.
+    Combine(Vec<Segment>),
+    /// Reads new segments back.
+    Confirm(Vec<Segment>),
+    /// Reads merged segments back, so that their parts can be deleted.
+    Check(Vec<Segment>),
+    /// Downloads these segments and uploads them as one.
+    Merge(Vec<Segment>),
+    /// Verifies the backup.
     Verify,
-    /// So many objects are deleted.
-    Delete(usize),
+    /// Deletes the objects with these names.
+    Delete(Vec<String>),
 }
 
-impl Errand {
-    pub(super) fn is_delete(&self) -> bool {
-        matches!(self, Errand::Delete(_))
+impl Call {
+    /// The error state that the result of this request sets or clears.
+    pub(super) fn aspect(&self) -> Aspect {
+        match self {
+            Call::List { .. } => Aspect::List,
+            Call::Compare { .. } | Call::Begin { .. } | Call::Read => Aspect::Wal,
+            Call::Put(_) => Aspect::Segment,
+            Call::Mark => Aspect::Marker,
+            Call::Base => Aspect::FullBackup,
+            Call::Combine(_) => Aspect::Combine,
+            Call::Confirm(_) => Aspect::Read,
+            Call::Check(_) => Aspect::Check,
+            Call::Merge(_) => Aspect::Merge,
+            Call::Verify => Aspect::Verify,
+            Call::Delete(_) => Aspect::Delete,
+        }
     }
 }
 
-/// What is under way.
+/// The requests in flight, with their deadlines.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     last: u64,
@@ -51,58 +69,44 @@ pub(super) struct Calls {
 }
 
 impl Calls {
-    /// Asks for something, and remembers what for.
+    /// Issues a request and remembers its purpose.
     pub(super) fn ask(&mut self, call: Call, work: Work, deadline_ms: u64, out: &mut Vec<Request>) {
         self.last += 1;
         self.open.insert(self.last, (call, deadline_ms));
         out.push(Request { number: self.last, deadline_ms, work });
     }
 
-    /// What an answer is for; `None` if it is too late.
+    /// The purpose of a response; `None` if it comes too late.
     pub(super) fn end(&mut self, number: u64) -> Option<Call> {
         self.open.remove(&number).map(|(call, _)| call)
     }
 
-    /// Gives up what has taken too long.
+    /// Gives up the requests whose deadline has passed.
     pub(super) fn expired(&mut self, now_ms: u64) -> Vec<Call> {
-        let is_late = |(_, (_, deadline_ms)): &(&u64, &(Call, u64))| *deadline_ms <= now_ms;
-        let late: Vec<u64> = self.open.iter().filter(is_late).map(|(number, _)| *number).collect();
-        late.into_iter().filter_map(|number| self.end(number)).collect()
+        let late = self.open.extract_if(.., |_, (_, deadline_ms)| *deadline_ms <= now_ms);
+        late.map(|(_, (call, _))| call).collect()
     }
 
-    /// Forgets all that concern a history that is not written any more.
+    /// Forgets the requests for a timeline that is no longer written.
     pub(super) fn forget_line(&mut self) {
         self.open.retain(|_, (call, _)| matches!(call, Call::List { .. }));
     }
 
-    /// Whether there is one of a kind.
+    /// Whether such a request is in flight.
     pub(super) fn any(&self, is: impl Fn(&Call) -> bool) -> bool {
         self.open.values().any(|(call, _)| is(call))
     }
-}
 
-/// When something that failed is tried again.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Pause {
-    failures: u32,
-    until_ms: u64,
-}
-
-impl Pause {
-    /// It failed once more: the next pause is twice as long.
-    pub(super) fn failed(&mut self, now_ms: u64, (first, longest): (u64, u64)) {
-        let doubled = first.saturating_mul(1 << self.failures.min(20));
-        self.failures += 1;
-        self.until_ms = now_ms + doubled.min(longest);
+    /// When the listing in flight began.
+    pub(super) fn listing_since(&self) -> Option<u64> {
+        self.open.values().find_map(|(call, _)| match call {
+            Call::List { began_ms, .. } => Some(*began_ms),
+            _ => None,
+        })
     }
 
-    /// It succeeded.
-    pub(super) fn over(&mut self) {
-        *self = Pause::default();
-    }
-
-    /// Whether it may be tried now.
-    pub(super) fn is_over(&self, now_ms: u64) -> bool {
-        self.until_ms <= now_ms
+    /// Whether a request of this kind is in flight.
+    pub(super) fn has(&self, aspect: Aspect) -> bool {
+        self.any(|call| call.aspect() == aspect)
     }
 }

@@ -35,10 +35,18 @@ pub enum Event {
         /// The hash.
         hash: HashKv,
     },
-    /// Somebody wants a base now.
-    MakeBase,
-    /// The member stops in order: whatever is committed is to be shipped at once.
-    /// [`super::Status::entries_behind`] says when it is.
+    /// The current time by the clock of the object storage, in Unix milliseconds.
+    StorageTime(u64),
+    /// The fingerprint of the keys that later requests are encrypted for (0 for none), or why the key file
+    /// cannot be read.
+    Key(Result<u64, String>),
+    /// An operator requests a full backup.
+    MakeBase {
+        /// Whether it starts a timeline that supersedes all others under the prefix.
+        accept: bool,
+    },
+    /// The member is shutting down, so all committed entries are to be uploaded at once.
+    /// [`super::Shipper::is_drained`] reports when they are.
     Stop,
 }
 
@@ -99,7 +107,8 @@ pub enum Work {
         /// The name; empty for all.
         after: String,
     },
-    /// Read stored segments and check them ([`crate::pack::merge`]): [`Answer::Done`] or [`Answer::Damaged`].
+    /// Read stored segments, several at a time, and check them ([`crate::pack::merge`]): [`Answer::Done`] or
+    /// [`Answer::Damaged`].
     Copy {
         /// Their history.
         history: History,
@@ -110,7 +119,14 @@ pub enum Work {
     },
     /// Prove that the newest state can be restored, and store a [`crate::names::Proof`]: [`Answer::Done`].
     Verify(Box<Plan>),
-    /// Seal and store an object ([`crate::pack::stored`]), unless there is one of the name: [`Answer::Done`].
+    /// Store an object as it is, unless one with this name exists: [`Answer::Done`].
+    Store {
+        /// Its name.
+        name: String,
+        /// Its content.
+        bytes: Bytes,
+    },
+    /// Seal and store a segment ([`crate::pack::stored`]), unless one with this name exists: [`Answer::Stored`].
     Put {
         /// Its name.
         name: String,
@@ -125,8 +141,10 @@ pub enum Work {
     /// Make a base of this history: commit what waits for the store, take a view, store its image
     /// ([`crate::names::Object::Image`]) and then its [`crate::info::Info`]: [`Answer::Base`].
     Base {
-        /// The history.
+        /// The timeline.
         history: History,
+        /// What to subtract from the wall clock for the time of the full backup.
+        clock_ahead_ms: i64,
     },
 }
 
@@ -144,6 +162,8 @@ pub enum Answer {
     Damaged(Segment, String),
     /// The bucket says that it has the object.
     Done,
+    /// The storage has accepted a segment, in this form.
+    Stored(Bytes),
     /// So many objects are still there because the bucket refuses to delete them: they are locked.
     /// That is no failure. An object that was not there any more counts as deleted.
     Deleted {

@@ -1,5 +1,5 @@
-//! What a member remembers about entries that are not in the backup yet: when they were appended and
-//! committed, and which revision they reached. The timestamps of a segment are made from these notes.
+//! What a member remembers about entries that are not in the backup yet: when they were appended,
+//! and which revision they reached. The timestamps of a segment are made from these notes.
 //!
 //! Any member knows that a write was sent before the member appended its entry. Only the leader that created
 //! the entry also knows that the write was not acknowledged earlier, so only its timestamps are exact. Notes
@@ -21,7 +21,7 @@ use crate::{
 /// The maximum number of stamps, 10 MB. That is 14 hours at five writes per second. Under full load, stamps
 /// are merged, and remain within the tolerance for half an hour.
 const STAMPS_MAX: usize = 250_000;
-/// The maximum number of samples of the commit index and of the revision.
+/// The maximum number of samples of the revision.
 const SAMPLES_MAX: usize = 36_000;
 /// The error that an exact timestamp may have.
 const ERROR_MS: u64 = TOLERANCE_MS / 2;
@@ -41,8 +41,6 @@ pub(super) struct Notes {
     /// Whether the clock is known to be wrong now, and whether it was at the last [`Notes::note`].
     is_clock_wrong: bool,
     was_clock_wrong: bool,
-    /// When each commit index was first seen, oldest first.
-    commits: VecDeque<(RaftIndex, u64)>,
     /// The revision after an entry, oldest first.
     revisions: VecDeque<(RaftIndex, i64)>,
 }
@@ -91,7 +89,6 @@ impl Notes {
     }
 
     /// Sets whether the wall clock is known to be wrong. Entries get no timestamps while it is.
-    #[allow(dead_code)]
     pub(super) fn distrust_clock(&mut self, is_wrong: bool) {
         self.is_clock_wrong = is_wrong;
     }
@@ -101,10 +98,6 @@ impl Notes {
         if self.revisions.back().is_none_or(|(_, revision)| *revision < state.revision) {
             self.revisions.push_back((state.applied, state.revision));
             thin(&mut self.revisions);
-        }
-        if self.commits.back().is_none_or(|(index, _)| *index < state.committed) {
-            self.commits.push_back((state.committed, state.time_ms));
-            thin(&mut self.commits);
         }
         self.term = state.term;
         if state.leads {
@@ -196,19 +189,12 @@ impl Notes {
     /// Forgets the entries before an index.
     pub(super) fn forget_before(&mut self, index: RaftIndex) {
         self.stamps.drain(..self.stamps.partition_point(|stamp| stamp.last < index));
-        self.commits.drain(..self.commits.partition_point(|(at, _)| *at < index));
         let oldest = self.stamps.front().map_or(self.term, |stamp| stamp.term.min(self.term));
         self.led = self.led.split_off(&oldest);
         // The last revision before the index is still the best lower bound.
         while self.revisions.get(1).is_some_and(|(at, _)| *at < index) {
             self.revisions.pop_front();
         }
-    }
-
-    /// Returns when an entry after `index` was first seen to be committed, in Unix milliseconds.
-    pub(super) fn first_after(&self, index: RaftIndex) -> Option<u64> {
-        let after = self.commits.partition_point(|(at, _)| *at <= index);
-        self.commits.get(after).map(|(_, time_ms)| *time_ms)
     }
 
     /// Returns a lower bound for the revision after an entry.

@@ -1,49 +1,61 @@
-//! The numbers of a shipper, with their reasons.
+//! The intervals and limits of a shipper, with their reasons.
 
-/// The numbers of a shipper. Times are milliseconds.
+/// The intervals and limits of a shipper. Times are in milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// A segment is cut so long after the one before. An acknowledged write is in the bucket after half of
-    /// this and the time of a PUT; twice as often would double what requests cost.
+    /// The interval between segments (`--backup-upload-interval`). It sets both the writes that a disaster can
+    /// lose and the number of requests.
     pub cut_ms: u64,
-    /// Bytes of entries after which a segment is cut at once. With two on their way it is what a member
-    /// has in memory for the backup; a PUT of so much takes 0.3 s at 100 Mbit/s.
+    /// A segment is cut at once when its entries reach this size; uploading it takes 0.3 s at 100 Mbit/s. The
+    /// same amount of uploaded segments is kept in memory to be combined.
     pub segment_bytes: usize,
-    /// Segments on their way at a time. The second hides the latency of the first; more would only be
-    /// lost together.
+    /// The number of concurrent segment uploads. The second hides the latency of the first.
     pub puts: usize,
-    /// A leader lists its history so often. The log stays until the bucket shows that it has it.
+    /// The interval at which the leader confirms its uploads by a listing.
     pub list_ms: u64,
-    /// A follower does, while its log moves. Its log stays so much longer.
+    /// The interval between listings on an idle leader, and on a follower while there are writes.
     pub follow_ms: u64,
-    /// A listing may show what was stored only after so long. What is missing then is lost.
+    /// An uploaded object that a listing does not show after this time is lost.
     pub late_ms: u64,
-    /// Every object of the bucket is listed so often, for retention.
+    /// The interval between listings of the whole prefix, which retention needs.
     pub audit_ms: u64,
-    /// A request for the bucket is given up after so long: a PUT of a segment over a slow line ends, and a
-    /// connection that hangs does not hold up the backup for long.
+    /// Of a timeline with more segments than this, only the end is listed between audits.
+    pub listed_max: usize,
+    /// The time limit of a request, long enough for a segment on a slow connection.
     pub request_ms: u64,
-    /// So is one for a base or a proof: 100 GB at 250 Mbit/s.
+    /// The time limit of a full backup, a verification or an audit: 100 GB at 250 Mbit/s.
     pub base_ms: u64,
-    /// The pause after a failure, and the longest one; it doubles with each failure.
+    /// The first and the longest pause after a failure; it doubles with each failure.
     pub pause_ms: (u64, u64),
-    /// A new base after so long: a restore replays at most the entries of a day.
+    /// The lag, beyond `cut_ms`, that is reported. With `follow_ms` it stays below a minute.
+    pub lag_max_ms: u64,
+    /// A leader that finds entries of a later term in the backup has probably been replaced. If it still leads
+    /// after this time, they are another cluster's.
+    pub doubt_ms: u64,
+    /// The interval between full backups, which bounds the entries that a restore replays.
     pub base_every_ms: u64,
-    /// Or when the segments since the last one are larger than it, and than this: then a restore is
-    /// faster with a new one.
+    /// A full backup is also taken when the segments after the last one are larger than it and than this.
     pub base_after_bytes: u64,
-    /// The log on the disk may grow to this while the bucket does not take it (`--backup-log-limit`).
-    /// Beyond it the log is let go, and a new history begins later.
+    /// The size to which the WAL may grow while uploads fail (`--backup-wal-limit`).
     pub log_bytes_max: u64,
-    /// The backup is proven so often (`--backup-verify-interval`); 0 for never.
+    /// The interval between verifications (`--backup-verify-interval`); 0 disables them.
     pub verify_every_ms: u64,
-    /// A history is first proven at this age, and a proof that failed is first tried again after it: late
-    /// enough to have segments, soon enough for the operator who has just set it up.
+    /// The time until a new timeline is verified, and until a failed verification is retried: late enough to
+    /// include segments, and soon enough for the operator who has just set it up.
     pub verify_first_ms: u64,
     /// How segments are merged.
     pub merge: crate::merge::Policy,
     /// What is kept.
     pub keep: crate::retention::Keep,
+}
+
+impl Settings {
+    /// The default settings with another interval between segments.
+    pub fn uploading_every(cut_ms: u64) -> Settings {
+        let defaults = Settings::default();
+        let list_ms = cut_ms.saturating_mul(20).clamp(defaults.list_ms, defaults.follow_ms);
+        Settings { cut_ms, list_ms, ..defaults }
+    }
 }
 
 impl Default for Settings {
@@ -56,9 +68,12 @@ impl Default for Settings {
             follow_ms: 30_000,
             late_ms: 30_000,
             audit_ms: 3_600_000,
+            listed_max: 2_000,
             request_ms: 60_000,
             base_ms: 3_600_000,
             pause_ms: (500, 30_000),
+            lag_max_ms: 25_000,
+            doubt_ms: 10_000,
             base_every_ms: 24 * 3_600_000,
             base_after_bytes: 256 << 20,
             log_bytes_max: 4 << 30,

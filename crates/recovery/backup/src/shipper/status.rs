@@ -1,86 +1,256 @@
-//! Everything that an operator wants to see of a shipper.
+//! The state of a backup as operators see it. `backup status`, the metrics, the server log and the doctor all
+//! show this one value.
 
 use api::ids::RaftIndex;
 
 use crate::names::History;
 
-/// How the backup is. Counters begin with the process.
+/// The state of the backup. Counters start with the process.
+///
+/// `index`, `revision` and `time_ms` are the *restore point*: the newest state that a restore would reach from a
+/// full backup through segments that a listing has shown and, on the leader, that were read back. They are 0 if
+/// nothing can be restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// What the shipper is doing now.
+    /// What the shipper is doing.
     pub doing: Doing,
-    /// The history that it writes, or has seen last.
+    /// The timeline of this cluster.
     pub history: Option<History>,
-    /// Everything up to this entry is in the bucket, as far as this member knows.
+    /// The last entry of the restore point.
     pub index: RaftIndex,
-    /// The revision of the store that can be restored at least.
+    /// A revision that the restore point has reached.
     pub revision: i64,
-    /// The last moment that can be restored, in unix milliseconds.
+    /// The time of the restore point, in Unix milliseconds.
     pub time_ms: u64,
-    /// Committed entries that are not in the bucket. Of a follower: since it looked last.
+    /// The number of committed entries after the restore point.
     pub entries_behind: u64,
-    /// How long the oldest of them has been waiting, in milliseconds.
+    /// How long the oldest of them had been waiting when the restore point was last determined, or how long it
+    /// has been waiting by now if that is overdue.
     pub behind_ms: u64,
-    /// When the newest base was made, in unix milliseconds; 0 if there is none.
+    /// The time of the restore point's full backup, in Unix milliseconds; 0 if there is none.
     pub base_time_ms: u64,
-    /// When a restore last proved the backup, by anybody, in unix milliseconds; 0 if none has.
+    /// When anybody last verified the backup by a test restore, in Unix milliseconds; 0 if never.
     pub restored_ms: u64,
-    /// When all that a restore needs was last read and found whole, with or without a restore.
+    /// When it was last verified by a test restore or by checksums.
     pub checked_ms: u64,
-    /// Why this member's last proof failed; empty once there is a newer one.
+    /// Why this member's last verification failed; empty once a later one has succeeded.
     pub verify_error: String,
-    /// Segments that were stored.
+    /// How far the member's clock is ahead of the storage's; 0 if they agree or cannot be compared.
+    pub clock_ahead_ms: i64,
+    /// Everything that is wrong, most serious first. The backup is healthy if this is empty.
+    pub problems: Vec<Problem>,
+    /// Segments uploaded.
     pub segments: u64,
-    /// Their bytes, without the envelope.
+    /// Their size before compression.
     pub bytes: u64,
-    /// Bases that were made.
+    /// Full backups taken.
     pub bases: u64,
-    /// Segments that others were merged to.
+    /// Segments that were merged into larger ones.
     pub merged: u64,
-    /// Objects that were deleted, and deletions that the bucket refused.
+    /// Objects deleted.
     pub deleted: u64,
-    /// See `deleted`.
+    /// Deletions that were refused because the object is locked.
     pub refused: u64,
-    /// Times that objects were missing which the bucket had said to have.
+    /// How often uploaded objects turned out to be missing or corrupt.
     pub lost: u64,
-    /// Histories that were begun.
+    /// The last such loss.
+    pub last_loss: String,
+    /// Timelines started.
     pub histories: u64,
-    /// Requests that failed or were not answered in time.
+    /// Requests that failed or timed out.
     pub failures: u64,
-    /// Of those, how many since the last success.
+    /// The longest current series of failures of one kind of operation.
     pub failures_in_a_row: u64,
-    /// Why the last one failed. Stays after a success.
+    /// The last error. It remains after a success.
     pub last_error: String,
 }
 
 /// What a shipper is doing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Doing {
-    /// It has not seen the bucket yet.
+    /// It has not listed the backup yet.
     #[default]
     Starting,
-    /// Another member leads: it looks on, and keeps its log until the bucket has it.
+    /// Another member leads. This one retains its WAL until the backup has the entries.
     Following,
-    /// It looks for the place to go on.
+    /// It is looking for the position to resume from.
     Joining,
-    /// The first base of a history is being made: nothing can be restored from it yet.
+    /// The timeline has no full backup yet.
     Beginning,
-    /// It ships.
+    /// It uploads segments.
     Shipping,
-    /// The log has grown beyond its limit: it is let go, and a new history will begin.
+    /// The WAL has outgrown its limit and is being purged; a new timeline will start.
     Overflowing,
 }
 
-impl Doing {
-    /// In a few words.
-    pub fn text(self) -> &'static str {
+/// Something that is wrong with the backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// What it concerns.
+    pub aspect: Aspect,
+    /// What is wrong, and why.
+    pub message: String,
+}
+
+impl Problem {
+    pub(super) fn new(aspect: Aspect, detail: &str) -> Problem {
+        Problem { aspect, message: format!("{}: {detail}", aspect.texts().1) }
+    }
+}
+
+/// A condition of the backup or a kind of operation, each with its own error state. Most serious first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Aspect {
+    /// There is no restore point.
+    Unrestorable,
+    /// A corrupt segment keeps a restore from reaching the latest state.
+    Corrupt,
+    /// The prefix has a timeline that this cluster does not continue.
+    Conflict,
+    /// The restore point is too old.
+    Lag,
+    /// The WAL has outgrown its limit.
+    WalLimit,
+    /// The member's clock disagrees with the storage's.
+    Clock,
+    /// Reading the encryption key.
+    Key,
+    /// Listing objects.
+    List,
+    /// Reading the WAL.
+    Wal,
+    /// Uploading the markers of a timeline.
+    Marker,
+    /// Uploading segments.
+    Segment,
+    /// Reading new segments back.
+    Read,
+    /// Taking a full backup.
+    FullBackup,
+    /// Verifying the backup.
+    Verify,
+    /// Combining the newest segments.
+    Combine,
+    /// Merging older segments.
+    Merge,
+    /// Reading merged segments back.
+    Check,
+    /// Deleting objects.
+    Delete,
+}
+
+impl Aspect {
+    /// All aspects.
+    pub const ALL: [Aspect; 18] = {
+        use Aspect::*;
+        [
+            Unrestorable,
+            Corrupt,
+            Conflict,
+            Lag,
+            WalLimit,
+            Clock,
+            Key,
+            List,
+            Wal,
+            Marker,
+            Segment,
+            Read,
+            FullBackup,
+            Verify,
+            Combine,
+            Merge,
+            Check,
+            Delete,
+        ]
+    };
+
+    /// The name in metrics, JSON and the server log. The steps of one operation share a name.
+    pub fn name(self) -> &'static str {
+        self.texts().0
+    }
+
+    /// What the operator should do.
+    pub fn remedy(self) -> &'static str {
+        self.texts().2
+    }
+
+    fn texts(self) -> (&'static str, &'static str, &'static str) {
+        const WRITE: &str =
+            "check that the storage is reachable and that the credentials may write";
+        const READ: &str = "check that the storage is reachable and that the credentials may read";
         match self {
-            Doing::Starting => "reading the state of the backup",
-            Doing::Following => "following the leader",
-            Doing::Joining => "finding the position to resume from",
-            Doing::Beginning => "taking the first full backup",
-            Doing::Shipping => "uploading",
-            Doing::Overflowing => "discarding WAL entries: the size limit was reached",
+            Aspect::Unrestorable => (
+                "unrestorable",
+                "nothing can be restored",
+                "wait for the first full backup, or fix the error that `etcdctl backup status \
+                 --cluster` shows",
+            ),
+            Aspect::Corrupt => (
+                "corrupt",
+                "the latest state cannot be restored",
+                "check the storage; the leader uploads the entries again and takes a full backup",
+            ),
+            Aspect::Conflict => (
+                "conflict",
+                "the backup URL also holds data that this cluster does not continue",
+                "if this cluster has lost its data, stop it and restore the other timeline; \
+                 otherwise give each cluster its own --backup-url, or run `etcdctl backup now \
+                 --accept-timeline` to let the other timeline expire",
+            ),
+            Aspect::Lag => (
+                "lag",
+                "recent writes cannot be restored",
+                "check that the leader runs oxetcd with the same --backup-url, and see `etcdctl \
+                 backup status --cluster`",
+            ),
+            Aspect::WalLimit => (
+                "wal-limit",
+                "the backup may get a gap",
+                "fix the uploads, or raise --backup-wal-limit",
+            ),
+            Aspect::Clock => (
+                "clock",
+                "retention is paused and new writes cannot be restored by time",
+                "synchronize the clocks of the member and the storage",
+            ),
+            Aspect::Key => (
+                "key",
+                "failed to reload the encryption key, so the previous one stays in use",
+                "fix the file that --backup-encryption-key names",
+            ),
+            Aspect::List => (
+                "list",
+                "failed to list the backup",
+                "check --backup-url, that the storage is reachable and that the credentials may \
+                 list",
+            ),
+            Aspect::Wal => ("wal", "failed to read the WAL", "check the member's disk"),
+            Aspect::Marker => ("segment", "failed to upload the markers of the timeline", WRITE),
+            Aspect::Segment => ("segment", "failed to upload a segment", WRITE),
+            Aspect::Read => ("read", "failed to read a segment back", READ),
+            Aspect::FullBackup => (
+                "full-backup",
+                "failed to take a full backup",
+                "fix the cause, then run `etcdctl backup now`",
+            ),
+            Aspect::Verify => (
+                "verify",
+                "the last verification failed",
+                "fix the cause, then run `etcdctl backup verify`",
+            ),
+            Aspect::Combine => ("merge", "failed to merge the newest segments", WRITE),
+            Aspect::Merge => (
+                "merge",
+                "failed to merge segments",
+                "check that the credentials may read, and write in multipart uploads",
+            ),
+            Aspect::Check => ("merge", "failed to read a merged segment back", READ),
+            Aspect::Delete => (
+                "delete",
+                "failed to delete objects, so the backup keeps growing",
+                "check that the credentials may delete",
+            ),
         }
     }
 }

@@ -1,7 +1,10 @@
 //! Shippers against a bucket in memory. The simulator has whole clusters, and a bucket that fails in every
 //! way.
 
+mod cost;
+mod health;
 mod shipping;
+mod timelines;
 mod upkeep;
 
 use std::collections::BTreeMap;
@@ -11,6 +14,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::{
+    catalog::Catalog,
     merge::Policy,
     names::{Base, Object, Proof},
     pack,
@@ -18,6 +22,8 @@ use crate::{
     segment::{Frame, Segment},
 };
 
+const MINUTE_MS: u64 = 60_000;
+const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
 const CLUSTER: ClusterId = ClusterId(7);
 /// The wall clock is ahead of the monotonic one by this.
 const CLOCK_MS: u64 = 1_766_500_000_000;
@@ -33,10 +39,33 @@ struct Bench {
     now_ms: u64,
     /// What the bucket does not do.
     refuses: fn(&Work) -> bool,
+    /// What it never responds to.
+    stalls: fn(&Work) -> bool,
     /// What it says to have done.
     lies: fn(&Work) -> bool,
     /// What was asked for, a letter each.
     asked: String,
+    traffic: Traffic,
+    /// The content of new entries.
+    data: Bytes,
+    /// How far the member's clock is ahead, and whether the storage reports its own.
+    ahead_ms: i64,
+    has_clock: bool,
+    tick_ms: u64,
+}
+
+/// The requests that object storage would bill, and the bytes of segments that they carry. Full backups are
+/// not counted in the bytes, because their size does not depend on the log's.
+#[derive(Clone, Copy, Debug, Default)]
+struct Traffic {
+    puts: u64,
+    gets: u64,
+    lists: u64,
+    deletes: u64,
+    uploaded: u64,
+    downloaded: u64,
+    /// The stored size of the segments as they were first uploaded.
+    log: u64,
 }
 
 impl Bench {
@@ -50,8 +79,14 @@ impl Bench {
             bucket: BTreeMap::new(),
             now_ms: 1000,
             refuses: |_| false,
+            stalls: |_| false,
             lies: |_| false,
             asked: String::new(),
+            traffic: Traffic::default(),
+            data: vec![b'x'; 100].into(),
+            ahead_ms: 0,
+            has_clock: true,
+            tick_ms: 100,
         }
     }
 
@@ -68,19 +103,57 @@ impl Bench {
 
     fn commit(&mut self, count: usize) {
         let (first, term) = (RaftIndex(self.log.len() as u64 + 1), Term(self.term));
-        let (last, time_ms) = (RaftIndex(first.0 + count as u64 - 1), CLOCK_MS + self.now_ms);
+        let (last, time_ms) = (RaftIndex(first.0 + count as u64 - 1), self.wall_ms());
         self.tell(Event::Appended(vec![crate::appends::Append { first, last, term, time_ms }]));
         for _ in 0..count {
             let index = self.log.len() as u64 + 1;
-            let data = Bytes::from(vec![b'x'; 100]);
+            let data = self.data.clone();
             self.log.push(Entry { index, term: self.term, r#type: 0, data });
+        }
+    }
+
+    fn wall_ms(&self) -> u64 {
+        (CLOCK_MS + self.now_ms).saturating_add_signed(self.ahead_ms)
+    }
+
+    /// Commits an entry for each segment that can be cut.
+    fn load(&mut self, ms: u64) {
+        for _ in 0..ms / 500 {
+            self.commit(1);
+            self.run(500);
+        }
+    }
+
+    /// The names of the current problems.
+    fn problems(&self) -> Vec<&'static str> {
+        self.shipper.status().problems.iter().map(|problem| problem.aspect.name()).collect()
+    }
+
+    /// Stores an object, unless its name is taken.
+    fn store(&mut self, name: String, bytes: Bytes) {
+        // Large objects are uploaded in parts of 5 MiB, with one request before and one after them.
+        let parts = (bytes.len() as u64).div_ceil(5 << 20);
+        self.traffic.puts += if parts > 1 { parts + 2 } else { 1 };
+        if name.contains("/log/") {
+            self.traffic.uploaded += bytes.len() as u64;
+        }
+        self.bucket.entry(name).or_insert(bytes);
+    }
+
+    fn download(&mut self, objects: impl Iterator<Item = Object>) {
+        for object in objects {
+            self.traffic.gets += 1;
+            if matches!(object, Object::Segment(..)) {
+                let size = self.bucket.get(&object.to_string()).map_or(0, Bytes::len);
+                self.traffic.downloaded += size as u64;
+            }
         }
     }
 
     fn state(&self) -> LogState {
         let last = RaftIndex(self.log.len() as u64);
         LogState {
-            time_ms: CLOCK_MS + self.now_ms,
+            time_ms: self.wall_ms(),
             term: Term(self.term),
             leads: self.leads,
             last,
@@ -96,7 +169,7 @@ impl Bench {
     fn run(&mut self, ms: u64) {
         let end = self.now_ms + ms;
         while self.now_ms < end {
-            self.now_ms += 100;
+            self.now_ms += self.tick_ms;
             let state = self.state();
             self.tell(Event::Log(state));
         }
@@ -106,22 +179,32 @@ impl Bench {
         let mut requests = Vec::new();
         self.shipper.handle(event, self.now_ms, &mut requests);
         while let Some(request) = requests.pop() {
-            let answer = self.answer(request.work);
+            let stalls = (self.stalls)(&request.work);
+            let Some(answer) = self.answer_unless(stalls, request.work) else { continue };
+            if self.has_clock {
+                let time = Event::StorageTime(CLOCK_MS + self.now_ms);
+                self.shipper.handle(time, self.now_ms, &mut requests);
+            }
             let done = Event::Done { number: request.number, answer };
             self.shipper.handle(done, self.now_ms, &mut requests);
         }
     }
 
-    fn answer(&mut self, work: Work) -> Answer {
+    fn answer_unless(&mut self, stalls: bool, work: Work) -> Option<Answer> {
         self.asked.push(match &work {
             Work::Read { .. } => 'r',
             Work::List { .. } => 'l',
             Work::Copy { .. } => 'c',
             Work::Verify(_) => 'v',
             Work::Put { .. } => 'p',
+            Work::Store { .. } => 's',
             Work::Delete { .. } => 'd',
             Work::Base { .. } => 'b',
         });
+        (!stalls).then(|| self.answer(work))
+    }
+
+    fn answer(&mut self, work: Work) -> Answer {
         if (self.refuses)(&work) {
             return Answer::Failed("not today".to_owned());
         }
@@ -129,22 +212,25 @@ impl Bench {
         match work {
             Work::Read { from, to, bytes_max } => {
                 let mut bytes = 0;
-                let wanted = |entry: &&Entry| (from.0..=to.0).contains(&entry.index);
-                let entries = self.log.iter().skip(self.first as usize - 1).filter(wanted);
+                if from.0 < self.first {
+                    return Answer::Gone;
+                }
+                let entries = self.log[from.0 as usize - 1..to.0 as usize].iter();
                 let enough = |entry: &&Entry| {
                     let more = bytes < bytes_max;
                     bytes += entry.data.len();
                     more
                 };
-                let entries: Vec<Entry> = entries.take_while(enough).cloned().collect();
-                let has_first = entries.first().is_some_and(|entry| entry.index == from.0);
-                if has_first { Answer::Entries(entries) } else { Answer::Gone }
+                Answer::Entries(entries.take_while(enough).cloned().collect())
             }
             Work::List { after } => {
                 let found = self.bucket.range(after..);
-                Answer::Listing(found.map(|(name, b)| (name.clone(), b.len() as u64)).collect())
+                let found: Vec<_> = found.map(|(name, b)| (name.clone(), b.len() as u64)).collect();
+                self.traffic.lists += 1 + found.len() as u64 / 1000;
+                Answer::Listing(found)
             }
             Work::Copy { history, chain, into } => {
+                self.download(chain.iter().map(|segment| Object::Segment(history, *segment)));
                 let name = |segment| Object::Segment(history, segment).to_string();
                 let open = |segment| {
                     let found = self.bucket.get(&name(segment)).map(|bytes| &bytes[..]);
@@ -155,33 +241,49 @@ impl Bench {
                     return error.into();
                 }
                 merged.truncate(merged.len() - usize::from(lies));
-                self.bucket.extend(into.map(|into| (name(into), merged.into())));
+                if let Some(into) = into {
+                    self.store(name(into), merged.into());
+                }
                 Answer::Done
             }
             Work::Verify(plan) => {
-                let proof =
-                    Proof { time_ms: CLOCK_MS + self.now_ms, base: plan.base, is_restored: true };
-                self.bucket.insert(Object::Proof(plan.history, proof).to_string(), Bytes::new());
+                let Plan { history, base, .. } = *plan;
+                let segments = plan.segments.iter().map(|(it, _)| Object::Segment(history, *it));
+                self.download(
+                    segments.chain([Object::Info(history, base), Object::Image(history, base)]),
+                );
+                let proof = Proof { time_ms: self.wall_ms(), base, is_restored: true };
+                self.store(Object::Proof(history, proof).to_string(), Bytes::new());
                 Answer::Done
             }
             Work::Put { name, bytes } => {
+                let pack = pack::stored(&name, bytes);
+                self.traffic.log += pack.len() as u64;
                 if !lies {
-                    self.bucket.insert(name.clone(), pack::stored(&name, bytes));
+                    self.store(name, pack.clone());
+                }
+                Answer::Stored(pack)
+            }
+            Work::Store { name, bytes } => {
+                if !lies {
+                    self.store(name, bytes);
                 }
                 Answer::Done
             }
             Work::Delete { names } if lies => Answer::Deleted { refused: names.len() },
             Work::Delete { names } => {
+                self.traffic.deletes += names.len() as u64;
                 names.iter().for_each(|name| drop(self.bucket.remove(name)));
                 Answer::Deleted { refused: 0 }
             }
-            Work::Base { history } => {
+            Work::Base { history, clock_ahead_ms } => {
                 let index = RaftIndex(self.log.len() as u64);
                 let (term, revision) = (Term(self.term), index.0 as i64);
-                let base = Base { index, term, revision, time_ms: CLOCK_MS + self.now_ms };
-                let image = Bytes::from(vec![0; 5000]);
-                self.bucket.insert(Object::Image(history, base).to_string(), image);
-                self.bucket.insert(Object::Info(history, base).to_string(), Bytes::new());
+                let time_ms = self.wall_ms().saturating_add_signed(-clock_ahead_ms);
+                let base = Base { index, term, revision, time_ms };
+                self.store(Object::Image(history, base).to_string(), vec![0; 5000].into());
+                self.download([Object::Image(history, base)].into_iter());
+                self.store(Object::Info(history, base).to_string(), Bytes::new());
                 Answer::Base(base)
             }
         }
@@ -206,7 +308,7 @@ impl Bench {
 
     /// The last entry that a restore would have, and the history.
     fn end(&self) -> (u64, u64) {
-        let plan = self.catalog().plan(Target::Latest, None).unwrap();
+        let plan = self.catalog().plan(Target::Latest, self.shipper.status().history).unwrap();
         assert!(plan.is_reached, "{plan:?}");
         let mut at = plan.base.index;
         for segment in self.segments(&plan) {

@@ -1,203 +1,252 @@
-//! Keeping a bucket tidy: neighbours are merged, what a larger segment covers goes, and so does what is
-//! too old. One thing at a time, and only by the leader.
+//! The leader's background work: merging, deleting and verifying. Each has one request in flight at most, and
+//! none waits for another.
 //!
-//! A merge is two errands, which do not know each other. The first fetches the parts and stores the joined
-//! segment. The second finds, in a later listing, a segment that covers others, fetches it to see that it is
-//! whole, and then deletes what it covers. So whoever leads next goes on with what was left.
+//! A merge takes three steps that are each derived from a listing, so that a new leader continues at any of them:
+//! the parts are stored as one segment, that segment is read back, and the parts that it covers are deleted.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeSet, VecDeque},
-};
+use std::collections::{BTreeSet, VecDeque};
 
 use api::ids::RaftIndex;
 use mutants::{Mutant, is_on};
 
 use super::{
-    Answer, Request, Shipper, Work,
-    calls::{Call, Errand, Pause},
+    Aspect, Request, Settings, Shipper, Work, calls::Call, clock::TOLERANCE_MS, listing::Layers,
 };
 use crate::{
-    catalog::Contents,
+    lineage::Marker,
     merge,
     names::{History, Object, Segment},
+    plan::Target,
     retention,
 };
 
-/// Objects that one request deletes: what S3 allows.
+/// The most objects that one request deletes, and the most while deletions are failing.
 const DELETE_MAX: usize = 1000;
-/// The slowest line that a merge is waited for on, in bytes a millisecond.
-const SLOWEST_BYTES_PER_MS: u64 = 1000;
+const DELETE_PROBE: usize = 8;
+/// The time allowed for each deletion.
+const DELETE_MS: u64 = 20;
 
-/// What is to be done, and when it may be.
+/// The state of the background work.
 #[derive(Debug, Default)]
 pub(super) struct Upkeep {
-    /// Errands that have not begun, each with the milliseconds that it may take.
-    waiting: VecDeque<(Errand, Work, u64)>,
-    pause: Pause,
-    /// Objects that are locked are not tried again before this.
+    /// The whole prefix was listed since retention last ran.
+    pub(super) is_audited: bool,
+    /// The last listing showed all markers that the lineage needs.
+    pub(super) is_marked: bool,
+    /// The next listing must include the segments from this entry on; 0 includes the full backups.
+    pub(super) changed: Option<RaftIndex>,
+    /// Objects that wait to be deleted because others cover them, and because of their age.
+    pub(super) covered: VecDeque<String>,
+    expired: VecDeque<String>,
+    /// Locked objects are not tried again before this time.
     locked_until_ms: u64,
-    /// Segments that cannot be read: they cover nothing.
-    damaged: BTreeSet<Segment>,
+    /// When the last merge of downloaded segments finished.
+    merged_ms: Option<u64>,
+    /// The first and last entry of the last merge, and when it started.
+    last_merge: Option<((RaftIndex, RaftIndex), u64)>,
+    /// No merge starts before this time, so that storage that corrupts every result is not flooded.
+    pub(super) merge_at_ms: u64,
+    /// The objects that a running verification reads.
+    pinned: BTreeSet<String>,
+    /// No verification starts before this time, even if the marker of the last one is lost.
+    verify_at_ms: u64,
+}
+
+impl Upkeep {
+    /// Drops the work on a timeline that is no longer written.
+    pub(super) fn leave(&mut self) {
+        *self = Upkeep { verify_at_ms: self.verify_at_ms, ..Upkeep::default() };
+    }
 }
 
 impl Shipper {
-    /// Finds out what a listing leaves to do, unless the errands of an earlier one are not done.
-    pub(super) fn tidy(&mut self, history: History, now_ms: u64) {
-        let waits = self.upkeep.waiting.iter().any(|(errand, ..)| !errand.is_delete());
-        if waits || self.calls.any(|call| matches!(call, Call::Upkeep(_))) {
+    /// Starts the background work that is due.
+    pub(super) fn keep_up(&mut self, layers: &Layers, now_ms: u64, out: &mut Vec<Request>) {
+        let Some(line) = self.line.as_ref().filter(|_| self.state.leads && !self.is_stopping)
+        else {
+            return;
+        };
+        let timeline = line.history;
+        let may_delete = self.upkeep.locked_until_ms <= now_ms;
+        let is_unread = |it: &Segment| {
+            it.last <= line.presumed && layers.covering.contains(it) && !line.read.contains(it)
+        };
+        let unread = self.batch(layers.outer.iter().filter(|(it, _)| is_unread(it)));
+        if may_delete && self.errors.get(Aspect::Delete).is_none() {
+            self.copy(Call::Check, &unread, now_ms, out);
+        }
+        self.merge(layers, now_ms, out);
+        self.verify(timeline, now_ms, out);
+        self.retain(timeline);
+        if may_delete && self.upkeep.covered.is_empty() && !self.calls.has(Aspect::Delete) {
+            self.upkeep.covered = self.redundant(timeline, layers);
+        }
+        self.delete(now_ms, out);
+        self.forget_obsolete_errors(now_ms);
+    }
+
+    /// Clears the error of an operation that has long had nothing to retry, and so cannot succeed either.
+    fn forget_obsolete_errors(&mut self, now_ms: u64) {
+        use Aspect::{Check, Combine, Delete, Merge, Segment, Wal};
+        for aspect in [Wal, Segment, Combine, Merge, Check, Delete] {
+            let Settings { audit_ms, follow_ms, cut_ms, .. } = self.settings;
+            let interval_ms = if aspect == Delete { audit_ms } else { follow_ms + cut_ms };
+            if !self.calls.has(aspect) {
+                self.errors.expire(aspect, now_ms.saturating_sub(2 * interval_ms));
+            }
+        }
+    }
+
+    fn merge(&mut self, layers: &Layers, now_ms: u64, out: &mut Vec<Request>) {
+        // An older listing cannot show the result of the last merge.
+        if self.upkeep.merged_ms > self.listed_ms || now_ms < self.upkeep.merge_at_ms {
             return;
         }
-        let Some(mut contents) = self.catalog.histories.get(&history).cloned() else { return };
-        contents.segments.retain(|segment, _| !self.upkeep.damaged.contains(segment));
-        let copy = |errand, chain: Vec<Segment>, into| {
-            let bytes: u64 = chain.iter().map(|segment| contents.segments[segment]).sum();
-            let time_ms = self.settings.request_ms + bytes / SLOWEST_BYTES_PER_MS;
-            (errand, Work::Copy { history, chain, into }, time_ms)
+        let segments = self.confirmed_prefix(layers);
+        let Some(run) = merge::choose(segments, &self.settings.merge) else { return };
+        // The result of a merge may be listed late.
+        let ends = (segments[run.start].0.first, segments[run.end - 1].0.last);
+        let is_repeat =
+            |(last, at_ms): (_, u64)| last == ends && now_ms < at_ms + self.settings.late_ms;
+        if !self.upkeep.last_merge.is_some_and(is_repeat) && !self.calls.has(Aspect::Merge) {
+            self.upkeep.last_merge = Some((ends, now_ms));
+            self.copy(Call::Merge, &segments[run], now_ms, out);
+        }
+    }
+
+    pub(super) fn merged(&mut self, parts: &[Segment], now_ms: u64, out: &mut Vec<Request>) {
+        self.status.merged += parts.len() as u64;
+        let first = parts.first().map(|part| part.first);
+        self.upkeep.changed = self.upkeep.changed.into_iter().chain(first).min();
+        self.upkeep.merged_ms = Some(now_ms);
+        self.list_at_ms = now_ms;
+        if let Some(line) = self.line.as_ref().filter(|_| is_on(Mutant::PartsDeletedUnverified)) {
+            let names = parts.iter().map(|part| Object::Segment(line.history, *part).to_string());
+            self.upkeep.covered.extend(names);
+            self.delete(now_ms, out);
+        }
+    }
+
+    /// The segments whose entries are safe elsewhere.
+    fn redundant(&self, timeline: History, layers: &Layers) -> VecDeque<String> {
+        let Some(line) = &self.line else { return VecDeque::new() };
+        let covered = layers.covered.iter().filter(|(_, by)| line.read.contains(by));
+        // A corrupt segment may have intact parts, so it stays until others or the WAL have all its entries.
+        let is_replaced = |corrupt: &Segment| {
+            let read = layers.outer.iter().map(|(it, _)| it).filter(|it| line.read.contains(it));
+            let next = read.fold(corrupt.first, |next, it| match it.first <= next {
+                true => next.max(it.last.next()),
+                false => next,
+            });
+            next > corrupt.last
+                || self.hold().is_some_and(|hold| hold < next) && self.state.first <= next && {
+                    // Uploading it again may need its name.
+                    line.next() > corrupt.last && self.puts.is_empty()
+                }
         };
-        let mut errands = Vec::new();
-        for chain in merges(&contents, self.hold, &self.settings.merge) {
-            let into = merge::name(&chain).filter(|name| !self.upkeep.damaged.contains(name));
-            if into.is_some() {
-                errands.push(copy(Errand::Merge(names_of(history, &chain)), chain, into));
-            }
+        let corrupt = self.listing.corrupt.keys();
+        let corrupt = corrupt.filter(|(of, segment)| *of == timeline && is_replaced(segment));
+        let segments = corrupt.map(|(_, it)| it).chain(covered.map(|(it, _)| it));
+        segments.map(|segment| Object::Segment(timeline, *segment).to_string()).collect()
+    }
+
+    /// Finds the expired objects after an audit, unless the clock or the lineage is in doubt.
+    fn retain(&mut self, timeline: History) {
+        if !self.upkeep.is_audited || !self.upkeep.is_marked || self.clocks.ahead_ms() != 0 {
+            return;
         }
-        if self.upkeep.locked_until_ms <= now_ms {
-            for (whole, covered) in covering(&contents) {
-                errands.push(copy(Errand::Check(names_of(history, &covered)), vec![whole], None));
-            }
+        self.upkeep.is_audited = false;
+        let catalog = self.listing.unfiltered();
+        let objects =
+            retention::expired(&catalog, timeline, self.state.time_ms, &self.settings.keep);
+        let markers = retention::expired_markers(&catalog, timeline);
+        let names = objects.iter().map(Object::to_string);
+        self.upkeep.expired = names.chain(markers.iter().map(Marker::to_string)).collect();
+    }
+
+    fn delete(&mut self, now_ms: u64, out: &mut Vec<Request>) {
+        if self.calls.has(Aspect::Delete) || !self.errors.may_try(Aspect::Delete, now_ms) {
+            return;
         }
-        // First: its plan names segments that the others delete.
-        if let Some(plan) =
-            self.verify.due(&self.catalog, history, &self.settings, (self.state.time_ms, now_ms))
+        let count = self.errors.get(Aspect::Delete).map_or(DELETE_MAX, |_| DELETE_PROBE);
+        let Upkeep { covered, expired, pinned, .. } = &mut self.upkeep;
+        let waiting = std::iter::from_fn(|| expired.pop_front().or_else(|| covered.pop_front()));
+        let names: Vec<String> =
+            waiting.filter(|name| !pinned.contains(name)).take(count).collect();
+        if !names.is_empty() {
+            let deadline_ms = now_ms + self.settings.request_ms + DELETE_MS * names.len() as u64;
+            self.calls.ask(Call::Delete(names.clone()), Work::Delete { names }, deadline_ms, out);
+        }
+    }
+
+    pub(super) fn deleted(
+        &mut self,
+        names: &[String],
+        refused: usize,
+        now_ms: u64,
+        out: &mut Vec<Request>,
+    ) {
+        self.status.deleted += names.len().saturating_sub(refused) as u64;
+        self.status.refused += refused as u64;
+        if refused > 0 {
+            self.upkeep.locked_until_ms = now_ms + self.settings.audit_ms;
+        } else {
+            names.iter().for_each(|name| self.listing.deleted(name));
+        }
+        self.delete(now_ms, out);
+    }
+
+    /// Verifies the latest state if that is due. Each verification leaves a marker, so the schedule survives
+    /// restarts and leader changes.
+    fn verify(&mut self, timeline: History, now_ms: u64, out: &mut Vec<Request>) {
+        let (catalog, every_ms) = (&self.listing.catalog, self.settings.verify_every_ms);
+        if every_ms == 0
+            || now_ms < self.upkeep.verify_at_ms
+            || self.calls.has(Aspect::Verify)
+            || !self.errors.may_try(Aspect::Verify, now_ms)
         {
-            let work = Work::Verify(Box::new(plan));
-            self.upkeep.waiting.push_back((Errand::Verify, work, self.settings.base_ms));
+            return;
         }
-        self.upkeep.waiting.extend(errands);
+        let (own, time_ms) = (BTreeSet::from([timeline]), self.state.time_ms + TOLERANCE_MS);
+        let (since_ms, wait_ms) = match retention::newest_proof(catalog, &own, false, time_ms) {
+            Some(proof) => (proof.time_ms, every_ms),
+            None => (timeline.start_ms, self.settings.verify_first_ms.min(every_ms)),
+        };
+        if self.state.time_ms.abs_diff(since_ms) < wait_ms {
+            return;
+        }
+        // If the end cannot be reached, a gap is being filled or replaced by a full backup.
+        let plan = catalog.plan(Target::Latest, Some(timeline));
+        let Some(plan) = plan.ok().filter(|plan| plan.is_reached) else { return };
+        let segments = plan.segments.iter().map(|(it, _)| Object::Segment(timeline, *it));
+        let base = [Object::Info(timeline, plan.base), Object::Image(timeline, plan.base)];
+        self.upkeep.pinned = segments.chain(base).map(|object| object.to_string()).collect();
+        let deadline_ms = now_ms + self.settings.base_ms;
+        self.calls.ask(Call::Verify, Work::Verify(Box::new(plan)), deadline_ms, out);
     }
 
-    /// Begins the next errand, if none is under way.
-    pub(super) fn next_errand(&mut self, now_ms: u64, out: &mut Vec<Request>) {
-        if !self.is_stopping
-            && self.upkeep.pause.is_over(now_ms)
-            && !self.calls.any(|call| matches!(call, Call::Upkeep(_)))
-            && let Some((errand, work, time_ms)) = self.upkeep.waiting.pop_front()
-        {
-            self.calls.ask(Call::Upkeep(errand), work, now_ms + time_ms, out);
+    pub(super) fn verified(&mut self, has_passed: bool, now_ms: u64) {
+        self.upkeep.pinned.clear();
+        (self.upkeep.changed, self.list_at_ms) = (Some(RaftIndex(0)), now_ms);
+        if has_passed {
+            self.upkeep.verify_at_ms = now_ms.saturating_add(self.settings.verify_every_ms);
+        } else {
+            // A new full backup depends on nothing that is stored.
+            self.wants_base = true;
         }
     }
 
-    /// Has objects deleted, before all other errands.
-    fn delete(&mut self, names: &[String]) {
-        for names in names.chunks(DELETE_MAX).rev() {
-            let (errand, work) =
-                (Errand::Delete(names.len()), Work::Delete { names: names.to_vec() });
-            self.upkeep.waiting.push_front((errand, work, self.settings.request_ms));
-        }
-    }
-
-    /// Deletes what is too old.
-    pub(super) fn retain(&mut self) {
-        let (time_ms, keep) = (self.state.time_ms, &self.settings.keep);
-        let expired = retention::expired(&self.catalog, self.cluster, time_ms, keep);
-        self.delete(&expired.iter().map(Object::to_string).collect::<Vec<_>>());
-    }
-
-    /// Takes the times of proofs from a listing.
-    pub(super) fn note_proofs(&mut self) {
-        let newest = |only_restores| self.catalog.proof(self.cluster, only_restores);
-        let [checked_ms, restored_ms] =
-            [false, true].map(|kind| newest(kind).map_or(0, |proof| proof.time_ms));
+    /// Takes the times of the last verifications from the listing.
+    pub(super) fn note_verifications(&mut self, lineage: &BTreeSet<History>) {
+        let time_ms = self.state.time_ms.max(self.time_ms()) + TOLERANCE_MS;
+        let [checked_ms, restored_ms] = [false, true].map(|only_restores| {
+            let proof =
+                retention::newest_proof(&self.listing.catalog, lineage, only_restores, time_ms);
+            proof.map_or(0, |proof| proof.time_ms)
+        });
         if checked_ms > self.status.checked_ms {
-            self.status.verify_error.clear();
+            self.errors.clear(Aspect::Verify);
         }
         (self.status.checked_ms, self.status.restored_ms) = (checked_ms, restored_ms);
     }
-
-    pub(super) fn errand_done(&mut self, errand: Errand, answer: Answer, now_ms: u64) {
-        self.upkeep.pause.over();
-        match (errand, answer) {
-            (_, Answer::Damaged(segment, why)) => self.damaged(segment, why, now_ms),
-            (Errand::Merge(parts), _) => {
-                self.status.merged += parts.len() as u64;
-                if is_on(Mutant::PartsDeletedUnverified) {
-                    self.delete(&parts);
-                }
-            }
-            (Errand::Check(covered), _) => self.delete(&covered),
-            (Errand::Verify, _) => {
-                self.verify.done(&self.settings, now_ms);
-                self.list_at_ms = now_ms;
-            }
-            (Errand::Delete(count), answer) => {
-                let refused = if let Answer::Deleted { refused } = answer { refused } else { 0 };
-                self.status.deleted += count.saturating_sub(refused) as u64;
-                self.status.refused += refused as u64;
-                if refused > 0 {
-                    self.upkeep.locked_until_ms = now_ms + self.settings.audit_ms;
-                }
-            }
-        }
-    }
-
-    /// Gives up what the last listing led to: the next one finds what is left.
-    pub(super) fn errand_failed(&mut self, errand: &Errand, now_ms: u64) {
-        self.upkeep.waiting.retain(|(waiting, ..)| waiting.is_delete() && !errand.is_delete());
-        self.upkeep.pause.failed(now_ms, self.settings.pause_ms);
-        if matches!(errand, Errand::Verify) {
-            self.verify.failed(&self.settings, now_ms);
-            self.status.verify_error = self.status.last_error.clone();
-            // A new base needs nothing of what is there.
-            (self.wants_base, self.list_at_ms) = (true, now_ms);
-        }
-    }
-
-    /// Makes up for a damaged segment by a new base, unless there is one behind it.
-    fn damaged(&mut self, segment: Segment, why: String, now_ms: u64) {
-        if !self.upkeep.damaged.insert(segment) {
-            return;
-        }
-        self.status.failures += 1;
-        self.status.lost += 1;
-        self.status.last_error = why;
-        let contents = self.status.history.and_then(|history| self.catalog.histories.get(&history));
-        let base = contents.and_then(|contents| contents.bases.keys().next_back());
-        self.wants_base |= base.is_none_or(|base| base.index < segment.last);
-        self.list_at_ms = now_ms;
-    }
-}
-
-/// Chooses neighbours to merge, up to the entry `end`: for each base among those that lead to the next.
-fn merges(contents: &Contents, mut end: RaftIndex, policy: &merge::Policy) -> Vec<Vec<Segment>> {
-    let mut merges = Vec::new();
-    for base in contents.bases.keys().rev() {
-        let (mut chain, _) = contents.chain(base.index, |_| false);
-        // One that leads across a base stays: merged on and on, it would keep old entries from expiring.
-        chain.retain(|(segment, _)| base.index < segment.first && segment.last <= end);
-        if let Some(run) = merge::choose(&chain, policy) {
-            merges.push(chain[run].iter().map(|(segment, _)| *segment).collect());
-        }
-        end = end.min(base.index);
-    }
-    merges
-}
-
-/// Finds the segments that cover others. Of two with the same entries, one covers the other.
-fn covering(contents: &Contents) -> Vec<(Segment, Vec<Segment>)> {
-    let mut sorted: Vec<Segment> = contents.segments.keys().copied().collect();
-    sorted.sort_by_key(|segment| (segment.first, Reverse((segment.last, *segment))));
-    let mut found: Vec<(Segment, Vec<Segment>)> = Vec::new();
-    for segment in sorted {
-        match found.last_mut() {
-            Some((whole, covered)) if whole.covers(&segment) => covered.push(segment),
-            _ => found.push((segment, Vec::new())),
-        }
-    }
-    found.retain(|(_, covered)| !covered.is_empty());
-    found
-}
-
-fn names_of(history: History, segments: &[Segment]) -> Vec<String> {
-    segments.iter().map(|segment| Object::Segment(history, *segment).to_string()).collect()
 }

@@ -9,9 +9,13 @@ pub(super) const BACKUP: &[Flag] = rows! { Group::Backup;
      az://CONTAINER/PREFIX or file:///DIR. Use the same URL on all members; the leader uploads.";
     "backup-encryption-key", Kind::Text(|c| &mut c.backup_encryption_key), Status::Extension,
     "Path of an age key file, as created by age-keygen, with which to encrypt the backup. \
-     Members need only the public key; a restore needs the secret key.";
+     Members need only the public key; a restore needs the secret key. The file is reloaded \
+     when it changes.";
+    "backup-upload-interval", Kind::Duration(|c| &mut c.backup_upload_interval), Status::Extension,
+    "Interval at which new writes are uploaded, from 100ms to 10m. A longer interval makes fewer \
+     requests, but a disaster can lose the writes of one interval.";
     "backup-wal-limit", Kind::Uint("uint64", |c| &mut c.backup_log_limit), Status::Extension,
-    "Size in bytes up to which the WAL is retained while the backup cannot be uploaded. Above \
+    "Size, such as 4GiB, up to which the WAL is retained while the backup cannot be uploaded. Above \
      it, old WAL files are purged and the backup has a gap until the next full backup.";
     "backup-keep", Kind::Duration(|c| &mut c.backup_keep), Status::Extension,
     "Retention period for point-in-time restore. Any moment within this period can be restored.";

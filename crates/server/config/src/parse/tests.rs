@@ -641,3 +641,20 @@ fn the_sample_file_loads_without_a_warning() {
         assert_eq!(config.backup_url.is_empty(), !has_options);
     }
 }
+
+#[test]
+fn backup_flags_take_units_and_refuse_nonsense() {
+    let flags = ["--backup-log-limit=2 GiB", "--backup-keep=2d", "--backup-upload-interval=10s"];
+    let config = run(&flags, &[]).config();
+    assert_eq!(
+        (config.backup_log_limit, config.backup_keep.to_string()),
+        (2 << 30, "48h0m0s".into())
+    );
+    run(&["--backup-keep=-1h"], &[]).fails("--backup-keep must not be negative (set to -1h0m0s)");
+    run(&["--backup-upload-interval=0"], &[])
+        .fails("--backup-upload-interval must be between 100ms and 10m (set to 0s)");
+    let lines = run(&["--backup-encryption-key=/k"], &[]).lines;
+    assert!(
+        lines.iter().any(|line| line.starts_with("warn --backup-encryption-key is set without"))
+    );
+}

@@ -32,9 +32,11 @@ pub(super) fn make(
     handle: &Handle,
     objects: &Objects,
     history: History,
+    clock_ahead_ms: i64,
     about: Info,
 ) -> Result<Base> {
-    let (view, base, hash) = view(handle)?;
+    let (view, mut base, hash) = view(handle)?;
+    base.time_ms = base.time_ms.saturating_add_signed(clock_ahead_ms.saturating_neg());
     let image = Image::plan_with_v2(&*view)?;
     let name = Object::Image(history, base);
     let writer = objects.write(name);
@@ -73,6 +75,7 @@ pub(super) fn make(
         bytes,
         sha256: go_text::hex::encode(sum.finish().as_ref()),
         members,
+        recipients: objects.keys.recipients(),
         ..about
     };
     read_back(objects, name, &info)?;

@@ -1,11 +1,11 @@
-//! The bucket as the shipper uses it: everything in it is compressed, and encrypted if there is a key.
+//! The object storage as the shipper uses it: everything in it is compressed, and encrypted if there is a key.
 //!
 //! Requests run on background threads, which those that serve clients preempt: signing, TLS and
 //! compression are most of what a backup costs.
 
 use std::{
+    collections::VecDeque,
     io::{self, Write},
-    path::Path,
     time::Instant,
 };
 
@@ -27,6 +27,8 @@ use tokio::runtime::{self, Runtime};
 /// Threads for the files of a `file://` bucket and for looking up names: enough for two segments and two
 /// parts of a large object. Each keeps some megabytes of what it has allocated.
 const FILE_THREADS_MAX: usize = 4;
+/// The number of segments that are requested ahead of the one that is being read.
+const READ_AHEAD: usize = 16;
 
 /// A bucket and the keys for it; cheap to clone. Its methods wait, within [`Objects::aside`].
 #[derive(Clone)]
@@ -54,9 +56,8 @@ fn threads() -> io::Result<runtime::Handle> {
 }
 
 impl Objects {
-    pub(super) fn open(url: &str, key_file: Option<&Path>) -> Result<Objects> {
+    pub(super) fn open(url: &str, keys: Keys) -> Result<Objects> {
         let bucket = Bucket::open(url, &object_storage::Options::of_process())?;
-        let keys = key_file.map(Keys::read).transpose()?.unwrap_or_default();
         let threads = threads().context("failed to start a thread")?;
         Ok(Objects { bucket, keys, threads, end: Instant::now() })
     }
@@ -103,10 +104,15 @@ impl Objects {
         Blocking::new(self.threads.block_on(self.bucket.write(&object.to_string())))
     }
 
-    /// Seals and stores a segment. One that is there already has the same entries: its name says so.
-    pub(super) fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+    /// Seals and stores a segment, and returns it as it is stored.
+    pub(super) fn put(&self, name: &str, bytes: Bytes) -> Result<Bytes> {
         let stored = pack::stored(name, envelope::seal(&self.keys, bytes).into());
-        self.wait(self.bucket.put(name, stored)).map(drop)
+        self.store(name, stored.clone()).map(|()| stored)
+    }
+
+    /// Stores an object. One that already exists has the same entries, because its name says so.
+    pub(super) fn store(&self, name: &str, bytes: Bytes) -> Result<()> {
+        self.wait(self.bucket.put(name, bytes)).map(drop)
     }
 
     /// Checks segments, and stores them as one if there is a name for that.
@@ -119,7 +125,18 @@ impl Objects {
         let mut writer = into.map(|into| self.write(Object::Segment(history, into)));
         let mut nowhere = io::sink();
         let target = writer.as_mut().map_or(&mut nowhere as &mut dyn Write, |writer| writer);
-        let open = |segment| self.read(Object::Segment(history, segment)).map_err(io::Error::other);
+        let mut requests = chain.iter().map(|segment| {
+            let (bucket, name) =
+                (self.bucket.clone(), Object::Segment(history, *segment).to_string());
+            self.threads.spawn(async move { bucket.read(&name).await })
+        });
+        let mut ahead = VecDeque::new();
+        let open = |_| {
+            ahead.extend(requests.by_ref().take(READ_AHEAD - ahead.len()));
+            let next = ahead.pop_front().expect("each segment of the chain is opened once");
+            let opened = self.wait(async { Ok(next.await) }).map_err(io::Error::other)?;
+            opened?.map(Blocking::new).map_err(io::Error::other)
+        };
         if let Err(error) = pack::merge(chain, open, target) {
             return Ok(error.into());
         }
@@ -133,17 +150,9 @@ impl Objects {
         Ok(Answer::Deleted { refused: self.wait(self.bucket.delete(names))?.locked.len() })
     }
 
-    /// Lists all names after one, which is the beginning of those of a history, or nothing. Older histories
-    /// cost nothing.
+    /// Lists the names that sort after `after`.
     pub(super) fn list(&self, after: &str) -> Result<Vec<(String, u64)>> {
-        let mut listing = Vec::new();
-        for history in self.wait(self.bucket.folders(names::ROOT))? {
-            let prefix = format!("{}{history}/", names::ROOT);
-            if *prefix >= *after {
-                let objects = self.wait(self.bucket.list(&prefix))?;
-                listing.extend(objects.into_iter().map(|object| (object.name, object.bytes)));
-            }
-        }
-        Ok(listing)
+        let objects = self.wait(self.bucket.list_after(names::ROOT, after))?;
+        Ok(objects.into_iter().map(|object| (object.name, object.bytes)).collect())
     }
 }

@@ -107,7 +107,8 @@ impl Verifier {
             let _ended = child.kill().and_then(|()| child.wait());
         })?;
         let said = fs::read_to_string(said).unwrap_or_default();
-        let why = said.lines().last().unwrap_or_default().trim_start_matches("Error: ");
+        let why = said.lines().find_map(|line| line.strip_prefix("Error: "));
+        let why = why.or(said.lines().last()).unwrap_or_default();
         ensure!(status.success(), "the test restore failed ({status}): {why}");
         Ok(())
     }

@@ -44,10 +44,10 @@ impl Backup {
         &self.place
     }
 
-    /// Has a new base made, if this member leads.
-    pub fn make_base(&self) {
+    /// Requests a full backup from the leader; with `accept`, in a timeline that supersedes all others.
+    pub fn make_base(&self, accept: bool) {
         // A member that stops makes none.
-        let _stopping = self.messages.send(Message::Tell(Event::MakeBase));
+        let _stopping = self.messages.send(Message::Tell(Event::MakeBase { accept }));
     }
 
     /// Ships what is left, but not for long, and ends the thread.

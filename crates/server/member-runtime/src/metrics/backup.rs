@@ -1,12 +1,14 @@
 //! Series of the backup. Only a member with `--backup-url` has them.
 
-use ::backup::shipper::{Doing, Status};
-use prometheus::{IntCounter, IntGauge, Registry};
+use ::backup::shipper::{Aspect, Doing, Status};
+use prometheus::{IntCounter, IntGauge, IntGaugeVec, Registry};
 
-use super::{counter, gauge};
+use super::{counter, gauge, labelled};
 
-/// How the backup is, from its last look at itself.
+/// The series that show the shipper's [`Status`].
 pub(crate) struct Backup {
+    healthy: IntGauge,
+    problems: IntGaugeVec,
     lag: IntGauge,
     revision: IntGauge,
     entries: IntGauge,
@@ -25,11 +27,26 @@ pub(crate) struct Backup {
 
 impl Backup {
     pub(super) fn new(r: &Registry) -> Backup {
+        let problems = labelled(
+            r,
+            "oxetcd_backup_problem",
+            "1 for each kind of problem that the backup has, otherwise 0.",
+            "problem",
+        );
+        for aspect in Aspect::ALL {
+            problems.with_label_values(&[aspect.name()]).set(0);
+        }
         Backup {
+            healthy: gauge(
+                r,
+                "oxetcd_backup_healthy",
+                "1 if recent writes can be restored and the backup has no problem, otherwise 0.",
+            ),
+            problems,
             lag: gauge(
                 r,
                 "oxetcd_backup_lag_seconds",
-                "Age of the oldest committed write that is not in the backup yet.",
+                "Age of the oldest committed write that could not be restored at the last check.",
             ),
             revision: gauge(
                 r,
@@ -39,7 +56,7 @@ impl Backup {
             entries: gauge(
                 r,
                 "oxetcd_backup_pending_entries",
-                "Committed Raft entries that are not in the backup yet.",
+                "Committed Raft entries that are not yet confirmed to be restorable.",
             ),
             time: gauge(
                 r,
@@ -92,8 +109,7 @@ impl Backup {
             lost: counter(
                 r,
                 "oxetcd_backup_lost_total",
-                "Times that successfully uploaded objects were later missing from the backup \
-             storage.",
+                "Times that successfully uploaded objects were later missing or corrupt.",
             ),
         }
     }
@@ -101,6 +117,11 @@ impl Backup {
     /// Shows a status.
     pub(crate) fn show(&self, status: &Status) {
         let seconds = |ms: u64| i64::try_from(ms / 1000).unwrap_or(i64::MAX);
+        self.healthy.set(i64::from(status.problems.is_empty()));
+        for name in Aspect::ALL.map(Aspect::name) {
+            let has = status.problems.iter().any(|problem| problem.aspect.name() == name);
+            self.problems.with_label_values(&[name]).set(i64::from(has));
+        }
         self.lag.set(seconds(status.behind_ms));
         self.revision.set(status.revision);
         self.entries.set(i64::try_from(status.entries_behind).unwrap_or(i64::MAX));

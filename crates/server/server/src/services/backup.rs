@@ -1,12 +1,12 @@
-//! The continuous backup of this member: how it is, and a new base on demand. Not a service of etcd.
+//! The continuous backup of this member: its status, and full backups on demand. etcd has no such service.
 
 use std::sync::{Arc, OnceLock};
 
 use api::{
     error::Error,
     oxetcdpb::{
-        BackupStatusRequest, BackupStatusResponse, MakeBaseRequest, MakeBaseResponse,
-        backup_server::Backup, backup_status_response::Doing,
+        BackupProblem, BackupStatusRequest, BackupStatusResponse, MakeBaseRequest,
+        MakeBaseResponse, backup_server::Backup, backup_status_response::Doing,
     },
 };
 use backup::shipper;
@@ -61,13 +61,14 @@ impl Backup for BackupService {
         &self,
         request: Request<MakeBaseRequest>,
     ) -> Result<Response<MakeBaseResponse>, Status> {
-        self.auth.require_admin(&Caller::split(request).0).await?;
+        let (caller, request) = Caller::split(request);
+        self.auth.require_admin(&caller).await?;
         let backup = self.running()?;
         if self.status.progress().leader() != self.status.member() {
             return Err(Failure::from(Error::NotLeader).into());
         }
-        let asked_ms = unix_ms();
-        backup.make_base();
+        let asked_ms = unix_ms().saturating_add_signed(-backup.status().clock_ahead_ms);
+        backup.make_base(request.accept_timeline);
         Ok(Response::new(MakeBaseResponse { header: Some(self.status.header(0)), asked_ms }))
     }
 }
@@ -77,6 +78,16 @@ impl BackupService {
     fn running(&self) -> Result<&view::Backup, Status> {
         self.backup.get().ok_or_else(|| Status::failed_precondition(NO_BACKUP))
     }
+}
+
+/// The problems of a backup, as clients receive them.
+pub(super) fn problems(status: &shipper::Status) -> Vec<BackupProblem> {
+    let problems = status.problems.iter().map(|problem| BackupProblem {
+        kind: problem.aspect.name().to_owned(),
+        message: problem.message.clone(),
+        remedy: problem.aspect.remedy().to_owned(),
+    });
+    problems.collect()
 }
 
 fn status(place: &str, status: shipper::Status) -> BackupStatusResponse {
@@ -91,6 +102,8 @@ fn status(place: &str, status: shipper::Status) -> BackupStatusResponse {
     BackupStatusResponse {
         header: None,
         leader: 0,
+        problems: problems(&status),
+        healthy: Some(status.problems.is_empty()),
         doing: doing.into(),
         url: place.to_owned(),
         history: status.history.map(|history| history.to_string()).unwrap_or_default(),

@@ -73,6 +73,7 @@ impl Operations for OperationsService {
         let learners = members.learners().map(|learner| learner.id);
         let replacements =
             learners.filter(|id| repair::healing::awaited_vote(&members, *id).is_some());
+        let backup = self.backup.get().map(|backup| backup.status()).unwrap_or_default();
         Ok(Response::new(InspectResponse {
             status: Some(status),
             members: members.members().map(membership::Member::to_proto).collect(),
@@ -92,10 +93,8 @@ impl Operations for OperationsService {
             repair: findings.repair.into_iter().collect(),
             twins: findings.twins,
             replacements: replacements.map(|id| id.0).collect(),
-            backup_failures: self
-                .backup
-                .get()
-                .map_or(0, |backup| backup.status().failures_in_a_row),
+            backup_failures: backup.failures_in_a_row,
+            backup_problems: super::backup::problems(&backup),
         }))
     }
 

@@ -1,9 +1,13 @@
-//! A bucket that fails: it is slow, hangs, says "done" without having kept anything, loses objects, refuses to
-//! delete, and shows new objects late.
+//! A bucket that fails: it is slow, stalls, acknowledges objects that it does not keep, corrupts and loses
+//! objects, denies requests, and lists new objects late.
 
-use std::{collections::BTreeMap, io};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+};
 
 use backup::{
+    lineage::Marker,
     names::{self, History, Proof, Segment},
     pack::{self, PackError},
     shipper::{Answer, Work},
@@ -23,6 +27,8 @@ pub(super) struct Troubles {
     hangs: u32,
     /// Objects that are not kept, whatever the answer says.
     lies: u32,
+    /// Segments that are corrupted as they are stored.
+    corrupts: u32,
     /// Objects that are listed late.
     late: u32,
     /// Deletions that are refused.
@@ -47,6 +53,7 @@ impl Troubles {
             locked: sometimes(rng, 0.3, 1001),
             loses_ms: rng.random_bool(0.3).then(|| rng.random_range(1_000..10_000)),
             slowest_us: [5_000, 100_000, 3_000_000][rng.random_range(0..3)],
+            corrupts: sometimes(rng, 0.2, 100),
         }
     }
 
@@ -61,6 +68,14 @@ impl Troubles {
     }
 }
 
+/// Requests that fail for a while.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Denied {
+    Everything,
+    Reads,
+    Deletes,
+}
+
 struct Object {
     bytes: Bytes,
     listed_us: u64,
@@ -72,6 +87,12 @@ pub(super) struct Bucket {
     objects: BTreeMap<String, Object>,
     /// Whether it has lost an object that it once had.
     pub(super) has_lost: bool,
+    /// Whether one of those was a marker, without which the origin of a timeline is only inferred.
+    pub(super) has_lost_marker: bool,
+    /// Whether it has ever corrupted a segment, and those that it still has.
+    pub(super) has_corrupted: bool,
+    corrupt: BTreeSet<String>,
+    pub(super) denied: Option<Denied>,
 }
 
 impl Bucket {
@@ -88,13 +109,27 @@ impl Bucket {
         self.objects.iter().map(|(name, object)| (&name[..], object.bytes.len() as u64))
     }
 
-    /// Loses any object; the name.
-    pub(super) fn lose(&mut self, rng: &mut StdRng) -> Option<String> {
+    pub(super) fn is_intact(&self, name: &str) -> bool {
+        !self.corrupt.contains(name)
+    }
+
+    /// Removes the corrupt segments, which a restore would skip.
+    pub(super) fn drop_corrupt(&mut self) {
+        for name in std::mem::take(&mut self.corrupt) {
+            self.objects.remove(&name);
+        }
+        self.has_lost |= self.has_corrupted;
+    }
+
+    /// Loses a random object; false if there is none.
+    pub(super) fn lose(&mut self, rng: &mut StdRng) -> bool {
         let at = rng.random_range(0..self.objects.len().max(1));
-        let name = self.objects.keys().nth(at)?.clone();
+        let Some(name) = self.objects.keys().nth(at).cloned() else { return false };
         self.objects.remove(&name);
+        self.corrupt.remove(&name);
         self.has_lost = true;
-        Some(name)
+        self.has_lost_marker |= Marker::parse(&name).is_some();
+        true
     }
 
     /// The segments of a chain as one.
@@ -107,7 +142,7 @@ impl Bucket {
         pack::merge(chain, open, &mut merged).map(|()| merged.into())
     }
 
-    /// Carries out a request; `None` is no answer.
+    /// Handles a request; `None` is no response.
     pub(super) fn answer(
         &mut self,
         work: Work,
@@ -116,67 +151,98 @@ impl Bucket {
         faulty: bool,
         rng: &mut StdRng,
     ) -> Option<Answer> {
+        let is_denied = self.denied.filter(|_| faulty).is_some_and(|denied| match work {
+            Work::Copy { .. } | Work::Verify(_) => denied != Denied::Deletes,
+            Work::Delete { .. } => denied != Denied::Reads,
+            _ => denied == Denied::Everything,
+        });
+        if is_denied {
+            return Some(Answer::Failed("access denied".to_owned()));
+        }
         let fails = Troubles::strike(rng, troubles.fails, faulty);
         let hangs = Troubles::strike(rng, troubles.hangs, faulty);
-        let failed = || Answer::Failed("the bucket has a bad day".to_owned());
+        let failed = || Answer::Failed("internal server error".to_owned());
         // The other half is carried out all the same.
         if (fails || hangs) && rng.random_bool(0.5) {
             return fails.then(failed);
         }
-        let mut store = |bucket: &mut Bucket, name: String, bytes: Bytes| {
-            let late = Troubles::strike(rng, troubles.late, faulty);
-            let late_us = if late { rng.random_range(0..LATE_US) } else { 0 };
-            if !Troubles::strike(rng, troubles.lies, faulty) {
-                // One that is there stays listed.
-                let before = bucket.objects.get(&name).map(|object| object.listed_us);
-                let listed_us = before.unwrap_or(u64::MAX).min(now_us + late_us);
+        let answer = if let Work::Delete { mut names } = work {
+            let count = names.len();
+            names.retain(|_| !Troubles::strike(rng, troubles.locked, faulty));
+            let refused = count - names.len();
+            self.perform(Work::Delete { names }, now_us, &mut |_, _, _| {});
+            Answer::Deleted { refused }
+        } else {
+            self.perform(work, now_us, &mut |bucket, name, mut bytes| {
+                let late = Troubles::strike(rng, troubles.late, faulty);
+                let listed_us = now_us + if late { rng.random_range(0..LATE_US) } else { 0 };
+                if Troubles::strike(rng, troubles.lies, faulty)
+                    || bucket.objects.contains_key(&name)
+                {
+                    return;
+                }
+                if Troubles::strike(rng, troubles.corrupts, faulty) && name.contains("/log/") {
+                    bytes.truncate(bytes.len() - 1);
+                    bucket.corrupt.insert(name.clone());
+                    bucket.has_corrupted = true;
+                }
                 bucket.objects.insert(name, Object { bytes, listed_us });
-            }
-            Answer::Done
-        };
-        let answer = match work {
-            Work::List { after } => {
-                let listed = |(_, object): &(&String, &Object)| object.listed_us <= now_us;
-                let found = self.objects.range(after..).filter(listed);
-                let found = found.map(|(name, object)| (name.clone(), object.bytes.len() as u64));
-                Answer::Listing(found.collect())
-            }
-            Work::Copy { history, chain, into } => match (self.merged(history, &chain), into) {
-                (Err(error), _) => error.into(),
-                (Ok(_), None) => Answer::Done,
-                (Ok(bytes), Some(into)) => {
-                    store(self, names::Object::Segment(history, into).to_string(), bytes)
-                }
-            },
-            Work::Verify(plan) => {
-                let chain: Vec<_> = plan.segments.iter().map(|(segment, _)| *segment).collect();
-                let proof = Proof { time_ms: plan.end_ms(), base: plan.base, is_restored: false };
-                let name = names::Object::Proof(plan.history, proof).to_string();
-                match self.merged(plan.history, &chain) {
-                    Ok(_) => store(self, name, Bytes::new()),
-                    Err(error) => Answer::Failed(error.to_string()),
-                }
-            }
-            Work::Put { name, bytes } => store(self, name.clone(), pack::stored(&name, bytes)),
-            Work::Delete { names } => {
-                let mut refused = 0;
-                for name in names {
-                    if Troubles::strike(rng, troubles.locked, faulty) {
-                        refused += 1;
-                    } else {
-                        self.objects.remove(&name);
-                    }
-                }
-                Answer::Deleted { refused }
-            }
-            Work::Read { .. } | Work::Base { .. } => {
-                unreachable!("sim: the member itself does that")
-            }
+            })
         };
         match (fails, hangs) {
             (_, true) => None,
             (true, _) => Some(failed()),
             _ => Some(answer),
         }
+    }
+
+    /// Carries out a request, storing objects through `store`.
+    pub(super) fn perform(
+        &mut self,
+        work: Work,
+        now_us: u64,
+        store: &mut dyn FnMut(&mut Bucket, String, Bytes),
+    ) -> Answer {
+        let (name, bytes) = match work {
+            Work::List { after } => {
+                let listed = |(_, object): &(&String, &Object)| object.listed_us <= now_us;
+                let found = self.objects.range(after..).filter(listed);
+                let found = found.map(|(name, object)| (name.clone(), object.bytes.len() as u64));
+                return Answer::Listing(found.collect());
+            }
+            Work::Copy { history, chain, into } => match (self.merged(history, &chain), into) {
+                (Err(error), _) => return error.into(),
+                (Ok(_), None) => return Answer::Done,
+                (Ok(bytes), Some(into)) => {
+                    (names::Object::Segment(history, into).to_string(), bytes)
+                }
+            },
+            Work::Verify(plan) => {
+                let chain: Vec<_> = plan.segments.iter().map(|(segment, _)| *segment).collect();
+                if let Err(error) = self.merged(plan.history, &chain) {
+                    return Answer::Failed(error.to_string());
+                }
+                let proof = Proof { time_ms: plan.end_ms(), base: plan.base, is_restored: false };
+                (names::Object::Proof(plan.history, proof).to_string(), Bytes::new())
+            }
+            Work::Store { name, bytes } => (name, bytes),
+            Work::Put { name, bytes } => {
+                let pack = pack::stored(&name, bytes);
+                store(self, name, pack.clone());
+                return Answer::Stored(pack);
+            }
+            Work::Delete { names } => {
+                for name in names {
+                    self.objects.remove(&name);
+                    self.corrupt.remove(&name);
+                }
+                return Answer::Deleted { refused: 0 };
+            }
+            Work::Read { .. } | Work::Base { .. } => {
+                unreachable!("sim: the member does that itself")
+            }
+        };
+        store(self, name, bytes);
+        Answer::Done
     }
 }

@@ -19,7 +19,7 @@ mod watchers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::backup::{Backup, Errand};
+use self::backup::{Backup, Errand, Incident};
 use ::backup::shipper::Answer;
 use api::{
     etcdserverpb::InternalRaftRequest,
@@ -90,7 +90,7 @@ pub(super) enum Event {
     Ship { member: u64, life: u64 },
     Bucket { member: u64, life: u64, number: u64, errand: Box<Errand> },
     Shipped { member: u64, life: u64, number: u64, answer: Box<Answer> },
-    BucketLoses,
+    Backup(Incident),
     PowerLoss { member: u64 },
     End { member: u64, life: u64 },
 }

@@ -27,20 +27,30 @@ pub(crate) static COMMAND: Command = Command::parent(
                  endpoint, backup activity, latest restorable\nrevision and time, age of the \
                  oldest write that is not backed up yet, time of the latest full\nbackup, \
                  time of the last verification by a test restore, consecutive failures, and \
-                 the last error.",
+                 the problems.\nThe backup is healthy if no problem is listed; --check makes \
+                 that the exit code.",
             )
+            .flags(&[Flag::new(
+                "check",
+                Kind::Bool,
+                "exit with 1 unless every endpoint reports a healthy backup",
+            )])
             .persistent(CLUSTER),
         &Command::new(
             "now",
             "Takes a full backup on the leader and waits for it to finish",
             members::now,
         )
-        .flags(&[Flag::new(
-            "timeout",
-            Kind::Duration,
-            "how long to wait for the full backup to finish",
-        )
-        .default("10m")]),
+        .flags(&[
+            Flag::new("timeout", Kind::Duration, "how long to wait for the full backup to finish")
+                .default("10m"),
+            Flag::new(
+                "accept-timeline",
+                Kind::Bool,
+                "make this cluster's data the latest state of the backup, and let all other \
+             timelines under the URL expire",
+            ),
+        ]),
         &Command::new("ls", "Lists the time ranges that can be restored from a backup", bucket::ls)
             .flags(&[FROM]),
         &Command::new(

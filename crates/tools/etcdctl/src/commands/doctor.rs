@@ -3,6 +3,7 @@
 //! `query` and `compare` talk to the members and fill in [`Visits`]. The other modules are pure: they
 //! turn the responses into findings.
 
+mod backup;
 mod certificates;
 mod cluster;
 mod compare;
@@ -74,6 +75,7 @@ fn diagnose(visits: &Visits) -> Vec<Finding> {
     findings.extend(member::findings(visits));
     findings.extend(storage::findings(visits));
     findings.extend(certificates::findings(visits));
+    findings.extend(backup::findings(visits));
     verdict::conclude(visits, &mut findings);
     findings.sort_by_key(|finding| finding.level);
     findings

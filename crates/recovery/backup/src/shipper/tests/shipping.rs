@@ -14,14 +14,13 @@ fn what_is_committed_is_in_the_bucket_within_a_second() {
         bench.run(600);
         assert_eq!(bench.end(), (bench.log.len() as u64, 1100));
         let status = bench.shipper.status();
-        assert_eq!(
-            (status.doing, status.entries_behind, status.behind_ms),
-            (Doing::Shipping, 0, 0)
-        );
+        assert_eq!((status.doing, status.behind_ms), (Doing::Shipping, 0));
     }
+    bench.run(10_000);
+    assert_eq!(bench.shipper.status().entries_behind, 0);
     // Nothing new costs nothing but listings.
     bench.asked.clear();
-    bench.run(20_000);
+    bench.run(60_000);
     assert_eq!(bench.asked, "ll");
 }
 
@@ -64,7 +63,7 @@ fn the_log_is_held_until_a_listing_shows_its_entries() {
     bench.lies = |work| matches!(work, Work::Put { .. });
     bench.commit(5);
     bench.run(2500);
-    assert_eq!(bench.shipper.status().index, RaftIndex(10));
+    assert_eq!(bench.shipper.status().index, RaftIndex(5));
     assert_eq!((bench.shipper.hold(), bench.end().0), (Some(RaftIndex(5)), 5));
     bench.lies = |_| false;
     bench.run(6000);
@@ -92,9 +91,14 @@ fn who_leads_next_goes_on() {
     restored.bucket = new.bucket.clone();
     restored.commit(12);
     restored.log.iter_mut().for_each(|entry| entry.data = "other".into());
-    restored.run(5000);
-    assert_eq!(restored.end(), (12, 1100 + 1));
+    // The backup has a later term, so at first this leader may just have been replaced.
+    restored.run(9000);
+    assert_eq!(restored.shipper.status().histories, 0);
+    restored.run(3000);
+    assert_eq!((restored.end().0, restored.problems()), (12, vec!["conflict"]));
     let mut late = new.another(quick());
+    late.shipper =
+        Shipper::new(quick(), CLUSTER).with_past(new.shipper.status().history, Vec::new());
     late.commit(20);
     late.first = 20;
     late.run(5000);
@@ -189,7 +193,7 @@ fn entries_that_are_gone_begin_a_new_history() {
 
 #[test]
 fn late_answers_do_not_count() {
-    let settings = Settings { request_ms: 2000, ..quick() };
+    let settings = Settings { base_ms: 2000, ..quick() };
     let mut shipper = Shipper::new(settings, CLUSTER);
     let bench = Bench::new(quick());
     let mut requests = Vec::new();
@@ -217,7 +221,26 @@ fn who_stops_ships_the_rest_at_once() {
     let state = bench.state();
     bench.tell(Event::Stop);
     bench.tell(Event::Log(state));
-    assert_eq!((bench.end().0, bench.shipper.status().entries_behind), (7, 0));
+    assert_eq!((bench.end().0, bench.shipper.is_drained()), (7, true));
+}
+
+#[test]
+fn a_leader_that_hands_over_uploads_what_it_has_committed() {
+    let mut bench = Bench::new(Settings::uploading_every(MINUTE_MS));
+    bench.commit(5);
+    bench.run(1000);
+    bench.commit(3);
+    bench.run(1000);
+    assert_eq!(bench.end().0, 5);
+    (bench.leads, bench.term) = (false, 3);
+    bench.run(100);
+    assert_eq!(bench.end().0, 8);
+    // The rest is the next leader's, unless this member stops before that one has uploaded anything.
+    bench.commit(2);
+    bench.run(2 * MINUTE_MS);
+    assert_eq!(bench.end().0, 8);
+    bench.tell(Event::Stop);
+    assert_eq!((bench.end().0, bench.shipper.is_drained()), (10, true));
 }
 
 #[test]
@@ -226,7 +249,7 @@ fn a_base_is_made_on_demand_and_when_the_log_has_grown() {
     let mut bench = Bench::new(settings);
     bench.commit(1);
     bench.run(2000);
-    bench.tell(Event::MakeBase);
+    bench.tell(Event::MakeBase { accept: false });
     bench.run(1000);
     assert_eq!(bench.shipper.status().bases, 2);
     for _ in 0..10 {
@@ -244,7 +267,7 @@ fn behind_a_gap_that_was_filled_nothing_is_written_again() {
     let mut bench = Bench::new(Settings { segment_bytes: 300, ..quick() });
     bench.commit(5);
     bench.run(3000);
-    bench.lies = |work| matches!(work, Work::Put { .. });
+    bench.lies = |work| matches!(work, Work::Put { .. } | Work::Store { .. });
     bench.commit(6);
     bench.run(600);
     bench.lies = |_| false;

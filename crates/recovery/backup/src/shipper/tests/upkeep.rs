@@ -1,52 +1,56 @@
-//! The bucket stays tidy, and what it has is proven.
+//! Merging, deleting and verifying make progress, and none of them waits for another.
 
 use super::*;
 
-const MINUTE_MS: u64 = 60_000;
-
-/// Commits an entry for each segment that can be cut.
-fn load(bench: &mut Bench, ms: u64) {
-    for _ in 0..ms / 500 {
-        bench.commit(1);
-        bench.run(500);
-    }
+fn eager() -> Settings {
+    Settings { merge: Policy { span_ms: MINUTE_MS, ..Policy::default() }, ..Settings::default() }
 }
 
 #[test]
-fn a_restore_reads_twelve_segments_but_for_the_last_seconds() {
-    let mut bench = Bench::new(Settings { base_every_ms: 7 * MINUTE_MS, ..Settings::default() });
-    load(&mut bench, 20_000);
-    for _ in 0..130 {
-        load(&mut bench, 7_000);
-        let catalog = bench.catalog();
-        let reads = |target| catalog.plan(target, None).unwrap().segments.len();
-        for ms in (5_000..bench.now_ms - 11_000).rev().step_by(3_000) {
-            assert!(reads(Target::Time(CLOCK_MS + ms)) <= 12, "{ms} at {}", bench.now_ms);
-        }
-        assert!(reads(Target::Latest) <= 32);
-    }
-    assert_eq!((bench.end().0, bench.shipper.status().failures), (bench.log.len() as u64, 0));
-    assert!(bench.bucket.len() < 90, "{} objects", bench.bucket.len());
+fn a_verification_that_takes_long_delays_nothing_else() {
+    let mut bench = Bench::new(Settings { verify_first_ms: 15_000, ..eager() });
+    bench.stalls = |work| matches!(work, Work::Verify(_));
+    bench.load(10 * MINUTE_MS);
+    assert_eq!(bench.asked.matches('v').count(), 1);
+    assert!(bench.bucket.len() < 50, "{} objects", bench.bucket.len());
+    assert_eq!((bench.end().0, bench.problems()), (1200, vec![]));
 }
 
 #[test]
-fn a_segment_that_is_cut_off_is_healed_by_a_base() {
-    let mut bench = Bench::new(Settings::default());
-    load(&mut bench, 5_000);
-    bench.bucket.last_entry().unwrap().get_mut().clear();
-    load(&mut bench, 10_000);
-    let status = bench.shipper.status();
-    assert!(status.last_error.ends_with("the object is truncated"), "{status:?}");
-    assert_eq!((bench.end().0, status.bases, status.lost), (30, 2, 1));
+fn a_large_merge_does_not_delay_the_restore_point() {
+    let mut bench = Bench::new(eager());
+    bench.stalls = |work| matches!(work, Work::Copy { into: Some(_), .. });
+    bench.load(2 * MINUTE_MS);
+    assert!(bench.shipper.calls.has(Aspect::Merge));
+    assert!(bench.shipper.status().index.0 >= 220);
 }
 
 #[test]
-fn parts_stay_while_their_merge_is_damaged() {
-    let mut bench = Bench::new(Settings::default());
+fn listings_stay_short_while_deletions_are_denied() {
+    let mut bench = Bench::new(Settings { listed_max: 200, ..eager() });
+    bench.refuses = |work| matches!(work, Work::Delete { .. });
+    bench.load(5 * MINUTE_MS);
+    let timeline = bench.shipper.status().history.unwrap();
+    let listed = bench.bucket.range(bench.shipper.list_from(timeline)..).count();
+    assert!(bench.bucket.len() > 600 && listed < 170, "{listed} of {}", bench.bucket.len());
+    assert_eq!(bench.problems(), ["delete"]);
+    assert!(bench.shipper.status().index.0 >= 580);
+    bench.refuses = |_| false;
+    bench.load(MINUTE_MS);
+    assert!(bench.bucket.len() < 50, "{} objects", bench.bucket.len());
+    assert_eq!((bench.end().0, bench.problems()), (720, vec![]));
+}
+
+#[test]
+fn parts_stay_while_their_merge_is_corrupt() {
+    let mut bench = Bench::new(eager());
     bench.lies = |work| matches!(work, Work::Copy { .. });
-    load(&mut bench, MINUTE_MS);
-    let status = bench.shipper.status();
-    assert!(status.lost > 0 && status.deleted == 0, "{status:?}");
+    bench.load(3 * MINUTE_MS);
+    assert!(bench.shipper.status().lost > 0);
+    assert!(bench.traffic.puts < 500, "{:?}", bench.traffic);
+    bench.lies = |_| false;
+    bench.load(MINUTE_MS);
+    assert_eq!((bench.end().0, bench.shipper.status().bases), (480, 1));
 }
 
 #[test]
@@ -86,9 +90,9 @@ fn retention_spares_the_last_proven_state() {
         base_every_ms: MINUTE_MS,
         audit_ms: MINUTE_MS,
         verify_first_ms: 90_000,
-        ..Settings::default()
+        ..eager()
     });
-    load(&mut bench, 10 * MINUTE_MS);
+    bench.load(10 * MINUTE_MS);
     let plan = |ms| bench.catalog().plan(Target::Time(CLOCK_MS + ms), None);
     let (proven, later) = (plan(90_000).unwrap(), plan(4 * MINUTE_MS).unwrap());
     assert!(proven.is_reached && later.is_reached && later.base == proven.base);

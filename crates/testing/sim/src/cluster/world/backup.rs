@@ -1,32 +1,32 @@
 //! Continuous backup in a simulated cluster: every member runs a shipper, and all share a bucket that fails.
-//! `restore.rs` looks at the end what can be had back.
+//! `backup/promises.rs` checks the shippers throughout the run, and `restore.rs` checks at the end what can be
+//! restored.
 //!
-//! What is drawn for it comes from a generator of its own: runs without a backup are what they would be if
-//! there was none.
+//! The backup has its own random generator, so runs without a backup do not depend on it.
+
+mod faults;
+mod promises;
+mod twin;
 
 use std::collections::BTreeMap;
 
 use ::backup::{
     names::{Base, History, Object},
-    segment::{Joint, Writer},
     shipper::{Answer, Event as Told, LogState, Settings, Shipper, Status, Work},
 };
-use api::{
-    etcdserverpb::{InternalRaftRequest, PutRequest, RequestHeader},
-    ids::{RaftIndex, Term},
-    raftpb::Entry,
-};
-use backend::{mem::MemBackend, schema};
+use api::ids::RaftIndex;
+use backend::schema;
 use bytes::Bytes;
-use prost::Message;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use vfs::Fs;
 use wal::{Followed, Follower};
 
+pub(in crate::cluster) use self::faults::Incident;
+use self::{promises::Promises, twin::Twin};
 use super::{Event, World};
 use crate::cluster::{
     CLUSTER,
-    bucket::{Bucket, LATE_US, Troubles},
+    bucket::{Bucket, Denied, LATE_US, Troubles},
     disk::image_with_v2,
     member::{Died, Live, view, wal_dir},
 };
@@ -47,6 +47,15 @@ pub(super) struct Backup {
     pub(super) shippers: BTreeMap<u64, Shipper>,
     /// Whether a gap has a reason that is not the bucket's: nobody who led had the entries any more.
     pub(super) may_have_gap: bool,
+    /// Whether a member's clock has ever jumped; and the member whose clock is wrong now, with the error.
+    pub(super) clock_jumped: bool,
+    wrong_clock: Option<(u64, i64)>,
+    /// Whether the bucket reports its time, which a directory does not.
+    has_clock: bool,
+    /// The timeline that each member has recorded in its data directory.
+    recorded: BTreeMap<u64, History>,
+    twin: Option<Twin>,
+    promises: Promises,
 }
 
 /// Something on its way to the bucket.
@@ -71,6 +80,8 @@ impl Backup {
             follow_ms: 2_000,
             late_ms: LATE_US / 1000 + 500,
             audit_ms: 5_000,
+            listed_max: [3, 2_000][rng.random_range(0..2)],
+            lag_max_ms: 3_000,
             request_ms: 4_000,
             base_ms: 8_000,
             pause_ms: (100, 2_000),
@@ -80,56 +91,38 @@ impl Backup {
             merge: ::backup::merge::Policy {
                 count: rng.random_range(1..8),
                 full_bytes: [3_000, 1 << 20][rng.random_range(0..2)],
+                span_ms: [3_000, 60_000][rng.random_range(0..2)],
             },
             verify_every_ms: [0, 7_000][rng.random_range(0..2)],
             keep: ::backup::retention::Keep {
                 moments_ms: [10_000, 3_600_000][rng.random_range(0..2)],
-                days: 1,
+                days: rng.random_range(0..2),
             },
             ..defaults
         };
         let troubles = Troubles::draw(&mut rng);
         let mut bucket = Bucket::default();
-        if rng.random_bool(0.5) {
-            former_life(&mut bucket, &mut rng);
+        let mut promises = Promises::default();
+        if rng.random_bool(0.4) {
+            let mut earlier_life = Twin::draw(&settings, &mut rng);
+            earlier_life.live_and_die(&mut bucket, &mut rng);
+            promises.rivals.extend(earlier_life.timelines);
         }
         Some(Backup {
+            twin: rng.random_bool(0.25).then(|| Twin::draw(&settings, &mut rng)),
+            has_clock: rng.random_bool(0.6),
             rng,
             troubles,
             bucket,
             settings,
             shippers: BTreeMap::new(),
             may_have_gap: false,
+            clock_jumped: false,
+            wrong_clock: None,
+            recorded: BTreeMap::new(),
+            promises,
         })
     }
-}
-
-/// The backup of a cluster that had the same id: its log is another one, with the same indexes.
-fn former_life(bucket: &mut Bucket, rng: &mut StdRng) {
-    let history = History { start_ms: EPOCH_MS - 1_000_000, cluster: CLUSTER };
-    let backend = MemBackend::new();
-    let base = Base { index: RaftIndex(0), term: Term(0), revision: 1, time_ms: history.start_ms };
-    bucket.put(Object::Image(history, base).to_string(), image_with_v2(&*view(&backend)));
-    bucket.put(Object::Info(history, base).to_string(), Bytes::new());
-    let mut writer = Writer::new(CLUSTER, Joint::default());
-    for index in 1..=rng.random_range(1..40) {
-        let put = PutRequest { key: "former".into(), value: "life".into(), ..Default::default() };
-        let header = Some(RequestHeader { id: u64::MAX - index, ..Default::default() });
-        let request = InternalRaftRequest { header, put: Some(put), ..Default::default() };
-        let data = request.encode_to_vec().into();
-        writer.entry(&Entry { index, term: 1 + index / 5, r#type: 0, data });
-    }
-    let end = writer.last();
-    let segment = ::backup::names::Segment {
-        first: RaftIndex(1),
-        last: end.index,
-        term: end.term,
-        crc: end.crc.unwrap_or_default(),
-        revision: 1,
-        time_ms: 0,
-    };
-    let name = Object::Segment(history, segment).to_string();
-    bucket.put(name.clone(), ::backup::pack::stored(&name, writer.finish()));
 }
 
 impl World {
@@ -137,24 +130,22 @@ impl World {
     pub(super) fn begin_shipping(&mut self, member: u64) {
         let life = self.slots[&member].life;
         let Some(backup) = &mut self.backup else { return };
-        let shipper = Shipper::new(backup.settings.clone(), CLUSTER);
+        let recorded = backup.recorded.get(&member).copied();
+        let shipper =
+            Shipper::new(backup.settings.clone(), CLUSTER).with_past(recorded, Vec::new());
+        backup.promises.members.remove(&member);
         let hold = shipper.hold();
         backup.shippers.insert(member, shipper);
         if let Some(live) = &mut self.slot(member).live {
             live.workers.wal.hold_from(hold);
         }
         self.after(SHIP_US, Event::Ship { member, life });
-        if let Some(mean) = self.backup.as_ref().and_then(|backup| backup.troubles.loses_ms)
-            && life == 1
-        {
-            self.after(mean * 1000, Event::BucketLoses);
-        }
     }
 
     /// Ten times a second.
     pub(super) fn ship(&mut self, member: u64, life: u64) -> Result<(), String> {
         self.after(SHIP_US, Event::Ship { member, life });
-        let time_ms = EPOCH_MS + self.now_us / 1000;
+        let (time_ms, now_ms) = (self.wall_ms(member), self.clock(member));
         let Some(live) = &self.slots[&member].live else { return Ok(()) };
         let state = live.log_state(time_ms);
         // Damage in a store would be in its hash.
@@ -166,7 +157,11 @@ impl World {
             let index = RaftIndex(state.applied.0 + u64::from(hash.hash % 8));
             self.tell_shipper(member, Told::Hash { index, hash })?;
         }
-        self.tell_shipper(member, Told::Log(state))
+        self.tell_shipper(member, Told::Log(state))?;
+        let Some(backup) = &mut self.backup else { return Ok(()) };
+        let status = backup.shippers[&member].status();
+        backup.recorded.extend(status.history.map(|timeline| (member, timeline)));
+        backup.check_status(member, &status, state.committed, now_ms)
     }
 
     /// Tells a shipper something, and sees to what it asks for.
@@ -175,6 +170,9 @@ impl World {
         let Some(backup) = &mut self.backup else { return Ok(()) };
         let Some(shipper) = backup.shippers.get_mut(&member) else { return Ok(()) };
         let mut requests = Vec::new();
+        if backup.has_clock && matches!(told, Told::Done { .. }) {
+            shipper.handle(Told::StorageTime(EPOCH_MS + self.now_us / 1000), now_ms, &mut requests);
+        }
         shipper.handle(told, now_ms, &mut requests);
         let hold = shipper.hold();
         if hold.is_none() {
@@ -190,8 +188,8 @@ impl World {
                     let answer = Box::new(answer);
                     self.after(1_000, Event::Shipped { member, life, number, answer });
                 }
-                Work::Base { history } => {
-                    let time_ms = EPOCH_MS + self.now_us / 1000;
+                Work::Base { history, clock_ahead_ms } => {
+                    let time_ms = self.wall_ms(member).saturating_add_signed(-clock_ahead_ms);
                     let mut made = None;
                     let now_ms = self.clock(member);
                     self.attempt(member, |live| {
@@ -199,9 +197,17 @@ impl World {
                         Ok(())
                     })?;
                     let Some((base, image)) = made else { return Ok(()) };
+                    if let Some(backup) = &mut self.backup {
+                        backup.promises.taken_us.insert((history, base), self.now_us);
+                    }
                     self.errand(member, life, number, Errand::Base(history, base, image));
                 }
-                work => self.errand(member, life, number, Errand::Plain(work)),
+                work => {
+                    if let (Work::Delete { names }, Some(backup)) = (&work, &self.backup) {
+                        backup.check_deletion(names, self.now_us)?;
+                    }
+                    self.errand(member, life, number, Errand::Plain(work));
+                }
             }
         }
         Ok(())
@@ -218,15 +224,19 @@ impl World {
     pub(super) fn bucket(&mut self, member: u64, life: u64, number: u64, errand: Errand) {
         let (now_us, faulty) = (self.now_us, self.faulty);
         let Some(Backup { rng, troubles, bucket, .. }) = &mut self.backup else { return };
+        let may_read = !faulty || bucket.denied != Some(Denied::Reads);
         let mut ask = |work| bucket.answer(work, troubles, now_us, faulty, rng);
         let answer = match errand {
             Errand::Plain(work) => ask(work),
             Errand::Base(history, base, bytes) => {
                 let name = Object::Image(history, base).to_string();
-                match ask(Work::Put { name, bytes }) {
+                match ask(Work::Store { name, bytes }) {
+                    Some(Answer::Done) if !may_read => {
+                        Some(Answer::Failed("access denied".to_owned()))
+                    }
                     Some(Answer::Done) => {
                         let name = Object::Info(history, base).to_string();
-                        let info = ask(Work::Put { name, bytes: Bytes::new() });
+                        let info = ask(Work::Store { name, bytes: Bytes::new() });
                         info.map(|info| match info {
                             Answer::Done => Answer::Base(base),
                             other => other,
@@ -241,18 +251,6 @@ impl World {
             let answer = Box::new(answer);
             self.after(delay, Event::Shipped { member, life, number, answer });
         }
-    }
-
-    /// An object is gone.
-    pub(super) fn bucket_loses(&mut self) {
-        let faulty = self.faulty;
-        let Some(Backup { rng, troubles, bucket, .. }) = &mut self.backup else { return };
-        let Some(mean) = troubles.loses_ms.filter(|_| faulty) else { return };
-        let delay = rng.random_range(mean * 100..mean * 2000);
-        if bucket.lose(rng).is_some() {
-            self.count("objects lost by the bucket");
-        }
-        self.after(delay, Event::BucketLoses);
     }
 
     /// Committed entries of a member's own log. One that is not there any more must be in the bucket.
@@ -276,7 +274,13 @@ impl World {
                 if never_had || is_damaged {
                     backup.may_have_gap = true;
                 }
-                if backup.may_have_gap || backup.bucket.has_lost {
+                // Only the entry that ends another cluster's timeline may be purged without a reason.
+                let is_comparison = from == to && !backup.promises.rivals.is_empty();
+                if backup.may_have_gap
+                    || backup.bucket.has_lost
+                    || backup.bucket.has_corrupted
+                    || is_comparison
+                {
                     return Ok(Answer::Gone);
                 }
                 Err(format!(

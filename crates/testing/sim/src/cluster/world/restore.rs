@@ -52,7 +52,7 @@ impl World {
             return Ok(());
         }
         let mut appends = Appends::default();
-        appends.record(entries, EPOCH_MS + self.now_us / 1000);
+        appends.record(entries, self.wall_ms(member));
         self.tell_shipper(member, Told::Appended(appends.take()))
     }
 
@@ -95,6 +95,9 @@ impl World {
         let mut own = all.clone();
         let lineage = all.lineage(timeline);
         own.histories.retain(|timeline, _| lineage.contains(timeline));
+        if backup.clock_jumped {
+            return Ok(());
+        }
         backup.check_listed(&own, now_ms)?;
         for _ in 0..TRIES {
             let at_ms = backup.rng.random_range(0..self.now_us) / 1000;

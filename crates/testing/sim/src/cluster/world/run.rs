@@ -33,11 +33,13 @@ pub fn run(seed: u64) -> Result<Report, String> {
     let told = |what: String| format!("seed {seed}: {what}\n{swarm:?}");
     let mut world = World::new(rng, swarm.clone());
     world.backup = Backup::draw(seed);
+    world.plan_incidents();
     world.draw_autopilot(seed);
     world.draw_priorities(seed);
     world.work().map_err(told)?;
     world.try_recoveries(seed).map_err(told)?;
     world.recover().map_err(told)?;
+    world.check_backup_health().map_err(told)?;
     world.catch_up().map_err(told)?;
     let (model, positions) = world.history.check().map_err(told)?;
     world.check_backup(&model, &positions).map_err(told)?;

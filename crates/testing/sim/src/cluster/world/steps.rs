@@ -108,7 +108,7 @@ impl World {
                     self.tell_shipper(member, Told::Done { number, answer: *answer })?;
                 }
             }
-            Event::BucketLoses => self.bucket_loses(),
+            Event::Backup(incident) => self.incident(incident)?,
         }
         Ok(())
     }

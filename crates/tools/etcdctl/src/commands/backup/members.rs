@@ -1,4 +1,4 @@
-//! `backup status` and `backup now`: what members that run say, and do.
+//! `backup status` and `backup now`: the commands that talk to running members.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,7 @@ use crate::{
     session::Session,
 };
 
-/// How often the leader is asked whether the base is there.
+/// How often the leader is asked whether the full backup is stored.
 const ASK: Duration = Duration::from_millis(200);
 
 /// `backup status`.
@@ -30,7 +30,10 @@ pub(super) fn status(invocation: &Invocation) -> Outcome {
     for endpoint in endpoints(&session)? {
         let client = session.client_at(&endpoint)?.with_timeout(session.timeout());
         match session.run(client.backup_status(BackupStatusRequest {})) {
-            Ok(response) => list.push(record(&endpoint, &response)),
+            Ok(response) => {
+                failed |= session.flags().bool("check") && response.healthy != Some(true);
+                list.push(record(&endpoint, &response));
+            }
             Err(error) => {
                 let why = told(&error);
                 eprintln!("Failed to get the backup status of endpoint {endpoint} ({why})");
@@ -56,9 +59,16 @@ fn record(endpoint: &str, status: &BackupStatusResponse) -> Record {
     let header = status.header.unwrap_or_default();
     let number = |number: u64| Value::Number(number);
     let text = |text: &str| Value::Text(text.to_owned());
-    // An error that is over is for those who look closer.
-    let error =
-        if status.failures_in_a_row > 0 { &status.last_error } else { &status.verify_error };
+    let (health, error) = match status.healthy {
+        Some(healthy) => {
+            let messages: Vec<&str> = status.problems.iter().map(|it| &it.message[..]).collect();
+            (if healthy { "healthy" } else { "unhealthy" }, messages.join("; "))
+        }
+        // An earlier release cannot tell.
+        None if status.failures_in_a_row > 0 => ("unknown", status.last_error.clone()),
+        None => ("unknown", status.verify_error.clone()),
+    };
+    let kinds: Vec<&str> = status.problems.iter().map(|problem| &problem.kind[..]).collect();
     Record {
         columns: vec![
             ("endpoint", text(endpoint)),
@@ -69,9 +79,11 @@ fn record(endpoint: &str, status: &BackupStatusResponse) -> Record {
             ("base", Value::Moment(status.base_time_ms)),
             ("restored", Value::Moment(status.restored_ms)),
             ("failures_in_a_row", number(status.failures_in_a_row)),
-            ("error", text(error)),
+            ("error", Value::Text(error)),
         ],
         details: vec![
+            ("health", text(health)),
+            ("problems", Value::Text(kinds.join(","))),
             ("cluster_id", Value::Id(header.cluster_id)),
             ("member_id", Value::Id(header.member_id)),
             ("leader", Value::Id(status.leader)),
@@ -102,24 +114,36 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
     let end = began + session.flags().duration("timeout");
     let leader = leader(&session)?;
     let call = || leader.with_timeout(session.timeout());
-    let ask = || session.run(call().backup_make_base(MakeBaseRequest {}));
+    let accept = session.flags().bool("accept-timeline");
+    let ask = |accept_timeline| {
+        let response = session.run(call().backup_make_base(MakeBaseRequest { accept_timeline }));
+        response.map_err(|error| failure(&error))
+    };
     let look = || {
         let status = session.run(call().backup_status(BackupStatusRequest {}));
         status.map_err(|error| failure(&error))
     };
     let mut seen = look()?;
-    let asked_ms = ask().map_err(|error| failure(&error))?.asked_ms;
+    if accept && seen.healthy.is_none() {
+        return Err(Failure::error("the leader's release does not support --accept-timeline"));
+    }
+    let before = seen.clone();
+    let asked_ms = ask(accept)?.asked_ms;
     let status = loop {
         let status = look()?;
-        if status.base_time_ms >= asked_ms {
+        let is_in_timeline = !accept || status.history != before.history;
+        // The time alone is not enough, because an earlier clock may have been ahead.
+        let is_new = status.bases > before.bases && status.base_time_ms != before.base_time_ms;
+        if is_in_timeline && is_new && status.base_time_ms >= asked_ms {
             break status;
         }
         if status.failures > seen.failures {
             eprintln!("Warning: {}", status.last_error);
         }
-        if status.bases > seen.bases {
-            // One that was begun before has ended, and the wish with it.
-            ask().map_err(|error| failure(&error))?;
+        let is_too_old = is_new && status.base_time_ms != seen.base_time_ms;
+        if is_too_old {
+            // That full backup had started before the request, and absorbed it.
+            ask(false)?;
         }
         if status.header.is_none_or(|header| header.member_id != status.leader) {
             return Err(Failure::error(

@@ -58,6 +58,13 @@ fn each_fault_gives_one_finding() {
     check("disk-hangs", 20, |all| (all[1].serves, all[1].told.stalled_ms) = (false, 2_000));
     check("disk-low", 10, |all| all[1].told.room_bytes = Some(100_000_000));
     check("disk-slow", 10, |all| all[1].told.sync_ms = 150);
+    check("backup-fails", 10, |all| all[0].told.backup_failures = 3);
+    for (code, kind) in [("backup-conflict", "conflict"), ("backup-fails", "delete")] {
+        let problem = api::oxetcdpb::BackupProblem { kind: kind.into(), ..Default::default() };
+        check(code, 10, |all| {
+            all.iter_mut().for_each(|visit| visit.told.backup_problems.push(problem.clone()));
+        });
+    }
     check("quota-near", 10, |all| (all[1].status.db_size, all[1].status.db_size_quota) = (8, 10));
     check("members-expected", 10, |all| all[0].told.expected.push("m4".into()));
     check("twin-cluster", 10, |all| all[0].told.twins.push("cluster 7 was recovered too".into()));

@@ -1,0 +1,223 @@
+//! Confirms uploads by reading them back, and determines the restore point from what is confirmed.
+//!
+//! The segments that were uploaded since the last listing are first combined into one object, from memory. One
+//! read then confirms them all, and replaces any of them that the storage has lost or corrupted.
+
+use api::ids::RaftIndex;
+use mutants::{Mutant, is_on};
+
+use super::{Aspect, Request, Shipper, Work, calls::Call, listing::Layers};
+use crate::{
+    catalog::Contents,
+    merge,
+    names::{History, Object, Segment},
+    pack,
+};
+
+/// The most segments that one request reads back.
+const READ_COUNT_MAX: usize = 128;
+/// A new leader reads this much of the newest segments again, because its predecessor may not have.
+const REREAD_BYTES: u64 = 64 << 20;
+/// The time allowed for each segment of a request, beyond its bytes.
+const SEGMENT_MS: u64 = 200;
+/// The slowest connection that is waited for, in bytes per millisecond.
+const SLOWEST_BYTES_PER_MS: u64 = 250;
+
+impl Shipper {
+    /// Combines the recent segments before a listing. Returns whether the listing should wait for that.
+    pub(super) fn combine(&mut self, now_ms: u64, out: &mut Vec<Request>) -> bool {
+        let Some(line) = self.line.as_mut().filter(|_| self.state.leads) else { return false };
+        if let Some(began_ms) = line.combined_ms.filter(|at_ms| Some(*at_ms) > self.listed_ms) {
+            // A slow upload delays the listing only briefly.
+            return self.calls.has(Aspect::Combine)
+                && now_ms < began_ms + self.settings.list_ms / 5;
+        }
+        let mut recent = std::mem::take(&mut line.recent);
+        recent.sort_by_key(|(segment, _)| *segment);
+        let parts: Vec<Segment> = recent.iter().map(|(segment, _)| *segment).collect();
+        let is_chain = parts.windows(2).all(|pair| pair[0].last.next() == pair[1].first);
+        let Some(into) = merge::name(&parts).filter(|_| is_chain && parts.len() > 1) else {
+            return false;
+        };
+        if self.is_stopping || self.calls.has(Aspect::Combine) {
+            return false;
+        }
+        let (mut packs, mut bytes) = (recent.iter().map(|(_, pack)| &pack[..]), Vec::new());
+        if pack::merge(&parts, |_| Ok(packs.next().unwrap_or_default()), &mut bytes).is_err() {
+            return false;
+        }
+        let name = Object::Segment(line.history, into).to_string();
+        let work = Work::Store { name, bytes: bytes.into() };
+        self.calls.ask(Call::Combine(parts), work, now_ms + self.settings.request_ms, out);
+        line.combined_ms = Some(now_ms);
+        true
+    }
+
+    /// The entry up to which a new leader relies on what its predecessors have read back.
+    pub(super) fn presumed(&self, timeline: History) -> RaftIndex {
+        let outer = self.listing.layers(timeline).outer;
+        let contents = self.listing.catalog.histories.get(&timeline);
+        let base = contents.and_then(|it| it.bases.keys().next_back()).map(|base| base.index);
+        let mut newer_bytes = 0;
+        let mut older = outer.iter().rev().skip_while(|(segment, bytes)| {
+            newer_bytes += bytes;
+            newer_bytes - bytes < REREAD_BYTES && base < Some(segment.last)
+        });
+        older.next().map_or(RaftIndex(0), |(segment, _)| segment.last)
+    }
+
+    /// As many segments as one request should read.
+    pub(super) fn batch<'a>(
+        &self,
+        segments: impl Iterator<Item = &'a (Segment, u64)>,
+    ) -> Vec<(Segment, u64)> {
+        let mut bytes = 0;
+        let fits = |(_, size): &&(Segment, u64)| {
+            bytes += size;
+            bytes - size < self.settings.merge.full_bytes
+        };
+        segments.take(READ_COUNT_MAX).take_while(fits).copied().collect()
+    }
+
+    /// Reads segments back, or merges them if `call` makes a merge.
+    pub(super) fn copy(
+        &mut self,
+        call: fn(Vec<Segment>) -> Call,
+        segments: &[(Segment, u64)],
+        now_ms: u64,
+        out: &mut Vec<Request>,
+    ) {
+        let Some(line) = self.line.as_ref().filter(|_| !segments.is_empty()) else { return };
+        let chain: Vec<Segment> = segments.iter().map(|(segment, _)| *segment).collect();
+        let call = call(chain.clone());
+        if self.calls.has(call.aspect()) || !self.errors.may_try(call.aspect(), now_ms) {
+            return;
+        }
+        let into = merge::name(&chain).filter(|_| matches!(call, Call::Merge(_)));
+        let time_ms = segments.iter().map(|(_, bytes)| SEGMENT_MS + bytes / SLOWEST_BYTES_PER_MS);
+        let deadline_ms = now_ms + self.settings.request_ms + time_ms.sum::<u64>();
+        self.calls.ask(call, Work::Copy { history: line.history, chain, into }, deadline_ms, out);
+    }
+
+    pub(super) fn read_back(
+        &mut self,
+        segments: Vec<Segment>,
+        now_ms: u64,
+        out: &mut Vec<Request>,
+    ) {
+        if let Some(line) = &mut self.line {
+            line.read.extend(segments);
+        }
+        self.settle(now_ms, out);
+    }
+
+    /// Has the entries of a corrupt segment uploaded again.
+    pub(super) fn found_corrupt(&mut self, segment: Segment, why: String, now_ms: u64) {
+        let Some(line) = &mut self.line else { return };
+        if !self.listing.found_corrupt(line.history, segment, &why) {
+            return;
+        }
+        line.due = line.due.max(segment.last);
+        self.upkeep.covered.clear();
+        self.upkeep.merge_at_ms = now_ms + self.settings.pause_ms.1;
+        self.list_at_ms = now_ms;
+        self.status.failures += 1;
+        self.lost(why);
+        self.determine_point(false);
+    }
+
+    /// Why the corrupt segment that directly follows the restore point is corrupt.
+    pub(super) fn blocking_corruption(&self) -> Option<&str> {
+        let next = self.status.index.next();
+        let mut corrupt = self.listing.corrupt.iter();
+        let blocks = corrupt.find(|((timeline, segment), _)| {
+            Some(*timeline) == self.status.history && (segment.first..=segment.last).contains(&next)
+        });
+        blocks.map(|(_, why)| &why[..])
+    }
+
+    /// Does everything that follows from a listing, or from segments that were read back since.
+    pub(super) fn settle(&mut self, now_ms: u64, out: &mut Vec<Request>) {
+        let Some(line) = &self.line else { return };
+        let layers = self.listing.layers(line.history);
+        let contents = self.listing.catalog.histories.get(&line.history);
+        // The next listing will combine the recent ones.
+        let is_recent = |segment: &Segment| line.recent.iter().any(|(it, _)| it == segment);
+        let unread = layers.outer.iter().filter(|(it, _)| !self.is_confirmed(it) && !is_recent(it));
+        let read_to = line.read.last().map_or(RaftIndex(0), |it| it.last);
+        let (new, old): (Vec<_>, Vec<_>) = unread.partition(|(it, _)| it.last > read_to);
+        // Older ones have their own requests, so that a large merge does not delay the restore point.
+        let (new, old) = (self.batch(new.into_iter()), self.batch(old.into_iter()));
+        let has_base = contents.is_some_and(|contents| !contents.bases.is_empty());
+        let has_recent = !line.recent.is_empty();
+
+        self.copy(Call::Confirm, &new, now_ms, out);
+        self.copy(Call::Check, &old, now_ms, out);
+        if has_recent {
+            self.list_soon();
+        }
+        // Without a confirmed segment, other members could not join the timeline, and a full backup would
+        // probably fail when it is read back.
+        if let Some(end) = self.determine_point(new.is_empty()) {
+            // The next leader must find the entry that the timeline ends with in its WAL.
+            if has_base {
+                let is_eager = is_on(Mutant::LogReleasedUnseen);
+                self.hold = if is_eager { self.hold.max(end) } else { end };
+                self.notes.forget_before(end);
+            }
+            self.take_base(now_ms, out);
+        }
+        if new.is_empty() && !self.calls.has(Aspect::Read) {
+            self.errors.clear(Aspect::Read);
+        }
+        self.keep_up(&layers, now_ms, out);
+    }
+
+    pub(super) fn is_confirmed(&self, segment: &Segment) -> bool {
+        self.line
+            .as_ref()
+            .is_none_or(|line| segment.last <= line.presumed || line.read.contains(segment))
+    }
+
+    /// The oldest segments that are all confirmed.
+    pub(super) fn confirmed_prefix<'a>(&self, layers: &'a Layers) -> &'a [(Segment, u64)] {
+        let count = layers.outer.iter().take_while(|(it, _)| self.is_confirmed(it)).count();
+        &layers.outer[..count]
+    }
+
+    /// Determines the restore point; `is_current` if nothing in the last listing remains to be read. Returns the
+    /// first entry in the WAL at which the confirmed segments of the written timeline end.
+    pub(super) fn determine_point(&mut self, is_current: bool) -> Option<RaftIndex> {
+        let catalog = &self.listing.catalog;
+        let written = self.line.as_ref().and_then(|line| {
+            let listed = catalog.histories.get(&line.history)?;
+            let segments = listed.segments.iter().filter(|(it, _)| self.is_confirmed(it));
+            let segments = segments.map(|(segment, bytes)| (*segment, *bytes)).collect();
+            Some(Contents { bases: listed.bases.clone(), segments, ..Contents::default() })
+        });
+        // Until a new timeline has a full backup, a restore uses the previous one.
+        let lineage = self.status.history.map(|own| catalog.lineage(own)).unwrap_or_default();
+        let is_own = |timeline: &&History| {
+            self.identity.own.contains(timeline) && !self.identity.foreign.contains(timeline)
+        };
+        let listed = lineage.iter().rev().filter(is_own).filter_map(|it| catalog.histories.get(it));
+        let point = written.iter().chain(listed).find_map(|contents| {
+            let base = contents.bases.keys().next_back()?;
+            let (chain, _) = contents.chain(base.index, |_| false);
+            let start = (base.index, base.revision, base.time_ms, base.time_ms);
+            Some(chain.iter().fold(start, |(_, revision, time_ms, base_ms), (next, _)| {
+                (next.last, revision.max(next.revision), time_ms.max(next.time_ms), base_ms)
+            }))
+        });
+        let status = &mut self.status;
+        (status.index, status.revision, status.time_ms, status.base_time_ms) =
+            point.unwrap_or_default();
+        self.commits.forget_through(status.index.min(self.hold));
+        if is_current {
+            self.looked_ms = self.listed_ms.unwrap_or(0);
+        }
+        self.note_verifications(&lineage);
+        let ends = written?.ends().into_iter();
+        ends.map(|end| end.last).find(|last| self.state.first <= *last)
+    }
+}

@@ -1,0 +1,376 @@
+//! Decides which timeline is this cluster's, by comparing the ends of the timelines with the Raft log.
+//!
+//! The cluster ID is not enough: a member that restarts empty, a restored snapshot, a cloned machine and a second
+//! cluster with the same flags all have the same one. A leader never competes for a timeline. It keeps to the
+//! one that its own Raft log continues, and if there is none, it starts one whose markers say how it is related
+//! to the others ([`crate::lineage`]).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::{
+    ids::{ClusterId, RaftIndex},
+    raftpb::Entry,
+};
+use mutants::{Mutant, is_on};
+
+use super::{
+    Aspect, Request, Shipper, Work,
+    calls::Call,
+    line::{Line, joint_of},
+};
+use crate::{
+    catalog::Contents,
+    lineage::{Fact, Kind, Marker, Origin},
+    names::{History, Segment},
+    segment::Joint,
+};
+
+/// The state of the Raft log is certain to be newer than a listing after this time.
+const STALE_MS: u64 = 300;
+/// The pause before a comparison that could not be decided is repeated.
+const RETRY_MS: u64 = 500;
+
+/// What this member knows about whose timelines are whose.
+#[derive(Debug, Default)]
+pub(super) struct Identity {
+    /// Timelines that were shown to hold this Raft log.
+    pub(super) own: BTreeSet<History>,
+    /// Timelines that were shown to hold entries of another Raft log.
+    pub(super) foreign: BTreeSet<History>,
+    /// An own timeline that must not be continued.
+    closed: Option<History>,
+    /// For timelines that are ahead of the Raft log: their last entry, and since when (in `led_ms`).
+    pub(super) doubts: BTreeMap<History, (RaftIndex, u64)>,
+    /// The clusters that this one was recovered from.
+    pub(super) ancestors: Vec<ClusterId>,
+    /// The fingerprint of the encryption keys.
+    pub(super) key: u64,
+    /// The operator wants the next timeline to supersede all others.
+    pub(super) accepts: bool,
+    /// The timelines that compete with the own one to be the latest state.
+    pub(super) rivals: Vec<History>,
+}
+
+/// A listing that is being compared with the Raft log, one entry at a time.
+#[derive(Debug)]
+pub(super) struct Review {
+    began_ms: u64,
+    is_complete: bool,
+    matched: BTreeSet<(History, Segment)>,
+}
+
+impl Review {
+    pub(super) fn new(began_ms: u64, is_complete: bool) -> Review {
+        Review { began_ms, is_complete, matched: BTreeSet::new() }
+    }
+}
+
+/// How the last entry of a segment compares with the Raft log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Same,
+    Foreign,
+    /// The WAL no longer has the entry.
+    Purged,
+    /// The Raft log does not have the entry yet.
+    Later,
+    /// The entry is being read.
+    Reading,
+}
+
+impl Shipper {
+    /// Continues the review of a listing. It starts over after each entry that it had to read.
+    pub(super) fn review(&mut self, now_ms: u64, out: &mut Vec<Request>) {
+        let Some(Review { began_ms, is_complete, .. }) = self.review else { return };
+        if self.calls.any(|call| matches!(call, Call::Compare { .. })) {
+            return;
+        }
+        let Some(is_clean) = self.review_other_writers(now_ms, out) else { return };
+        let Some(is_decided) = self.review_timelines(now_ms, out) else { return };
+        self.review = None;
+        self.find_rivals();
+        if !(is_clean && is_decided) && self.writes() {
+            self.look_again(now_ms);
+        }
+        if self.line.is_none() {
+            self.determine_point(true);
+            if !self.state.leads {
+                self.drain = None;
+                self.errors.stop_writing();
+            } else if !is_complete {
+                self.list_at_ms = now_ms;
+            } else if is_decided {
+                self.begin(now_ms, out);
+            }
+        } else if is_clean && self.state.leads {
+            self.find_missing(began_ms, now_ms, out);
+            self.settle(now_ms, out);
+        }
+    }
+
+    pub(super) fn look_again(&mut self, now_ms: u64) {
+        self.list_at_ms = self.list_at_ms.min(now_ms + RETRY_MS);
+    }
+
+    /// Compares the segments that others have added to the own timeline, because a clone of this cluster passes
+    /// the comparison at the point where it was copied. Returns whether all match; `None` while reading.
+    fn review_other_writers(&mut self, now_ms: u64, out: &mut Vec<Request>) -> Option<bool> {
+        let Some(line) = &self.line else { return Some(true) };
+        let timeline = line.history;
+        let contents = self.listing.catalog.histories.get(&timeline);
+        let segments = contents.into_iter().flat_map(|contents| contents.segments.keys());
+        let unknown: Vec<Segment> = segments.filter(|end| !line.knows(end)).copied().collect();
+        let mut is_clean = true;
+        for end in unknown {
+            match self.compare(timeline, end, now_ms, out) {
+                Verdict::Reading => return None,
+                Verdict::Later => is_clean = false,
+                Verdict::Same | Verdict::Purged => self.line.as_mut()?.learn(&end),
+                Verdict::Foreign => {
+                    self.leave(now_ms);
+                    return None;
+                }
+            }
+        }
+        Some(is_clean)
+    }
+
+    /// Joins the newest timeline that the Raft log continues. Returns whether every timeline could be judged;
+    /// `None` while reading.
+    fn review_timelines(&mut self, now_ms: u64, out: &mut Vec<Request>) -> Option<bool> {
+        let mut is_decided = true;
+        let tips = self.listing.catalog.tips().into_iter().rev();
+        for tip in tips.filter(|tip| tip.cluster == self.cluster).collect::<Vec<_>>() {
+            let written = self.line.as_ref().map(|line| line.history);
+            if written == Some(tip) {
+                continue;
+            }
+            // If entries are missing that the WAL still has, they come first.
+            let ends = self.listing.catalog.histories.get(&tip).map(Contents::ends);
+            let ends = ends.unwrap_or_default();
+            let end = ends.iter().find(|end| self.state.first <= end.last).or(ends.last()).copied();
+            let verdict = end.map_or(Verdict::Purged, |end| self.compare(tip, end, now_ms, out));
+            let is_older = written.is_some_and(|written| tip < written);
+            match (verdict, end) {
+                (Verdict::Reading, _) => return None,
+                (Verdict::Later, _) => is_decided = false,
+                (Verdict::Same, Some(end)) if !is_older => {
+                    self.join(tip, &end, now_ms);
+                    if self.line.is_none() {
+                        return Some(is_decided);
+                    }
+                }
+                // Two leaders in a row can each start a timeline without seeing the other's.
+                (Verdict::Same, _) => self.link(tip),
+                (Verdict::Purged, _) if is_older && self.is_own(tip) => self.link(tip),
+                (Verdict::Purged | Verdict::Foreign, _) => {}
+            }
+        }
+        Some(is_decided)
+    }
+
+    fn compare(
+        &mut self,
+        timeline: History,
+        end: Segment,
+        now_ms: u64,
+        out: &mut Vec<Request>,
+    ) -> Verdict {
+        let state = self.state;
+        let is_matched = |review: &Review| review.matched.contains(&(timeline, end));
+        if self.identity.foreign.contains(&timeline) {
+            return Verdict::Foreign;
+        } else if self.review.as_ref().is_some_and(is_matched) {
+            return Verdict::Same;
+        } else if end.last < state.first {
+            // A follower of an idle cluster may have received everything as a snapshot.
+            let is_current = !self.writes()
+                && (end.last, end.term) == (state.committed, state.term)
+                && end.revision <= state.revision
+                && self.listing.catalog.tips() == [timeline];
+            return if is_current { Verdict::Same } else { Verdict::Purged };
+        } else if end.last <= state.readable {
+            // Finding an entry means scanning a WAL file. A follower writes nothing, so it relies on its leader
+            // for a timeline that it has compared before.
+            let is_known = self.hold > RaftIndex(0) && self.status.history == Some(timeline);
+            if !self.writes() && is_known && end.term == state.term {
+                return Verdict::Same;
+            }
+            let work = Work::Read { from: end.last, to: end.last, bytes_max: 1 };
+            let deadline_ms = now_ms + self.settings.request_ms;
+            self.calls.ask(Call::Compare { timeline, end }, work, deadline_ms, out);
+            return Verdict::Reading;
+        } else if end.last <= state.committed || !state.leads {
+            return Verdict::Later;
+        }
+        // A leader has every committed entry of its own and earlier terms. Others can only come from a newer
+        // leader, and then this one is about to step down.
+        let is_impossible =
+            end.term < state.term || end.term == state.term && end.last > state.last;
+        let doubt = self.identity.doubts.entry(timeline).or_default();
+        if doubt.0 <= state.committed {
+            *doubt = (end.last, self.led_ms);
+        }
+        if self.led_ms - doubt.1 < if is_impossible { STALE_MS } else { self.settings.doubt_ms } {
+            return Verdict::Later;
+        }
+        self.identity.foreign.insert(timeline);
+        Verdict::Foreign
+    }
+
+    /// Takes the entry of the Raft log at the index where a segment ends.
+    pub(super) fn compared(&mut self, timeline: History, end: Segment, entry: &Entry) {
+        if !Joint::of(entry).fits(&joint_of(&end)) && !is_on(Mutant::HistoryJoinedUnproven) {
+            self.identity.foreign.insert(timeline);
+        } else if let Some(review) = &mut self.review {
+            review.matched.insert((timeline, end));
+        }
+    }
+
+    /// Records that the WAL no longer has an entry.
+    pub(super) fn purged(&mut self, index: RaftIndex) {
+        self.first = self.first.max(index.next());
+        self.state.first = self.state.first.max(self.first);
+    }
+
+    /// Follows a timeline that matches the Raft log, and writes it if this member may.
+    fn join(&mut self, timeline: History, end: &Segment, now_ms: u64) {
+        if self.line.is_some() {
+            let review = self.review.take();
+            self.leave(now_ms);
+            self.review = review;
+        }
+        self.identity.own.insert(timeline);
+        self.status.history = Some(timeline);
+        self.hold = end.last;
+        self.notes.forget_before(end.last);
+        // A follower that stops leaves the uploads to a leader that has been seen to make them.
+        let writes =
+            self.drain.map_or(self.state.leads, |it| it.has_led || end.term < self.state.term);
+        // One secret key must be enough for a whole timeline, and that of an earlier release is unknown.
+        let key = Marker { timeline, fact: Fact::Key(self.identity.key) };
+        let catalog = &self.listing.catalog;
+        if writes && catalog.markers.contains(&key) && self.identity.closed != Some(timeline) {
+            let mut line = Line::resume(timeline, end, catalog);
+            line.presumed = self.presumed(timeline);
+            self.line = Some(line);
+            self.commits.forget_through(end.last);
+        }
+    }
+
+    /// Makes the written timeline supersede an older one of the same Raft log.
+    fn link(&mut self, older: History) {
+        self.identity.own.insert(older);
+        if let Some(line) = &mut self.line {
+            let fact = Fact::Origin(Origin::of(Kind::Continued, older));
+            line.markers.insert(Marker { timeline: line.history, fact });
+        }
+    }
+
+    /// Whether a timeline holds this Raft log, or continues one that does.
+    fn is_own(&self, timeline: History) -> bool {
+        !self.identity.foreign.contains(&timeline)
+            && !self.listing.catalog.lineage(timeline).is_disjoint(&self.identity.own)
+    }
+
+    /// Closes the timeline; a new one will continue it.
+    pub(super) fn renew(&mut self, now_ms: u64) {
+        self.identity.closed = self.status.history;
+        self.leave(now_ms);
+    }
+
+    fn find_rivals(&mut self) {
+        let Some(own) = self.status.history else { return };
+        let catalog = &self.listing.catalog;
+        let lineage = catalog.lineage(own);
+        let is_successor = |head: &History| {
+            head.cluster == self.cluster
+                && !self.identity.foreign.contains(head)
+                && catalog.lineage(*head).contains(&own)
+        };
+        let mut rivals = catalog.heads();
+        rivals.retain(|head| !lineage.contains(head) && !is_successor(head));
+        // Another cluster claims to supersede this one, which is still running. A new timeline makes sure that a
+        // restore offers both.
+        let is_claimed = rivals.iter().any(|rival| catalog.lineage(*rival).contains(&own));
+        self.identity.rivals = rivals;
+        if is_claimed && self.line.is_some() && self.state.leads {
+            self.renew(self.tick_ms);
+        }
+    }
+
+    /// Starts a timeline with the last applied entry, so that its full backup is not before it and other members
+    /// find an entry to compare.
+    fn begin(&mut self, now_ms: u64, out: &mut Vec<Request>) {
+        if !self.errors.may_try(Aspect::Wal, now_ms) {
+            return self.list_soon();
+        }
+        let catalog = &self.listing.catalog;
+        let marked = catalog.markers.last().map(|marker| marker.timeline);
+        let newest = catalog.histories.keys().next_back().copied().max(marked);
+        let after_ms = newest.max(self.status.history).map_or(0, |newest| newest.start_ms + 1);
+        // After a timeline that is dated in the future, two clusters must not both choose the next name.
+        let time_ms = self.time_ms();
+        let start_ms = if time_ms < after_ms { after_ms + time_ms % 4096 } else { time_ms };
+        let timeline = History { start_ms, cluster: self.cluster };
+        let at = self.state.applied.min(self.state.readable);
+        let work = Work::Read { from: at, to: at, bytes_max: 1 };
+        let call = Call::Begin { timeline, origins: self.origins() };
+        self.calls.ask(call, work, now_ms + self.settings.request_ms, out);
+    }
+
+    /// How a new timeline is related to the existing ones.
+    fn origins(&self) -> Vec<Origin> {
+        let catalog = &self.listing.catalog;
+        let mut older = catalog.tips();
+        let is_alone = |cluster| older.iter().filter(|tip| tip.cluster == cluster).count() == 1;
+        // Which of several timelines a cluster was recovered from is for the operator to say.
+        let is_recovered = |cluster| {
+            self.identity.ancestors.contains(&cluster)
+                && is_alone(cluster)
+                && older.iter().all(|tip| tip.cluster != self.cluster)
+        };
+        let recovered: Vec<History> =
+            older.iter().copied().filter(|tip| is_recovered(tip.cluster)).collect();
+        let last = self.status.history.filter(|last| catalog.markers_of(*last).next().is_some());
+        older.extend(last.filter(|last| !older.contains(last)));
+        let kind = |timeline: History| {
+            let is_same_id = timeline.cluster == self.cluster;
+            if is_same_id && (self.is_own(timeline) || is_on(Mutant::AnyTimelineSuperseded)) {
+                Kind::Continued
+            } else if recovered.contains(&timeline) {
+                Kind::Recovered
+            } else if self.identity.accepts {
+                Kind::Accepted
+            } else if !is_same_id {
+                Kind::Unrelated
+            } else if self.state.revision < catalog.last_revision(timeline) {
+                Kind::Reset
+            } else {
+                Kind::Diverged
+            }
+        };
+        let origins: Vec<Origin> = older.into_iter().map(|it| Origin::of(kind(it), it)).collect();
+        if origins.is_empty() { vec![Origin::FIRST] } else { origins }
+    }
+
+    pub(super) fn begun(
+        &mut self,
+        timeline: History,
+        origins: &[Origin],
+        entry: &Entry,
+        now_ms: u64,
+        out: &mut Vec<Request>,
+    ) {
+        let facts = origins.iter().copied().map(Fact::Origin).chain([Fact::Key(self.identity.key)]);
+        let markers = facts.map(|fact| Marker { timeline, fact }).collect();
+        // The WAL stays retained: until there is a full backup, the previous timeline may have to continue.
+        self.line = Some(Line::new(timeline, RaftIndex(entry.index.saturating_sub(1)), markers));
+        self.identity.own.insert(timeline);
+        self.identity.accepts = false;
+        self.status.history = Some(timeline);
+        self.status.histories += 1;
+        self.base_at_ms = 0;
+        self.put_markers(now_ms, out);
+    }
+}

@@ -1,0 +1,170 @@
+//! A cluster continues only its own timeline, and records how a new one is related to the others.
+
+use super::*;
+use crate::lineage::{Kind, Origin};
+
+fn running() -> Bench {
+    let mut bench = Bench::new(Settings::default());
+    bench.load(30_000);
+    bench
+}
+
+fn timeline(bench: &Bench) -> History {
+    bench.shipper.status().history.unwrap()
+}
+
+/// A cluster with the same ID and the same storage, but its own Raft log.
+fn stranger(other: &Bench, entries: usize) -> Bench {
+    let (bucket, now_ms) = (other.bucket.clone(), other.now_ms);
+    let mut bench =
+        Bench { bucket, now_ms, data: "other".into(), ..Bench::new(Settings::default()) };
+    bench.commit(entries);
+    bench
+}
+
+/// Runs two clusters against the storage of the first.
+fn side_by_side(a: &mut Bench, b: &mut Bench, ms: u64) {
+    for _ in 0..ms / 500 {
+        b.bucket = std::mem::take(&mut a.bucket);
+        b.load(500);
+        a.bucket = std::mem::take(&mut b.bucket);
+        a.load(500);
+    }
+    b.bucket = a.bucket.clone();
+}
+
+/// Lets days pass quickly.
+fn age(bench: &mut Bench, days: u64) {
+    bench.tick_ms = DAY_MS / 8;
+    for _ in 0..days {
+        bench.commit(1);
+        bench.run(DAY_MS);
+    }
+    bench.tick_ms = 100;
+    bench.run(MINUTE_MS);
+}
+
+fn objects_of(bench: &Bench, timeline: History) -> usize {
+    bench.bucket.keys().filter(|name| name.starts_with(&timeline.prefix())).count()
+}
+
+#[test]
+fn an_empty_restart_is_reported_and_keeps_the_old_data_until_it_is_accepted() {
+    let old = running();
+    let mut empty = stranger(&old, 3);
+    empty.run(2000);
+    assert_eq!(empty.problems(), ["conflict"]);
+    let origins = empty.catalog().origins(timeline(&empty));
+    assert_eq!(origins, [Origin::of(Kind::Reset, timeline(&old))]);
+    age(&mut empty, 40);
+    assert_eq!(objects_of(&empty, timeline(&old)), old.bucket.len());
+    assert_eq!((empty.catalog().heads().len(), empty.problems()), (2, vec!["conflict"]));
+
+    empty.tell(Event::MakeBase { accept: true });
+    empty.run(2000);
+    assert_eq!((empty.catalog().heads(), empty.problems()), (vec![timeline(&empty)], vec![]));
+    age(&mut empty, 40);
+    assert_eq!(objects_of(&empty, timeline(&old)), 0);
+}
+
+#[test]
+fn twins_report_each_other_and_keep_to_their_own_timelines() {
+    // Behind, ahead, in a later term, and with a WAL that starts after the other's end.
+    for (entries, term, first) in [(3, 2, 1), (500, 2, 1), (3, 1, 1), (500, 9, 400)] {
+        let mut a = running();
+        let mut b = Bench { term, first, ..stranger(&a, 0) };
+        b.commit(entries);
+        side_by_side(&mut a, &mut b, 55_000);
+        assert_eq!([a.problems(), b.problems()], [["conflict"]; 2], "{entries} {term}");
+        // The next leader finds its cluster's timeline, although it is not the newest.
+        let mut a = a.another(Settings::default());
+        side_by_side(&mut a, &mut b, MINUTE_MS);
+        assert_eq!(a.catalog().histories.len(), 2);
+        assert_eq!(a.catalog().heads(), [timeline(&a), timeline(&b)]);
+        assert_eq!([a.end().0, b.end().0], [a.log.len() as u64, b.log.len() as u64]);
+    }
+}
+
+#[test]
+fn a_clone_that_joins_the_same_timeline_is_found() {
+    let mut a = running();
+    let mut clone = Bench { data: "other".into(), ..a.another(Settings::default()) };
+    side_by_side(&mut a, &mut clone, 55_000);
+    assert_eq!([a.problems(), clone.problems()], [["conflict"]; 2]);
+    assert_ne!(timeline(&a), timeline(&clone));
+    for bench in [&a, &clone] {
+        let plan = bench.catalog().plan(Target::Latest, Some(timeline(bench))).unwrap();
+        let frames = bench.segments(&plan).into_iter().flat_map(|segment| segment.frames());
+        let entries =
+            frames.filter_map(|it| if let Frame::Entry(entry) = it { Some(entry) } else { None });
+        assert!(
+            entries
+                .inspect(|entry| assert_eq!(*entry, bench.log[entry.index as usize - 1]))
+                .count()
+                > 0
+        );
+    }
+}
+
+#[test]
+fn a_twin_that_is_accepted_over_a_running_cluster_does_not_hide_it() {
+    let mut a = running();
+    let mut b = stranger(&a, 3);
+    side_by_side(&mut a, &mut b, 5000);
+    b.tell(Event::MakeBase { accept: true });
+    a.bucket = b.bucket.clone();
+    side_by_side(&mut a, &mut b, 55_000);
+    assert_eq!(a.catalog().heads(), [timeline(&b), timeline(&a)]);
+}
+
+#[test]
+fn a_gap_continues_the_timeline_only_if_the_member_remembers_it() {
+    let old = running();
+    for (past, kind) in [(Some(timeline(&old)), Kind::Continued), (None, Kind::Diverged)] {
+        let mut late = Bench { first: 90, ..old.another(Settings::default()) };
+        late.shipper = Shipper::new(Settings::default(), CLUSTER).with_past(past, Vec::new());
+        late.commit(40);
+        late.run(2000);
+        assert_eq!(late.catalog().origins(timeline(&late)), [Origin::of(kind, timeline(&old))]);
+        assert_eq!(late.problems().is_empty(), past.is_some());
+    }
+}
+
+#[test]
+fn a_recovered_cluster_continues_the_backup_and_lets_it_expire() {
+    let old = running();
+    for (ancestors, kind) in [(vec![CLUSTER], Kind::Recovered), (vec![], Kind::Unrelated)] {
+        let mut new = old.another(Settings::default());
+        new.shipper = Shipper::new(Settings::default(), ClusterId(8)).with_past(None, ancestors);
+        new.load(2000);
+        assert_eq!(new.catalog().origins(timeline(&new)), [Origin::of(kind, timeline(&old))]);
+        assert_eq!(new.problems().is_empty(), kind.supersedes());
+        age(&mut new, 40);
+        assert_eq!(objects_of(&new, timeline(&old)) == 0, kind.supersedes());
+    }
+}
+
+#[test]
+fn a_new_key_starts_a_timeline_with_its_own_full_backup() {
+    let mut bench = running();
+    let old = timeline(&bench);
+    bench.tell(Event::Key(Ok(0)));
+    bench.tell(Event::Key(Err("no such file".to_owned())));
+    assert_eq!((timeline(&bench), bench.problems()), (old, vec!["key"]));
+    bench.tell(Event::Key(Ok(5)));
+    bench.load(2000);
+    assert_eq!(bench.catalog().origins(timeline(&bench)), [Origin::of(Kind::Continued, old)]);
+    assert_eq!((bench.catalog().heads(), bench.problems()), (vec![timeline(&bench)], vec![]));
+}
+
+#[test]
+fn a_timeline_of_an_earlier_release_is_continued_in_a_new_one() {
+    let old = running();
+    let mut new = old.another(Settings::default());
+    new.bucket.retain(|name, _| crate::lineage::Marker::parse(name).is_none());
+    new.load(15_000);
+    let catalog = new.catalog();
+    assert_eq!(catalog.origins(timeline(&new)), [Origin::of(Kind::Continued, timeline(&old))]);
+    assert_eq!(catalog.markers_of(timeline(&old)).count(), 1);
+    assert_eq!((new.end().0, new.problems()), (90, vec![]));
+}
