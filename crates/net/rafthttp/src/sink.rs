@@ -50,7 +50,8 @@ pub trait Sink: Send + Sync + 'static {
 pub const JOIN_ADVICE: &str = "to join a running cluster, add this member to it with `etcdctl \
     member add`, remove its data directory, and start it with --initial-cluster-state=existing; \
     to create a new cluster, start all members with the same --initial-cluster and \
-    --initial-cluster-token";
+    --initial-cluster-token; after `etcdutl restore`, restore this member again with the \
+    command that the first member's restore printed";
 
 /// The advice for a member that belongs to another cluster than its peer.
 pub(crate) fn advice_on_mismatch(sink: &dyn Sink) -> Option<&'static str> {

@@ -39,11 +39,9 @@ impl Catalog {
     pub fn read<N: AsRef<str>>(listing: impl IntoIterator<Item = (N, u64)>) -> Catalog {
         let mut catalog = Catalog::default();
         let mut infos = Vec::new();
-        let mut idle = Vec::new();
         for (name, bytes) in listing {
             let Some(object) = Object::parse(name.as_ref()) else {
                 catalog.markers.extend(Marker::parse(name.as_ref()));
-                idle.extend(Idle::parse(name.as_ref()));
                 continue;
             };
             let contents = catalog.histories.entry(object.history()).or_default();
@@ -54,16 +52,13 @@ impl Catalog {
                 Object::Proof(_, proof) => {
                     contents.proofs.insert(proof);
                 }
+                Object::Idle(_, idle) => {
+                    contents.idle.insert(idle);
+                }
                 Object::Info(history, base) => infos.push((history, base)),
                 Object::Segment(_, segment) => {
                     contents.segments.insert(segment, bytes);
                 }
-            }
-        }
-        for (history, marker) in idle {
-            // A marker that has outlived its timeline does not bring it back.
-            if let Some(contents) = catalog.histories.get_mut(&history) {
-                contents.idle.insert(marker);
             }
         }
         for (history, base) in infos {

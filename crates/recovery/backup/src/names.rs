@@ -81,17 +81,10 @@ pub struct Idle {
 }
 
 impl Idle {
-    /// Returns the name of the marker in a timeline.
-    pub fn name(&self, timeline: History) -> String {
-        format!("{}idle/{:016x}-{:012x}", timeline.prefix(), self.index.0, self.time_ms)
-    }
-
-    /// Parses the name of an idle marker.
-    pub fn parse(name: &str) -> Option<(History, Idle)> {
-        let (timeline, rest) = name.strip_prefix(ROOT)?.split_once("/idle/")?;
-        let mut fields = Fields(Some(rest));
+    fn parse(text: &str) -> Option<Idle> {
+        let mut fields = Fields(Some(text));
         let idle = Idle { index: RaftIndex(fields.next(16)?), time_ms: fields.next(12)? };
-        fields.end((History::parse(timeline)?, idle))
+        fields.end(idle)
     }
 }
 
@@ -106,6 +99,8 @@ pub enum Object {
     Segment(History, Segment),
     /// A proof.
     Proof(History, Proof),
+    /// An idle marker.
+    Idle(History, Idle),
 }
 
 impl Object {
@@ -122,6 +117,7 @@ impl Object {
             ("base", Some("db")) => Some(Object::Image(history, Base::parse(rest)?)),
             ("base", Some("info.json")) => Some(Object::Info(history, Base::parse(rest)?)),
             ("base", Some(file)) => Some(Object::Proof(history, Proof::parse(rest, file)?)),
+            ("idle", None) => Some(Object::Idle(history, Idle::parse(rest)?)),
             ("log", None) => Some(Object::Segment(history, Segment::parse(rest)?)),
             _ => None,
         }
@@ -133,6 +129,7 @@ impl Object {
             Object::Image(history, _)
             | Object::Info(history, _)
             | Object::Segment(history, _)
+            | Object::Idle(history, _)
             | Object::Proof(history, _) => *history,
         }
     }
@@ -144,6 +141,9 @@ impl fmt::Display for Object {
             Object::Image(history, base) => write!(f, "{}base/{base}/db", history.prefix()),
             Object::Info(history, base) => write!(f, "{}base/{base}/info.json", history.prefix()),
             Object::Segment(history, segment) => write!(f, "{}{segment}", history.log_prefix()),
+            Object::Idle(history, Idle { index, time_ms }) => {
+                write!(f, "{}idle/{:016x}-{time_ms:012x}", history.prefix(), index.0)
+            }
             Object::Proof(history, Proof { time_ms, base, is_restored }) => {
                 let kind = if *is_restored { "restored" } else { "checked" };
                 write!(f, "{}base/{base}/{kind}-{time_ms:012x}", history.prefix())

@@ -53,8 +53,8 @@ pub struct Plan {
     pub is_reached: bool,
     /// The latest time at which [`Plan::end`] is known to have been the last entry, or 0.
     pub idle_ms: u64,
-    /// Timestamps after this time come from a clock that was ahead.
-    pub trusted_ms: u64,
+    /// The earliest and the latest time that a timestamp can have if the clock was right.
+    pub trusted_ms: (u64, u64),
 }
 
 impl Plan {
@@ -179,7 +179,7 @@ impl Contents {
             _ => is_reached,
         };
         let base_bytes = self.bases.get(&base).copied().unwrap_or(0);
-        let (history, trusted_ms) = (timeline, u64::MAX);
+        let (history, trusted_ms) = (timeline, (0, u64::MAX));
         Plan { history, base, base_bytes, segments, target, is_reached, idle_ms, trusted_ms }
     }
 

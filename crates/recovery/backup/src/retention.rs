@@ -126,6 +126,9 @@ pub fn expired(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> Vec
                 objects.push(Object::Segment(timeline, *segment));
             }
         }
+        if is_replaced {
+            objects.extend(contents.idle.iter().map(|idle| Object::Idle(timeline, *idle)));
+        }
         if anchor.is_some() {
             replaced.append(&mut catalog.lineage(timeline));
         }

@@ -29,6 +29,7 @@ mod clock;
 mod confirm;
 mod event;
 mod health;
+mod idle;
 mod join;
 mod line;
 mod listing;
@@ -47,6 +48,7 @@ use self::{
     calls::{Call, Calls},
     clock::Clocks,
     health::{Commits, Errors},
+    idle::Idling,
     join::{Identity, Review},
     line::{Line, Put, Stored},
     listing::Listing,
@@ -107,6 +109,7 @@ pub struct Shipper {
     /// Until this time, the last full backup may not be listed yet.
     base_at_ms: u64,
     upkeep: Upkeep,
+    idling: Option<Idling>,
     drain: Option<Drain>,
     is_stopping: bool,
     status: Status,
@@ -141,6 +144,7 @@ impl Shipper {
         match event {
             Event::Log(state) => self.log(state, now_ms),
             Event::Appended(appends) => return self.notes.appended(appends),
+            Event::Idle(confirmed) => self.confirmed_idle(confirmed),
             Event::Done { number, answer } => {
                 if let Some(call) = self.calls.end(number) {
                     self.answered(call, answer, now_ms, out);
@@ -174,6 +178,7 @@ impl Shipper {
             self.review(now_ms, out);
             self.list(now_ms, out);
             self.ship(now_ms, out);
+            self.mark_idle(now_ms, out);
             self.end_drain(now_ms);
         }
     }
@@ -187,7 +192,7 @@ impl Shipper {
     pub fn is_drained(&self) -> bool {
         let to = self.drain.map_or(self.state.committed, |drain| drain.to);
         match self.shipped() {
-            Some(shipped) => to <= shipped,
+            Some(shipped) => to <= shipped && !self.is_marking_idle(),
             None => !self.writes() || self.errors.get(Aspect::List).is_some(),
         }
     }
@@ -330,6 +335,12 @@ impl Shipper {
     }
 
     fn answered(&mut self, call: Call, answer: Answer, now_ms: u64, out: &mut Vec<Request>) {
+        if let Call::Idle(marker) = call {
+            if let (Some(marker), Answer::Done) = (marker, answer) {
+                self.marked_idle(marker, now_ms, out);
+            }
+            return;
+        }
         if let Answer::Failed(error) = answer {
             return self.failed(call, error, now_ms);
         }
@@ -381,6 +392,9 @@ impl Shipper {
     }
 
     fn failed(&mut self, call: Call, error: String, now_ms: u64) {
+        if matches!(call, Call::Idle(_)) {
+            return;
+        }
         self.status.failures += 1;
         self.status.last_error.clone_from(&error);
         let (aspect, mut pauses) = (call.aspect(), self.settings.pause_ms);
@@ -405,7 +419,12 @@ impl Shipper {
                 self.verified(false, now_ms);
             }
             Call::Delete(_) => self.upkeep.covered.clear(),
-            Call::Read | Call::Mark | Call::Confirm(_) | Call::Check(_) | Call::Merge(_) => {}
+            Call::Read
+            | Call::Mark
+            | Call::Idle(_)
+            | Call::Confirm(_)
+            | Call::Check(_)
+            | Call::Merge(_) => {}
         }
         self.errors.failed(aspect, error, now_ms, pauses);
         self.list_soon();

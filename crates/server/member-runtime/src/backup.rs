@@ -11,6 +11,7 @@
 
 mod base;
 mod hashes;
+mod idle;
 mod keys;
 mod log;
 mod objects;
@@ -37,6 +38,7 @@ use parking_lot::Mutex;
 
 use self::{
     hashes::Hashes,
+    idle::IdleProbe,
     keys::{KeyFile, fingerprint},
     log::LogOnDisk,
     objects::Objects,
@@ -154,13 +156,17 @@ impl Shipping {
         executor::priority::set_background();
         let mut end: Option<Instant> = None;
         let mut tick = 0;
+        let mut idle = IdleProbe::new();
         while !executor::must_halt() {
-            // On the tenths of a second of the wall clock: then a whole second has a mark of its own.
             let now_ms = unix_ms();
             let is_tick = std::mem::replace(&mut tick, now_ms / TICK_MS) != tick;
             let pause = Duration::from_millis(TICK_MS - now_ms % TICK_MS);
             let event = match (!is_tick).then(|| inbox.recv_timeout(pause)) {
-                None => Event::Log(self.log.state()),
+                None => {
+                    let state = self.log.state();
+                    idle.tick(&self.handle, &state, &self.messages);
+                    Event::Log(state)
+                }
                 Some(Err(_)) => continue,
                 Some(Ok(Message::Tell(event))) => event,
                 Some(Ok(Message::Stop)) => {

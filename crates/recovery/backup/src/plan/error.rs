@@ -76,7 +76,7 @@ pub enum Reason {
          restarted before it uploaded them, or its clock was wrong"
     )]
     NoTimestamps,
-    /// The timestamp that follows the target is later than it can be.
+    /// A timestamp next to the target contradicts the current time or another timeline.
     #[error(
         "the leader's clock was ahead or went back, so the timestamps around that time are \
          unreliable"

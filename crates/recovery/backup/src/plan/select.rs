@@ -175,9 +175,12 @@ impl Catalog {
     }
 }
 
-/// Returns the latest time that a timestamp of the plan can rightly have: neither in the future, nor after
-/// the start of a later timeline.
-fn trusted_ms(plan: &Plan, spans: &[Span], now_ms: u64) -> u64 {
+/// Returns the period in which the timestamps of a plan must lie: after the end of earlier timelines, before the
+/// start of later ones, and not in the future.
+fn trusted_ms(plan: &Plan, spans: &[Span], now_ms: u64) -> (u64, u64) {
+    let earlier = spans.iter().filter(|span| span.plan.history < plan.history);
+    let ends = earlier.map(|span| span.plan.end_ms()).filter(|end_ms| *end_ms < now_ms + SKEW_MS);
     let later = spans.iter().filter(|span| span.plan.history > plan.history);
-    later.map(|span| span.first().time_ms + CLOCK_STEP_MS).fold(now_ms + SKEW_MS, u64::min)
+    let starts = later.map(|span| span.first().time_ms + CLOCK_STEP_MS);
+    (ends.max().unwrap_or(0).saturating_sub(CLOCK_STEP_MS), starts.fold(now_ms + SKEW_MS, u64::min))
 }

@@ -140,7 +140,8 @@ fn an_idle_cluster_is_not_a_gap() {
 
     let mut mark = |index, time_ms| {
         let idle = Idle { index: RaftIndex(index), time_ms };
-        assert_eq!(Idle::parse(&idle.name(history(1))), Some((history(1), idle)));
+        let marker = Object::Idle(history(1), idle);
+        assert_eq!(Object::parse(&marker.to_string()), Some(marker));
         catalog.histories.get_mut(&history(1)).unwrap().idle.insert(idle);
         [Target::Time(60_000), Target::Latest].map(|target| select(&catalog, target))
     };
@@ -193,7 +194,7 @@ fn a_time_that_the_clock_showed_twice_is_ambiguous() {
     contents.segments.insert(names::Segment { time_ms: 40_000, ..segment(91, 95) }, 10);
     assert_eq!(select(&catalog, Target::Time(35_000)), "2 choices");
     let at = |time_ms, now_ms| catalog.select(&Selection::new(Target::Time(time_ms), now_ms));
-    assert_eq!(at(20_000, NOW_MS).unwrap().trusted_ms, 31_000);
+    assert_eq!(at(20_000, NOW_MS).unwrap().trusted_ms, (0, 31_000));
     // The first timeline ends in the future, so its clock was the wrong one.
     assert_eq!(at(35_000, 20_000).unwrap().history, history(2));
 }

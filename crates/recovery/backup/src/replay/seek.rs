@@ -16,7 +16,7 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seek {
     target_ms: u64,
-    trusted_ms: u64,
+    trusted_ms: (u64, u64),
     /// The last point that is known to have no write from after the target.
     before: Point,
     /// Whether a write was applied that may have been sent after the target.
@@ -41,7 +41,7 @@ pub(super) enum Found {
 
 impl Seek {
     /// Starts at a full backup that is not later than the target.
-    pub(super) fn new(target_ms: u64, trusted_ms: u64, base: Point, term: Term) -> Seek {
+    pub(super) fn new(target_ms: u64, trusted_ms: (u64, u64), base: Point, term: Term) -> Seek {
         let exact_in = Some(term);
         Seek { target_ms, trusted_ms, before: base, has_doubt: false, exact_in, is_coarse: false }
     }
@@ -73,7 +73,7 @@ impl Seek {
             return None;
         }
         let nearest = |after| Nearest { before: Some(self.before), after };
-        Some(if mark.time_ms > self.trusted_ms {
+        Some(if self.before.time_ms < self.trusted_ms.0 || mark.time_ms > self.trusted_ms.1 {
             let after = Some(here).filter(|here| here.index > self.before.index);
             Found::Not(Reason::ClockJumped, nearest(after))
         } else if self.has_doubt {

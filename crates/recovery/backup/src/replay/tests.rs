@@ -128,7 +128,7 @@ fn plan(base: Base, target: Target, segments: &[Segment]) -> Plan {
         target,
         is_reached: true,
         idle_ms: 0,
-        trusted_ms: u64::MAX,
+        trusted_ms: (0, u64::MAX),
     }
 }
 
@@ -202,8 +202,10 @@ fn a_time_is_restored_exactly_or_refused() {
         assert_eq!(outcome(&original, &at(time_ms), &segments), expected, "at {time_ms}");
     }
     assert_eq!(outcome(&original, &Plan { idle_ms: 20_000, ..at(9002) }, &segments), "5");
-    let jumped = Plan { trusted_ms: 4000, ..at(3000) };
-    assert_eq!(outcome(&original, &jumped, &segments), "ClockJumped Some(1) None");
+    for trusted_ms in [(0, 4000), (2000, u64::MAX)] {
+        let jumped = Plan { trusted_ms, ..at(3000) };
+        assert_eq!(outcome(&original, &jumped, &segments), "ClockJumped Some(1) None");
+    }
 }
 
 #[test]

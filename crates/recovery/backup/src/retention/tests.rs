@@ -39,6 +39,7 @@ fn names(objects: &[Object]) -> Vec<String> {
         Object::Image(_, base) => format!("image {}", base.index),
         Object::Info(_, base) => format!("info {}", base.index),
         Object::Segment(_, segment) => format!("{}-{}", segment.first, segment.last),
+        Object::Idle(_, idle) => format!("idle {}", idle.index),
         Object::Proof(_, proof) => format!("proof {}", proof.time_ms),
     };
     objects.iter().map(short).collect()
@@ -181,7 +182,7 @@ proptest! {
             match object {
                 Object::Info(_, base) => drop(contents.bases.remove(base)),
                 Object::Segment(_, segment) => drop(contents.segments.remove(segment)),
-                Object::Image(..) | Object::Proof(..) => {}
+                Object::Image(..) | Object::Proof(..) | Object::Idle(..) => {}
             }
         }
         let end = |catalog: &Catalog, target| {

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     lineage::Origin,
-    names::{History, Segment},
+    names::{History, Object, Segment},
 };
 
 /// The purpose of a request.
@@ -26,6 +26,8 @@ pub(super) enum Call {
     Put(Segment),
     /// Uploads a marker.
     Mark,
+    /// Uploads an idle marker, or deletes older ones.
+    Idle(Option<Object>),
     /// Takes a full backup.
     Base,
     /// Uploads these segments as one, from memory.
@@ -48,7 +50,7 @@ impl Call {
         match self {
             Call::List { .. } => Aspect::List,
             Call::Compare { .. } | Call::Begin { .. } | Call::Read => Aspect::Wal,
-            Call::Put(_) => Aspect::Segment,
+            Call::Put(_) | Call::Idle(_) => Aspect::Segment,
             Call::Mark => Aspect::Marker,
             Call::Base => Aspect::FullBackup,
             Call::Combine(_) => Aspect::Combine,

@@ -20,6 +20,8 @@ pub enum Event {
     Log(LogState),
     /// When entries were appended. Taken after the next [`Event::Log`]'s state was read, and sent before it.
     Appended(Vec<crate::appends::Append>),
+    /// A quorum has confirmed that the Raft log still ended at this entry at this time.
+    Idle(crate::names::Idle),
     /// What became of a request.
     Done {
         /// Its number.

@@ -165,9 +165,14 @@ impl Notes {
                 continue;
             };
             let is_own = self.led.contains(&stamp.term);
-            if is_own && stamp.term == self.term && stamp.until_ms + CLOCK_STEP_MS < floor_ms {
-                result.clock_went_back = result.entries == 0;
-                break;
+            if stamp.until_ms + CLOCK_STEP_MS < floor_ms {
+                if is_own && stamp.term == self.term {
+                    result.clock_went_back = result.entries == 0;
+                    break;
+                }
+                // The clock may have been behind, and then the stamp is not even an upper bound.
+                result.entries += 1;
+                continue;
             }
             if is_own {
                 let exact = floor_ms <= stamp.since_ms + ERROR_MS;

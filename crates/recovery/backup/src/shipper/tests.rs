@@ -5,6 +5,7 @@ mod cost;
 mod health;
 mod shipping;
 mod timelines;
+mod timestamps;
 mod upkeep;
 
 use std::collections::BTreeMap;

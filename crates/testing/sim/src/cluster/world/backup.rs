@@ -158,6 +158,7 @@ impl World {
             self.tell_shipper(member, Told::Hash { index, hash })?;
         }
         self.tell_shipper(member, Told::Log(state))?;
+        self.confirm_idle(member, &state)?;
         let Some(backup) = &mut self.backup else { return Ok(()) };
         let status = backup.shippers[&member].status();
         backup.recorded.extend(status.history.map(|timeline| (member, timeline)));

@@ -10,13 +10,13 @@ use std::{collections::BTreeMap, sync::Arc};
 use ::backup::{
     appends::Appends,
     catalog::Catalog,
-    names::{Base, History, Object},
+    names::{Base, History, Idle, Object},
     pack::Parts,
     plan::{Nearest, Plan, PlanError, Reason, Selection, Target},
     replay::{self, Progress, Replay, ReplayError, Rules},
     revisions::{self, Earlier},
     segment::{Segment, TOLERANCE_MS},
-    shipper::{Doing, Event as Told},
+    shipper::{Doing, Event as Told, LogState},
 };
 use api::{
     ids::{LeaseId, RaftIndex, Term},
@@ -54,6 +54,15 @@ impl World {
         let mut appends = Appends::default();
         appends.record(entries, self.wall_ms(member));
         self.tell_shipper(member, Told::Appended(appends.take()))
+    }
+
+    /// Tells a leader's shipper that the cluster is idle, if a quorum would confirm that.
+    pub(super) fn confirm_idle(&mut self, member: u64, state: &LogState) -> Result<(), String> {
+        if !state.leads || self.leader() != Some(member) || self.history.committed() != state.last.0
+        {
+            return Ok(());
+        }
+        self.tell_shipper(member, Told::Idle(Idle { index: state.last, time_ms: state.time_ms }))
     }
 
     /// Runs until the backup has every committed entry.
@@ -95,9 +104,6 @@ impl World {
         let mut own = all.clone();
         let lineage = all.lineage(timeline);
         own.histories.retain(|timeline, _| lineage.contains(timeline));
-        if backup.clock_jumped {
-            return Ok(());
-        }
         backup.check_listed(&own, now_ms)?;
         for _ in 0..TRIES {
             let at_ms = backup.rng.random_range(0..self.now_us) / 1000;
@@ -112,6 +118,8 @@ impl World {
                     }
                 };
                 let checked = match target {
+                    // Nothing contradicts a clock that was behind from the first full backup on.
+                    Target::Time(_) if own.spans()[0].first().time_ms < EPOCH_MS => Ok(()),
                     Target::Time(_) => self.check_time(&backup, &own, positions, at_ms, &progress),
                     _ if progress.revision != revision => Err("it is another revision".to_owned()),
                     _ => Ok(()),
@@ -205,6 +213,7 @@ impl World {
         let (Nearest { before, after }, end) = (nearest, self.history.committed());
         let first = before.map_or(0, |point| point.index.0) + 1;
         let is_justified = match reason {
+            _ if backup.clock_jumped && matches!(selection.target, Target::Time(_)) => true,
             Reason::TooEarly => true,
             Reason::Gap => has_loss || has_expired || has_several,
             Reason::TooLate => matches!(selection.target, Target::Time(_)),
