@@ -65,8 +65,9 @@ pub fn are_twins(one: &Standing, other: &Standing) -> bool {
 
 /// Returns whether `own` must stop because of the cluster that `other` belongs to.
 pub fn yields_to(own: &Standing, other: &Standing) -> bool {
-    // A fenced member's cluster has lost already, and must not take another one with it.
-    if other.activity == Activity::Fenced {
+    // Members of one cluster can report different records, for example if one has a corrupt row. A fenced
+    // member's cluster has lost already, and must not take another one with it.
+    if own.cluster == other.cluster || other.activity == Activity::Fenced {
         return false;
     }
     // A recovery that overrules a cluster also overrules those that were recovered from that cluster.

@@ -59,6 +59,13 @@ fn of_two_clusters_with_a_common_origin_exactly_one_yields() {
 }
 
 #[test]
+fn a_cluster_does_not_yield_to_its_own_member_that_reports_no_recoveries() {
+    let intact = recovered(&[(20, 5), (30, 9)]);
+    let corrupt = Standing { recoveries: Vec::new(), ..intact.clone() };
+    assert!(!yields_to(&intact, &corrupt) && !yields_to(&corrupt, &intact));
+}
+
+#[test]
 fn of_two_survivors_with_an_order_only_one_proceeds() {
     let order = |id| plan(&[at(id, 2, 9)], Wishes::default(), 1).unwrap().order;
     let doing = |id, activity| [Standing { activity, ..at(id, 2, 9) }];
