@@ -5,6 +5,7 @@ use std::{
     io::{ErrorKind, Read, Write},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
+    sync::atomic::{AtomicU64, Ordering},
 };
 
 use anyhow::{Context, Result};
@@ -95,13 +96,43 @@ pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
     serde_json::from_slice(&json).with_context(|| format!("read {}", path.display()))
 }
 
-/// Replaces a JSON file durably and atomically.
+/// Replaces a JSON file durably and atomically. Each call has its own temporary file, because several
+/// threads and `etcdutl` may write the same note at once.
 pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {
-    let (temporary, json) = (with_suffix(path, "tmp"), serde_json::to_vec(value)?);
+    static WRITES: AtomicU64 = AtomicU64::new(0);
+    let suffix = format!("{}-{}.tmp", std::process::id(), WRITES.fetch_add(1, Ordering::Relaxed));
+    let (temporary, json) = (with_suffix(path, &suffix), serde_json::to_vec(value)?);
     // If a leftover cannot be removed, creating the file reports it.
     let _ = fs::remove_file(&temporary);
     let file = fs::File::options().write(true).create_new(true).mode(0o644).open(&temporary);
     let written = file.and_then(|mut file| file.write_all(&json).and_then(|()| file.sync_all()));
-    written.at("write", &temporary)?;
-    rename(&temporary, path)
+    let replaced = written.at("write", &temporary).and_then(|()| rename(&temporary, path));
+    if replaced.is_err() {
+        // The earlier failure matters more than one during cleanup.
+        let _ = fs::remove_file(&temporary);
+    }
+    replaced
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn concurrent_writers_each_leave_a_complete_note() {
+        let top = tempfile::tempdir().unwrap();
+        let dir = &DataDir::new(top.path(), None);
+        fs::create_dir(dir.member()).unwrap();
+        std::thread::scope(|scope| {
+            for by in 1..=4 {
+                scope.spawn(move || {
+                    for _ in 0..20 {
+                        dir.write(&Superseded { by, ..Superseded::default() }).unwrap();
+                        assert!(dir.read::<Superseded>().unwrap().is_some());
+                    }
+                });
+            }
+        });
+        assert_eq!(fs::read_dir(dir.member()).unwrap().count(), 1);
+    }
 }
