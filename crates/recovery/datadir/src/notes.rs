@@ -64,6 +64,12 @@ impl DataDir {
         self.read::<Roster>().ok().flatten().unwrap_or_default().0
     }
 
+    /// Returns whether the WAL is outside `member` and no member is known to have run in the data dir. A
+    /// mismatch between the two may then be an unmounted volume or a restore, and not corruption.
+    pub fn may_have_foreign_wal(&self) -> bool {
+        !self.wal().starts_with(self.member()) && !self.path_of::<Roster>().exists()
+    }
+
     /// Writes a note durably, as a whole or not at all.
     pub fn write<N: Note>(&self, note: &N) -> Result<()> {
         write_json(&self.path_of::<N>(), note)
@@ -117,6 +123,18 @@ pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_separate_wal_may_be_foreign_until_a_member_has_run_in_the_data_dir() {
+        let top = tempfile::tempdir().unwrap();
+        let (root, wal) = (top.path().join("data"), top.path().join("wal"));
+        let dir = DataDir::new(&root, Some(&wal));
+        assert!(dir.may_have_foreign_wal() && !DataDir::new(&root, None).may_have_foreign_wal());
+        fs::create_dir_all(dir.store()).unwrap();
+        assert!(dir.may_have_foreign_wal(), "a refused start leaves an empty backend");
+        dir.write(&Roster::default()).unwrap();
+        assert!(!dir.may_have_foreign_wal());
+    }
 
     #[test]
     fn concurrent_writers_each_leave_a_complete_note() {

@@ -95,6 +95,8 @@ impl Starter<'_> {
         match Wal::exists(&*self.settings.fs, dir.wal()) {
             Ok(false) if !is_fenced && empty::is_empty(dir) => return self.start_empty().await,
             Ok(false) | Err(_) if !is_fenced => return Ok(START),
+            // Healing would discard an intact WAL. The start checks whether it matches the backend.
+            Ok(true) if !is_fenced && dir.may_have_foreign_wal() => return Ok(START),
             _ => {}
         }
         let (local, fs) = (self.local.clone(), self.settings.fs.clone());
