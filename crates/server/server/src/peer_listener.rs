@@ -66,8 +66,8 @@ async fn serve_connection(
     local: Local,
 ) {
     let remote = stream.remote_address();
-    let stream = match accept_within(ARRIVAL, &acceptor, stream).await {
-        Some(Ok((stream, _))) => stream,
+    let (stream, is_verified) = match accept_within(ARRIVAL, &acceptor, stream).await {
+        Some(Ok((stream, identity))) => (stream, identity.certificate.is_some()),
         Some(Err(error)) => return crate::tls_setup::log_refusal("peer", remote, &error),
         None => {
             return tracing::debug!(
@@ -79,7 +79,7 @@ async fn serve_connection(
     let stopping = ports.clone();
     let answer = |request| {
         let (ports, local) = (ports.clone(), local.clone());
-        async move { route(&ports, &local, request).await }
+        async move { route(&ports, &local, is_verified, request).await }
     };
     let shutdown = async move { stopping.status.progress().wait_peers_stopping().await };
     if let Err(error) = rafthttp::serve_connection(stream, stalled, answer, shutdown).await {
@@ -98,13 +98,13 @@ async fn accept_within(
 }
 
 /// Raft's routes are the transport's; all others are about the cluster.
-async fn route(ports: &Routes, local: &Local, request: Request<Incoming>) -> Response<Body> {
+async fn route(ports: &Routes, local: &Local, is_verified: bool, request: Request<Incoming>) -> Response<Body> {
     let Some(transport) = ports.status.network().transport() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "server stopped\n");
     };
     match transport.serve(request).await {
         Served::Answer(response) => response.map(boxed),
-        Served::NotMine(request) => crate::self_heal::route(ports, local, request).await.map(boxed),
+        Served::NotMine(request) => crate::self_heal::route(ports, local, is_verified, request).await.map(boxed),
     }
 }
 

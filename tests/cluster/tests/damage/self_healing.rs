@@ -151,6 +151,24 @@ fn of_two_recovered_clusters_the_later_one_stops_and_can_overrule_the_other() ->
 }
 
 #[test]
+fn a_fence_request_that_no_known_peer_confirms_is_ignored() -> Result<()> {
+    Cluster::with(healing()?, async |cluster| {
+        spread(cluster, "key", VALUE).await?;
+        let host = cluster.member(0).peer_url().trim_start_matches("http://").to_owned();
+        let report = cluster::http::ask(&host, "GET /oxetcd/standing", &[], "").await?;
+        let mut forged: serde_json::Value = serde_json::from_str(&report.body)?;
+        let id = forged["cluster"].as_u64().context("the report has no cluster ID")?;
+        forged["cluster"] = serde_json::json!(id ^ 1);
+        forged["removed"] = serde_json::json!([id]);
+        let body = forged.to_string();
+        let response = cluster::http::ask(&host, "POST /oxetcd/fence", &[], &body).await?;
+        ensure!(response.body == "false", "{}", response.body);
+        ensure!(!cluster.member(0).data_dir().join("member/oxetcd.superseded").exists());
+        spread(cluster, "later", "1").await
+    })
+}
+
+#[test]
 fn a_member_with_newer_writes_reports_them_and_does_not_rejoin() -> Result<()> {
     Cluster::with(healing()?, async |cluster| {
         spread(cluster, "key", VALUE).await?;

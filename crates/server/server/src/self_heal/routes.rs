@@ -23,6 +23,7 @@ use tokio::time::timeout;
 use tonic::body::Body;
 
 use super::{
+    fenced,
     local::Local,
     peers::{self, FENCE_PATH, HEAL_PATH, REJOIN_PATH, Reply},
 };
@@ -52,10 +53,12 @@ impl From<&Handle> for Routes {
     }
 }
 
-/// Responds to a request that is not one of Raft's.
+/// Responds to a request that is not one of Raft's. `is_verified` says whether the sender has presented a
+/// trusted peer certificate.
 pub(crate) async fn route(
     ports: &Routes,
     local: &Local,
+    is_verified: bool,
     request: http::Request<Incoming>,
 ) -> Response<Body> {
     let response = match (request.uri().path(), request.method()) {
@@ -64,7 +67,7 @@ pub(crate) async fn route(
                 .await
         }
         (standing::PATH, _) => return method_not_allowed("GET"),
-        (FENCE_PATH, &Method::POST) => accept_fence(ports, local, request).await,
+        (FENCE_PATH, &Method::POST) => accept_fence(ports, local, is_verified, request).await,
         (HEAL_PATH | REJOIN_PATH, &Method::POST) if local.heals => {
             replace(ports, local, request).await
         }
@@ -117,9 +120,13 @@ async fn respond_with_report(
 }
 
 /// Marks the data dir if the sender's cluster has replaced this member's. The monitor then stops the member.
+///
+/// Without a verified certificate the request is only a hint: the member asks those of the named peer URLs that
+/// it already knows, and uses nothing but their responses.
 async fn accept_fence(
     ports: &Routes,
     local: &Local,
+    is_verified: bool,
     request: http::Request<Incoming>,
 ) -> Result<Response<Body>, Failure> {
     let body = Limited::new(request.into_body(), standing::ANSWER_BYTES_MAX).collect().await;
@@ -128,9 +135,20 @@ async fn accept_fence(
     else {
         return Ok(go_error(StatusCode::BAD_REQUEST, "error unmarshalling request"));
     };
-    let (dir, mark) = (local.dir.clone(), Superseded::of(&other));
-    let is_marked = fence::yields_to(&report(ports, local).await?, &other)
-        && matches!(executor::blocking(move || dir.write(&mark)).await, Ok(Ok(())));
+    let (own, claimed) = (report(ports, local).await?, Superseded::of(&other));
+    let mark = if !fence::yields_to(&own, &other) {
+        None
+    } else if is_verified {
+        Some(claimed)
+    } else {
+        let (_, mut urls) = local.addresses(&own, &[]);
+        urls.retain(|url| claimed.peer_urls.contains(url));
+        let replies = peers::ask(&ports.peers, &urls, None).await;
+        fenced::find(&ports.peers, &own, &urls, &replies).await
+    };
+    let Some(mark) = mark else { return Ok(json(StatusCode::OK, &false)) };
+    let dir = local.dir.clone();
+    let is_marked = matches!(executor::blocking(move || dir.write(&mark)).await, Ok(Ok(())));
     Ok(json(StatusCode::OK, &is_marked))
 }
 

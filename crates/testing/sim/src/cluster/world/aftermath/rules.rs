@@ -144,6 +144,7 @@ impl Aftermath {
             if fence::yields_to(&own, &report) {
                 return self.fence(host, &report);
             }
+            // Simulated members trust each other, like members with peer certificates.
             if self.hosts[other].live().is_some() && fence::yields_to(&report, &own) {
                 self.fence(other, &own)?;
             }
