@@ -32,7 +32,7 @@ impl Held {
             Err(backend::Error::Locked(_)) => return Ok(None),
             lock => drop(lock?),
         }
-        examine(&self.dir.wal, &self.dir.snap()).map(Some)
+        examine(self.dir.wal(), &self.dir.snap()).map(Some)
     }
 
     /// Describes what a recovery would do with each corrupt row of a stopped member. Fails if the corruption

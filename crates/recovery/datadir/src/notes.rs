@@ -51,7 +51,7 @@ impl Note for Failure {
 impl DataDir {
     /// Returns the file of a note.
     pub fn path_of<N: Note>(&self) -> PathBuf {
-        self.root.join(N::PATH)
+        self.root().join(N::PATH)
     }
 
     /// Reads a note, if it is there.
@@ -72,12 +72,15 @@ impl DataDir {
 
     /// Writes a note durably, as a whole or not at all.
     pub fn write<N: Note>(&self, note: &N) -> Result<()> {
-        write_json(&self.path_of::<N>(), note)
+        let path = self.path_of::<N>();
+        let _parent = self.act_in_parent_of(&path)?;
+        write_json(&path, note)
     }
 
     /// Removes a note durably, if it is there.
     pub fn remove<N: Note>(&self) -> Result<()> {
         let path = self.path_of::<N>();
+        let _parent = self.act_in_parent_of(&path)?;
         match fs::remove_file(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => {

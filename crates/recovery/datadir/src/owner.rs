@@ -15,7 +15,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 
-use crate::place::{DataDir, files_below, is_accessible, staged};
+use crate::place::{DataDir, files_below, is_accessible, shell_word, staged};
 
 const CAP_DAC_OVERRIDE: u32 = 1 << 1;
 const CAP_DAC_READ_SEARCH: u32 = 1 << 2;
@@ -201,7 +201,7 @@ impl DataDir {
     }
 
     pub(crate) fn owner(&self) -> Option<Owner> {
-        Owner::of(&self.owned_directory().unwrap_or_else(|| self.root.clone()))
+        Owner::of(&self.owned_directory().unwrap_or_else(|| self.root().to_path_buf()))
     }
 
     /// Makes root work as the member's user, so that files get their final owner and nothing in the data
@@ -211,7 +211,7 @@ impl DataDir {
         let Some(owner) = self.owner().filter(|owner| owner.uid != caller().uid) else {
             return Ok(Acting::UNCHANGED);
         };
-        let root = self.root.display();
+        let root = self.root().display();
         if !can_switch() {
             // A member may reach its files through their group, as on OpenShift.
             let runs_as = self.record().map_or(caller().uid, |record| record.uid);
@@ -221,33 +221,80 @@ impl DataDir {
             );
             return Ok(Acting::UNCHANGED);
         }
-        let switched = self.capabilities_needed(owner).and_then(|kept| owner.act(kept));
-        switched.with_context(|| format!("failed to act as user {}, who owns {root}", owner.uid))
+        let failed = || format!("failed to act as user {}, who owns {root}", owner.uid);
+        let kept = self.capabilities_needed(owner).with_context(failed)?;
+        let acting = owner.act(kept).with_context(failed)?;
+        self.check_files(owner, kept)?;
+        Ok(acting)
     }
 
-    /// Returns the privileges without which the owner could not use the paths that root has specified.
+    /// Returns the privileges without which the owner could not reach the paths that root has specified.
     fn capabilities_needed(&self, owner: Owner) -> io::Result<u32> {
-        let named = self.is_wal_named.then_some(&self.wal);
-        let is_roots =
-            |file: &fs::Metadata| file.uid() == 0 && (file.is_dir() || file.nlink() == 1);
-        // Left by a member that ran as root, or by a tool of an earlier release.
-        let trees = [self.member(), staged(&self.member())].into_iter().chain(named.cloned());
-        let has_files_of_root = trees.flat_map(files_below).any(|(_, file)| is_roots(&file));
-
-        let parents = named.and_then(|wal| wal.parent()).into_iter().chain([&*self.root]);
         let is_foreign = |dir: &&Path| Owner::of(dir).is_some_and(|other| other.uid != owner.uid);
-        let foreign_parents: Vec<&Path> = parents.filter(is_foreign).collect();
-        let foreign_ancestors: Vec<&Path> = self.root.ancestors().filter(is_foreign).collect();
+        let above_wal = self.named_wal().into_iter().flat_map(|wal| wal.ancestors().skip(1));
+        let ancestors: Vec<&Path> =
+            self.root().ancestors().chain(above_wal).filter(is_foreign).collect();
         let can_search = Identity::current()?.has(CAP_DAC_READ_SEARCH);
         let _owner = owner.act(0)?;
-        let is_hidden = !foreign_ancestors.iter().all(|dir| is_accessible(dir, libc::X_OK));
-        let is_read_only = !foreign_parents.iter().all(|dir| is_accessible(dir, libc::W_OK));
-        Ok(match (has_files_of_root || is_read_only, is_hidden) {
-            (false, false) => 0,
-            // A container's volume, seen from its host.
-            (false, true) if can_search => CAP_DAC_READ_SEARCH,
-            _ => FILE_CAPABILITIES,
+        // A container's volume, seen from its host, is in a directory that only root can enter.
+        let is_hidden = !ancestors.iter().all(|dir| is_accessible(dir, libc::X_OK));
+        Ok(match (is_hidden, can_search) {
+            (false, _) => 0,
+            (true, true) => CAP_DAC_READ_SEARCH,
+            (true, false) => CAP_DAC_OVERRIDE,
         })
+    }
+
+    /// Refuses files that the owner cannot change, and links that root would follow with its own permissions.
+    fn check_files(&self, owner: Owner, kept: u32) -> Result<()> {
+        let named = self.named_wal().map(Path::to_path_buf);
+        for top in [self.member(), staged(&self.member())].into_iter().chain(named) {
+            for (path, file) in files_below(top.clone()) {
+                let is_link = match file.is_symlink() {
+                    true => file.uid() != 0,
+                    false => file.is_file() && file.nlink() > 1 && file.uid() != owner.uid,
+                };
+                ensure!(
+                    !is_link || kept & CAP_DAC_OVERRIDE == 0,
+                    "{} is a link, which root does not follow here: replace it with its target",
+                    path.display()
+                );
+                // Left by a member that ran as root, or by a tool of an earlier release.
+                let is_roots = file.uid() == 0
+                    && !file.is_symlink()
+                    && !path.iter().any(|name| name == "lost+found");
+                ensure!(
+                    !is_roots || is_accessible(&path, libc::W_OK),
+                    "{} belongs to root, so the member's user cannot change it: run `chown -R {}:{} {}`",
+                    path.display(),
+                    owner.uid,
+                    owner.gid,
+                    shell_word(&top.to_string_lossy())
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets root, while it acts as the owner, create, rename and remove `entry` in a directory that the owner
+    /// cannot write to. That must be the data dir, or the parent of a WAL directory that root has specified.
+    /// Keep the result only for that step, and open none of the member's files in the meantime.
+    pub(crate) fn act_in_parent_of(&self, entry: &Path) -> Result<Acting> {
+        let wal_parent = self.named_wal().and_then(Path::parent);
+        let is_foreign =
+            |dir: &Path| Owner::of(dir).map(|its| its.uid) != self.owner().map(|own| own.uid);
+        let is_needed = entry.parent().is_some_and(|dir| {
+            (dir == self.root() || Some(dir) == wal_parent)
+                && !is_accessible(dir, libc::R_OK | libc::W_OK)
+                && is_foreign(dir)
+        });
+        if !is_needed || !can_switch() {
+            return Ok(Acting::UNCHANGED);
+        }
+        Ok(Acting::switch(|identity| {
+            let own = &mut identity.capabilities[0];
+            own.effective |= own.permitted & CAP_DAC_OVERRIDE;
+        })?)
     }
 
     /// Makes root use exactly the permissions of the member's user, to open files that the member has named.
@@ -256,5 +303,42 @@ impl DataDir {
             Some(owner) => Ok(owner.act(0)?),
             None => Ok(Acting::UNCHANGED),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt, lchown, symlink};
+
+    use super::*;
+    use crate::Repair;
+
+    #[test]
+    #[ignore = "needs root"]
+    fn root_swaps_directories_in_its_own_parent_but_follows_no_link_with_its_permissions() {
+        let top = tempfile::tempdir_in("/tmp").unwrap();
+        fs::set_permissions(top.path(), fs::Permissions::from_mode(0o755)).unwrap();
+        let (wal, secret) = (top.path().join("wal"), top.path().join("secret"));
+        let dir = DataDir::new(&top.path().join("data"), Some(&wal));
+        fs::create_dir_all(dir.snap()).unwrap();
+        fs::create_dir(&wal).unwrap();
+        fs::write(&secret, "kept").unwrap();
+        let link = dir.snap().join("link");
+        symlink(&secret, &link).unwrap();
+        for path in [dir.member(), wal, link.clone()] {
+            lchown(path, Some(65534), Some(65534)).unwrap();
+        }
+        assert!(dir.act_as_owner().err().unwrap().to_string().contains("chown -R 65534:65534"));
+        lchown(dir.snap(), Some(65534), Some(65534)).unwrap();
+
+        let refusal = dir.preflight_as_member(Repair::Recover).unwrap_err().to_string();
+        assert!(refusal.contains("stop the member") && refusal.contains(&dir.command("recover")));
+
+        let _owner = dir.act_as_owner().unwrap();
+        let held = dir.hold().unwrap();
+        let new = held.prepare(Repair::Heal).unwrap();
+        assert!(fs::write(&link, "overwritten").is_err());
+        new.swap("old").unwrap();
+        assert!(top.path().join("wal.old").exists() && !dir.is_in_repair());
     }
 }

@@ -17,10 +17,10 @@ pub(crate) const DEFAULT_WAL: &str = "member/wal";
 /// The directories of a member.
 #[derive(Clone, Debug)]
 pub struct DataDir {
-    pub(crate) root: PathBuf,
-    pub(crate) wal: PathBuf,
+    root: PathBuf,
+    wal: PathBuf,
     /// Whether the caller specified the WAL directory, as opposed to the default or the member's record.
-    pub(crate) is_wal_named: bool,
+    is_wal_named: bool,
 }
 
 /// A data dir that no other process repairs or begins to start on while this lives.
@@ -49,6 +49,16 @@ impl DataDir {
     /// Returns the WAL directory.
     pub fn wal(&self) -> &Path {
         &self.wal
+    }
+
+    /// Returns the WAL directory if the caller has specified it.
+    pub(crate) fn named_wal(&self) -> Option<&Path> {
+        self.is_wal_named.then_some(self.wal.as_path())
+    }
+
+    /// Uses the WAL directory from the member's record, which does not count as specified by the caller.
+    pub(crate) fn with_recorded_wal(self, wal: PathBuf) -> DataDir {
+        DataDir { wal, is_wal_named: false, ..self }
     }
 
     /// Returns `member/snap`.

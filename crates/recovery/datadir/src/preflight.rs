@@ -73,14 +73,29 @@ impl DataDir {
     /// call it too.
     pub fn preflight(&self, repair: Repair) -> Result<()> {
         self.check_renames(repair)?;
+        {
+            let _data_parent = self.act_in_parent_of(&self.member())?;
+            let _wal_parent = self.act_in_parent_of(self.wal())?;
+            self.check_permissions(repair)?;
+        }
+        self.check_space(repair, disk_room)
+    }
+
+    /// Like [`DataDir::preflight`], for a repair that the running member performs without root's permissions.
+    pub fn preflight_as_member(&self, repair: Repair) -> Result<()> {
+        let _owner = self.act_strictly_as_owner()?;
+        self.check_renames(repair)?;
         self.check_permissions(repair)?;
         self.check_space(repair, disk_room)
     }
 
     fn check_renames(&self, repair: Repair) -> Result<()> {
         let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
-        let renamed =
-            if repair.swaps() { vec![self.member(), self.wal.clone()] } else { vec![self.store()] };
+        let renamed = if repair.swaps() {
+            vec![self.member(), self.wal().to_path_buf()]
+        } else {
+            vec![self.store()]
+        };
         for dir in renamed {
             let Ok(own) = dir.symlink_metadata() else { continue };
             let path = dir.display();
@@ -105,7 +120,7 @@ impl DataDir {
     }
 
     fn check_permissions(&self, repair: Repair) -> Result<()> {
-        let mut changed = vec![self.snap(), self.wal.clone()];
+        let mut changed = vec![self.snap(), self.wal().to_path_buf()];
         if repair.swaps() {
             changed = self.directories().iter().map(|dir| parent(dir).to_owned()).collect();
             let left = self.directories().into_iter().flat_map(|dir| files_below(staged(&dir)));
@@ -115,11 +130,12 @@ impl DataDir {
             |dir: &&PathBuf| dir.exists() && !is_accessible(dir, libc::W_OK | libc::X_OK);
         let Some(dir) = changed.iter().find(is_denied) else { return Ok(()) };
         let (path, uid) = (shell_word(&dir.to_string_lossy()), self.owner().map_or(0, |o| o.uid));
-        if dir == parent(&self.wal) && !dir.starts_with(&self.root) {
+        if dir == parent(self.wal()) && !dir.starts_with(self.root()) {
+            let words = if repair == Repair::Recover { "recover" } else { "rebuild --replace" };
             bail!(
                 "cannot replace the WAL directory because user {uid} cannot write to its parent \
-                 {path}: make that directory writable, or run etcdutl as root with --wal-dir {}",
-                shell_word(&self.wal.to_string_lossy())
+                 {path}: make that directory writable, or stop the member and run `{}` as root",
+                DataDir::new(self.root(), Some(self.wal())).command(words)
             );
         }
         bail!(
@@ -136,7 +152,7 @@ impl DataDir {
         let places = match repair {
             Repair::Rebuild { .. } => vec![(self.snap().join("tmp-rebuild"), backend)],
             Repair::Export { .. } => vec![(self.snap().join("tmp-export-db"), backend)],
-            _ => vec![(staged(&self.member()), backend), (staged(&self.wal), wal)],
+            _ => vec![(staged(&self.member()), backend), (staged(self.wal()), wal)],
         };
         let mut disks: BTreeMap<u64, (&Path, u64)> = BTreeMap::new();
         for (place, bytes) in &places {
@@ -170,7 +186,8 @@ impl DataDir {
                 .iter()
                 .any(|s| name.contains(s))
         };
-        let entries = [self.root.clone(), self.snap()].map(fs::read_dir).into_iter().flatten();
+        let entries =
+            [self.root().to_path_buf(), self.snap()].map(fs::read_dir).into_iter().flatten();
         let old = entries.flatten().flatten().map(|entry| entry.path()).filter(is_old);
         let old: Vec<String> = old.map(|path| path.display().to_string()).collect();
         match old.is_empty() {
@@ -213,7 +230,7 @@ mod tests {
         let top = tempfile::tempdir().unwrap();
         let dir = DataDir::new(&top.path().join("data"), Some(&top.path().join("wal")));
         fs::create_dir_all(dir.store()).unwrap();
-        fs::create_dir(dir.root.join("member.damaged")).unwrap();
+        fs::create_dir(dir.root().join("member.damaged")).unwrap();
         fs::File::create(dir.store().join(DATA_NAME)).unwrap().set_len(50_000_000).unwrap();
         dir.check_space(Repair::Heal, |_| Some(229_000_000)).unwrap();
         dir.check_space(Repair::Recover, |_| Some(115_000_000)).unwrap();

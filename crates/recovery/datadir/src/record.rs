@@ -70,7 +70,8 @@ impl DataDir {
     pub fn locate(root: &Path, wal: Option<&Path>) -> Result<DataDir> {
         let mut dir = DataDir::new(root, wal);
         if let Some(record) = dir.record().filter(|_| wal.is_none()) {
-            dir.wal = dir.recorded_wal(&record)?;
+            let recorded = dir.recorded_wal(&record)?;
+            dir = dir.with_recorded_wal(recorded);
         }
         Ok(dir)
     }
@@ -79,10 +80,10 @@ impl DataDir {
     pub fn write_record(&self, peer_tls: TlsFiles, client_tls: TlsFiles) -> Result<()> {
         let Owner { uid, gid } = caller();
         let record = Record {
-            data_dir: self.root.clone(),
-            data_dir_inode: inode(&self.root),
-            wal_dir: self.wal.strip_prefix(&self.root).unwrap_or(&self.wal).to_owned(),
-            wal_dir_inode: inode(&self.wal),
+            data_dir: self.root().to_path_buf(),
+            data_dir_inode: inode(self.root()),
+            wal_dir: self.wal().strip_prefix(self.root()).unwrap_or(self.wal()).to_owned(),
+            wal_dir_inode: inode(self.wal()),
             uid,
             gid,
             peer_tls: peer_tls.map(absolute),
@@ -106,28 +107,28 @@ impl DataDir {
         let wal = &record.wal_dir;
         let is_inside = wal.components().all(|part| matches!(part, Component::Normal(_)));
         if is_inside && wal.file_name().is_some() {
-            return Ok(self.root.join(wal));
+            return Ok(self.root().join(wal));
         }
         // An interrupted swap may have left only the replacement.
         let present = || [wal.clone(), staged(wal)].into_iter().filter(|dir| dir.is_dir());
-        let is_same_pair = inode(&self.root) == record.data_dir_inode
+        let is_same_pair = inode(self.root()) == record.data_dir_inode
             && present().any(|dir| inode(&dir) == record.wal_dir_inode);
         let uid = |owner: Option<Owner>| owner.map(|owner| owner.uid);
         let problem = if !wal.is_absolute() || present().next().is_none() {
             "which does not exist here"
-        } else if self.root != record.data_dir && !is_same_pair {
+        } else if self.root() != record.data_dir && !is_same_pair {
             "but this data directory is a copy, or is mounted elsewhere, so that WAL may belong to another one"
         } else if present().any(|dir| uid(Owner::of(&dir)) != uid(self.owner())) {
             "which belongs to a different user than the data directory"
         } else {
             return Ok(wal.clone());
         };
-        let default = self.root.join(DEFAULT_WAL);
+        let default = self.root().join(DEFAULT_WAL);
         ensure!(
             default.is_dir(),
             "the member in {} last used the WAL directory {wal:?}, {problem}: specify its WAL \
              directory with --wal-dir",
-            self.root.display()
+            self.root().display()
         );
         Ok(default)
     }

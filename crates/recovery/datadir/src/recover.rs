@@ -57,7 +57,7 @@ impl Held {
         fs::create_dir(&store).at("mkdir", &store)?;
         let data = store.join(DATA_NAME);
         copy(&self.dir.store().join(DATA_NAME), &data).at("copy the backend to", &data)?;
-        let mut old = examine(&self.dir.wal, &snap)?;
+        let mut old = examine(self.dir.wal(), &snap)?;
         if let Some(Fault::Rows(rows)) = old.fault.as_ref().filter(|_| !order.drop_corrupt_rows) {
             bail!(
                 "cannot recover from the surviving member because {rows}: to recover all other data, run `{}`",
@@ -70,7 +70,7 @@ impl Held {
             backend.commit(&salvage.ops)?;
             drop(backend);
             staged.write(&DroppedRows(salvage.rows))?;
-            old = examine(&self.dir.wal, &snap)?;
+            old = examine(self.dir.wal(), &snap)?;
         }
         let old = intact(old)?;
         ensure!(
@@ -79,11 +79,13 @@ impl Held {
             self.dir.command("recover")
         );
 
-        let log = Log::read(&OsFs, &self.dir.wal)?;
+        let log = Log::read(&OsFs, self.dir.wal())?;
         let backend = Arc::new(LmdbBackend::open(&store, LmdbOptions::default())?);
         let new =
             NewLog { fs: Arc::new(OsFs), wal_dir: &wal, snap_dir: &snap, options: wal_options() };
+        let wal_parent = self.dir.act_in_parent_of(&wal)?;
         refound(order, &log, backend, new)?;
+        drop(wal_parent);
         let standing = intact(examine(&wal, &snap)?)?;
         Ok((standing, staged.swap("before-recovery")?))
     }

@@ -67,19 +67,20 @@ impl DataDir {
 
     /// Returns the directories that a swap replaces, in order.
     pub(crate) fn directories(&self) -> Vec<PathBuf> {
-        let separate = Some(self.wal.clone()).filter(|wal| !wal.starts_with(self.member()));
+        let separate = Some(self.wal().to_path_buf()).filter(|wal| !wal.starts_with(self.member()));
         separate.into_iter().chain([self.member()]).collect()
     }
 
     fn finish_swap(&self) -> Result<()> {
         let Some(journal) = self.read::<Journal>()? else { return Ok(()) };
-        let root = self.root.display();
+        let root = self.root().display();
         ensure!(
             journal.folders == self.directories().len(),
             "a repair of {root} was interrupted: to complete it, specify the same --wal-dir as before"
         );
         ensure!(!journal.aside.contains('/'), "{root}/{} is invalid", Journal::PATH);
-        let replace = |dir: &PathBuf| {
+        let replace = |dir: &PathBuf| -> Result<()> {
+            let _parent = self.act_in_parent_of(dir)?;
             if dir.exists() {
                 rename(dir, &with_suffix(dir, &journal.aside))?;
             }
@@ -99,7 +100,10 @@ impl DataDir {
     fn clear_staged(&self) -> Result<()> {
         let names = |dir: PathBuf| [with_suffix(&staged(&dir), "tmp"), staged(&dir)];
         let mut left = self.directories().into_iter().flat_map(names).filter(|dir| dir.exists());
-        left.try_for_each(|dir| fs::remove_dir_all(&dir).at("remove", &dir))
+        left.try_for_each(|dir| {
+            let _parent = self.act_in_parent_of(&dir)?;
+            fs::remove_dir_all(&dir).at("remove", &dir)
+        })
     }
 }
 
@@ -109,9 +113,12 @@ impl Held {
     pub fn prepare(&self, repair: Repair) -> Result<Staged> {
         self.dir.preflight(repair)?;
         self.dir.clear_staged()?;
+        let member = staged(&self.dir.member());
         let staged = Staged(self.dir.clone());
-        let snap = staged.snap();
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(&snap).at("mkdir", &snap)?;
+        for dir in [member, staged.snap()] {
+            let _parent = self.dir.act_in_parent_of(&dir)?;
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir).at("mkdir", &dir)?;
+        }
         if repair != Repair::Recover {
             staged.create_wal(&Metadata::default())?.close()?;
         }
@@ -134,12 +141,13 @@ impl Staged {
 
     /// Returns the new WAL directory.
     pub fn wal(&self) -> PathBuf {
-        self.place_of(&self.0.wal)
+        self.place_of(self.0.wal())
     }
 
     /// Creates the new member's WAL, in place of the trial one.
     pub fn create_wal(&self, ids: &Metadata) -> Result<Wal> {
         let dir = self.wal();
+        let _parent = self.0.act_in_parent_of(&dir)?;
         if dir.exists() {
             fs::remove_dir_all(&dir).at("remove", &dir)?;
         }
@@ -174,7 +182,7 @@ impl Staged {
 
     fn decide(&self, label: &str) -> Result<String> {
         if let Some(mut record) = self.0.record() {
-            if record.wal_dir_inode == inode(&self.0.wal) {
+            if record.wal_dir_inode == inode(self.0.wal()) {
                 record.wal_dir_inode = inode(&self.wal());
             }
             self.write(&record)?;
@@ -183,6 +191,7 @@ impl Staged {
         sync(&self.snap())?;
         for dir in dirs.iter().map(|dir| staged(dir)) {
             sync(&dir)?;
+            let _parent = self.0.act_in_parent_of(&dir)?;
             dir.parent().map_or(Ok(()), sync)?;
         }
         let mut suffixes =

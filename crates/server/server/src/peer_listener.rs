@@ -98,13 +98,20 @@ async fn accept_within(
 }
 
 /// Raft's routes are the transport's; all others are about the cluster.
-async fn route(ports: &Routes, local: &Local, is_verified: bool, request: Request<Incoming>) -> Response<Body> {
+async fn route(
+    ports: &Routes,
+    local: &Local,
+    is_verified: bool,
+    request: Request<Incoming>,
+) -> Response<Body> {
     let Some(transport) = ports.status.network().transport() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "server stopped\n");
     };
     match transport.serve(request).await {
         Served::Answer(response) => response.map(boxed),
-        Served::NotMine(request) => crate::self_heal::route(ports, local, is_verified, request).await.map(boxed),
+        Served::NotMine(request) => {
+            crate::self_heal::route(ports, local, is_verified, request).await.map(boxed)
+        }
     }
 }
 

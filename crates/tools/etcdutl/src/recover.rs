@@ -84,9 +84,13 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
     let dir = found.dirs.get(&order.survivor.id);
     if let Some(dir) = dir {
         // A running member does the work itself, without root's permissions.
-        let is_running = survivor.state != State::Stopped;
-        let _owner = if is_running { dir.act_strictly_as_owner() } else { dir.act_as_owner() }?;
-        dir.preflight(Repair::Recover).context("nothing was changed")?;
+        let checked = if survivor.state == State::Stopped {
+            let _owner = dir.act_as_owner()?;
+            dir.preflight(Repair::Recover)
+        } else {
+            dir.preflight_as_member(Repair::Recover)
+        };
+        checked.context("nothing was changed")?;
     }
     if config.dry_run {
         return Ok("Dry run: nothing was changed.\n".to_owned());
