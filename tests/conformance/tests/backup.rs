@@ -3,6 +3,8 @@
 
 #[path = "backup/health.rs"]
 mod health;
+#[path = "backup/keys.rs"]
+mod keys;
 #[path = "backup/restore.rs"]
 mod restore;
 
@@ -229,7 +231,7 @@ async fn what_cannot_be_done_is_said() -> Result<()> {
         (&["backup", "ls"][..], "--from is required"),
         (&["backup", "ls", "--from", &url], "no backup found at"),
         (&["backup", "verify", "--from", &url], "no backup"),
-        (&["backup", "get-back", "--yes", "--from", &url], "expects exactly one key"),
+        (&["backup", "get-back", "--yes", "--from", &url], "expects at least one key"),
         (&["backup", "get-back", "a", "--yes", "--from", &url], "use --at or --revision"),
         (&["backup", "get-back", "a", "--yes", "--at", "noon"], "invalid --at"),
     ] {

@@ -17,6 +17,7 @@ pub use reading::{arguments, read};
 pub use shell::{
     Etcdctl,
     console::{Connect, run as console},
+    read::glob,
     run as shell,
 };
 pub use tree::{

@@ -13,7 +13,7 @@ mod help;
 mod output;
 mod path;
 mod place;
-mod read;
+pub(crate) mod read;
 mod verbs;
 mod watching;
 mod words;

@@ -194,7 +194,7 @@ impl<'a> Pattern<'a> {
 
 /// Whether the whole text fits: `*` is any bytes, `?` one, both without `/`. Goes back to the last
 /// `*` only, which is enough when it can be followed by anything.
-fn glob(pattern: &[u8], text: &[u8]) -> bool {
+pub fn glob(pattern: &[u8], text: &[u8]) -> bool {
     let (mut p, mut t) = (0, 0);
     let mut star = None;
     while t < text.len() {

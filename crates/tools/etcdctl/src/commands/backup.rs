@@ -1,10 +1,16 @@
 //! `backup`: commands for continuous backup (docs/operate/backup.md). Some query running members, and some
 //! read object storage directly. The v2 tool has an unrelated command with the same name.
 
+mod apply;
 mod bucket;
 mod changes;
+mod history;
 mod members;
+mod object;
+mod pattern;
 mod restore_keys;
+mod restore_namespace;
+mod source;
 mod spans;
 
 use etcdutl::restore::flags::{FROM, KEY_FILE, TIMELINE};
@@ -67,6 +73,8 @@ pub(crate) static COMMAND: Command = Command::parent(
         .flags(&[FROM, KEY_FILE, TIMELINE]),
         &restore_keys::COMMAND,
         &restore_keys::OLD_NAME,
+        &restore_namespace::COMMAND,
+        &history::COMMAND,
     ],
 )
 .long("Manages the continuous backup that members write when they run with --backup-url")

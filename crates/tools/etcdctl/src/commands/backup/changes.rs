@@ -1,105 +1,82 @@
-//! What it takes to have keys as they were: the keys of two states side by side, and the transactions that
-//! write the difference.
+//! Compares the keys of two states, and writes the differences in transactions that never overwrite a
+//! concurrent write.
 
-use std::{cmp::Ordering, collections::VecDeque};
+use std::cmp::Ordering;
 
 use api::{
-    etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest},
+    etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest},
     kv::KeyValue,
 };
 use bytes::Bytes;
 use client::kv::{delete_op, put_op, txn, written_at};
-use go_flags::exit::Failure;
+use go_flags::exit::{Failure, Outcome};
 
-/// Keys that are read at once.
-const PAGE: i64 = 1000;
-/// Bytes of keys and values in one transaction, well below what etcd accepts.
+use super::source::Keys;
+
+/// The maximum size of the keys and values in one transaction. It is well below etcd's request limit.
 const BYTES_MAX: usize = 1 << 20;
 
-/// Keys that were read, and whether there are more.
-type Page = Result<(Vec<KeyValue>, bool), Failure>;
-
-/// A key that differs.
+/// A key in both states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Change {
-    /// What it is now, if it is there.
+    /// Its current version, if it exists.
     pub(super) now: Option<KeyValue>,
-    /// What it was, if it was there.
+    /// Its version at the restore point, if it existed.
     pub(super) then: Option<KeyValue>,
 }
 
 impl Change {
-    /// The key.
+    /// Returns the key.
     pub(super) fn key(&self) -> Bytes {
         let kv = self.now.as_ref().or(self.then.as_ref());
         kv.map(|kv| kv.key.clone()).unwrap_or_default()
     }
 
-    /// Whether the key was created since.
-    pub(super) fn is_newer(&self) -> bool {
-        self.then.is_none()
+    /// Returns the current value and the value at the restore point.
+    pub(super) fn values(&self) -> (Option<&[u8]>, Option<&[u8]>) {
+        (self.now.as_ref().map(|kv| &kv.value[..]), self.then.as_ref().map(|kv| &kv.value[..]))
     }
 
     fn bytes(&self) -> usize {
-        self.key().len() + self.then.as_ref().map_or(0, |kv| kv.value.len())
+        // The key is in the comparison and in the write.
+        2 * self.key().len() + self.then.as_ref().map_or(0, |kv| kv.value.len())
     }
 }
 
-/// The keys of a range in their order, read page by page with `read`.
-pub(super) struct Keys<R> {
-    request: RangeRequest,
-    read: R,
-    page: VecDeque<KeyValue>,
-    is_done: bool,
+/// Returns the next key that is in either range, whether or not its values differ.
+pub(super) fn next_pair(
+    now: &mut Keys<'_>,
+    then: &mut Keys<'_>,
+) -> Result<Option<Change>, Failure> {
+    let order = match (now.peek()?, then.peek()?) {
+        (None, None) => return Ok(None),
+        (Some(_), None) => Ordering::Less,
+        (None, Some(_)) => Ordering::Greater,
+        (Some(now), Some(then)) => now.key.cmp(&then.key),
+    };
+    let now = if order.is_le() { now.pop()? } else { None };
+    let then = if order.is_ge() { then.pop()? } else { None };
+    Ok(Some(Change { now, then }))
 }
 
-impl<R: FnMut(&RangeRequest) -> Page> Keys<R> {
-    /// Those that `request` asks for.
-    pub(super) fn new(request: RangeRequest, read: R) -> Keys<R> {
-        let request = RangeRequest { limit: PAGE, ..request };
-        Keys { request, read, page: VecDeque::new(), is_done: false }
-    }
-
-    fn peek(&mut self) -> Result<Option<&KeyValue>, Failure> {
-        if self.page.is_empty() && !self.is_done {
-            let (kvs, has_more) = (self.read)(&self.request)?;
-            if let Some(last) = kvs.last() {
-                self.request.key = [&last.key[..], &[0]].concat().into();
-            }
-            self.is_done = !has_more || kvs.is_empty();
-            self.page = kvs.into();
-        }
-        Ok(self.page.front())
-    }
+/// How far [`write`] has come.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Written {
+    /// The number of changes that were committed.
+    pub(super) count: usize,
+    /// The keys that were skipped because another client wrote them after they were read.
+    pub(super) conflicts: Vec<Bytes>,
 }
 
-/// The keys whose values differ, in their order.
-pub(super) fn changes<N, T>(now: &mut Keys<N>, then: &mut Keys<T>) -> Result<Vec<Change>, Failure>
-where
-    N: FnMut(&RangeRequest) -> Page,
-    T: FnMut(&RangeRequest) -> Page,
-{
-    let mut changes = Vec::new();
-    loop {
-        let order = match (now.peek()?, then.peek()?) {
-            (None, None) => return Ok(changes),
-            (Some(_), None) => Ordering::Less,
-            (None, Some(_)) => Ordering::Greater,
-            (Some(now), Some(then)) => now.key.cmp(&then.key),
-        };
-        let now = if order.is_le() { now.page.pop_front() } else { None };
-        let then = if order.is_ge() { then.page.pop_front() } else { None };
-        let value = |kv: &Option<KeyValue>| kv.as_ref().map(|kv| kv.value.clone());
-        if value(&now) != value(&then) {
-            changes.push(Change { now, then });
-        }
-    }
-}
-
-/// Transactions of at most `ops_max` changes each, with the number of them. One fails as a whole if a key
-/// is not as it was read.
-pub(super) fn transactions(changes: &[Change], ops_max: usize) -> Vec<(TxnRequest, usize)> {
-    let mut transactions = Vec::new();
+/// Writes the changes in order, at most `ops_max` in a transaction. `commit` returns whether the comparisons
+/// of a transaction held. If not, the transaction is halved until the modified keys are found, and all others
+/// are still written.
+pub(super) fn write(
+    changes: &[Change],
+    ops_max: usize,
+    commit: &mut dyn FnMut(TxnRequest) -> Result<bool, Failure>,
+    written: &mut Written,
+) -> Outcome {
     let mut rest = changes;
     while !rest.is_empty() {
         let mut bytes = 0;
@@ -110,23 +87,31 @@ pub(super) fn transactions(changes: &[Change], ops_max: usize) -> Vec<(TxnReques
         let count = rest.iter().take(ops_max).take_while(fits).count().max(1);
         let (batch, others) = rest.split_at(count);
         rest = others;
-        let compare = batch.iter().map(|change| {
-            let revision = change.now.as_ref().map_or(0, |kv| kv.mod_revision);
-            written_at(change.key(), revision)
-        });
-        let write = batch.iter().map(|change| match &change.then {
-            None => delete_op(DeleteRangeRequest { key: change.key(), ..Default::default() }),
-            Some(then) => put_op(PutRequest {
-                key: then.key.clone(),
-                value: then.value.clone(),
-                // The lease that it had is over. One that it has now stays.
-                ignore_lease: change.now.is_some(),
-                ..PutRequest::default()
-            }),
-        });
-        transactions.push((txn(compare.collect(), write.collect(), Vec::new()), count));
+        match (commit(transaction(batch))?, batch) {
+            (true, _) => written.count += count,
+            (false, [change]) => written.conflicts.push(change.key()),
+            (false, _) => write(batch, count.div_ceil(2), commit, written)?,
+        }
     }
-    transactions
+    Ok(())
+}
+
+fn transaction(batch: &[Change]) -> TxnRequest {
+    let compare = batch.iter().map(|change| {
+        let revision = change.now.as_ref().map_or(0, |kv| kv.mod_revision);
+        written_at(change.key(), revision)
+    });
+    let write = batch.iter().map(|change| match &change.then {
+        None => delete_op(DeleteRangeRequest { key: change.key(), ..Default::default() }),
+        Some(then) => put_op(PutRequest {
+            key: then.key.clone(),
+            value: then.value.clone(),
+            // An existing key keeps its current lease. The earlier lease is never restored.
+            ignore_lease: change.now.is_some(),
+            ..PutRequest::default()
+        }),
+    });
+    txn(compare.collect(), write.collect(), Vec::new())
 }
 
 #[cfg(test)]
@@ -135,45 +120,54 @@ mod tests {
 
     use super::*;
 
-    fn kv(key: &str, value: &str, mod_revision: i64) -> KeyValue {
+    fn kv(key: &str, value: &str, mod_revision: i64) -> Option<KeyValue> {
         let (key, value) = (key.to_owned().into(), value.to_owned().into());
-        KeyValue { key, value, mod_revision, ..KeyValue::default() }
+        Some(KeyValue { key, value, mod_revision, ..KeyValue::default() })
     }
 
-    /// Pages of two keys.
-    fn keys(kvs: Vec<KeyValue>) -> Keys<impl FnMut(&RangeRequest) -> Page> {
-        Keys::new(RangeRequest::default(), move |request: &RangeRequest| {
-            let rest: Vec<_> = kvs.iter().filter(|kv| kv.key >= request.key).cloned().collect();
-            Ok((rest.iter().take(2).cloned().collect(), rest.len() > 2))
-        })
+    fn missing(keys: &str, value: &str) -> Vec<Change> {
+        keys.split(' ').map(|key| Change { now: None, then: kv(key, value, 1) }).collect()
     }
 
     #[test]
-    fn only_what_differs_is_written_and_only_if_it_is_as_it_was_read() {
-        let now = vec![kv("a", "1", 5), kv("b", "new", 6), kv("c", "", 7), kv("e", "1", 8)];
-        let then = vec![kv("a", "1", 2), kv("b", "old", 3), kv("d", "1", 4), kv("e", "1", 4)];
-        let found = changes(&mut keys(now), &mut keys(then)).unwrap();
-        let short: Vec<_> = found.iter().map(|of| (of.key(), of.is_newer())).collect();
-        let expected = [("b", false), ("c", true), ("d", false)];
-        assert_eq!(short, expected.map(|(key, is_newer)| (Bytes::from(key), is_newer)));
-
-        let written = transactions(&found, 2);
-        assert_eq!(written.iter().map(|(_, count)| *count).collect::<Vec<_>>(), [2, 1]);
-        let (first, second) = (&written[0].0, &written[1].0);
-        let revisions: Vec<_> = first.compare.iter().map(|of| of.target_union.clone()).collect();
-        assert_eq!(revisions, [6, 7].map(|of| Some(TargetUnion::ModRevision(of))));
-        assert!(matches!(first.success[1].request, Some(Request::RequestDeleteRange(_))));
-        let Some(Request::RequestPut(put)) = &second.success[0].request else { panic!() };
-        assert_eq!((&put.key[..], &put.value[..], put.ignore_lease), (&b"d"[..], &b"1"[..], false));
-        assert_eq!(second.compare[0].target_union, Some(TargetUnion::ModRevision(0)));
+    fn a_key_is_written_only_if_it_is_as_it_was_read() {
+        let request = transaction(&[
+            Change { now: kv("b", "new", 6), then: kv("b", "old", 3) },
+            Change { now: kv("c", "", 7), then: None },
+            Change { now: None, then: kv("d", "1", 4) },
+        ]);
+        let revisions: Vec<_> = request.compare.iter().map(|of| of.target_union.clone()).collect();
+        assert_eq!(revisions, [6, 7, 0].map(|of| Some(TargetUnion::ModRevision(of))));
+        assert!(matches!(request.success[1].request, Some(Request::RequestDeleteRange(_))));
+        for (at, value, keeps_lease) in [(0, "old", true), (2, "1", false)] {
+            let Some(Request::RequestPut(put)) = &request.success[at].request else { panic!() };
+            assert_eq!((&put.value[..], put.ignore_lease), (value.as_bytes(), keeps_lease));
+        }
     }
 
     #[test]
-    fn large_values_have_transactions_of_their_own() {
-        let large = "x".repeat(BYTES_MAX / 2 + 1);
-        let then = |key| Change { now: None, then: Some(kv(key, &large, 1)) };
-        let written = transactions(&[then("a"), then("b"), then("c")], 128);
-        assert_eq!(written.len(), 3);
-        assert!(transactions(&[], 128).is_empty());
+    fn a_concurrent_write_skips_only_its_own_key() {
+        let (mut stored, mut written) = (Vec::new(), Written::default());
+        let mut commit = |request: TxnRequest| {
+            let keys: Vec<Bytes> = request.compare.into_iter().map(|of| of.key).collect();
+            let holds = !keys.iter().any(|key| key == "c" || key == "g");
+            stored.extend(keys.into_iter().filter(|_| holds));
+            Ok(holds)
+        };
+        write(&missing("a b c d e f g", "1"), 5, &mut commit, &mut written).unwrap();
+        assert_eq!(stored, ["a", "b", "d", "e", "f"]);
+        assert_eq!(written, Written { count: 5, conflicts: vec!["c".into(), "g".into()] });
+    }
+
+    #[test]
+    fn large_values_get_their_own_transactions_and_a_failure_keeps_the_count() {
+        let (mut sizes, mut written) = (Vec::new(), Written::default());
+        let mut commit = |request: TxnRequest| {
+            sizes.push(request.success.len());
+            if sizes.len() < 3 { Ok(true) } else { Err(Failure::error("no leader")) }
+        };
+        let changes = missing("a b c d", &"x".repeat(BYTES_MAX / 2 + 1));
+        assert!(write(&changes, 128, &mut commit, &mut written).is_err());
+        assert_eq!((sizes, written.count), (vec![1, 1, 1], 2));
     }
 }

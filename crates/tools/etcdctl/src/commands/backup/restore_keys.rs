@@ -1,11 +1,13 @@
-//! `backup restore-keys`: restores a key or a prefix in a running cluster to an earlier point in time.
+//! `backup restore-keys`: restores keys in a running cluster to an earlier point in time.
 //!
 //! The backup is restored to a temporary directory. The differences are shown, and written after confirmation.
 
-use std::io::{IsTerminal, Write, stdin, stdout};
+use std::{
+    collections::BTreeMap,
+    io::{BufWriter, Write, stdout},
+};
 
-use api::{etcdserverpb::RangeRequest, range::prefix_end};
-use backup::plan::{Moment, Selection, Target};
+use backup::plan::{Moment, Target};
 use bytes::Bytes;
 use etcdctl_shell::{
     Look,
@@ -13,55 +15,70 @@ use etcdctl_shell::{
         Show,
         paint::Screen,
         print::{MANAGED_FIELDS, REVEAL},
+        text,
     },
-    decoded,
 };
 use etcdutl::restore::{
-    self, State,
-    flags::{AT, INDEX, REVISION},
+    self,
+    flags::{AT, FROM, INDEX, KEY_FILE, REVISION, TIMELINE},
 };
 use go_flags::{
     Command, Invocation,
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
-    format::Format,
 };
 
 use super::{
-    FROM, KEY_FILE, TIMELINE,
-    changes::{Change, Keys, changes, transactions},
+    apply::{self, DRY_RUN, MAX_TXN_OPS, YES},
+    changes::{Change, next_pair},
+    pattern::{EXCLUDE, Exclusions, Pattern},
+    source::{Source, restored},
 };
 use crate::session::Session;
 
 /// `backup restore-keys`.
 pub(super) static COMMAND: Command = Command::new(
-    "restore-keys [options] <key>",
-    "Restores a key or a prefix in the running cluster to an earlier point in time",
+    "restore-keys [options] <key>...",
+    "Restores keys in the running cluster to an earlier point in time",
     run,
 )
 .long(
-    "Restores a key, or with --prefix all keys with that prefix, to its value at an earlier point in\n\
-     time. The command shows the changes and asks for confirmation before it writes them to the\n\
+    "Restores keys, or with --prefix all keys with those prefixes, to their values at an earlier point\n\
+     in time. The command shows the changes and asks for confirmation before it writes them to the\n\
      running cluster. Keys created after the restore point are kept unless --delete-newer is given.\n\
-     Concurrent writes by other clients are never overwritten. Leases are not restored.",
+     Concurrent writes by other clients are never overwritten. Deleted keys that had a lease are left\n\
+     out unless --include-leased is given.",
 )
-.example("  etcdctl backup restore-keys /shop/prices --at 15m --from s3://backups/prod")
+.example(
+    "  etcdctl backup restore-keys /shop/prices --at 15m --from s3://backups/prod\n  \
+     etcdctl backup restore-keys '/apps/*/config/' --glob --prefix --exclude /apps/test \\\n    \
+     --missing-only --at 15m --from s3://backups/prod",
+)
 .flags(FLAGS);
 
 /// The earlier name of the command, which scripts may still use.
 pub(super) static OLD_NAME: Command =
-    Command::new("get-back [options] <key>", "Alias of restore-keys", run).flags(FLAGS);
+    Command::new("get-back [options] <key>...", "Alias of restore-keys", run).flags(FLAGS);
 
 const FLAGS: &[Flag] = &[
     AT,
     REVISION,
     INDEX,
-    Flag::new("prefix", Kind::Bool, "restore all keys with this prefix"),
+    Flag::new("prefix", Kind::Bool, "restore all keys with these prefixes"),
+    Flag::new("glob", Kind::Bool, "treat * and ? in the keys as wildcards, which do not match /"),
+    EXCLUDE,
+    Flag::new("missing-only", Kind::Bool, "restore only keys that do not exist now"),
     Flag::new("delete-newer", Kind::Bool, "delete keys that were created after the restore point"),
-    Flag::new("dry-run", Kind::Bool, "show the changes without writing them"),
-    Flag::new("yes", Kind::Bool, "write the changes without asking for confirmation").short('y'),
-    Flag::new("max-txn-ops", Kind::Uint, "maximum number of operations in one transaction")
-        .default("128"),
+    Flag::new(
+        "include-leased",
+        Kind::Bool,
+        "also restore deleted keys that had a lease, as keys that never expire",
+    ),
+    Flag::new("brief", Kind::Bool, "show only the keys, without the changes to their values")
+        .short('b'),
+    DRY_RUN,
+    YES,
+    MAX_TXN_OPS,
     FROM,
     KEY_FILE,
     TIMELINE,
@@ -69,139 +86,260 @@ const FLAGS: &[Flag] = &[
     MANAGED_FIELDS,
 ];
 
+/// Which of the differences are written.
+#[derive(Clone, Debug, Default)]
+struct Rules {
+    exclusions: Exclusions,
+    missing_only: bool,
+    delete_newer: bool,
+    include_leased: bool,
+}
+
+/// The result of comparing the selected keys.
+#[derive(Debug, Default)]
+struct Comparison {
+    /// The changes to write, in key order.
+    changes: Vec<Change>,
+    /// For each pattern that matches no key in either state, a message.
+    unmatched: Vec<String>,
+    /// The number of keys that are kept although they did not exist at the restore point.
+    newer: usize,
+    /// The number of keys that are kept although their values differ.
+    modified: usize,
+    /// The deleted keys that had a lease, whether or not they are among the changes.
+    leased: Vec<Bytes>,
+}
+
 fn run(invocation: &Invocation) -> Outcome {
-    let [key] = invocation.args() else {
-        return Err(Failure::bad_args("backup restore-keys expects exactly one key"));
-    };
     let flags = invocation.flags();
-    if key.is_empty() && !flags.bool("prefix") {
+    let (is_prefix, is_glob) = (flags.bool("prefix"), flags.bool("glob"));
+    let patterns: Vec<_> =
+        invocation.args().iter().map(|text| Pattern { text, is_prefix, is_glob }).collect();
+    let Some(first) = patterns.first().map(|pattern| pattern.range().key) else {
+        return Err(Failure::bad_args("backup restore-keys expects at least one key"));
+    };
+    if !is_prefix && patterns.iter().any(|pattern| pattern.text.is_empty()) {
         return Err(Failure::bad_args("the key is empty; to restore all keys, add --prefix"));
+    }
+    let rules = Rules {
+        exclusions: Exclusions::from_flags(flags)?,
+        missing_only: flags.bool("missing-only"),
+        delete_newer: flags.bool("delete-newer"),
+        include_leased: flags.bool("include-leased"),
+    };
+    if rules.missing_only && rules.delete_newer {
+        return Err(Failure::bad_args("--missing-only and --delete-newer cannot be used together"));
     }
     let selection = restore::flags::selection(flags)?;
     if selection.target == Target::Latest {
         return Err(Failure::bad_args("no restore point was given: use --at or --revision"));
     }
-    let asks = !flags.bool("yes") && !flags.bool("dry-run");
-    if asks && !stdin().is_terminal() {
-        return Err(Failure::bad_args(
-            "cannot ask for confirmation because standard input is not a terminal; add --yes \
-             or --dry-run",
-        ));
-    }
+    let asks = apply::will_ask(flags)?;
     let session = Session::open(invocation)?;
-    let json = match session.format() {
-        Format::Simple => false,
-        Format::Json => true,
-        _ => return Err(Format::unsupported(session.flags().text("write-out"))),
-    };
-    let state = state(&session, selection, key)?;
-    let (mut changes, revision) = compare(&session, &state, key)?;
-    let newer = changes.iter().filter(|change| change.is_newer()).count();
-    let deletes = session.flags().bool("delete-newer");
-    if !deletes {
-        changes.retain(|change| !change.is_newer());
-    }
-    show(&session, &changes, json)?;
-    let time = Moment(state.progress.time_ms);
-    eprintln!(
-        "{} to be changed to restore revision {} ({time}); the current revision is {revision}",
-        keys(changes.len()),
-        state.progress.revision,
-    );
-    if newer > 0 && !deletes {
-        eprintln!(
-            "{} newer than the restore point and will be kept; use --delete-newer to delete \
-             newer keys",
-            keys(newer)
-        );
-    }
+    let json = apply::is_json(&session)?;
+
+    let state = restored(&session, &restore::flags::open(session.flags())?, selection, &first)?;
+    let (now, revision) = Source::cluster(&session, &first)?;
+    let comparison = compare(&now, &Source::backup(&state)?, &patterns, &rules)?;
+    let point =
+        format!("revision {} ({})", state.progress.revision, Moment(state.progress.time_ms));
     drop(state);
-    if changes.is_empty() || session.flags().bool("dry-run") || asks && !is_confirmed()? {
+    if comparison.unmatched.len() == patterns.len() {
+        return Err(Failure::error(format!(
+            "nothing matched, either at {point} or now:\n  {}",
+            comparison.unmatched.join("\n  ")
+        )));
+    }
+    let changes = &comparison.changes;
+    show(&session, changes, json)?;
+    eprintln!(
+        "{} to be changed to restore {point}; the current revision is {revision}",
+        keys(changes.len())
+    );
+    for note in notes(&comparison, &rules) {
+        eprintln!("{note}");
+    }
+    if changes.is_empty() || flags.bool(DRY_RUN.name()) || asks && !apply::is_confirmed()? {
         return Ok(());
     }
-    write(&session, &changes)
+    apply::write(&session, changes)?;
+    eprintln!("Keys restored: {}", changes.len());
+    Ok(())
+}
+
+fn compare(
+    now: &Source<'_>,
+    then: &Source<'_>,
+    patterns: &[Pattern<'_>],
+    rules: &Rules,
+) -> Result<Comparison, Failure> {
+    let mut comparison = Comparison::default();
+    // Patterns can overlap, and a transaction must not write a key twice.
+    let mut differences = BTreeMap::new();
+    for pattern in patterns {
+        let (mut now, mut then) = (now.range(pattern.range()), then.range(pattern.range()));
+        let (mut has_match, mut has_excluded) = (false, false);
+        while let Some(pair) = next_pair(&mut now, &mut then)? {
+            let key = pair.key();
+            if !pattern.matches(&key) {
+                continue;
+            }
+            if rules.exclusions.contain(&key) {
+                has_excluded = true;
+                continue;
+            }
+            has_match = true;
+            let (value, earlier) = pair.values();
+            if value != earlier {
+                differences.insert(key, pair);
+            }
+        }
+        if !has_match {
+            comparison.unmatched.push(unmatched(pattern, has_excluded));
+        }
+    }
+    for (key, change) in differences {
+        match (&change.now, &change.then) {
+            (Some(_), None) if !rules.delete_newer => comparison.newer += 1,
+            (Some(_), Some(_)) if rules.missing_only => comparison.modified += 1,
+            (None, Some(then)) if then.lease != 0 => {
+                comparison.leased.push(key);
+                comparison.changes.extend(rules.include_leased.then_some(change));
+            }
+            _ => comparison.changes.push(change),
+        }
+    }
+    Ok(comparison)
+}
+
+/// Explains that a pattern matches nothing, with the most likely remedy.
+fn unmatched(pattern: &Pattern<'_>, has_excluded: bool) -> String {
+    let hint = match pattern {
+        _ if has_excluded => " that is not excluded",
+        Pattern { is_glob: false, .. } if pattern.wildcard().is_some() => {
+            "; to use * and ? as wildcards, add --glob"
+        }
+        Pattern { is_prefix: false, .. } => "; to match the keys that start with it, add --prefix",
+        _ => "",
+    };
+    format!("\"{}\" matches no key{hint}", text::key(pattern.text))
+}
+
+/// Describes what is left out, and what needs attention.
+fn notes(comparison: &Comparison, rules: &Rules) -> Vec<String> {
+    let Comparison { unmatched, newer, modified, leased, .. } = comparison;
+    let mut notes: Vec<_> = unmatched.iter().map(|text| format!("Warning: {text}")).collect();
+    if *newer > 0 {
+        notes.push(format!(
+            "{} newer than the restore point and will be kept; use --delete-newer to delete \
+             newer keys",
+            keys(*newer)
+        ));
+    }
+    if *modified > 0 {
+        notes.push(format!("{} modified and will be kept (--missing-only)", keys(*modified)));
+    }
+    if !leased.is_empty() {
+        let fate = match rules.include_leased {
+            true => "will be restored without one, and will never expire",
+            false => "are left out; --include-leased restores them as keys that never expire",
+        };
+        let (count, list) = (leased.len(), apply::list(leased));
+        notes.push(format!("Warning: deleted keys that had a lease ({count}) {fate}:{list}"));
+    }
+    notes
 }
 
 fn keys(count: usize) -> String {
     if count == 1 { "1 key is".to_owned() } else { format!("{count} keys are") }
 }
 
-/// Restores the selected state. If the cluster has not been written to since, the backup is up to date.
-fn state(session: &Session, selection: Selection, key: &[u8]) -> Result<State, Failure> {
-    let fetch = restore::flags::open(session.flags())?;
-    let key = Bytes::copy_from_slice(if key.is_empty() { &[0] } else { key });
-    let request = RangeRequest { key, count_only: true, ..RangeRequest::default() };
-    let response = session.run(session.client()?.with_timeout(session.timeout()).range(request))?;
-    let revision = response.header.unwrap_or_default().revision;
-    State::select(&fetch, &Selection { live_revision: Some(revision), ..selection })
-}
-
-/// What differs now, and the revision of now.
-fn compare(session: &Session, state: &State, key: &[u8]) -> Result<(Vec<Change>, i64), Failure> {
-    let (key, range_end) = match (session.flags().bool("prefix"), key) {
-        (false, key) => (Bytes::copy_from_slice(key), Bytes::new()),
-        (true, []) => (Bytes::from_static(&[0]), Bytes::from_static(&[0])),
-        (true, key) => (Bytes::copy_from_slice(key), prefix_end(key)),
-    };
-    let request = RangeRequest { key, range_end, ..RangeRequest::default() };
-    let past = state.keys()?;
-    let mut then = Keys::new(request.clone(), |request: &RangeRequest| past.range(request));
-    let client = session.client()?;
-    let mut revision = 0;
-    let mut now = Keys::new(request, |request: &RangeRequest| {
-        let request = RangeRequest { revision, ..request.clone() };
-        let answer = session.run(client.with_timeout(session.timeout()).range(request))?;
-        if revision == 0 {
-            revision = answer.header.unwrap_or_default().revision;
-        }
-        Ok((decoded(&answer)?, answer.more))
-    });
-    let changes = changes(&mut now, &mut then)?;
-    drop(now);
-    Ok((changes, revision))
-}
-
 fn show(session: &Session, changes: &[Change], json: bool) -> Outcome {
     let look = Look { screen: Screen::stdout(), json };
     let show = Show::from_flags(session.flags());
-    let mut out = std::io::BufWriter::new(stdout().lock());
+    let mut out = BufWriter::new(stdout().lock());
     for change in changes {
-        let now = change.now.as_ref().map(|kv| &kv.value[..]);
-        let then = change.then.as_ref().map(|kv| &kv.value[..]);
-        etcdctl_shell::difference(look, &change.key(), (now, then), show, &mut out)?;
+        let key = change.key();
+        if !session.flags().bool("brief") {
+            etcdctl_shell::difference(look, &key, change.values(), show, &mut out)?;
+            continue;
+        }
+        let (mark, name) = match change.values() {
+            (None, _) => ('+', "added"),
+            (_, None) => ('-', "removed"),
+            _ => ('~', "changed"),
+        };
+        let key = text::key(&key);
+        match json {
+            true => writeln!(out, "{}", serde_json::json!({"change": name, "key": key}))?,
+            false => writeln!(out, "{mark} {key}")?,
+        }
     }
     Ok(out.flush()?)
 }
 
-/// Asks on the terminal. Only a yes is one.
-fn is_confirmed() -> Result<bool, Failure> {
-    eprint!("Apply these changes? [y/N] ");
-    let mut answer = String::new();
-    stdin()
-        .read_line(&mut answer)
-        .map_err(|error| Failure::error(format!("cannot read standard input: {error}")))?;
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
-}
+#[cfg(test)]
+mod tests {
+    use api::kv::KeyValue;
 
-fn write(session: &Session, changes: &[Change]) -> Outcome {
-    let ops_max = usize::try_from(session.flags().uint("max-txn-ops")).unwrap_or(usize::MAX);
-    let client = session.client()?;
-    let mut written = 0;
-    for (request, count) in transactions(changes, ops_max.max(1)) {
-        let so_far = |why: &dyn std::fmt::Display| {
-            let all = changes.len();
-            let text = format!(
-                "{why}; {written} of {all} keys were restored before the failure; run the \
-                 command again to restore the rest"
-            );
-            Failure::error(text)
+    use super::*;
+
+    fn compared(prefixes: &[&str], rules: &Rules) -> (Vec<Bytes>, Comparison) {
+        let source = |rows: &[(&'static str, &'static str, i64)]| {
+            let kvs = rows.iter().map(|(key, value, lease)| KeyValue {
+                key: Bytes::from(*key),
+                value: Bytes::from(*value),
+                lease: *lease,
+                ..KeyValue::default()
+            });
+            Source::of(kvs.collect())
         };
-        let answer = session.run(client.with_timeout(session.timeout()).txn(request));
-        if !answer.map_err(|error| so_far(&error))?.succeeded {
-            return Err(so_far(&"another client modified one of the keys during the restore"));
-        }
-        written += count;
+        let now = source(&[("a/changed", "2", 0), ("a/new", "", 0), ("a/same", "1", 0)]);
+        let then = source(&[
+            ("a/changed", "1", 0),
+            ("a/gone", "1", 0),
+            ("a/leased", "1", 7),
+            ("a/same", "1", 0),
+            ("b/gone", "1", 0),
+        ]);
+        let patterns = prefixes.iter().map(|text| text.as_bytes());
+        let patterns: Vec<_> =
+            patterns.map(|text| Pattern { text, is_prefix: true, is_glob: false }).collect();
+        let comparison = compare(&now, &then, &patterns, rules).unwrap();
+        (comparison.changes.iter().map(Change::key).collect(), comparison)
     }
-    eprintln!("Keys restored: {written}");
-    Ok(())
+
+    #[test]
+    fn overlapping_patterns_write_each_differing_key_once() {
+        let (keys, comparison) = compared(&["b/", "a/", "a/g"], &Rules::default());
+        assert_eq!(keys, ["a/changed", "a/gone", "b/gone"]);
+        assert_eq!(comparison.newer, 1);
+        let (keys, _) = compared(&["a/"], &Rules { delete_newer: true, ..Rules::default() });
+        assert_eq!(keys, ["a/changed", "a/gone", "a/new"]);
+        let (keys, comparison) = compared(&[""], &Rules { missing_only: true, ..Rules::default() });
+        assert_eq!(keys, ["a/gone", "b/gone"]);
+        assert_eq!(comparison.modified, 1);
+    }
+
+    #[test]
+    fn leased_keys_are_reported_and_restored_only_on_request() {
+        for include_leased in [false, true] {
+            let rules = Rules { include_leased, ..Rules::default() };
+            let (keys, comparison) = compared(&["a/l"], &rules);
+            assert_eq!(keys.len(), usize::from(include_leased));
+            assert!(notes(&comparison, &rules)[0].ends_with("never expire:\n  a/leased"));
+        }
+    }
+
+    #[test]
+    fn a_pattern_without_matches_differs_from_one_without_changes() {
+        let rules = Rules { exclusions: Exclusions(vec!["b".into()]), ..Rules::default() };
+        let (keys, comparison) = compared(&["a/same", "*/gone", "b/"], &rules);
+        assert!(keys.is_empty());
+        let expected = [
+            "\"*/gone\" matches no key; to use * and ? as wildcards, add --glob",
+            "\"b/\" matches no key that is not excluded",
+        ];
+        assert_eq!(comparison.unmatched, expected);
+    }
 }

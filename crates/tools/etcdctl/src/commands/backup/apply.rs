@@ -1,0 +1,97 @@
+//! The steps that `restore-keys` and `restore-namespace` share: asking for confirmation, writing the changes,
+//! and reporting what was not written.
+
+use std::io::{IsTerminal, stdin};
+
+use etcdctl_shell::decode::text;
+use go_flags::{
+    exit::{Failure, Outcome},
+    flag::{Flag, Flags, Kind},
+    format::Format,
+};
+
+use super::changes::{self, Change, Written};
+use crate::session::Session;
+
+/// `--dry-run`.
+pub(super) const DRY_RUN: Flag =
+    Flag::new("dry-run", Kind::Bool, "show the changes without writing them");
+/// `--yes`.
+pub(super) const YES: Flag =
+    Flag::new("yes", Kind::Bool, "write the changes without asking for confirmation").short('y');
+/// `--max-txn-ops`.
+pub(super) const MAX_TXN_OPS: Flag =
+    Flag::new("max-txn-ops", Kind::Uint, "maximum number of operations in one transaction")
+        .default("128");
+
+/// The number of keys that a message lists.
+const LISTED_MAX: usize = 10;
+
+/// Returns whether the command will ask for confirmation, and fails if it could not.
+pub(super) fn will_ask(flags: &Flags) -> Result<bool, Failure> {
+    let asks = !flags.bool(YES.name()) && !flags.bool(DRY_RUN.name());
+    if asks && !stdin().is_terminal() {
+        return Err(Failure::bad_args(
+            "cannot ask for confirmation because standard input is not a terminal; add --yes \
+             or --dry-run",
+        ));
+    }
+    Ok(asks)
+}
+
+/// Returns whether the output is JSON. The only other supported format is the simple one.
+pub(super) fn is_json(session: &Session) -> Result<bool, Failure> {
+    match session.format() {
+        Format::Simple => Ok(false),
+        Format::Json => Ok(true),
+        _ => Err(Format::unsupported(session.flags().text("write-out"))),
+    }
+}
+
+/// Asks on the terminal. The default is no.
+pub(super) fn is_confirmed() -> Result<bool, Failure> {
+    eprint!("Apply these changes? [y/N] ");
+    let mut response = String::new();
+    stdin()
+        .read_line(&mut response)
+        .map_err(|error| Failure::error(format!("cannot read standard input: {error}")))?;
+    let is_yes = matches!(response.trim().to_lowercase().as_str(), "y" | "yes");
+    if !is_yes {
+        eprintln!("Nothing was written.");
+    }
+    Ok(is_yes)
+}
+
+/// Writes the changes in order. Fails unless all of them were written.
+pub(super) fn write(session: &Session, changes: &[Change]) -> Outcome {
+    let ops_max = usize::try_from(session.flags().uint(MAX_TXN_OPS.name())).unwrap_or(usize::MAX);
+    let client = session.client()?;
+    let mut commit = |request| -> Result<bool, Failure> {
+        Ok(session.run(client.with_timeout(session.timeout()).txn(request))?.succeeded)
+    };
+    let mut written = Written::default();
+    let outcome = changes::write(changes, ops_max, &mut commit, &mut written);
+    let (count, all) = (written.count, changes.len());
+    match outcome {
+        Err(error) => Err(Failure::error(format!(
+            "{error}; at least {count} of {all} keys were restored before the failure; run the \
+             command again to restore the rest"
+        ))),
+        Ok(()) if written.conflicts.is_empty() => Ok(()),
+        Ok(()) => Err(Failure::error(format!(
+            "{count} of {all} keys were restored. Another client wrote the others during the \
+             restore, so they were skipped; run the command again to compare them again:{}",
+            list(&written.conflicts)
+        ))),
+    }
+}
+
+/// Lists the first keys, each on a new line.
+pub(super) fn list(keys: &[impl AsRef<[u8]>]) -> String {
+    let listed = keys.iter().take(LISTED_MAX);
+    let mut lines: Vec<_> = listed.map(|key| format!("\n  {}", text::key(key.as_ref()))).collect();
+    if keys.len() > LISTED_MAX {
+        lines.push(format!("\n  and {} more", keys.len() - LISTED_MAX));
+    }
+    lines.concat()
+}

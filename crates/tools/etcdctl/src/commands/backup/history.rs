@@ -1,0 +1,304 @@
+//! `backup history`: shows the versions of a key that a backup contains, with their times. Unlike
+//! `etcdctl history`, it needs no running cluster and is not limited by compaction.
+
+use std::{
+    collections::HashSet,
+    io::{BufWriter, Write, stdout},
+};
+
+use api::{event::EventKind, ids::RaftIndex, kv::KeyValue};
+use backup::{
+    plan::{Moment, Target},
+    replay::Change,
+};
+use bytes::Bytes;
+use etcdctl_shell::{
+    Look,
+    decode::{
+        Show, Style,
+        paint::Screen,
+        print::{MANAGED_FIELDS, Printer, REVEAL},
+        text,
+    },
+};
+use etcdutl::restore::{
+    self, Fetch, State,
+    flags::{FROM, KEY_FILE, TIMELINE},
+};
+use go_flags::{
+    Command, Invocation,
+    exit::{Failure, Outcome},
+    flag::{Flag, Kind},
+};
+use serde_json::json;
+
+use super::{
+    apply,
+    object::{Object, decode},
+    source::Source,
+};
+use crate::session::Session;
+
+/// `backup history`.
+pub(super) static COMMAND: Command = Command::new(
+    "history [options] <key>",
+    "Shows the versions of a key in a backup, with their times",
+    run,
+)
+.long(
+    "Shows the versions of a key in a backup, oldest first, with the time and the revision of each.\n\
+     The command replays the backup in a temporary directory, and does not contact the cluster.",
+)
+.example("  etcdctl backup history /shop/prices --since 2h --from s3://backups/prod")
+.flags(&[
+    Flag::new("since", Kind::Text, "show only changes after this time, such as 2h for 2 hours ago"),
+    Flag::new("limit", Kind::Uint, "show only this many of the latest versions (0 means all)")
+        .short('n'),
+    Flag::new("brief", Kind::Bool, "show one line for each version").short('b'),
+    FROM,
+    KEY_FILE,
+    TIMELINE,
+    REVEAL,
+    MANAGED_FIELDS,
+]);
+
+/// A version of a key, or its deletion.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Version {
+    /// The Raft entry that wrote it, or that of the full backup in which it was found.
+    pub(super) index: RaftIndex,
+    pub(super) revision: i64,
+    pub(super) time_ms: u64,
+    pub(super) is_time_exact: bool,
+    /// Whether it was found in a full backup, so that the time is only an upper bound.
+    pub(super) is_from_full_backup: bool,
+    /// The key, unless it was deleted.
+    pub(super) kv: Option<KeyValue>,
+}
+
+impl Version {
+    /// Returns the version of a key that a change leaves, if it affects the key.
+    pub(super) fn of(change: &Change<'_>, key: &[u8]) -> Option<Version> {
+        let event = change.events.iter().rfind(|event| event.key == key)?;
+        let kv = match event.kind {
+            EventKind::Put => Some(event.kv.decode().ok()?),
+            EventKind::Delete => None,
+        };
+        let Change { index, revision, time_ms, is_time_exact, .. } = *change;
+        Some(Version { index, revision, time_ms, is_time_exact, is_from_full_backup: false, kv })
+    }
+
+    /// Names what happened to the key.
+    fn event(&self, previous: Option<&KeyValue>) -> &'static str {
+        let is_terminating = |kv: &KeyValue| Object::of(kv).is_terminating();
+        match &self.kv {
+            None if self.is_from_full_backup => "absent",
+            Some(_) if self.is_from_full_backup => "present",
+            None => "deleted",
+            Some(kv) if kv.version == 1 => "created",
+            Some(kv) if is_terminating(kv) && !previous.is_some_and(is_terminating) => {
+                "marked for deletion"
+            }
+            Some(_) => "updated",
+        }
+    }
+}
+
+/// The versions of a key, oldest first.
+#[derive(Default)]
+struct Versions {
+    list: Vec<Version>,
+    seen: HashSet<(i64, Option<Bytes>)>,
+}
+
+impl Versions {
+    /// Adds a version unless it is known. Consecutive timelines can overlap, and a full backup usually
+    /// repeats the last version.
+    fn add(&mut self, version: Version) {
+        let value = version.kv.as_ref().map(|kv| kv.value.clone());
+        let is_absent = self.list.last().is_none_or(|last| last.kv.is_none());
+        if version.is_from_full_backup && value.is_none() && is_absent {
+            return;
+        }
+        if self.seen.insert((version.revision, value)) {
+            self.list.push(version);
+        }
+    }
+}
+
+fn run(invocation: &Invocation) -> Outcome {
+    let key = match invocation.args() {
+        [key] if !key.is_empty() => key,
+        _ => return Err(Failure::bad_args("backup history expects exactly one key")),
+    };
+    let session = Session::open(invocation)?;
+    let (flags, json) = (session.flags(), apply::is_json(&session)?);
+    let since_ms = match flags.text("since") {
+        "" => 0,
+        since => restore::parse_time(since, restore::now_ms()).ok_or_else(|| {
+            Failure::bad_args(format!(
+                "invalid --since {since:?}: expected a time such as 2026-01-31T14:02:11Z, or a \
+                 duration such as 2h for that long ago"
+            ))
+        })?,
+    };
+    let versions = read(&session, &restore::flags::open(flags)?, key, since_ms)?;
+    if versions.is_empty() {
+        return Err(Failure::error(format!(
+            "no history found for {}: the key is not in the part of the backup that was read",
+            text::key(key)
+        )));
+    }
+    // The version that was current at --since is shown too.
+    let mut first = versions.iter().rposition(|version| version.time_ms < since_ms).unwrap_or(0);
+    if let Ok(limit @ 1..) = usize::try_from(flags.uint("limit")) {
+        first = first.max(versions.len().saturating_sub(limit));
+    }
+    let mut out = BufWriter::new(stdout().lock());
+    for (at, version) in versions.iter().enumerate().skip(first) {
+        let previous = at.checked_sub(1).and_then(|at| versions[at].kv.as_ref());
+        let event = version.event(previous);
+        let show = (!flags.bool("brief")).then(|| Show::from_flags(flags));
+        match json {
+            true => writeln!(out, "{}", json_line(version, event, show))?,
+            false => print(version, event, previous.filter(|_| at > first), show, &mut out)?,
+        }
+    }
+    Ok(out.flush()?)
+}
+
+/// Replays the backup from the last full backup before `since_ms`.
+fn read(
+    session: &Session,
+    fetch: &Fetch,
+    key: &[u8],
+    since_ms: u64,
+) -> Result<Vec<Version>, Failure> {
+    let catalog = fetch.catalog()?;
+    let selection = restore::flags::selection(session.flags())?;
+    let spans = catalog.spans_of(&catalog.timelines(&selection).map_err(Failure::error)?);
+    let skipped = spans.iter().rposition(|span| span.first().time_ms <= since_ms).unwrap_or(0);
+    let (mut versions, mut end) = (Versions::default(), None);
+    for span in &spans[skipped..] {
+        let timeline = span.plan.history;
+        let base = span.bases.iter().rfind(|(base, _)| base.time_ms <= since_ms);
+        let base = base.map_or(span.plan.base, |(base, _)| *base);
+        if let Some((revision, time_ms)) = end.filter(|(revision, _)| *revision < base.revision) {
+            eprintln!(
+                "Warning: the backup has no changes between revision {revision} ({}) and revision \
+                 {} ({})",
+                Moment(time_ms),
+                base.revision,
+                Moment(base.time_ms)
+            );
+        }
+        let plan =
+            |index| catalog.histories[&timeline].plan_from(timeline, base, Target::Index(index));
+        let kv = Source::backup(&State::temporary(fetch, &plan(base.index))?)?.get(key)?;
+        versions.add(Version {
+            index: base.index,
+            revision: kv.as_ref().map_or(base.revision, |kv| kv.mod_revision),
+            time_ms: base.time_ms,
+            is_time_exact: false,
+            is_from_full_backup: true,
+            kv,
+        });
+        end = Some((base.revision, base.time_ms));
+        if span.plan.end() > base.index {
+            let state = State::observed(fetch, &plan(span.plan.end()), &mut |change| {
+                if let Some(version) = Version::of(change, key).filter(|of| of.index > base.index) {
+                    versions.add(version);
+                }
+            })?;
+            end = Some((state.progress.revision, state.progress.time_ms));
+        }
+    }
+    Ok(versions.list)
+}
+
+fn json_line(version: &Version, event: &str, show: Option<Show>) -> serde_json::Value {
+    let mut line = json!({
+        "revision": version.revision,
+        "time": Moment(version.time_ms).to_string(),
+        "time_exact": version.is_time_exact,
+        "event": event,
+    });
+    if let Some(kv) = &version.kv {
+        line["version"] = kv.version.into();
+        line["lease"] = format!("{:016x}", kv.lease).into();
+        if let Some(show) = show {
+            line["value"] = decode(kv, show);
+        }
+    }
+    line
+}
+
+/// Prints a line about a version, and with `show` its value or its difference from the previous one.
+fn print(
+    version: &Version,
+    event: &str,
+    previous: Option<&KeyValue>,
+    show: Option<Show>,
+    out: &mut dyn Write,
+) -> Outcome {
+    write!(out, "{}  revision {}  {event}", Moment(version.time_ms), version.revision)?;
+    if let Some(kv) = &version.kv {
+        write!(out, ", version {}, {}", kv.version, go_text::size::bytes(kv.value.len() as u64))?;
+        if kv.lease != 0 {
+            write!(out, ", lease {:016x}", kv.lease)?;
+        }
+    }
+    match (version.is_from_full_backup, version.is_time_exact) {
+        (true, _) => writeln!(out, " (in the full backup of that time)")?,
+        (false, false) => writeln!(out, " (approximate time)")?,
+        (false, true) => writeln!(out)?,
+    }
+    let (Some(kv), Some(show)) = (&version.kv, show) else { return Ok(()) };
+    let screen = Screen::stdout();
+    if let Some(previous) = previous {
+        let values = (Some(&previous.value[..]), Some(&kv.value[..]));
+        return etcdctl_shell::difference(Look { screen, json: false }, &kv.key, values, show, out);
+    }
+    let mut value = Vec::new();
+    Printer { style: Style::Yaml, show, value_only: true, screen, some: false }
+        .print(kv, "", &mut value)?;
+    for line in String::from_utf8_lossy(&value).lines() {
+        writeln!(out, "    {line}")?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_version_is_listed_once_and_a_full_backup_shows_what_a_gap_hid() {
+        let marked = r#"{"metadata":{"name":"a","deletionTimestamp":"2026-01-31T14:02:11Z"}}"#;
+        let mut versions = Versions::default();
+        for (revision, is_from_full_backup, kv) in [
+            (1, true, None),
+            (2, false, Some((1, "a"))),
+            (3, false, Some((2, marked))),
+            // The next timeline overlaps.
+            (2, true, Some((1, "a"))),
+            (3, false, Some((2, marked))),
+            (4, false, Some((3, marked))),
+            (9, true, None),
+            (12, true, None),
+        ] {
+            let kv = kv.map(|(version, value)| KeyValue {
+                version,
+                value: Bytes::from(value),
+                ..KeyValue::default()
+            });
+            versions.add(Version { revision, is_from_full_backup, kv, ..Version::default() });
+        }
+        let mut previous = None;
+        let events: Vec<_> = (versions.list.iter())
+            .map(|of| (of.revision, of.event(std::mem::replace(&mut previous, of.kv.as_ref()))))
+            .collect();
+        let expected = [(2, "created"), (3, "marked for deletion"), (4, "updated"), (9, "absent")];
+        assert_eq!(events, expected);
+    }
+}

@@ -1,0 +1,118 @@
+//! Reads keys page by page, in the same way from a restored state and from the running cluster.
+
+use std::collections::VecDeque;
+
+use api::{etcdserverpb::RangeRequest, kv::KeyValue, range::prefix_end};
+use backup::plan::Selection;
+use bytes::Bytes;
+use client::kv::get;
+use etcdctl_shell::decoded;
+use etcdutl::restore::{Fetch, State};
+use go_flags::exit::Failure;
+
+use crate::session::Session;
+
+/// The number of keys in one request.
+const PAGE: i64 = 1000;
+
+/// The keys of one response, and whether there are more.
+type Page = Result<(Vec<KeyValue>, bool), Failure>;
+
+/// A key space at one revision.
+pub(super) struct Source<'a> {
+    read: Box<dyn Fn(&RangeRequest) -> Page + 'a>,
+}
+
+impl<'a> Source<'a> {
+    /// Reads a restored state.
+    pub(super) fn backup(state: &'a State) -> Result<Source<'a>, Failure> {
+        let keys = state.keys()?;
+        Ok(Source { read: Box::new(move |request| keys.range(request)) })
+    }
+
+    /// Reads the running cluster at its current revision, which is also returned. The user must have
+    /// permission to read `key`.
+    pub(super) fn cluster(session: &'a Session, key: &[u8]) -> Result<(Source<'a>, i64), Failure> {
+        let client = session.client()?;
+        let request = RangeRequest { count_only: true, ..get(Bytes::copy_from_slice(key)) };
+        let response = session.run(client.with_timeout(session.timeout()).range(request))?;
+        let revision = response.header.unwrap_or_default().revision;
+        let read = move |request: &RangeRequest| -> Page {
+            let request = RangeRequest { revision, ..request.clone() };
+            let response = session.run(client.with_timeout(session.timeout()).range(request))?;
+            Ok((decoded(&response)?, response.more))
+        };
+        Ok((Source { read: Box::new(read) }, revision))
+    }
+
+    /// Serves the given keys in pages of two.
+    #[cfg(test)]
+    pub(super) fn of(mut kvs: Vec<KeyValue>) -> Source<'a> {
+        kvs.sort_by(|one, other| one.key.cmp(&other.key));
+        let read = move |request: &RangeRequest| -> Page {
+            let range = api::range::KeyRange::new(request.key.clone(), request.range_end.clone());
+            let mut found = kvs.iter().filter(|kv| range.contains(&kv.key)).cloned();
+            Ok((found.by_ref().take(2).collect(), found.next().is_some()))
+        };
+        Source { read: Box::new(read) }
+    }
+
+    /// Returns one key, if it exists.
+    pub(super) fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Failure> {
+        Ok((self.read)(&get(Bytes::copy_from_slice(key.as_ref())))?.0.pop())
+    }
+
+    /// Returns the keys of a range in ascending order.
+    pub(super) fn range(&self, request: RangeRequest) -> Keys<'_> {
+        let request = RangeRequest { limit: PAGE, ..request };
+        Keys { request, read: &*self.read, page: VecDeque::new(), is_done: false }
+    }
+}
+
+/// Restores the selected state. A backup that ends at the cluster's current revision is up to date, however
+/// old its last timestamp is.
+pub(super) fn restored(
+    session: &Session,
+    fetch: &Fetch,
+    selection: Selection,
+    key: &[u8],
+) -> Result<State, Failure> {
+    let (_, revision) = Source::cluster(session, key)?;
+    State::select(fetch, &Selection { live_revision: Some(revision), ..selection })
+}
+
+/// Returns the request for all keys with a prefix.
+pub(super) fn prefixed(prefix: impl AsRef<[u8]>) -> RangeRequest {
+    let prefix = prefix.as_ref();
+    let key = Bytes::copy_from_slice(if prefix.is_empty() { &[0] } else { prefix });
+    RangeRequest { range_end: prefix_end(prefix), ..get(key) }
+}
+
+/// A cursor over the keys of a range.
+pub(super) struct Keys<'a> {
+    request: RangeRequest,
+    read: &'a (dyn Fn(&RangeRequest) -> Page + 'a),
+    page: VecDeque<KeyValue>,
+    is_done: bool,
+}
+
+impl Keys<'_> {
+    /// Returns the next key without advancing.
+    pub(super) fn peek(&mut self) -> Result<Option<&KeyValue>, Failure> {
+        if self.page.is_empty() && !self.is_done {
+            let (kvs, has_more) = (self.read)(&self.request)?;
+            if let Some(last) = kvs.last() {
+                self.request.key = [&last.key[..], &[0]].concat().into();
+            }
+            self.is_done = !has_more || kvs.is_empty();
+            self.page = kvs.into();
+        }
+        Ok(self.page.front())
+    }
+
+    /// Returns the next key and advances.
+    pub(super) fn pop(&mut self) -> Result<Option<KeyValue>, Failure> {
+        self.peek()?;
+        Ok(self.page.pop_front())
+    }
+}
