@@ -242,6 +242,10 @@ impl Shipper {
         }
         self.identity.own.insert(timeline);
         self.status.history = Some(timeline);
+        // After a rollback or a clone, the timeline that this member remembers has continued without it.
+        for other in self.rejected() {
+            self.identity.own.remove(&other);
+        }
         self.hold = end.last;
         self.notes.forget_before(end.last);
         // A follower that stops leaves the uploads to a leader that has been seen to make them.
@@ -269,8 +273,22 @@ impl Shipper {
 
     /// Whether a timeline holds this Raft log, or continues one that does.
     fn is_own(&self, timeline: History) -> bool {
+        let catalog = &self.listing.catalog;
+        let lineage = catalog.lineage(timeline);
+        let current = self.status.history.map(|own| catalog.lineage(own)).unwrap_or_default();
+        // A timeline of another Raft log can share an ancestor with the own one.
         !self.identity.foreign.contains(&timeline)
-            && !self.listing.catalog.lineage(timeline).is_disjoint(&self.identity.own)
+            && !lineage.is_disjoint(&self.identity.own)
+            && self.rejected().intersection(&lineage).all(|other| current.contains(other))
+    }
+
+    /// The timelines that a leader of this cluster did not recognize as its own when it started a new one.
+    fn rejected(&self) -> BTreeSet<History> {
+        let catalog = &self.listing.catalog;
+        let current = self.status.history.map(|own| catalog.lineage(own)).unwrap_or_default();
+        let origins = current.into_iter().flat_map(|timeline| catalog.origins(timeline));
+        let origins = origins.filter(|origin| matches!(origin.kind, Kind::Reset | Kind::Diverged));
+        origins.filter_map(|origin| origin.predecessor).collect()
     }
 
     /// Closes the timeline; a new one will continue it.

@@ -168,3 +168,29 @@ fn a_timeline_of_an_earlier_release_is_continued_in_a_new_one() {
     assert_eq!(catalog.markers_of(timeline(&old)).count(), 1);
     assert_eq!((new.end().0, new.problems()), (90, vec![]));
 }
+
+#[test]
+fn a_follower_that_was_rolled_back_does_not_supersede_the_timeline_that_it_remembers() {
+    let old = running();
+    let [mut leader, mut follower] = [true, false].map(|leads| {
+        let past = Some(timeline(&old));
+        let shipper = Shipper::new(Settings::default(), CLUSTER).with_past(past, Vec::new());
+        let mut bench = Bench { leads, shipper, ..stranger(&old, 0) };
+        bench.commit(3);
+        bench
+    });
+    leader.run(2000);
+    follower.bucket = leader.bucket.clone();
+    follower.run(2000);
+    assert_eq!(timeline(&follower), timeline(&leader));
+    for bench in [&mut leader, &mut follower] {
+        bench.commit(100);
+        bench.run(15_000);
+    }
+    // It takes over when its WAL no longer has the entry that the old timeline ends with.
+    follower.bucket = leader.bucket.clone();
+    (follower.leads, follower.term, follower.first) = (true, 3, 90);
+    follower.load(30_000);
+    assert_eq!(follower.catalog().heads(), [timeline(&old), timeline(&leader)]);
+    assert_eq!(follower.problems(), ["conflict"]);
+}
