@@ -68,14 +68,20 @@ impl Shipper {
         };
         let timeline = line.history;
         let may_delete = self.upkeep.locked_until_ms <= now_ms;
-        let is_unread = |it: &Segment| {
-            it.last <= line.presumed && layers.covering.contains(it) && !line.read.contains(it)
+        // Nothing is deleted before this member has read what replaces it.
+        let replaces = |it: &Segment| {
+            layers.covering.contains(it)
+                || self.listing.corrupt.keys().any(|(of, corrupt)| {
+                    *of == timeline && it.first <= corrupt.last && corrupt.first <= it.last
+                })
         };
+        let is_unread =
+            |it: &Segment| it.last <= line.presumed && !line.read.contains(it) && replaces(it);
         let unread = self.batch(layers.outer.iter().filter(|(it, _)| is_unread(it)));
         if may_delete && self.errors.get(Aspect::Delete).is_none() {
             self.copy(Call::Check, &unread, now_ms, out);
         }
-        self.merge(layers, now_ms, out);
+        self.merge(timeline, layers, now_ms, out);
         self.verify(timeline, now_ms, out);
         self.retain(timeline);
         if may_delete && self.upkeep.covered.is_empty() && !self.calls.has(Aspect::Delete) {
@@ -97,13 +103,23 @@ impl Shipper {
         }
     }
 
-    fn merge(&mut self, layers: &Layers, now_ms: u64, out: &mut Vec<Request>) {
+    fn merge(&mut self, timeline: History, layers: &Layers, now_ms: u64, out: &mut Vec<Request>) {
         // An older listing cannot show the result of the last merge.
         if self.upkeep.merged_ms > self.listed_ms || now_ms < self.upkeep.merge_at_ms {
             return;
         }
-        let segments = self.confirmed_prefix(layers);
-        let Some(run) = merge::choose(segments, &self.settings.merge) else { return };
+        let mut segments = self.confirmed_prefix(layers);
+        let run = loop {
+            let Some(run) = merge::choose(segments, &self.settings.merge) else { return };
+            let parts: Vec<Segment> = segments[run.clone()].iter().map(|(it, _)| *it).collect();
+            // Objects are never overwritten, so a corrupt result must be deleted before it is made again.
+            match merge::name(&parts) {
+                Some(name) if self.listing.corrupt.contains_key(&(timeline, name)) => {
+                    segments = &segments[run.end - 1..];
+                }
+                _ => break run,
+            }
+        };
         // The result of a merge may be listed late.
         let ends = (segments[run.start].0.first, segments[run.end - 1].0.last);
         let is_repeat =

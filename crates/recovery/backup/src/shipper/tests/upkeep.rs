@@ -99,3 +99,34 @@ fn retention_spares_the_last_proven_state() {
     assert!(plan(30_000).is_err());
     assert_eq!(bench.shipper.status().lost, 0);
 }
+
+#[test]
+fn a_corrupt_merge_that_cannot_be_deleted_does_not_block_later_ones() {
+    let mut bench = Bench::new(eager());
+    bench.refuses = |work| matches!(work, Work::Delete { .. });
+    bench.lies = |work| matches!(work, Work::Copy { .. });
+    bench.load(90_000);
+    assert_eq!(bench.shipper.listing.corrupt.len(), 1);
+    bench.lies = |_| false;
+    bench.load(5 * MINUTE_MS);
+    let outer = bench.shipper.listing.layers(bench.shipper.status().history.unwrap()).outer;
+    let merged = outer.iter().filter(|(it, _)| it.last.0 - it.first.0 >= 100);
+    assert!(merged.count() >= 3, "{outer:?}");
+}
+
+#[test]
+fn a_corrupt_merge_of_an_earlier_leader_is_deleted() {
+    let mut old = Bench::new(Settings::default());
+    old.load(MINUTE_MS);
+    // The next leader relies on this one for the segments before the last full backup.
+    old.tell(Event::MakeBase { accept: false });
+    old.load(15_000);
+    let timeline = old.shipper.status().history.unwrap();
+    let outer = old.shipper.listing.layers(timeline).outer;
+    let merged = crate::merge::name(&[outer[1].0, outer[2].0]).unwrap();
+    let name = Object::Segment(timeline, merged).to_string();
+    let mut new = old.another(Settings::default());
+    new.bucket.insert(name.clone(), Bytes::new());
+    new.load(MINUTE_MS);
+    assert!(new.shipper.status().lost > 0 && !new.bucket.contains_key(&name));
+}
