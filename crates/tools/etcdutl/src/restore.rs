@@ -125,7 +125,7 @@ pub fn restore(mut config: FromBackup) -> Result<String, Failure> {
     };
     snapshot::restore_with_v2(&member, Some(&v2))?;
     if start.is_recorded
-        && start.has_joined
+        && config.start_revision.is_some()
         && let Err(error) = start.record.add_member(&fetch, &member.name)
     {
         eprintln!("Warning: could not record this restore in object storage: {error}");

@@ -41,6 +41,9 @@ pub(super) fn decide(
             let may_join = is_pinned || config.start_revision.is_none() && earlier.awaits(&record);
             warn_of(earlier, &record, config.start_revision);
             if may_join && (&earlier.state, &earlier.cluster) == (&record.state, &record.cluster) {
+                if !is_pinned {
+                    join_unasked(fetch, catalog, earlier, &config.member.name)?;
+                }
                 return Ok(Start { record: earlier.clone(), is_recorded: true, has_joined: true });
             }
             record.number = earlier.number.saturating_add(1);
@@ -70,6 +73,33 @@ pub(super) fn decide(
         "other restores of this backup are running at the same time; restore one member first, \
          and use the commands that it prints for the others",
     ))
+}
+
+/// Adds a member to a recorded restore without `--start-revision`. A member that cannot write to the record
+/// may have been restored before without a trace, and would repeat that cluster's revisions.
+fn join_unasked(
+    fetch: &Fetch,
+    catalog: &Catalog,
+    earlier: &Record,
+    member: &str,
+) -> Result<(), Failure> {
+    let (time, members) = (Moment(earlier.start.time_ms), earlier.members.join(", "));
+    if let Err(error) = earlier.add_member(fetch, member) {
+        return Err(Failure::error(format!(
+            "cannot tell whether this member belongs to the restore of {members} at {time}, \
+             because its record cannot be updated: {error}. If that cluster has not been started \
+             yet, join it with --start-revision {}. Otherwise, restore all members with \
+             --start-revision {}",
+            earlier.start.revision,
+            revisions::start(catalog, Some(earlier.start), now_ms()),
+        )));
+    }
+    eprintln!(
+        "Warning: this member joins the restore of {members} at {time}. If clients have used that \
+         cluster and you are replacing it, revisions will repeat: remove this data directory and \
+         run the command again, which starts a new restore."
+    );
+    Ok(())
 }
 
 /// Warns if the newest recorded restore suggests that this one is a mistake.
@@ -104,5 +134,43 @@ fn warn_unrecorded(record: &Record, error: &Failure) {
              from repeating, give any later restore --bump-revision {}.",
             lead.saturating_add(1_000_000_000)
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use backup::plan::{Selection, Target};
+
+    use super::*;
+    use crate::snapshot;
+
+    #[test]
+    fn a_member_that_cannot_be_recorded_joins_only_with_the_start_revision() {
+        let directory = tempfile::tempdir().unwrap();
+        let url = format!("file://{}", directory.path().display());
+        let fetch = Fetch::open(&url, None).unwrap();
+        let start = |name: &str, start_revision: Option<i64>| {
+            let config = FromBackup {
+                url: url.clone(),
+                key_file: None,
+                selection: Selection::new(Target::Latest, 0),
+                start_revision,
+                bump_revision: 0,
+                dry_run: false,
+                member: snapshot::Restore { name: name.to_owned(), ..Default::default() },
+                has_name: true,
+                has_membership: true,
+            };
+            let about = ("state".to_owned(), "cluster".to_owned());
+            decide(&fetch, &Catalog::default(), &config, about).map(|of| of.record.start.revision)
+        };
+        let first = start("a", None).unwrap();
+        // The record of this member would have a longer name than a file can have.
+        let unrecorded = "b".repeat(200);
+        let error = start(&unrecorded, None).unwrap_err().to_string();
+        assert!(error.contains(&format!("join it with --start-revision {first}.")), "{error}");
+        assert_eq!(start(&unrecorded, Some(first)), Ok(first));
+        assert_eq!(start("c", None), Ok(first));
+        assert!(start("c", None).unwrap() > first);
     }
 }
