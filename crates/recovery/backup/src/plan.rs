@@ -152,7 +152,16 @@ impl Contents {
             _ => target.is_at_or_after(&Point::of_base(timeline, base)),
         };
         let (base, _) = self.bases.iter().rfind(|(base, _)| is_usable(base))?;
-        Some(self.plan_from(timeline, *base, target))
+        if target != Target::Revision(base.revision) {
+            return Some(self.plan_from(timeline, *base, target));
+        }
+        // Users, roles and leases change without a new revision, so a full backup that has the revision may be
+        // later than its first state.
+        let older = self.bases.keys().rfind(|of| of.revision < base.revision);
+        let oldest = self.bases.keys().find(|of| of.revision == base.revision);
+        let mut plans =
+            older.into_iter().chain(oldest).map(|of| self.plan_from(timeline, *of, target));
+        plans.find(|plan| plan.is_reached)
     }
 
     /// Plans from a given full backup, as far towards the target as the segments lead.
@@ -166,7 +175,14 @@ impl Contents {
         let is_enough = |segment: &names::Segment| match target {
             Target::Latest => false,
             Target::Time(time_ms) => segment.time_ms >= time_ms,
-            Target::Revision(revision) => segment.revision >= revision,
+            // The name of a segment has only a lower bound for its revision.
+            Target::Revision(revision) => {
+                segment.revision >= revision
+                    || self
+                        .bases
+                        .keys()
+                        .any(|of| of.revision >= revision && of.index <= segment.last)
+            }
             Target::Index(index) => segment.last >= index,
         };
         let (segments, is_reached) =

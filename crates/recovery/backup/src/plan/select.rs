@@ -65,7 +65,18 @@ impl Catalog {
             self.check_rivals(&plan, &spans, now_ms)?;
             plan.trusted_ms = trusted_ms(&plan, &spans, now_ms);
         }
-        Ok(plan)
+        Ok(self.first_with_revision(&plan, &timelines).unwrap_or(plan))
+    }
+
+    /// If a timeline begins at the target revision, plans from the one in which the Raft log reached it.
+    fn first_with_revision(&self, plan: &Plan, timelines: &[History]) -> Option<Plan> {
+        if plan.target != Target::Revision(plan.base.revision) {
+            return None;
+        }
+        let same_log = self.same_log(plan.history);
+        let older = timelines.iter().copied().filter(|timeline| same_log.contains(timeline));
+        let mut plans = older.filter_map(|timeline| self.plan(plan.target, Some(timeline)).ok());
+        plans.find(|older| older.is_reached)
     }
 
     /// Returns the timelines that a selection refers to, oldest first: the named one, or the only lineage

@@ -99,6 +99,24 @@ fn the_fewest_segments_are_read() {
 }
 
 #[test]
+fn a_revision_is_replayed_to_even_if_a_later_full_backup_has_it() {
+    // The entries after 20 make no revision.
+    let add_base = |catalog: &mut Catalog, timeline: u64, index: u64| {
+        let contents = catalog.histories.entry(history(timeline)).or_default();
+        contents.bases.insert(Base { revision: 20, ..base(index) }, 10);
+    };
+    for (segments, expected) in [(&[(11, 20)][..], "10 11-20"), (&[][..], "22")] {
+        let mut catalog = catalog(&[(1, &[10], segments)]);
+        add_base(&mut catalog, 1, 22);
+        add_base(&mut catalog, 1, 25);
+        assert_eq!(select(&catalog, Target::Revision(20)), expected);
+        add_base(&mut catalog, 2, 30);
+        link(&mut catalog, 2, Kind::Continued, 1);
+        assert_eq!(select(&catalog, Target::Revision(20)), expected);
+    }
+}
+
+#[test]
 fn a_target_that_the_backup_lacks_is_refused_with_the_nearest_points() {
     let of = [(1, &[10, 50][..], &[(11, 20), (31, 49), (51, 60), (71, 80)][..])];
     let gaps = catalog(&of);
