@@ -8,6 +8,9 @@ use crate::{catalog::Catalog, lineage::Kind, names::History, segment::CLOCK_STEP
 
 /// How far the clock of the machine that restores may be behind the leader's.
 const SKEW_MS: u64 = 60_000;
+/// Why a time is ambiguous within one lineage.
+const OVERLAP: &str = "several clusters wrote to this URL or the leader's clock went back, so that \
+                       time occurs in several timelines";
 
 /// What an operator asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +39,9 @@ impl Catalog {
     pub fn select(&self, selection: &Selection) -> Result<Plan, PlanError> {
         let Selection { target, now_ms, .. } = *selection;
         let timelines = self.timelines(selection)?;
-        let mut plan = self.plan_within(&timelines, target)?;
+        let mut plan = self
+            .plan_within(&timelines, target)
+            .map_err(|error| self.ambiguous_gap(&timelines, selection).unwrap_or(error))?;
         let unreachable = |reason| {
             let nearest = Box::new(self.nearest(&timelines, target));
             Err(PlanError::Unreachable { target, reason, nearest })
@@ -118,6 +123,27 @@ impl Catalog {
         })
     }
 
+    /// Lists the timelines if the one that lacks a time may not be the one that is meant: an older one has
+    /// the time, or none had superseded it yet.
+    fn ambiguous_gap(&self, timelines: &[History], selection: &Selection) -> Option<PlanError> {
+        let Selection { target, now_ms, .. } = *selection;
+        if !matches!(target, Target::Time(_)) {
+            return None;
+        }
+        let plan_of = |timeline: &History| self.histories.get(timeline)?.plan(*timeline, target);
+        let begun: Vec<Plan> = timelines.iter().filter_map(plan_of).collect();
+        let is_superseded = |timeline: History| {
+            begun
+                .iter()
+                .any(|of| of.history > timeline && self.lineage(of.history).contains(&timeline))
+        };
+        let choices = begun.iter().filter(|plan| {
+            plan.is_reached && plan.end_ms() < now_ms + SKEW_MS || !is_superseded(plan.history)
+        });
+        let choices: BTreeSet<History> = choices.map(|plan| plan.history).collect();
+        (choices.len() > 1).then(|| self.ambiguous(target, OVERLAP, choices))
+    }
+
     /// Fails if an older timeline of the same lineage has a different state for the target.
     fn check_rivals(&self, plan: &Plan, spans: &[Span], now_ms: u64) -> Result<(), PlanError> {
         let (target, same_log) = (plan.target, self.same_log(plan.history));
@@ -147,9 +173,7 @@ impl Catalog {
         }
         timelines.insert(plan.history);
         let why = match target {
-            Target::Time(_) => {
-                "the leader's clock went back, so that time occurs in several timelines"
-            }
+            Target::Time(_) => OVERLAP,
             _ => "the cluster reached it again after it was recovered or replaced",
         };
         Err(self.ambiguous(target, why, timelines))

@@ -183,6 +183,22 @@ fn an_empty_restart_makes_the_latest_state_ambiguous() {
 }
 
 #[test]
+fn a_twin_that_has_stopped_does_not_hide_the_later_times_of_the_cluster() {
+    let mut catalog =
+        catalog(&[(1, &[10], &[(11, 60)]), (2, &[20], &[(21, 30)]), (3, &[70], &[(71, 80)])]);
+    link(&mut catalog, 2, Kind::Reset, 1);
+    link(&mut catalog, 3, Kind::Continued, 1);
+    link(&mut catalog, 3, Kind::Accepted, 2);
+    for time_ms in [25_000, 45_000, 65_000] {
+        assert_eq!(select(&catalog, Target::Time(time_ms)), "2 choices", "at {time_ms}");
+    }
+    assert_eq!(select(&catalog, Target::Time(75_000)), "70 71-80");
+    let selection = Selection::new(Target::Time(45_000), NOW_MS);
+    let named = Selection { timeline: Some(history(1)), ..selection };
+    assert_eq!(show(catalog.select(&named)), "10 11-60");
+}
+
+#[test]
 fn a_recovered_cluster_continues_the_backup() {
     let recovered = |first| {
         let mut catalog = catalog(&[(1, &[10], &[(11, 20)]), (2, &[first], &[(first + 1, 40)])]);
