@@ -74,6 +74,15 @@ impl Appends {
         let has_it = |of: &&Append| of.term == term && (of.first..=of.last).contains(&index);
         self.recent.iter().rfind(has_it).map(|append| append.time_ms)
     }
+
+    /// Returns a time at which the log ended at an entry, for a snapshot that was taken between two times.
+    /// Other members may have acknowledged later entries before this one has applied them.
+    pub fn time_of_state(&self, index: RaftIndex, term: Term, began_ms: u64, now_ms: u64) -> u64 {
+        let next = self.recent.iter().rfind(|of| (of.first..=of.last).contains(&index.next()));
+        let time_ms = next.map_or(began_ms, |next| began_ms.min(next.time_ms));
+        let appended_ms = self.time_of(index, term);
+        appended_ms.map_or(time_ms, |appended_ms| time_ms.max(appended_ms + 1).min(now_ms))
+    }
 }
 
 #[cfg(test)]
@@ -82,6 +91,16 @@ mod tests {
 
     fn entry(index: u64, term: u64) -> Entry {
         Entry { index, term, ..Entry::default() }
+    }
+
+    #[test]
+    fn a_state_is_dated_between_its_last_entry_and_the_next() {
+        let mut appends = Appends::default();
+        appends.record(&[entry(1, 2)], 100);
+        appends.record(&[entry(2, 2)], 200);
+        let time =
+            |index, began_ms| appends.time_of_state(RaftIndex(index), Term(2), began_ms, 900);
+        assert_eq!([time(1, 50), time(1, 150), time(1, 500), time(2, 500)], [101, 150, 200, 500]);
     }
 
     #[test]

@@ -167,8 +167,8 @@ impl Contents {
     /// Plans from a given full backup, as far towards the target as the segments lead.
     pub fn plan_from(&self, timeline: History, base: Base, target: Target) -> Plan {
         let is_base = match target {
-            Target::Latest => false,
-            Target::Time(time_ms) => base.time_ms == time_ms,
+            // A full backup may lack entries from before its time, so the next segments are needed.
+            Target::Latest | Target::Time(_) => false,
             Target::Revision(revision) => base.revision == revision,
             Target::Index(index) => base.index == index,
         };
@@ -191,7 +191,7 @@ impl Contents {
         let idle_ms = self.idle_until(end);
         let is_reached = match target {
             Target::Latest => !self.continues_after(end),
-            Target::Time(time_ms) => is_reached || idle_ms >= time_ms,
+            Target::Time(time_ms) => is_reached || idle_ms >= time_ms || base.time_ms == time_ms,
             _ => is_reached,
         };
         let base_bytes = self.bases.get(&base).copied().unwrap_or(0);

@@ -184,6 +184,7 @@ pub struct Replay {
     target: Target,
     /// The last entry of the plan, and the latest time at which it is known to have been the last one.
     end: (RaftIndex, u64),
+    /// The search for a target time, unless that is the time of the full backup.
     seek: Option<Seek>,
     at: Joint,
     progress: Progress,
@@ -221,7 +222,7 @@ impl Replay {
             coarse_after: None,
         };
         let seek = match target {
-            Target::Time(time_ms) => {
+            Target::Time(time_ms) if time_ms != base.time_ms => {
                 Some(Seek::new(time_ms, plan.trusted_ms, Point::of_base(timeline, &base), term))
             }
             _ => None,
@@ -230,7 +231,7 @@ impl Replay {
         let end = (plan.end(), plan.idle_ms);
         let mut replay =
             Replay { machine, shared, window, backend, timeline, target, end, seek, at, progress };
-        replay.progress.is_reached = replay.is_at_target() || target == Target::Time(base.time_ms);
+        replay.progress.is_reached = replay.is_at_target();
         replay.compact()?;
         Ok(replay)
     }
@@ -279,7 +280,11 @@ impl Replay {
                 Frame::Entry(entry) => {
                     before = Joint::of(entry);
                     if before.index > self.at.index {
-                        let time = self.time_between(previous, marks.peek().copied());
+                        let next = marks.peek().copied();
+                        if self.stop_at_base_time(next) {
+                            break;
+                        }
+                        let time = self.time_between(previous, next);
                         self.take(entry, before, time, observe)?;
                     }
                 }
@@ -294,6 +299,18 @@ impl Replay {
             }
         }
         Ok(self.progress)
+    }
+
+    /// The time of a full backup can always be restored. The state is that of the full backup, with the later
+    /// entries that a timestamp shows to be from before that time: a deposed leader does not have them.
+    /// `next` is the timestamp after the next entry. Returns whether the replay has stopped.
+    fn stop_at_base_time(&mut self, next: Option<Mark>) -> bool {
+        if let (Target::Time(time_ms), None) = (self.target, self.seek)
+            && next.is_none_or(|next| next.time_ms > time_ms)
+        {
+            (self.progress.is_reached, self.progress.time_ms) = (true, time_ms);
+        }
+        self.progress.is_reached
     }
 
     /// Returns the time of an entry between two timestamps, and whether it is exact.
@@ -346,6 +363,7 @@ impl Replay {
     /// Commits the pending changes after the last segment. Fails unless the backend then holds the target.
     pub fn finish(mut self) -> Result<Progress, ReplayError> {
         let (end, idle_ms) = self.end;
+        self.stop_at_base_time(None);
         if !self.progress.is_reached && self.at.index == end && idle_ms > 0 {
             self.pass(Mark { time_ms: idle_ms, exact: true, precise: true })?;
         }

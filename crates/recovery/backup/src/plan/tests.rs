@@ -92,7 +92,7 @@ fn the_fewest_segments_are_read() {
     assert_eq!(plan(Target::Time(15_000)), "10 11-20");
     assert_eq!(plan(Target::Time(20_001)), "10 11-30");
     assert_eq!(plan(Target::Time(36_000)), "10 11-30 31-35 34-60");
-    assert_eq!(plan(Target::Time(40_000)), "40");
+    assert_eq!(plan(Target::Time(40_000)), "40 34-60");
     assert_eq!(plan(Target::Revision(39)), "10 11-30 31-35 34-60");
     assert_eq!(plan(Target::Revision(10)), "10");
     assert_eq!(plan(Target::Index(RaftIndex(41))), "40 34-60");
@@ -242,11 +242,11 @@ proptest! {
         let segments: Vec<_> = segments.iter().map(|(first, more)| (*first, first + more)).collect();
         let catalog = catalog(&[(1, &bases, &segments)]);
         for span in catalog.spans() {
-            let bases = span.bases.iter().map(|(base, _)| (base.time_ms, base.index));
-            for (time_ms, index) in bases.chain([(span.plan.end_ms(), span.plan.end())]) {
-                let plan = catalog.select(&Selection::new(Target::Time(time_ms), NOW_MS));
-                prop_assert_eq!(plan.map(|plan| plan.end()), Ok(index));
+            let at = |time_ms| catalog.select(&Selection::new(Target::Time(time_ms), NOW_MS));
+            for (base, _) in &span.bases {
+                prop_assert_eq!(at(base.time_ms).map(|plan| plan.base), Ok(*base));
             }
+            prop_assert_eq!(at(span.plan.end_ms()).map(|plan| plan.end()), Ok(span.plan.end()));
         }
     }
 }

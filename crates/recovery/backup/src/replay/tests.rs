@@ -209,6 +209,22 @@ fn a_time_is_restored_exactly_or_refused() {
 }
 
 #[test]
+fn the_time_of_a_full_backup_has_the_earlier_writes_that_the_full_backup_lacks() {
+    let original = ten_puts();
+    let base = Base { time_ms: 5000, ..original.base(0) };
+    for (script, expected) in [
+        ("100 e 101 200 e 201 6000 e 6001", "2"),
+        ("100 e 101", "1"),
+        ("5000 e 5001", "0"),
+        ("e e", "0"),
+    ] {
+        let segments = scripted(&original, script, true);
+        let plan = plan(base, Target::Time(5000), &segments);
+        assert_eq!(outcome(&original, &plan, &segments), expected, "{script}");
+    }
+}
+
+#[test]
 fn entries_that_change_nothing_need_no_timestamp() {
     let mut original = Original::new();
     original.apply(put(1, 0));

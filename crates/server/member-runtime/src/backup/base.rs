@@ -109,9 +109,8 @@ fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, Base, HashKv)> {
         let view = handle.store().backend().read()?;
         let (index, term) = schema::read_consistent(&*view)?.context("the backend is empty")?;
         // At this time the state was exactly that of the snapshot, however long the flush took.
-        let appended_ms = handle.progress().appends().lock().time_of(index, term);
         let time_ms =
-            appended_ms.map_or(began_ms, |time_ms| began_ms.max(time_ms + 1).min(unix_ms()));
+            handle.progress().appends().lock().time_of_state(index, term, began_ms, unix_ms());
         let revision = mvcc::revision_of(&*view, near)?;
         let compacted = schema::meta::read_scheduled_compact(&*view)?.unwrap_or(-1);
         match handle.shared().store().hash_kv(revision) {
