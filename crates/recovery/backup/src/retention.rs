@@ -86,7 +86,11 @@ pub fn expired(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> Vec
     let bases = timelines().flat_map(|(of, contents)| contents.bases.keys().map(|b| (*of, *b)));
     let ages = Ages::new(&bases.collect::<Vec<_>>(), now_ms);
     let daily_ms = keep.days.saturating_mul(DAY_MS);
-    let verified = [false, true].map(|restored| newest_proof(catalog, &lineage, restored, now_ms));
+    let newest_proofs = |among: &BTreeSet<History>| {
+        [false, true].map(|restored| newest_proof(catalog, among, restored, now_ms))
+    };
+    // Verifying an older timeline says nothing about the own one.
+    let (of_own, of_all) = (newest_proofs(&BTreeSet::from([own])), newest_proofs(&lineage));
 
     let mut objects = Vec::new();
     // Timelines whose successor has a full backup from before the retention period.
@@ -94,6 +98,7 @@ pub fn expired(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> Vec
     for (&timeline, contents) in timelines().rev() {
         let age_ms = |base: &Base| ages.bases[&(timeline, *base)];
         let is_replaced = replaced.contains(&timeline);
+        let verified = if timeline == own { of_own } else { of_all };
         // The full backup that the retention period begins with.
         let anchor = contents.bases.keys().rfind(|base| age_ms(base) >= keep.moments_ms);
         let (proofs, outdated): (Vec<Proof>, Vec<Proof>) =

@@ -138,6 +138,18 @@ fn only_a_superseded_timeline_expires() {
 }
 
 #[test]
+fn verifying_an_older_timeline_does_not_replace_the_last_verification_of_the_own_one() {
+    let mut catalog = Catalog::default();
+    for (day, hour) in [(1, 60), (2, 50)] {
+        days(&mut catalog, history(day), day..day + 1);
+        let proof = Proof { time_ms: hour * HOUR_MS, base: base(day * 24 + 1), is_restored: true };
+        catalog.histories.entry(history(day)).or_default().proofs.insert(proof);
+    }
+    link(&mut catalog, history(2), Kind::Continued, history(1));
+    assert_eq!(expired(&catalog, history(2), 4 * DAY_MS, &Keep::default()), []);
+}
+
+#[test]
 fn markers_stay_while_they_link_to_data() {
     let mut catalog = Catalog::default();
     days(&mut catalog, history(1), 1..2);

@@ -200,8 +200,15 @@ impl Shipper {
         let is_own = |timeline: &&History| {
             self.identity.own.contains(timeline) && !self.identity.foreign.contains(timeline)
         };
-        let listed = lineage.iter().rev().filter(is_own).filter_map(|it| catalog.histories.get(it));
-        let point = written.iter().chain(listed).find_map(|contents| {
+        let listed = lineage
+            .iter()
+            .rev()
+            .filter(is_own)
+            .filter_map(|it| Some((*it, catalog.histories.get(it)?)));
+        let current = self.line.as_ref().map(|line| line.history).zip(written.as_ref());
+        let newest = current.into_iter().chain(listed).find(|(_, it)| !it.bases.is_empty());
+        let timeline = newest.map(|(timeline, _)| timeline);
+        let point = newest.and_then(|(_, contents)| {
             let base = contents.bases.keys().next_back()?;
             let (chain, _) = contents.chain(base.index, |_| false);
             let start = (base.index, base.revision, base.time_ms, base.time_ms);
@@ -216,7 +223,7 @@ impl Shipper {
         if is_current {
             self.looked_ms = self.listed_ms.unwrap_or(0);
         }
-        self.note_verifications(&lineage);
+        self.note_verifications(timeline);
         let ends = written?.ends().into_iter();
         ends.map(|end| end.last).find(|last| self.state.first <= *last)
     }

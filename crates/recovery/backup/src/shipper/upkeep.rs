@@ -252,12 +252,14 @@ impl Shipper {
         }
     }
 
-    /// Takes the times of the last verifications from the listing.
-    pub(super) fn note_verifications(&mut self, lineage: &BTreeSet<History>) {
+    /// Takes the times of the last verifications from the listing. Only those of the timeline that has the
+    /// restore point count, because the others read different objects.
+    pub(super) fn note_verifications(&mut self, timeline: Option<History>) {
+        let own: BTreeSet<History> = timeline.into_iter().collect();
         let time_ms = self.state.time_ms.max(self.time_ms()) + TOLERANCE_MS;
         let [checked_ms, restored_ms] = [false, true].map(|only_restores| {
             let proof =
-                retention::newest_proof(&self.listing.catalog, lineage, only_restores, time_ms);
+                retention::newest_proof(&self.listing.catalog, &own, only_restores, time_ms);
             proof.map_or(0, |proof| proof.time_ms)
         });
         if checked_ms > self.status.checked_ms {

@@ -130,3 +130,20 @@ fn a_corrupt_merge_of_an_earlier_leader_is_deleted() {
     new.load(MINUTE_MS);
     assert!(new.shipper.status().lost > 0 && !new.bucket.contains_key(&name));
 }
+
+#[test]
+fn verifying_an_older_timeline_does_not_clear_a_failed_verification() {
+    let mut bench = Bench::new(Settings { audit_ms: MINUTE_MS, ..Settings::default() });
+    bench.refuses = |work| matches!(work, Work::Verify(_));
+    bench.load(15_000);
+    let old = bench.catalog().plan(Target::Latest, None).unwrap();
+    bench.tell(Event::Key(Ok(5)));
+    bench.load(15_000);
+    bench.run(12 * MINUTE_MS);
+    let proof = Proof { time_ms: bench.wall_ms(), base: old.base, is_restored: true };
+    bench.store(Object::Proof(old.history, proof).to_string(), Bytes::new());
+    bench.run(3 * MINUTE_MS);
+    let status = bench.shipper.status();
+    assert_ne!(status.history, Some(old.history));
+    assert_eq!((&status.verify_error[..], status.restored_ms), ("not today", 0));
+}
