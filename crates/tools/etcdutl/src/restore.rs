@@ -34,12 +34,12 @@ use backup::{
 };
 use go_flags::exit::Failure;
 
-use self::start::Start;
 pub use self::{
     fetch::Fetch,
     state::{Keys, State},
     time::{now_ms, parse as parse_time},
 };
+use self::{route::Route, start::Start};
 use crate::{console, exit::io, snapshot};
 
 const PLACE: &str = "utl/restore.rs";
@@ -75,8 +75,7 @@ pub fn restore(mut config: FromBackup) -> Result<String, Failure> {
     let fetch = Fetch::open(&config.url, config.key_file.as_deref().map(Path::new))?;
     let catalog = fetch.catalog()?;
     let plan = fetch.plan(&catalog, &config.selection)?;
-    // If the metadata is corrupt, the replay uses an older full backup or reports the error.
-    let backed_up = fetch.info(&plan).map(|info| info.members).unwrap_or_default();
+    let backed_up = Route::new(&fetch, &plan).info()?.members;
     if !config.has_membership {
         members::adopt(&mut config.member, config.has_name, &backed_up);
         snapshot::check(&config.member)?;

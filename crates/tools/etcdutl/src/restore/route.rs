@@ -41,8 +41,21 @@ impl<'a> Route<'a> {
 
     /// Writes the snapshot of the newest intact full backup to a file.
     pub(super) fn snapshot(&mut self, path: &Path) -> Result<Info, Failure> {
+        self.read_base(|fetch, plan| fetch.snapshot(plan, path))
+    }
+
+    /// Returns the metadata of the newest full backup for which it is intact.
+    pub(super) fn info(mut self) -> Result<Info, Failure> {
+        self.read_base(Fetch::info)
+    }
+
+    /// Reads the plan's full backup, or else the newest older one that leads to the same state.
+    fn read_base(
+        &mut self,
+        read: impl Fn(&Fetch, &Plan) -> Result<Info, Fault>,
+    ) -> Result<Info, Failure> {
         loop {
-            let (why, contents) = match self.fetch.snapshot(&self.plan, path) {
+            let (why, contents) = match read(self.fetch, &self.plan) {
                 Ok(info) => return Ok(info),
                 Err(fault) => self.list_again(fault)?,
             };
@@ -143,5 +156,47 @@ impl<'a> Route<'a> {
         let (chain, is_enough) = contents.chain(from, |segment| segment.last >= self.end);
         self.plan.segments = chain;
         is_enough
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::ids::{ClusterId, Term};
+    use backup::{
+        info,
+        names::{Base, History},
+        plan::Target,
+    };
+
+    use super::*;
+
+    #[test]
+    fn corrupt_metadata_is_replaced_by_that_of_an_older_full_backup() {
+        let directory = tempfile::tempdir().unwrap();
+        let fetch = Fetch::open(&format!("file://{}", directory.path().display()), None).unwrap();
+        let put = |object: Object, body: Vec<u8>| {
+            fetch.put(&object.to_string(), body.into()).unwrap();
+        };
+        let (timeline, term) = (History { start_ms: 1, cluster: ClusterId(7) }, Term(1));
+        let put_base = |index: u64, metadata: Vec<u8>| {
+            let base = Base { index: RaftIndex(index), term, revision: 1, time_ms: index };
+            put(Object::Image(timeline, base), b"image".to_vec());
+            put(Object::Info(timeline, base), metadata);
+        };
+        let read = || {
+            let plan = fetch.catalog().unwrap().plan(Target::Latest, None).unwrap();
+            Route::new(&fetch, &plan).info()
+        };
+        put_base(20, b"corrupt".to_vec());
+        let error = read().unwrap_err().to_string();
+        assert!(error.contains("cannot parse info.json"), "{error}");
+
+        let members = vec![info::Member { name: "m1".to_owned(), ..info::Member::default() }];
+        let older = Info { version: info::VERSION, members, ..Info::default() };
+        put_base(10, older.write());
+        let (first, last) = (RaftIndex(11), RaftIndex(20));
+        let segment = names::Segment { first, last, term, crc: 0, revision: 1, time_ms: 20 };
+        put(Object::Segment(timeline, segment), b"segment".to_vec());
+        assert_eq!(read(), Ok(older));
     }
 }
