@@ -11,7 +11,7 @@ use crate::names::{Idle, Object};
 
 /// The first marker follows the last write after this many segment intervals.
 const FIRST_INTERVALS: u64 = 4;
-/// The longest interval between markers.
+/// The longest interval between markers, unless that between segments is longer.
 const INTERVAL_MAX_MS: u64 = 60_000;
 /// With more markers than this, deletes are being refused, and there is only one marker per hour.
 const LISTED_MAX: usize = 100;
@@ -58,8 +58,8 @@ impl Shipper {
         let covered_ms = idling.sent_ms.unwrap_or(idling.since_ms);
         let interval_ms = match contents.idle.len() {
             0..=LISTED_MAX => (covered_ms - idling.since_ms)
-                .min(INTERVAL_MAX_MS)
-                .max(FIRST_INTERVALS * self.settings.cut_ms),
+                .max(FIRST_INTERVALS * self.settings.cut_ms)
+                .min(INTERVAL_MAX_MS.max(self.settings.cut_ms)),
             _ => 60 * INTERVAL_MAX_MS,
         };
         let is_last = (self.is_stopping || self.drain.is_some()) && idling.sent_ms != Some(time_ms);

@@ -34,6 +34,15 @@ fn an_idle_cluster_keeps_one_marker_that_is_at_most_a_minute_old() {
 }
 
 #[test]
+fn with_a_long_upload_interval_a_marker_is_at_most_that_old() {
+    let mut bench = Bench::new(Settings::uploading_every(2 * MINUTE_MS));
+    bench.load(5000);
+    idle(&mut bench, 400);
+    let marker = markers(&bench).pop().unwrap();
+    assert!(marker.time_ms + 2 * MINUTE_MS > bench.wall_ms());
+}
+
+#[test]
 fn there_is_no_marker_after_entries_that_were_not_uploaded() {
     let mut bench = Bench::new(Settings::default());
     bench.load(5000);
