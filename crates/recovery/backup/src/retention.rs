@@ -99,8 +99,10 @@ pub fn expired(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> Vec
         let age_ms = |base: &Base| ages.bases[&(timeline, *base)];
         let is_replaced = replaced.contains(&timeline);
         let verified = if timeline == own { of_own } else { of_all };
-        // The full backup that the retention period begins with.
-        let anchor = contents.bases.keys().rfind(|base| age_ms(base) >= keep.moments_ms);
+        // The full backup that the retention period begins with. It cannot lie in the future.
+        let is_past = |base: &Base| base.time_ms <= now_ms || age_ms(base) > 0;
+        let anchor =
+            contents.bases.keys().rfind(|base| is_past(base) && age_ms(base) >= keep.moments_ms);
         let (proofs, outdated): (Vec<Proof>, Vec<Proof>) =
             contents.proofs.iter().partition(|proof| verified.contains(&Some(**proof)));
         let outdated = outdated.into_iter().filter(|proof| proof.time_ms <= now_ms);

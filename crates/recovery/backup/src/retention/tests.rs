@@ -162,6 +162,16 @@ fn markers_stay_while_they_link_to_data() {
     assert_eq!(gone.iter().map(|marker| marker.timeline).collect::<Vec<_>>(), [history(2)]);
 }
 
+#[test]
+fn a_full_backup_from_the_future_does_not_begin_an_empty_retention_period() {
+    let mut catalog = Catalog::default();
+    let contents = catalog.histories.entry(history(0)).or_default();
+    contents.bases.extend([(base(1), 9), (base(49), 9)]);
+    contents.segments.extend([(segment(1, 20), 9), (segment(21, 48), 9)]);
+    let keep = Keep { moments_ms: 0, days: 3 };
+    assert_eq!(expired(&catalog, history(0), HOUR_MS, &keep), []);
+}
+
 proptest! {
     #[test]
     fn what_is_kept_can_be_restored(
