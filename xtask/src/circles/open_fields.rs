@@ -16,6 +16,8 @@ pub(super) const VALUES: &[(&str, &str)] = &[
     ("api::KeyValue", "a message of the protocol"),
     ("api::RawKeyValue", "a name for bytes"),
     ("api::Revision", "a pair of numbers"),
+    ("backup::Base", "the numbers in an object's name"),
+    ("backup::Catalog", "the parsed names of a listing"),
     ("backup::History", "an id of two numbers"),
     ("backup::Segment", "the numbers in an object's name"),
     ("client::Endpoint", "public in the client library"),
@@ -26,7 +28,9 @@ pub(super) const VALUES: &[(&str, &str)] = &[
     ("mvcc::RangeQuery", "named arguments of a read"),
     ("repair::Standing", "a message between members and tools"),
     ("backend::LmdbOptions", "named arguments of opening a store"),
+    ("server::Settings", "the parsed flags of a member"),
     ("tls::ClientOptions", "named arguments of a connector"),
+    ("wal::Options", "named arguments of opening a WAL"),
     ("watch::StreamId", "an id"),
 ];
 

@@ -149,7 +149,7 @@ pub(crate) struct World {
     next_member: u64,
     faulty: bool,
     pilots: Option<Pilots>,
-    priorities: Option<priority::Priorities>,
+    priorities: Option<Priorities>,
     /// Clients ask for nothing more.
     quiet: bool,
     backup: Option<Backup>,
@@ -213,4 +213,11 @@ pub(super) fn member_of(id: u64, is_learner: bool) -> Member {
         client_urls: vec![format!("http://m{id}:2379")],
         is_learner,
     }
+}
+
+/// The state of a run in which members have different priorities.
+struct Priorities {
+    seed: u64,
+    /// When each member last yielded.
+    yielded_us: BTreeMap<u64, u64>,
 }

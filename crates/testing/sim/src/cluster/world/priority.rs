@@ -3,17 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::World;
+use super::{Priorities, World};
 
 /// A leader waits 5 s for its transferee, but its clock may run fast or jump.
 const SPACING_US: u64 = 2_000_000;
-
-/// The state of a run in which members have different priorities.
-pub(super) struct Priorities {
-    seed: u64,
-    /// When each member last yielded.
-    yielded_us: BTreeMap<u64, u64>,
-}
 
 impl World {
     /// Gives the members priorities if the seed is one of those that have them.

@@ -1,3 +1,5 @@
+//! Tests of the rules that decide which objects of a namespace are restored.
+
 use api::kv::KeyValue;
 
 use super::{super::history::Version, *};
