@@ -30,6 +30,13 @@ async fn after_a_key_rotation_the_new_secret_key_is_enough() -> Result<()> {
     ensure!(shipped.from(&["backup", "verify", "--encryption-key", &old]).is_err());
     let timeline = before.as_str().context("a timeline")?;
     shipped.from(&["backup", "verify", "--encryption-key", &old, "--timeline", timeline])?;
+
+    shipped.shipped().await?;
+    let history = ["backup", "history", "clock", "--encryption-key", &new, "--from", &shipped.url];
+    let partial = shipped.any(&history)?;
+    ensure!(partial.contains(timeline) && partial.contains("in one file"), "{partial}");
+    ensure!(partial.ends_with("exit 1\n"), "{partial}");
+    shipped.run(&[&history[..], &["--limit", "1"]].concat())?;
     Ok(())
 }
 

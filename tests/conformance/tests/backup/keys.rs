@@ -57,3 +57,30 @@ async fn a_namespace_is_restored_from_before_its_mark_in_an_earlier_full_backup(
     ensure!(restored.contains(pod) && restored.ends_with("Keys restored: 1\n"), "{restored}");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_history_that_ends_at_a_gap_or_a_corrupt_segment_fails() -> Result<()> {
+    let mut shipped = Shipped::start().await?;
+    shipped.run(&["put", "k", "1"])?;
+    shipped.shipped().await?;
+    shipped.member.kill();
+    let words = ["backup", "history", "k", "--brief", "--from", &shipped.url];
+    shipped.run(&words)?;
+
+    // A segment whose predecessors are missing.
+    let newest = shipped.newest("log")?;
+    let name = newest.file_name().unwrap().to_string_lossy().into_owned();
+    let later = format!("0000000000100000-0000000000100000{}", &name[33..]);
+    std::fs::copy(&newest, newest.with_file_name(later))?;
+    let history = shipped.any(&words)?;
+    ensure!(history.contains("later changes are missing"), "{history}");
+    ensure!(history.contains("version 1") && history.ends_with("exit 1\n"), "{history}");
+
+    for entry in std::fs::read_dir(newest.parent().unwrap())? {
+        std::fs::write(entry?.path(), "corrupt")?;
+    }
+    let history = shipped.any(&words)?;
+    ensure!(history.contains("cannot read all of timeline"), "{history}");
+    ensure!(!history.contains("--index") && history.ends_with("exit 1\n"), "{history}");
+    Ok(())
+}

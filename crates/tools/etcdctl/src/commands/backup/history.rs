@@ -8,7 +8,9 @@ use std::{
 
 use api::{event::EventKind, ids::RaftIndex, kv::KeyValue};
 use backup::{
-    plan::{Moment, Target},
+    catalog::Catalog,
+    lineage,
+    plan::{Moment, Nearest, PlanError, Selection, Target},
     replay::Change,
 };
 use bytes::Bytes;
@@ -109,9 +111,37 @@ impl Version {
 struct Versions {
     list: Vec<Version>,
     seen: HashSet<(i64, Option<Bytes>)>,
+    /// Each part of the backup that could not be read: the number of versions before it, and why.
+    unread: Vec<(usize, String)>,
 }
 
 impl Versions {
+    /// Marks a gap or a restore, after which the key can be back at a version that is already listed.
+    fn interrupt(&mut self) {
+        self.seen.clear();
+    }
+
+    /// Records that the changes after the listed versions could not be read.
+    fn miss(&mut self, why: String) {
+        self.unread.push((self.list.len(), why));
+        self.interrupt();
+    }
+
+    /// Fails if an unread part may have one of the latest `limit` versions, or any version if it is 0.
+    fn check(&self, limit: usize) -> Outcome {
+        let mut message = String::new();
+        for (before, why) in &self.unread {
+            if limit == 0 || self.list.len() - *before < limit {
+                message.push_str("\n  ");
+                message.push_str(why);
+            }
+        }
+        if message.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::error(format!("the history is incomplete:{message}")))
+    }
+
     /// Adds a version unless it is known. Consecutive timelines can overlap, and a full backup usually
     /// repeats the last version.
     fn add(&mut self, version: Version) {
@@ -142,8 +172,11 @@ fn run(invocation: &Invocation) -> Outcome {
             ))
         })?,
     };
-    let versions = read(&session, &restore::flags::open(flags)?, key, since_ms)?;
+    let limit = usize::try_from(flags.uint("limit")).unwrap_or(0);
+    let found = read(&session, &restore::flags::open(flags)?, key, since_ms)?;
+    let versions = &found.list;
     if versions.is_empty() {
+        found.check(limit)?;
         return Err(Failure::error(format!(
             "no history found for {}: the key is not in the part of the backup that was read",
             text::key(key)
@@ -151,7 +184,7 @@ fn run(invocation: &Invocation) -> Outcome {
     }
     // The version that was current at --since is shown too.
     let mut first = versions.iter().rposition(|version| version.time_ms < since_ms).unwrap_or(0);
-    if let Ok(limit @ 1..) = usize::try_from(flags.uint("limit")) {
+    if limit > 0 {
         first = first.max(versions.len().saturating_sub(limit));
     }
     let mut out = BufWriter::new(stdout().lock());
@@ -164,21 +197,17 @@ fn run(invocation: &Invocation) -> Outcome {
             false => print(version, event, previous.filter(|_| at > first), show, &mut out)?,
         }
     }
-    Ok(out.flush()?)
+    out.flush()?;
+    found.check(limit)
 }
 
 /// Replays the backup from the last full backup before `since_ms`.
-fn read(
-    session: &Session,
-    fetch: &Fetch,
-    key: &[u8],
-    since_ms: u64,
-) -> Result<Vec<Version>, Failure> {
+fn read(session: &Session, fetch: &Fetch, key: &[u8], since_ms: u64) -> Result<Versions, Failure> {
     let catalog = fetch.catalog()?;
     let selection = restore::flags::selection(session.flags())?;
     let spans = catalog.spans_of(&catalog.timelines(&selection).map_err(Failure::error)?);
     let skipped = spans.iter().rposition(|span| span.first().time_ms <= since_ms).unwrap_or(0);
-    let (mut versions, mut end) = (Versions::default(), None);
+    let (mut versions, mut end) = (Versions::default(), None::<(i64, u64)>);
     for span in &spans[skipped..] {
         let timeline = span.plan.history;
         let base = span.bases.iter().rfind(|(base, _)| base.time_ms <= since_ms);
@@ -191,29 +220,69 @@ fn read(
                 base.revision,
                 Moment(base.time_ms)
             );
+            versions.interrupt();
+        }
+        let origins = catalog.origins(timeline);
+        if origins.iter().any(|origin| origin.kind != lineage::Kind::Continued) {
+            versions.interrupt();
         }
         let plan =
             |index| catalog.histories[&timeline].plan_from(timeline, base, Target::Index(index));
-        let kv = Source::backup(&State::temporary(fetch, &plan(base.index))?)?.get(key)?;
-        versions.add(Version {
-            index: base.index,
-            revision: kv.as_ref().map_or(base.revision, |kv| kv.mod_revision),
-            time_ms: base.time_ms,
-            is_time_exact: false,
-            is_from_full_backup: true,
-            kv,
-        });
-        end = Some((base.revision, base.time_ms));
-        if span.plan.end() > base.index {
+        let mut replay = || -> Result<(i64, u64), Failure> {
+            let kv = Source::backup(&State::temporary(fetch, &plan(base.index))?)?.get(key)?;
+            versions.add(Version {
+                index: base.index,
+                revision: kv.as_ref().map_or(base.revision, |kv| kv.mod_revision),
+                time_ms: base.time_ms,
+                is_time_exact: false,
+                is_from_full_backup: true,
+                kv,
+            });
+            if span.plan.end() <= base.index {
+                return Ok((base.revision, base.time_ms));
+            }
             let state = State::observed(fetch, &plan(span.plan.end()), &mut |change| {
                 if let Some(version) = Version::of(change, key).filter(|of| of.index > base.index) {
                     versions.add(version);
                 }
             })?;
-            end = Some((state.progress.revision, state.progress.time_ms));
+            Ok((state.progress.revision, state.progress.time_ms))
+        };
+        let replayed = replay();
+        if let Err(failure) = &replayed {
+            versions.miss(format!("cannot read all of timeline {timeline}: {}", explain(failure)));
         }
+        end = replayed.ok();
     }
-    Ok(versions.list)
+    if let Some(why) = missing_end(&catalog, &selection) {
+        versions.miss(why);
+    }
+    Ok(versions)
+}
+
+/// Returns an explanation if the backup shows later changes than those that can be replayed.
+pub(super) fn missing_end(catalog: &Catalog, selection: &Selection) -> Option<String> {
+    let latest = Selection { target: Target::Latest, ..*selection };
+    let Err(PlanError::Unreachable { nearest, .. }) = catalog.select(&latest) else { return None };
+    let last = nearest.before?;
+    Some(format!(
+        "later changes are missing, because the backup has a gap after revision {} ({})",
+        last.revision,
+        Moment(last.time_ms)
+    ))
+}
+
+/// Words the failure of a replay for this command, which has no flags that select a restore point.
+fn explain(failure: &Failure) -> String {
+    let (message, advice) = (failure.message(), format!(". {}", Nearest::default()));
+    let why = message.split_once(advice.as_str()).map_or(message, |(why, _)| why);
+    let remedy = if why.contains("key") {
+        "If the encryption key was rotated, put the old and the new secret key in one file, or \
+         select one timeline with --timeline"
+    } else {
+        "To start from a later full backup, if there is one, use --since"
+    };
+    format!("{why}. {remedy}")
 }
 
 fn json_line(version: &Version, event: &str, show: Option<Show>) -> serde_json::Value {
@@ -300,5 +369,23 @@ mod tests {
             .collect();
         let expected = [(2, "created"), (3, "marked for deletion"), (4, "updated"), (9, "absent")];
         assert_eq!(events, expected);
+    }
+
+    #[test]
+    fn a_restore_lists_an_earlier_version_again() {
+        let version = |revision: i64, is_from_full_backup: bool| Version {
+            revision,
+            is_from_full_backup,
+            kv: Some(KeyValue::default()),
+            ..Version::default()
+        };
+        let mut versions = Versions::default();
+        versions.add(version(2, false));
+        versions.add(version(3, false));
+        versions.interrupt();
+        versions.add(version(2, true));
+        let revisions: Vec<i64> = versions.list.iter().map(|of| of.revision).collect();
+        assert_eq!(revisions, [2, 3, 2]);
+        assert_eq!(versions.list[2].event(None), "present");
     }
 }

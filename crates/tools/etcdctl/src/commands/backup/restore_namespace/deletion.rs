@@ -14,7 +14,12 @@ use etcdutl::restore::{Fetch, State};
 use go_flags::exit::Failure;
 
 use super::{
-    super::{apply, history::Version, object::Object, source::Source},
+    super::{
+        apply,
+        history::{Version, missing_end},
+        object::Object,
+        source::Source,
+    },
     layout::Layout,
 };
 
@@ -42,6 +47,7 @@ pub(super) fn find(
     let (key, name) = (layout.namespace_key(), &layout.namespace);
     let catalog = fetch.catalog()?;
     let spans = catalog.spans_of(&catalog.timelines(selection).map_err(Failure::error)?);
+    let missing = missing_end(&catalog, selection);
     for (timeline, base, end) in periods(&spans).into_iter().rev() {
         let plan =
             |index| catalog.histories[&timeline].plan_from(timeline, base, Target::Index(index));
@@ -79,12 +85,32 @@ pub(super) fn find(
             }
             // Otherwise the deletion began before this period.
             if is_active(before.as_ref()) {
+                if let Some(why) = &missing {
+                    let replayed = &state.progress;
+                    let point = Point {
+                        timeline,
+                        index: replayed.index,
+                        revision: replayed.revision,
+                        time_ms: replayed.time_ms,
+                    };
+                    return Err(Failure::error(format!(
+                        "cannot tell whether the deletion of namespace {name} at {} was the last \
+                         one: {why}. To restore the state before that deletion, add:\n  {point}",
+                        Moment(deletion.time_ms)
+                    )));
+                }
                 let warning = deleted_before(deletion, &deleted);
                 return Ok(Found { state, time_ms: deletion.time_ms, warning });
             }
         }
         let was_created = |of: &Version| of.kv.as_ref().is_none_or(|kv| kv.version == 1);
         is_gone |= !is_active(namespace.as_ref()) || versions.iter().any(was_created);
+    }
+    if let Some(why) = missing {
+        return Err(Failure::error(format!(
+            "found no deletion of namespace {name}, but {why}. Select a state with --at or \
+             --revision"
+        )));
     }
     Err(Failure::error(format!(
         "the backup contains no deletion of namespace {name}. Check the name; to restore objects \
