@@ -13,6 +13,7 @@ mod place;
 mod preflight;
 mod record;
 mod recover;
+mod restoring;
 mod swap;
 
 pub use notes::{Failure, Note, Roster, Superseded};
@@ -21,4 +22,5 @@ pub use place::{DataDir, Held, shell_word};
 pub use preflight::Repair;
 pub use record::{Record, TlsFiles};
 pub use recover::DroppedRows;
+pub use restoring::{RESTORE_DIR, RESTORE_MARKER};
 pub use swap::Staged;

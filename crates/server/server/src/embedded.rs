@@ -81,6 +81,7 @@ async fn serve(
     mut stop: watch::Receiver<Option<Stop>>,
     on_ready: &dyn Fn(u64),
 ) -> Result<Cause> {
+    datadir::DataDir::new(config.data_dir().as_ref(), None).check_restore_finished()?;
     let mut settings = Settings { fs, ..Settings::new(config)? };
     let listeners = Listeners::bind(&settings).await?;
     let start = async {

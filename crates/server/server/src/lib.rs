@@ -83,6 +83,7 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
 async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     let starting = systemd::starting();
     check_data_dir(config);
+    datadir::DataDir::new(config.data_dir().as_ref(), None).check_restore_finished()?;
     let mut settings = Settings::new(config)?;
     let mut terminate =
         signal(SignalKind::terminate()).context("failed to install the SIGTERM handler")?;

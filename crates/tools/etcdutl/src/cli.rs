@@ -328,7 +328,7 @@ fn restore_snapshot(invocation: &Invocation) -> Result<String, Ended> {
         return Err(Failure::bad_args(message).into());
     };
     let flags = invocation.flags();
-    let _owner = datadir::create_files_like(&new_member(invocation).data_dir);
+    let _owner = snapshot::act_as_owner(&new_member(invocation));
     snapshot::restore(&snapshot::Restore {
         snapshot: path(snapshot),
         skip_hash_check: flags.bool("skip-hash-check"),
@@ -358,7 +358,7 @@ fn new_member(invocation: &Invocation) -> snapshot::Restore {
 
 fn from_backup(invocation: &Invocation) -> Result<String, Ended> {
     require(invocation, &["from"])?;
-    let _owner = datadir::create_files_like(&new_member(invocation).data_dir);
+    let _owner = snapshot::act_as_owner(&new_member(invocation));
     let flags = invocation.flags();
     if flags.changed("start-revision") && flags.changed("bump-revision") {
         let message = "--start-revision and --bump-revision cannot be used together";

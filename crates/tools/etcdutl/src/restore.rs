@@ -9,7 +9,7 @@
 //! ```
 //!
 //! The work is done inside the data directory, which may be the only writable volume. The working directory
-//! is removed at the end, also after a failure.
+//! is removed at the end, also after a failure. A member refuses to start while it marks an unfinished restore.
 
 mod fetch;
 pub mod flags;
@@ -23,8 +23,7 @@ mod time;
 use std::{
     fs::{self, File},
     io::{BufWriter, Write},
-    os::unix::fs::DirBuilderExt,
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 use backend::{Backend, image::Image};
@@ -94,7 +93,7 @@ pub fn restore(mut config: FromBackup) -> Result<String, Failure> {
         };
     }
     console::info(PLACE, "restoring a backup", &[("what", about.replace('\n', "; ").into())]);
-    let scratch = Scratch::create(&config.member.data_dir)?;
+    let scratch = snapshot::Scratch::create(&config.member.data_dir)?;
     let restored = State::restore(&fetch, &plan, &scratch.path, &mut |_| {})?;
     let state = restored.progress;
     if let Some(revision) = config.start_revision.filter(|start| *start <= state.revision) {
@@ -122,13 +121,14 @@ pub fn restore(mut config: FromBackup) -> Result<String, Failure> {
         token: format!("{}/{}/{}/{revision}", config.member.token, plan.history, state.index),
         ..config.member.clone()
     };
-    snapshot::restore_with_v2(&member, Some(&v2))?;
+    snapshot::restore_with_v2(&member, Some(&v2), &scratch)?;
     if start.is_recorded
         && config.start_revision.is_some()
         && let Err(error) = start.record.add_member(&fetch, &member.name)
     {
         eprintln!("Warning: could not record this restore in object storage: {error}");
     }
+    scratch.finish()?;
     Ok(format!(
         "{about}{skipped}restored revision {} as of {}; entries replayed after the full backup: \
          {}; hashes verified: {}\nrestored member {} of {}\nnew revisions start after {revision}\n{}",
@@ -173,35 +173,6 @@ fn next_steps(config: &FromBackup, start: &Start) -> String {
     }
     text + "\nStart the restored cluster with a new prefix in --backup-url. Under Kubernetes, then \
             restart\nkube-apiserver, kube-controller-manager, kube-scheduler and the kubelets.\n"
-}
-
-/// The working directory inside the data directory. It is removed when this is dropped.
-struct Scratch {
-    path: PathBuf,
-    /// The data directory, if it did not exist before.
-    made: Option<PathBuf>,
-}
-
-impl Scratch {
-    fn create(data_dir: &Path) -> Result<Scratch, Failure> {
-        let path = data_dir.join(snapshot::SCRATCH);
-        let made = (!data_dir.exists()).then(|| data_dir.to_owned());
-        // Remove what an interrupted restore has left.
-        if path.exists() {
-            fs::remove_dir_all(&path).map_err(|error| io("remove", &path, &error))?;
-        }
-        // The directory holds decrypted data.
-        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&path);
-        created.map_err(|error| io("mkdir", &path, &error))?;
-        Ok(Scratch { path, made })
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _left = fs::remove_dir_all(&self.path);
-        let _has_a_member = self.made.as_ref().map(fs::remove_dir);
-    }
 }
 
 /// Writes a backend as an etcd snapshot, and returns the v2 API keys, which that format cannot hold.

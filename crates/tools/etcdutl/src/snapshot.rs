@@ -3,10 +3,12 @@
 mod hash;
 pub(crate) use hash::verified;
 mod restore;
+mod scratch;
 mod status;
 #[cfg(test)]
 mod tests;
 
 pub use restore::{Restore, check, restore};
-pub(crate) use restore::{SCRATCH, restore_with_v2};
+pub(crate) use restore::{act_as_owner, restore_with_v2};
+pub(crate) use scratch::Scratch;
 pub use status::{Status, status};

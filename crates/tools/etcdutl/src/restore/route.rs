@@ -125,9 +125,15 @@ impl<'a> Route<'a> {
         let nearest =
             Nearest { before, after: later.map(|of| Point::of_base(self.plan.history, of)) };
         let message = format!("cannot restore {}: {why}", self.plan.target);
+        let advice = match self.corrupt.is_empty() {
+            true => "",
+            false => {
+                "\nIf the cluster is still running, run `etcdctl backup now` to take a new full backup."
+            }
+        };
         match nearest == Nearest::default() {
-            true => Failure::error(message),
-            false => Failure::error(format!("{message}. {nearest}")),
+            true => Failure::error(format!("{message}{advice}")),
+            false => Failure::error(format!("{message}. {nearest}{advice}")),
         }
     }
 

@@ -1,7 +1,8 @@
 //! `etcdutl snapshot restore`: a snapshot as the data dir of the first start of a new cluster.
 //!
 //! The order is that of etcd, with one difference: everything is read and checked before anything is
-//! written, and what a failure leaves half-made is removed again.
+//! written to `member`, and what a failure leaves half-made is removed again. After an interruption, the
+//! next restore removes it.
 //!
 //! ```text
 //! member/snap/db                  the snapshot, with the members of the new cluster
@@ -15,7 +16,7 @@
 use std::{
     collections::BTreeMap,
     fs,
-    os::unix::fs::DirBuilderExt,
+    os::unix::fs::{DirBuilderExt, MetadataExt},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -34,6 +35,7 @@ use backend::{
     schema::{self, key::RevisionKey, meta},
 };
 use bbolt::{Db, Source};
+use datadir::{DataDir, RESTORE_DIR, shell_word};
 use go_flags::exit::Failure;
 use membership::{InitialCluster, Membership, member_to_json};
 use prost::Message;
@@ -41,7 +43,7 @@ use serde_json::Value;
 use vfs::os::OsFs;
 use wal::Wal;
 
-use super::hash;
+use super::{Scratch, hash};
 use crate::{
     console,
     copy::{Copy, Edit},
@@ -52,8 +54,8 @@ use crate::{
 const PLACE: &str = "snapshot/restore.rs";
 /// The term of the first entries of a cluster.
 const TERM: u64 = 1;
-/// The folder within a data dir where a restore from a continuous backup works.
-pub(crate) const SCRATCH: &str = ".restoring";
+/// The only segment of a restored WAL.
+const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
 
 /// What to restore, and as which member of which cluster.
 #[derive(Clone, Debug, Default)]
@@ -89,20 +91,34 @@ pub fn check(config: &Restore) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Makes root create files as the owner of the data dir or, if that is new, of its nearest existing parent.
+pub(crate) fn act_as_owner(config: &Restore) -> datadir::Acting {
+    let dir = DataDir::new(&config.data_dir, None);
+    datadir::create_files_like(nearest_existing(dir.root()))
+}
+
+fn nearest_existing(path: &Path) -> &Path {
+    path.ancestors().find(|dir| dir.exists()).unwrap_or(path)
+}
+
 /// Makes the data dir.
 pub fn restore(config: &Restore) -> Result<(), Failure> {
-    restore_with_v2(config, None)
+    if (config.bump_revision > 0) != config.mark_compacted {
+        let message = "--mark-compacted required if --revision-bump > 0";
+        return Err(Failure::bad_args(message));
+    }
+    check(config)?;
+    let scratch = Scratch::create(&config.data_dir)?;
+    restore_with_v2(config, None, &scratch)?;
+    scratch.finish()
 }
 
 /// Makes the data dir, with keys of the v2 API if there are any: a snapshot file has none.
 pub(crate) fn restore_with_v2(
     config: &Restore,
     v2: Option<&v2store::Store>,
+    scratch: &Scratch,
 ) -> Result<(), Failure> {
-    if (config.bump_revision > 0) != config.mark_compacted {
-        let message = "--mark-compacted required if --revision-bump > 0";
-        return Err(Failure::bad_args(message));
-    }
     let cluster = cluster(config)?;
     let places = Places::of(config)?;
     places.tell(config, "restoring snapshot");
@@ -110,11 +126,31 @@ pub(crate) fn restore_with_v2(
     let db = Db::open(file).map_err(Failure::error)?;
     let copy = plan(config, &cluster, &db)?;
 
+    if places.is_resumed {
+        places.remove()?;
+    }
+    let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
+    let owner = |path: &Path| fs::metadata(path).map_or(0, |file| file.uid());
+    let wal_user = owner(nearest_existing(dir.wal()));
+    let is_wal_dir_new = !places.wal_dir.exists();
+    scratch.mark(&places.wal_dir)?;
     let made = make(config, &cluster, &places, &copy, v2);
-    if made.is_err() {
-        places.remove();
+    if made.is_err() && places.remove().is_ok() {
+        if is_wal_dir_new {
+            let _ = fs::remove_dir(&places.wal_dir);
+        }
+        let _ = scratch.unmark();
     }
     made?;
+    if wal_user != 0 && owner(dir.wal()) == 0 {
+        let word = |path: &Path| shell_word(&path.to_string_lossy());
+        eprintln!(
+            "Warning: the restored files belong to root. If the member runs as user {wal_user}, run: \
+             chown -R {wal_user} {} {}",
+            word(dir.root()),
+            word(dir.wal())
+        );
+    }
     places.tell(config, "restored snapshot");
     Ok(())
 }
@@ -131,11 +167,20 @@ fn cluster(config: &Restore) -> Result<Membership, Failure> {
 }
 
 /// What is in a folder already. A new file system has `lost+found`, which does not count.
-fn first_of(entries: fs::ReadDir) -> Option<String> {
-    let mut names = entries.flatten().map(|entry| entry.file_name());
-    names
-        .find(|name| name != "lost+found" && name != SCRATCH)
-        .map(|name| name.to_string_lossy().into_owned())
+fn first_of(entries: fs::ReadDir, is_own: impl Fn(&str) -> bool) -> Option<String> {
+    let mut names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
+    names.find(|name| name != "lost+found" && name != RESTORE_DIR && !is_own(name.as_str()))
+}
+
+/// Returns whether a restore creates a file of this name in the WAL directory.
+fn is_restored_wal_file(name: &str) -> bool {
+    [SEGMENT, "0.tmp", "1.tmp"].contains(&name)
+}
+
+/// Returns whether a member has run on this WAL. etcd and earlier releases ignore the marker of a restore.
+fn has_run(wal_dir: &Path) -> bool {
+    let log = Wal::read_only(&OsFs, wal_dir, &walpb::Snapshot::default());
+    log.is_ok_and(|log| log.hard_state.term > TERM)
 }
 
 /// Where things go.
@@ -143,13 +188,26 @@ struct Places {
     data_dir: PathBuf,
     snap_dir: PathBuf,
     wal_dir: PathBuf,
-    /// Whether the data dir is to be removed when it fails, or only what is in it.
-    data_dir_is_new: bool,
+    /// Whether `member` and the WAL are what an interrupted restore has left.
+    is_resumed: bool,
 }
 
 impl Places {
     fn of(config: &Restore) -> Result<Places, Failure> {
         let data_dir = config.data_dir.clone();
+        let wal_dir = config.wal_dir.clone().unwrap_or_else(|| data_dir.join("member/wal"));
+        let is_resumed = Scratch::is_marked(&data_dir, &wal_dir) && !has_run(&wal_dir);
+        let dir = DataDir::new(&data_dir, Some(wal_dir.as_path()));
+        // The WAL may be inside the data dir, and is created under a temporary name.
+        let leads_to_wal =
+            |name: &str| dir.wal().starts_with(dir.root().join(name.trim_end_matches(".tmp")));
+        let remedy = match data_dir.join(RESTORE_DIR).exists() {
+            true => {
+                "; to repeat the unfinished restore, use the same --wal-dir and move aside what it \
+                 did not create"
+            }
+            false => "",
+        };
         let entries = fs::read_dir(&data_dir);
         let data_dir_is_new = match &entries {
             Err(error) => error.kind() == std::io::ErrorKind::NotFound,
@@ -165,24 +223,23 @@ impl Places {
                 return Err(told(format!("could not be read: {}", go_text::error::system(&error))));
             }
             Ok(entries) => {
-                if let Some(name) = first_of(entries) {
-                    return Err(told(format!("not empty: it contains {name:?}")));
+                let is_own = |name: &str| is_resumed && (name == "member" || leads_to_wal(name));
+                if let Some(name) = first_of(entries, is_own) {
+                    return Err(told(format!("not empty: it contains {name:?}{remedy}")));
                 }
             }
         }
-        let own = data_dir.join("member/wal");
-        let wal_dir = config.wal_dir.clone().unwrap_or(own);
         if wal_dir.exists() {
             let dir = wal_dir.display().to_string();
             let entries = fs::read_dir(&wal_dir).map_err(|error| io("read", &wal_dir, &error))?;
-            if let Some(name) = first_of(entries) {
+            if let Some(name) = first_of(entries, |name| is_resumed && is_restored_wal_file(name)) {
                 let message =
                     format!("wal-dir {dir:?} exists and is not empty: it contains {name:?}");
                 return Err(Failure::error(message));
             }
         }
         let snap_dir = data_dir.join("member/snap");
-        Ok(Places { data_dir, snap_dir, wal_dir, data_dir_is_new })
+        Ok(Places { data_dir, snap_dir, wal_dir, is_resumed })
     }
 
     fn tell(&self, config: &Restore, message: &str) {
@@ -197,12 +254,19 @@ impl Places {
         console::info(PLACE, message, &fields);
     }
 
-    /// Removes what was made. Failures to do so are not told: the one before is.
-    fn remove(&self) {
-        let made =
-            if self.data_dir_is_new { &self.data_dir } else { &self.data_dir.join("member") };
-        let _ = fs::remove_dir_all(made);
-        let _ = fs::remove_dir_all(&self.wal_dir);
+    /// Removes what a restore writes. A separate WAL directory stays, because it may have existed before.
+    fn remove(&self) -> Result<(), Failure> {
+        let member = self.data_dir.join("member");
+        if member.exists() {
+            fs::remove_dir_all(&member).map_err(|error| io("remove", &member, &error))?;
+        }
+        for entry in fs::read_dir(&self.wal_dir).into_iter().flatten().flatten() {
+            if is_restored_wal_file(&entry.file_name().to_string_lossy()) {
+                let path = entry.path();
+                fs::remove_file(&path).map_err(|error| io("remove", &path, &error))?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -367,3 +367,48 @@ fn a_log_with_newer_entries_forbids_going_down() {
     migrate::migrate(&data, target, true, NOW).unwrap();
     assert_eq!(status(&data.join("member/snap/db"), NOW).unwrap().version, "3.6.0");
 }
+
+#[test]
+fn an_interrupted_restore_blocks_a_start_and_can_be_repeated() {
+    for wal in [None, Some("log"), Some("data/log")] {
+        let dir = given(ETCD_3_7);
+        let good = Restore { wal_dir: wal.map(|wal| dir.path().join(wal)), ..config(dir.path()) };
+        let member = datadir::DataDir::new(&good.data_dir, None);
+        fs::create_dir_all(good.data_dir.join(datadir::RESTORE_DIR)).unwrap();
+        assert!(member.check_restore_finished().is_err());
+        restore(&Restore { snapshot: dir.path().join("missing"), ..good.clone() }).unwrap_err();
+        assert!(member.check_restore_finished().is_err());
+
+        // This restore ends just before its last step.
+        restore_with_v2(&good, None, &Scratch::create(&good.data_dir).unwrap()).unwrap();
+        let told = member.check_restore_finished().unwrap_err().to_string();
+        assert!(told.contains("run the same etcdutl command again"), "{told}");
+        let foreign = good.data_dir.join("x");
+        fs::write(&foreign, "").unwrap();
+        restore(&good).unwrap_err();
+        fs::remove_file(&foreign).unwrap();
+
+        restore(&good).unwrap();
+        member.check_restore_finished().unwrap();
+        assert_eq!(sum(&good.data_dir.join("member/snap/db")), (0x30055392, 66, 62));
+        assert!(restore(&good).unwrap_err().to_string().contains("not empty"));
+    }
+}
+
+#[test]
+fn new_directories_get_the_owner_of_their_nearest_parent() {
+    use std::os::unix::fs::{MetadataExt, chown};
+
+    let dir = given(ETCD_3_7);
+    // Only root can give the directory away. Any other user must remain the owner.
+    let _ = chown(dir.path(), Some(12_345), Some(12_345));
+    let (data_dir, wal_dir) = (dir.path().join("new/data"), dir.path().join("log"));
+    let config = Restore { data_dir, wal_dir: Some(wal_dir), ..config(dir.path()) };
+    let acting = act_as_owner(&config);
+    restore(&config).unwrap();
+    drop(acting);
+    let owner = |name: &str| fs::metadata(dir.path().join(name)).unwrap().uid();
+    for name in ["new", "new/data", "new/data/member/snap/db", "log"] {
+        assert_eq!(owner(name), owner("."), "{name}");
+    }
+}

@@ -142,7 +142,8 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
     if let Some(corrupt) = restored.corrupt.first() {
         return Err(Failure::error(format!(
             "part of the backup is corrupt, and the restore had to use other objects \
-             instead: {corrupt}"
+             instead: {corrupt}\nIf the cluster is still running, run `etcdctl backup now` to take a \
+             new full backup."
         )));
     }
     // Read-only credentials are enough to verify.

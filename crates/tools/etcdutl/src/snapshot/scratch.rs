@@ -1,0 +1,117 @@
+//! The working directory of a restore, which also marks the data dir as unfinished. See
+//! [`DataDir::check_restore_finished`].
+
+use std::{
+    fs::{self, File, TryLockError},
+    io::Write,
+    os::unix::{ffi::OsStrExt, fs::DirBuilderExt},
+    path::{Path, PathBuf},
+};
+
+use datadir::{DataDir, RESTORE_DIR, RESTORE_MARKER};
+use go_flags::exit::Failure;
+
+use crate::{defrag::sync_dir, exit::io};
+
+/// The working directory. Dropping it removes it, unless the data dir must stay marked as unfinished.
+pub(crate) struct Scratch {
+    pub(crate) path: PathBuf,
+    data_dir: PathBuf,
+    is_data_dir_new: bool,
+    /// Whether an interrupted restore left the directory. Only a successful one then removes it.
+    was_left: bool,
+    lock: File,
+}
+
+impl Scratch {
+    pub(crate) fn create(data_dir: &Path) -> Result<Scratch, Failure> {
+        let path = data_dir.join(RESTORE_DIR);
+        if path.is_symlink() {
+            return Err(Failure::error(format!("{} is a link: remove it", path.display())));
+        }
+        let (is_data_dir_new, was_left) = (!data_dir.exists(), path.exists());
+        // The directory holds decrypted data.
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&path);
+        created.map_err(|error| io("mkdir", &path, &error))?;
+        let lock = File::open(&path).map_err(|error| io("open", &path, &error))?;
+        if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
+            let dir = data_dir.display();
+            return Err(Failure::error(format!("another restore is running in {dir}")));
+        }
+        let scratch =
+            Scratch { path, data_dir: data_dir.to_owned(), is_data_dir_new, was_left, lock };
+        scratch.clear().map_err(|error| io("clear", &scratch.path, &error))?;
+        sync_dir(data_dir)?;
+        Ok(scratch)
+    }
+
+    /// Returns whether an unfinished restore has begun to write `member` and this WAL directory.
+    pub(super) fn is_marked(data_dir: &Path, wal_dir: &Path) -> bool {
+        let marker = fs::read(data_dir.join(RESTORE_DIR).join(RESTORE_MARKER));
+        marker.is_ok_and(|marker| marker == marker_for(data_dir, wal_dir))
+    }
+
+    /// Records that `member` and the files in this WAL directory will be those of this restore.
+    pub(super) fn mark(&self, wal_dir: &Path) -> Result<(), Failure> {
+        self.unmark()?;
+        let path = self.path.join(RESTORE_MARKER);
+        let written = File::create_new(&path).and_then(|mut file| {
+            file.write_all(&marker_for(&self.data_dir, wal_dir))?;
+            file.sync_all()
+        });
+        written.map_err(|error| io("write", &path, &error))?;
+        sync_dir(&self.path)
+    }
+
+    pub(super) fn unmark(&self) -> Result<(), Failure> {
+        let path = self.path.join(RESTORE_MARKER);
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(io("remove", &path, &error))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Lets a member start on the data dir.
+    pub(crate) fn finish(self) -> Result<(), Failure> {
+        self.clear().map_err(|error| io("clear", &self.path, &error))?;
+        self.unmark()?;
+        fs::remove_dir(&self.path).map_err(|error| io("remove", &self.path, &error))?;
+        sync_dir(&self.data_dir)
+    }
+
+    /// Removes everything but the marker.
+    fn clear(&self) -> std::io::Result<()> {
+        for entry in fs::read_dir(&self.path)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                fs::remove_dir_all(entry.path())?;
+            } else if entry.file_name() != RESTORE_MARKER {
+                fs::remove_file(entry.path())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        let _ = self.clear();
+        // Neither call removes a directory that still has the marker or a member.
+        if !self.was_left {
+            let _ = fs::remove_dir(&self.path);
+        }
+        if self.is_data_dir_new {
+            let _ = fs::remove_dir(&self.data_dir);
+        }
+        let _ = self.lock.unlock();
+    }
+}
+
+/// Returns the marker's content: the WAL directory, relative to the data dir if it is inside. It is only
+/// ever compared, so that it cannot lead a restore to a path that the caller has not specified.
+fn marker_for(data_dir: &Path, wal_dir: &Path) -> Vec<u8> {
+    let dir = DataDir::new(data_dir, Some(wal_dir));
+    dir.wal().strip_prefix(dir.root()).unwrap_or(dir.wal()).as_os_str().as_bytes().to_vec()
+}
