@@ -7,6 +7,7 @@ mod collect;
 mod report;
 
 use std::{
+    collections::BTreeSet,
     io::Write,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
@@ -109,7 +110,9 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
         check_responses(&again, config)?;
         ensure!(
             plan::plan(&again.standings, wishes, salt)? == plan,
-            "the state of the members has changed since the plan was shown: run this command again"
+            "the state of {} has changed since the plan was shown, and nothing was changed: run \
+             this command again (if a supervisor keeps restarting a member, stop it first)",
+            changed_members(&found, &again)
         );
     }
     let (new, aside) = apply(dir, &plan, &peers, sources)?;
@@ -118,6 +121,16 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
     let others = others.filter_map(|(id, dir)| Some((dir.clone(), found.standing(*id)?.clone())));
     print!("{}", report::done(&name, &new, &aside, &dropped.0));
     fence_all(&others.collect::<Vec<_>>(), &Superseded::of(&new), config)
+}
+
+/// Names the members whose state differs between two surveys.
+fn changed_members(before: &Found, after: &Found) -> String {
+    let state = |found: &Found, id: u64| found.standing(id).map(|one| (one.state, one.applied));
+    let ids: BTreeSet<u64> =
+        before.standings.iter().chain(&after.standings).map(|one| one.member).collect();
+    let changed = ids.into_iter().filter(|id| state(before, *id) != state(after, *id));
+    let names: Vec<String> = changed.map(|id| before.label(id)).collect();
+    if names.is_empty() { "the members".to_owned() } else { names.join(", ") }
 }
 
 /// Says so if the cluster serves, or is one intact member that only has to be started.
@@ -223,7 +236,11 @@ fn apply(
     // A request that was not picked up must not surprise a later start.
     let _owner = dir.act_as_owner()?;
     dir.remove::<Order>()?;
-    Ok((new?, format!("{}/member.before-recovery*", dir.root().display())))
+    let mut aside = format!("{}/member.before-recovery*", dir.root().display());
+    if !dir.wal().starts_with(dir.root().join("member")) {
+        aside += &format!(" and {}.before-recovery*", dir.wal().display());
+    }
+    Ok((new?, aside))
 }
 
 /// Waits until the survivor has committed an entry as the new cluster.

@@ -28,6 +28,31 @@ fn sources(visits: &Visits) -> Vec<String> {
     visits.serving(|visit| visit.told.damage.is_empty() && agrees(visit.id))
 }
 
+/// Returns the steps that repair a member from a learner, if one is not known to be corrupt.
+fn through_learner(visits: &Visits, corrupt: &Visit) -> Option<String> {
+    let mut learners = visits.members().iter().filter(|member| member.is_learner);
+    let (id, endpoints) = learners.find_map(|member| match visits.of(member.id) {
+        Some(visit) if visit.told.damage.is_empty() => {
+            Some((member.id, vec![visit.endpoint.clone()]))
+        }
+        None if visits.rejects_logins(member) => Some((member.id, member.client_urls.clone())),
+        _ => None,
+    })?;
+    let is_outvoted = majority(visits).is_some_and(|ids| !ids.contains(&id))
+        && visits.comparison.groups.iter().any(|(ids, _)| ids.contains(&id));
+    if is_outvoted {
+        return None;
+    }
+    let when = if visits.serves() { "" } else { " once the cluster has quorum" };
+    Some(format!(
+        "learner {} may hold the only intact copy, so do not compact or drop rows: promote it \
+         with {}{when}, and then, one member at a time, {}",
+        visits.name(id),
+        visits.promotion(id),
+        visits.rebuild(corrupt, &endpoints)
+    ))
+}
+
 fn differences(visits: &Visits) -> Vec<Finding> {
     let groups = &visits.comparison.groups;
     if groups.is_empty() {
@@ -59,6 +84,9 @@ fn corrupt_rows(visits: &Visits, visit: &Visit) -> Option<Finding> {
     let damage = Some(&visit.told.damage).filter(|damage| !damage.is_empty())?;
     let problem = format!("{} detected corruption in its backend: {damage}", visits.name(visit.id));
     let sources = sources(visits);
+    if let Some(remedy) = through_learner(visits, visit).filter(|_| sources.is_empty()) {
+        return Some(Critical.of("damaged", problem, &remedy).about(visit.id));
+    }
     let salvage = visit.etcdutl("recover", " --drop-corrupt-rows");
     let remedy = match (salvage, compaction(visits)) {
         _ if !sources.is_empty() => visits.rebuild(visit, &sources),

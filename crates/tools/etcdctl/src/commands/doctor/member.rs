@@ -189,7 +189,7 @@ fn learner(visits: &Visits, member: &Member) -> Option<Finding> {
         let problem = format!("learner {name} is not ready for promotion because {obstacle}");
         return Some(Note.of("learner-waits", problem, "it remains a non-voting member for now"));
     }
-    let promote = visits.etcdctl(&format!("member promote {id:x}"));
+    let promote = visits.promotion(id);
     let remedy = format!("run {promote} to make it a voting member");
     Some(Note.of("learner-ready", format!("learner {name} has caught up"), &remedy))
 }

@@ -138,6 +138,51 @@ fn a_member_is_rebuilt_only_from_a_quorum_that_agrees() {
     assert!(!text.contains("rebuild"), "{text}");
 }
 
+/// Makes m3 a learner.
+fn demote(visits: &mut Visits) {
+    visits.answered.iter_mut().for_each(|visit| visit.told.members[2].is_learner = true);
+    visits.answered[2].serves = false;
+}
+
+#[test]
+fn a_learner_is_promoted_through_the_leader() {
+    let text = check_all(&["healthy", "even-voters", "learner-ready"], 0, demote);
+    assert!(text.contains("`etcdctl member promote 3 --endpoints=m1:2379`"), "{text}");
+    assert!(!text.contains("no action is needed"), "{text}");
+}
+
+#[test]
+fn corrupt_voters_are_rebuilt_from_an_intact_learner() {
+    let corrupt = |count: usize| {
+        move |visits: &mut Visits| {
+            demote(visits);
+            for visit in &mut visits.answered[..count] {
+                visit.told.damage = "1 backend row is corrupt".to_owned();
+            }
+        }
+    };
+    let text = check_all(&["damaged", "damaged", "even-voters", "learner-ready"], 20, corrupt(2));
+    assert!(text.contains("promote it with `etcdctl member promote 3 "), "{text}");
+    assert!(text.contains("rebuild --data-dir='/my data' --endpoints=m3:2379`"), "{text}");
+    assert!(!text.contains("--drop-corrupt-rows") && !text.contains("--physical"), "{text}");
+    let codes = ["damaged", "damaged", "damaged", "even-voters", "learner-ready"];
+    let text = check_all(&codes, 20, corrupt(3));
+    assert!(!text.contains("promote it with"), "{text}");
+}
+
+#[test]
+fn the_leader_decides_whether_the_backup_is_restorable() {
+    let report = |at: usize| {
+        move |visits: &mut Visits| {
+            let problem =
+                api::oxetcdpb::BackupProblem { kind: "unrestorable".into(), ..Default::default() };
+            visits.answered[at].told.backup_problems.push(problem);
+        }
+    };
+    check_all(&["backup-unrestorable"], 10, report(0));
+    check_all(&["healthy", "backup-view-differs"], 0, report(1));
+}
+
 #[test]
 fn words_from_members_are_quoted_for_the_shell() {
     assert_eq!(shell_word("https://a:1,https://b:2"), "https://a:1,https://b:2");

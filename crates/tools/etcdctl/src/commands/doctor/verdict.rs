@@ -17,11 +17,12 @@ pub(super) fn conclude(visits: &Visits, findings: &mut Vec<Finding>) {
     let is_complete = gaps.is_empty();
     findings.extend(gaps);
     if findings.iter().all(|finding| finding.level.exit_code() == 0) {
-        findings.push(healthy(visits, is_complete));
+        let has_notes = !findings.is_empty();
+        findings.push(healthy(visits, is_complete, has_notes));
     }
 }
 
-fn healthy(visits: &Visits, is_complete: bool) -> Finding {
+fn healthy(visits: &Visits, is_complete: bool, has_notes: bool) -> Finding {
     let voters = visits.voters().count();
     let mut state = format!("{voters} of {voters} voting members are serving");
     if let Some(leader) = visits.leader() {
@@ -32,6 +33,7 @@ fn healthy(visits: &Visits, is_complete: bool) -> Finding {
     }
     state += &format!(", and the failure tolerance is {}", voters.saturating_sub(visits.quorum()));
     match is_complete {
+        true if has_notes => Healthy.of("healthy", state, "see the notes for suggestions"),
         true => Healthy.of("healthy", state, "no action is needed"),
         false => Healthy.of(PARTLY_CHECKED, state, "the notes list what was not checked"),
     }

@@ -237,6 +237,14 @@ impl Visits {
         self.commands.etcdctl(&format!("member remove {id:x}"), &self.endpoints(Some(id)), &[])
     }
 
+    /// Returns the command that promotes a learner. It goes to the leader, because a follower does not
+    /// forward the identity in a client certificate.
+    pub(super) fn promotion(&self, id: u64) -> String {
+        let leader = self.leader().map(|leader| vec![leader.endpoint.clone()]);
+        let endpoints = leader.unwrap_or_else(|| self.endpoints(None));
+        self.commands.etcdctl(&format!("member promote {id:x}"), &endpoints, &[])
+    }
+
     /// Returns the steps that replace a member's data with that of the members at `sources`.
     pub(super) fn rebuild(&self, visit: &Visit, sources: &[String]) -> String {
         let name = self.name(visit.id);
