@@ -151,7 +151,17 @@ async fn delete_compact_and_defragment_free_a_disk_without_a_byte_left() -> Resu
     for number in 0..50 {
         client.put(format!("k{number}"), noise(1_000_000)).await?;
     }
-    // A hash commits the store.
+    // An old WAL segment that is deleted later would give the disk free space again.
+    let wal = ballast.with_file_name("member/wal");
+    let has_one_segment = async || {
+        client.put("a", "b").await?;
+        let names = fs::read_dir(&wal)?.flatten().map(|entry| entry.file_name());
+        let segments = names.filter(|name| name.to_string_lossy().ends_with(".wal")).count();
+        ensure!(segments == 1, "the WAL has {segments} segments");
+        Ok(())
+    };
+    until(has_one_segment, READY_LIMIT).await?;
+    // A hash commits the backend.
     client.maintenance.hash(pb::HashRequest {}).await?;
     fill(&ballast)?;
     member.log_with("released the reserve").await;
