@@ -275,8 +275,10 @@ impl World {
                 if never_had || is_damaged {
                     backup.may_have_gap = true;
                 }
-                // Only the entry that ends another cluster's timeline may be purged without a reason.
-                let is_comparison = from == to && !backup.promises.rivals.is_empty();
+                // A comparison may ask for a purged entry if it ends another cluster's timeline, or a segment
+                // that arrived late and that others cover.
+                let is_comparison = from == to
+                    && (!backup.promises.rivals.is_empty() || backup.continues_after(from));
                 if backup.may_have_gap
                     || backup.bucket.has_lost
                     || backup.bucket.has_corrupted

@@ -37,6 +37,8 @@ pub(super) struct Claims {
     checked: (RaftIndex, bool),
     /// Its commit index at recent ticks.
     committed: VecDeque<(u64, RaftIndex)>,
+    /// The last tick at which it did not write a timeline as the leader.
+    joined_ms: u64,
 }
 
 impl Backup {
@@ -60,12 +62,19 @@ impl Backup {
         // After a loss the restore point falls back, and its age is counted from then.
         let has_loss = self.bucket.has_lost || self.bucket.has_corrupted || self.may_have_gap;
         let is_overdue = since_ms + limit_ms < now_ms && status.index < due && !has_loss;
-        if status.problems.is_empty() && is_overdue {
-            return Err(format!("member {member} reports health without entry {due}: {status:?}"));
-        }
         // Only the leader reads segments back.
         let claim = (status.index, status.doing == Doing::Shipping);
         let is_new = std::mem::replace(&mut claims.checked, claim) != claim;
+        if !claim.1 {
+            claims.joined_ms = now_ms;
+        }
+        // A new leader reports an earlier point until it has read its predecessor's segments. It may report
+        // health during that time, but only if a restore really reaches the entry.
+        let is_rereading = claim.1 && now_ms <= claims.joined_ms + limit_ms;
+        let is_restorable = |timeline| is_rereading && due <= self.reach(timeline, true);
+        if status.problems.is_empty() && is_overdue && !status.history.is_some_and(is_restorable) {
+            return Err(format!("member {member} reports health without entry {due}: {status:?}"));
+        }
         let is_excused = self.bucket.has_lost || self.bucket.has_corrupted && !claim.1;
         let Some(timeline) = status.history.filter(|_| is_new && !is_excused) else {
             return Ok(());
@@ -91,6 +100,14 @@ impl Backup {
         let reaches =
             reaches.filter_map(|(_, it)| Some(it.reach(it.bases.keys().next_back()?.index)));
         reaches.max().unwrap_or_default()
+    }
+
+    /// Whether the segments of an own timeline have an entry and continue after it.
+    pub(super) fn continues_after(&self, index: RaftIndex) -> bool {
+        let before = RaftIndex(index.0.saturating_sub(1));
+        Catalog::read(self.bucket.all()).histories.iter().any(|(timeline, contents)| {
+            !self.promises.rivals.contains(timeline) && contents.reach(before) > index
+        })
     }
 
     /// Checks the objects that a member of the simulated cluster is about to delete.
