@@ -95,8 +95,13 @@ impl Backup {
             self.bucket.all().filter(|(name, _)| !only_intact || self.bucket.is_intact(name));
         let catalog = Catalog::read(usable);
         let own = catalog.histories.iter().filter(|(it, _)| !self.promises.rivals.contains(it));
-        let reaches =
-            own.filter(|(it, _)| **it >= timeline || catalog.lineage(timeline).contains(it));
+        let mut usable = catalog.lineage(timeline);
+        // Until a new timeline has a full backup, a restore uses the previous one, even if the marker that links
+        // them is still being uploaded.
+        if catalog.histories.get(&timeline).is_none_or(|it| it.bases.is_empty()) {
+            usable.extend(catalog.heads());
+        }
+        let reaches = own.filter(|(it, _)| **it >= timeline || usable.contains(it));
         let reaches =
             reaches.filter_map(|(_, it)| Some(it.reach(it.bases.keys().next_back()?.index)));
         reaches.max().unwrap_or_default()
