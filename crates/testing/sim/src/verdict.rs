@@ -2,6 +2,16 @@
 
 /// Fragments of failure messages, each with the name of its check. The first match wins.
 const CHECKERS: &[(&str, &str)] = &[
+    // These come first because some of them quote a status, whose field names would match below.
+    ("reports health without", "backup: healthy means restorable"),
+    ("as restorable, but", "backup: healthy means restorable"),
+    ("the backup has heads", "backup: problems clear after faults stop"),
+    ("of another cluster is deleted", "backup: the last good copy is kept"),
+    ("data is superseded", "backup: the last good copy is kept"),
+    ("within the retention period", "backup: the last good copy is kept"),
+    ("a restore starts at revision", "backup: revisions never repeat"),
+    ("both keep accepting writes", "recovery: one of two twins stops"),
+    ("the quorum of a recovered cluster", "recovery: rejoining preserves quorum"),
     ("than the plan said", "recovery: no unplanned data loss"),
     ("two clusters accept", "recovery: unique cluster IDs"),
     ("a recovery failed", "recovery: the new cluster works"),

@@ -5,7 +5,7 @@ use rand::Rng;
 use super::{EPOCH_MS, Event, World};
 use crate::cluster::bucket::Denied;
 
-const YEAR_MS: i64 = 365 * 24 * 3_600_000;
+pub(super) const YEAR_MS: i64 = 365 * 24 * 3_600_000;
 
 /// Something that happens to the backup.
 #[derive(Clone, Copy)]

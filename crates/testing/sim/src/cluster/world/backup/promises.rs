@@ -11,11 +11,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ::backup::{
     catalog::Catalog,
     names::{Base, History, Object},
+    retention,
     shipper::{Aspect, Doing, Status},
 };
 use api::ids::RaftIndex;
 
-use super::{Backup, World};
+use super::{Backup, EPOCH_MS, World, faults::YEAR_MS};
 
 /// The time in which the problems clear once the faults are over.
 const CLEAR_US: u64 = 60_000_000;
@@ -133,6 +134,15 @@ impl Backup {
         }
         Ok(())
     }
+
+    /// Checks what retention would delete if the leader's clock jumped a year ahead now. Few of the jumps during
+    /// a run meet both an audit and a full backup that could be deleted.
+    fn check_jump(&self, catalog: &Catalog, own: History, now_us: u64) -> Result<(), String> {
+        let time_ms = (EPOCH_MS + now_us / 1000).saturating_add_signed(YEAR_MS);
+        let expired = retention::expired(catalog, own, time_ms, &self.settings.keep);
+        let names: Vec<String> = expired.iter().map(Object::to_string).collect();
+        self.check_deletion(&names, now_us).map_err(|what| format!("after a clock jump, {what}"))
+    }
 }
 
 impl World {
@@ -158,6 +168,9 @@ impl World {
             aspects.retain(|it| !matches!(it, Aspect::WalLimit | Aspect::Verify | Aspect::Delete));
             let expected = if heads.len() > 1 { &[Aspect::Conflict][..] } else { &[] };
             if aspects == expected && status.index.0 == self.history.committed() {
+                if let Some(own) = status.history {
+                    backup.check_jump(&catalog, own, self.now_us)?;
+                }
                 self.backup.iter_mut().for_each(|backup| backup.bucket.drop_corrupt());
                 return Ok(());
             }
