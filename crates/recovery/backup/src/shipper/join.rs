@@ -258,7 +258,11 @@ impl Shipper {
             let mut line = Line::resume(timeline, end, catalog);
             line.presumed = self.presumed(timeline);
             self.line = Some(line);
-            self.commits.forget_through(end.last);
+            // A leader is about to read the listed segments back, so the entries that they make restorable do
+            // not count as lag. A former leader does not, and its restore point stays where it is.
+            let listed = catalog.histories.get(&timeline).filter(|_| self.state.leads);
+            let reach = listed.and_then(|it| Some(it.reach(it.bases.keys().next_back()?.index)));
+            self.commits.forget_through(reach.unwrap_or_default().min(end.last));
         }
     }
 
