@@ -90,7 +90,7 @@ mod tests {
         let text = std::str::from_utf8(&buffer[..length]).expect("text");
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[..3], ["PRIORITY=4", "MESSAGE={\"level\":\"warn\"}", "PACKAGE=embed"]);
-        assert!(lines[3].starts_with("SYSLOG_IDENTIFIER=config"), "{text}");
+        assert!(lines[3].starts_with("SYSLOG_IDENTIFIER=logging"), "{text}");
     }
 
     #[test]

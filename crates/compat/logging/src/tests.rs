@@ -52,14 +52,14 @@ fn json_lines_have_etcds_keys_in_order() {
         lines,
         [
             concat!(
-                r#"{"level":"info","ts":"TIME","caller":"log/tests.rs:N","msg":"said \"hello\"","#,
+                r#"{"level":"info","ts":"TIME","caller":"logging/tests.rs:N","msg":"said \"hello\"","#,
                 r#""local-member-id":"8e9e05c52164694d","took":"1.5s","size":12,"negative":-3,"#,
                 r#""ok":true,"ratio":0.5,"debug":"Some(1)","#,
                 r#""listen-client-urls":["http://a:1","http://b:1"]}"#,
             ),
             concat!(
                 r#"{"level":"warn","ts":"TIME","logger":"raft","#,
-                r#""caller":"log/tests.rs:N","msg":"named"}"#,
+                r#""caller":"logging/tests.rs:N","msg":"named"}"#,
             ),
         ]
     );
@@ -74,8 +74,8 @@ fn console_lines_are_tabbed() {
     assert_eq!(
         lines,
         [
-            "TIME\tinfo\tlog/tests.rs:N\tRunning: \t{\"a\": 1, \"list\": [\"x\", \"y\"]}",
-            "TIME\terror\traft\tlog/tests.rs:N\tbare",
+            "TIME\tinfo\tlogging/tests.rs:N\tRunning: \t{\"a\": 1, \"list\": [\"x\", \"y\"]}",
+            "TIME\terror\traft\tlogging/tests.rs:N\tbare",
         ]
     );
 }
@@ -144,7 +144,7 @@ fn notices_name_their_caller() {
     let text = std::fs::read_to_string(&path).expect("the log");
     let line = without_time_and_line(text.trim_end());
     let want = concat!(
-        r#"{"level":"info","ts":"TIME","caller":"log/tests.rs:N","#,
+        r#"{"level":"info","ts":"TIME","caller":"logging/tests.rs:N","#,
         r#""msg":"Running: ","args":["etcd","--name=a"]}"#,
     );
     assert_eq!(line, want);
