@@ -2,6 +2,9 @@
 
 use super::*;
 
+/// Selects the operations that the storage denies.
+type Filter = fn(&Work) -> bool;
+
 fn healthy() -> Bench {
     let merge = Policy { span_ms: 20_000, ..Policy::default() };
     let mut bench = Bench::new(Settings { merge, ..Settings::default() });
@@ -12,7 +15,7 @@ fn healthy() -> Bench {
 
 #[test]
 fn without_a_full_backup_nothing_is_restorable() {
-    let denied: [(fn(&Work) -> bool, _); 3] = [
+    let denied: [(Filter, _); 3] = [
         (|work| matches!(work, Work::Base { .. }), "full-backup"),
         (|work| matches!(work, Work::Copy { .. } | Work::Base { .. }), "read"),
         (|work| matches!(work, Work::List { .. }), "list"),
@@ -36,7 +39,7 @@ fn without_a_full_backup_nothing_is_restorable() {
 
 #[test]
 fn only_its_own_success_clears_the_error_of_an_operation() {
-    let denied: [(fn(&Work) -> bool, &[&str]); 6] = [
+    let denied: [(Filter, &[&str]); 6] = [
         (|work| matches!(work, Work::Put { .. }), &["lag", "segment"]),
         (|work| matches!(work, Work::Copy { into: None, .. }), &["lag", "read"]),
         (|work| matches!(work, Work::Copy { into: Some(_), .. }), &["merge"]),
