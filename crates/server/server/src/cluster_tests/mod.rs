@@ -303,7 +303,9 @@ impl Rig {
         let members = |number: usize| -> Vec<_> {
             self.handle(number).shared().membership().members().cloned().collect()
         };
-        assert!(numbers.windows(2).all(|pair| members(pair[0]) == members(pair[1])));
+        // A member that has just started may still be publishing its name.
+        let agree = || numbers.windows(2).all(|pair| members(pair[0]) == members(pair[1]));
+        eventually("all members have the same membership", agree).await;
     }
 
     /// Keeps a member from hearing and being heard.
