@@ -38,8 +38,8 @@ pub(super) struct Claims {
     checked: (RaftIndex, bool),
     /// Its commit index at recent ticks.
     committed: VecDeque<(u64, RaftIndex)>,
-    /// The last tick at which it did not write a timeline as the leader.
-    joined_ms: u64,
+    /// When it last began to write a timeline as the leader.
+    joined_ms: Option<u64>,
 }
 
 impl Backup {
@@ -65,13 +65,14 @@ impl Backup {
         let is_overdue = since_ms + limit_ms < now_ms && status.index < due && !has_loss;
         // Only the leader reads segments back.
         let claim = (status.index, status.doing == Doing::Shipping);
-        let is_new = std::mem::replace(&mut claims.checked, claim) != claim;
-        if !claim.1 {
-            claims.joined_ms = now_ms;
+        if claim.1 && !claims.checked.1 {
+            claims.joined_ms = Some(now_ms);
         }
-        // A new leader reports an earlier point until it has read its predecessor's segments. It may report
-        // health during that time, but only if a restore really reaches the entry.
-        let is_rereading = claim.1 && now_ms <= claims.joined_ms + limit_ms;
+        let is_new = std::mem::replace(&mut claims.checked, claim) != claim;
+        // A new leader reports an earlier point until it has read its predecessor's segments or, if it is deposed
+        // first, until its next listing. It may report health during that time, but only if a restore really
+        // reaches the entry.
+        let is_rereading = claims.joined_ms.is_some_and(|at_ms| now_ms <= at_ms + limit_ms);
         let is_restorable = |timeline| is_rereading && due <= self.reach(timeline, true);
         if status.problems.is_empty() && is_overdue && !status.history.is_some_and(is_restorable) {
             return Err(format!("member {member} reports health without entry {due}: {status:?}"));
