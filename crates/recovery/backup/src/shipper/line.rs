@@ -95,7 +95,11 @@ impl Line {
         (line.time_ms, line.revision, line.is_open) = (end.time_ms, end.revision, true);
         let segments =
             catalog.histories.get(&history).into_iter().flat_map(|it| it.segments.keys());
-        segments.filter(|segment| segment.last <= end.last).for_each(|segment| line.learn(segment));
+        for segment in segments.filter(|segment| segment.last <= end.last) {
+            line.learn(segment);
+            // The last segment may have no timestamps.
+            line.time_ms = line.time_ms.max(segment.time_ms);
+        }
         line
     }
 
@@ -341,7 +345,9 @@ impl Shipper {
         // Once a gap is filled, the segments after it need not be uploaded again.
         if is_missing || line.next.index < seen.index {
             (line.next, line.cut_ms) = (seen, 0);
-            (line.time_ms, line.revision) = end.map_or((0, 0), |end| (end.time_ms, end.revision));
+            let earlier = contents.segments.keys().filter(|segment| segment.last <= seen.index);
+            line.time_ms = earlier.map(|segment| segment.time_ms).max().unwrap_or(0);
+            line.revision = end.map_or(0, |end| end.revision);
             line.presumed = line.presumed.min(seen.index);
             line.recent.clear();
         }
