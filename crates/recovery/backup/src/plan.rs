@@ -148,7 +148,9 @@ impl Contents {
     fn plan(&self, timeline: History, target: Target) -> Option<Plan> {
         let is_usable = |base: &Base| match target {
             Target::Time(time_ms) if base.time_ms == time_ms => true,
-            Target::Time(time_ms) => base.time_ms < time_ms && !self.is_backdated(base),
+            Target::Time(time_ms) => {
+                base.time_ms < time_ms && (!self.is_backdated(base) || self.precedes(base, time_ms))
+            }
             _ => target.is_at_or_after(&Point::of_base(timeline, base)),
         };
         let (base, _) = self.bases.iter().rfind(|(base, _)| is_usable(base))?;
@@ -197,6 +199,12 @@ impl Contents {
         let base_bytes = self.bases.get(&base).copied().unwrap_or(0);
         let (history, trusted_ms) = (timeline, (0, u64::MAX));
         Plan { history, base, base_bytes, segments, target, is_reached, idle_ms, trusted_ms }
+    }
+
+    /// Returns whether a later segment's timestamp shows that a full backup precedes a time.
+    fn precedes(&self, base: &Base, time_ms: u64) -> bool {
+        let mut later = self.segments.keys().filter(|segment| segment.first > base.index);
+        later.any(|segment| (1..=time_ms).contains(&segment.time_ms))
     }
 
     /// Returns whether a full backup claims an earlier time than entries that it contains.

@@ -28,10 +28,10 @@ fn seeds_that_once_failed_run_clean() {
     // yet read back its predecessor's segments (750). A segment arrived after its entries were purged (925).
     // The marker that links a new timeline to the previous one was still being uploaded (1765).
     // A former leader stopped reporting lag although its restore point had not advanced (2178).
-    // A restore by time included a later write (4341).
+    // A restore by time included a later write (4341). A listed time of a wrong clock was refused (2962).
     for seed in [
-        130, 381, 750, 767, 925, 1552, 1765, 1883, 2054, 2178, 2323, 2425, 4341, 5928, 7970, 8870,
-        38887, 40198,
+        130, 381, 750, 767, 925, 1552, 1765, 1883, 2054, 2178, 2323, 2425, 2962, 4341, 5928, 7970,
+        8870, 38887, 40198,
     ] {
         run(seed).unwrap_or_else(|what| panic!("{what}"));
     }
