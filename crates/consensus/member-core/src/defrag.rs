@@ -6,7 +6,7 @@ use api::ids::MemberId;
 use backend::{Defragmented, Size};
 
 /// Bytes that a step copies and syncs: a sync of the log may wait for as much.
-pub const STEP_BYTES: usize = 256 << 10;
+pub const STEP_BYTES: usize = thresholds::DEFRAGMENT_STEP_BYTES;
 /// The least pause after a step, which makes 50 MB/s at most.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// The longest: on a machine that is always busy the copy must still end.

@@ -52,7 +52,7 @@ impl Config {
             heartbeat_tick: 1,
             pre_vote: true,
             check_quorum: true,
-            max_size_per_msg: 1 << 20,
+            max_size_per_msg: thresholds::APPEND_MESSAGE_BYTES as u64,
             max_inflight: 512,
             max_waiting_proposals: 5000,
             max_waiting_bytes: 64 << 20,

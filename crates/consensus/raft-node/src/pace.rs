@@ -16,7 +16,7 @@ use std::cell::Cell;
 pub(crate) const NEAR_BYTES: u64 = 256 << 10;
 /// The most bytes of entries in a message that is paced; one entry always fits. Each costs its
 /// receiver a sync.
-pub(crate) const MESSAGE_BYTES: u64 = 256 << 10;
+pub(crate) const MESSAGE_BYTES: u64 = thresholds::CATCH_UP_MESSAGE_BYTES as u64;
 /// Bytes that each appended byte adds to the bucket, for each follower that waits.
 const EARNED: i64 = 2;
 /// A bucket holds what so many milliseconds fill.

@@ -8,7 +8,7 @@ use api::{etcdserverpb::LeaseCheckpoint, ids::LeaseId};
 use crate::{LeaseAction, Lessor, lessor::Lease};
 
 /// Most leases asked to be revoked by one call; with a call each 500 ms, 1000 per second.
-const REVOKES_PER_PASS: usize = 500;
+const REVOKES_PER_PASS: usize = thresholds::LEASE_REVOKES_PER_PASS;
 /// Most leases in one checkpoint entry.
 const CHECKPOINTS_PER_ENTRY: usize = 1000;
 /// Most checkpoint entries of one call.

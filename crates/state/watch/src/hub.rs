@@ -48,7 +48,11 @@ pub struct Budget {
 
 impl Budget {
     /// etcd's numbers of watchers and revisions; etcd has no limit in bytes.
-    pub const ETCD: Budget = Budget { max_watchers: 512, max_revisions: 1000, max_bytes: 1 << 20 };
+    pub const ETCD: Budget = Budget {
+        max_watchers: 512,
+        max_revisions: thresholds::WATCH_BATCH_REVISIONS,
+        max_bytes: thresholds::WATCH_BATCH_BYTES,
+    };
 }
 
 /// What `sync` left.

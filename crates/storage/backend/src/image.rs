@@ -22,10 +22,10 @@ use crate::{Backend, Bucket, Error, ReadTx};
 pub use import::{Import, import, import_v2, key_value};
 
 /// Length of the chunks of an image, but for the last: those of etcd's `Maintenance.Snapshot`.
-pub const CHUNK_BYTES: usize = 32 << 10;
+pub const CHUNK_BYTES: usize = thresholds::SNAPSHOT_CHUNK_BYTES;
 
 /// A piece of the work of a plan.
-const PIECE_BYTES: usize = 1 << 20;
+const PIECE_BYTES: usize = thresholds::SNAPSHOT_PLAN_BYTES;
 
 /// Memory that a scan of the view may take before it is given back: the file behind a view is mapped.
 const FORGET_BYTES: usize = 64 << 20;

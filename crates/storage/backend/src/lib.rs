@@ -30,4 +30,4 @@ pub use window::{Flushed, Window};
 
 /// The longest key that a backend takes, which is the longest of etcd's file. Revision keys have 18
 /// bytes; only names of users and roles come near, and apply refuses longer ones.
-pub const KEY_BYTES_MAX: usize = 32768;
+pub const KEY_BYTES_MAX: usize = thresholds::ROW_KEY_BYTES_MAX;

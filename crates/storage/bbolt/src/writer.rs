@@ -22,10 +22,10 @@ use crate::{
 };
 
 /// Bytes of a page in what is written; a reader takes the size from the meta page.
-pub const PAGE_BYTES: usize = 4096;
+pub const PAGE_BYTES: usize = thresholds::PAGE_BYTES;
 
 /// The longest key that bbolt takes.
-const KEY_BYTES_MAX: usize = 32768;
+const KEY_BYTES_MAX: usize = thresholds::ROW_KEY_BYTES_MAX;
 /// The longest value that bbolt takes.
 const VALUE_BYTES_MAX: usize = (1 << 31) - 2;
 /// Its parity says which meta page is newer: page 0, as in a copy that bbolt makes.

@@ -18,13 +18,13 @@ use crate::{
 };
 
 /// Bytes that a disk writes whole or not at all.
-const SECTOR_BYTES: u64 = 512;
+const SECTOR_BYTES: u64 = thresholds::SECTOR_BYTES as u64;
 
 /// The least that a record takes: its type and a checksum of one byte.
 const RECORD_BYTES_MIN: u64 = 4;
 
 /// How much is read from a file at a time, at least.
-const WINDOW_BYTES: usize = 1 << 20;
+const WINDOW_BYTES: usize = thresholds::WAL_READ_BYTES;
 
 /// Reads the records of consecutive segments. The checksum of every record is verified.
 pub(crate) struct Reader<'a> {

@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// Records that need no sync are buffered until they reach this size.
-const UNSYNCED_BYTES_MAX: usize = 128 << 10;
+const UNSYNCED_BYTES_MAX: usize = thresholds::WAL_UNSYNCED_BYTES_MAX;
 
 /// If the average sync writes at least this many bytes, the next segment is not zero-filled.
 const ZERO_FILL_SYNC_BYTES_MAX: u64 = 4 << 10;

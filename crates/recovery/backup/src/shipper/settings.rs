@@ -62,7 +62,7 @@ impl Default for Settings {
     fn default() -> Settings {
         Settings {
             cut_ms: 500,
-            segment_bytes: 4 << 20,
+            segment_bytes: thresholds::BACKUP_SEGMENT_BYTES,
             puts: 2,
             list_ms: 10_000,
             follow_ms: 30_000,

@@ -15,7 +15,7 @@ use super::seal;
 
 /// The most removals in a note, of at most 14 bytes each. The engine would cut a longer value into
 /// pieces, which an earlier release keeps when it drops the bucket.
-const NOTED_MAX: usize = 1000;
+const NOTED_MAX: usize = thresholds::CHECKPOINT_REMOVALS_MAX;
 
 /// Notes ascending removals of the compaction at a revision.
 pub(crate) fn note(compaction: i64, removed: &[Revision]) -> impl Iterator<Item = Op> {

@@ -33,7 +33,11 @@ pub struct CheckpointRules {
 
 impl Default for CheckpointRules {
     fn default() -> CheckpointRules {
-        CheckpointRules { versions_min: 1_000_000, step_bytes: 512 << 10, chunk_keys: usize::MAX }
+        CheckpointRules {
+            versions_min: thresholds::CHECKPOINT_VERSIONS_MIN as u64,
+            step_bytes: thresholds::CHECKPOINT_STEP_BYTES,
+            chunk_keys: usize::MAX,
+        }
     }
 }
 

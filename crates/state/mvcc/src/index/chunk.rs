@@ -36,13 +36,13 @@ const LENGTH: usize = 7;
 const WIDTHS: [u8; COLUMNS] = [1, 1, 1, 1, 0, 1, 2, 1];
 
 /// Bytes of a key in its hint.
-pub(super) const HINT_BYTES: usize = 8;
+pub(super) const HINT_BYTES: usize = thresholds::INDEX_HINT_BYTES;
 /// The most keys in a chunk: a place in `older` fits into a byte.
-pub(super) const CHUNK_KEYS_MAX: usize = 255;
+pub(super) const CHUNK_KEYS_MAX: usize = thresholds::INDEX_CHUNK_KEYS_MAX;
 /// Chunks are filled to this when they are built or merged, to leave room for inserts.
-pub(super) const CHUNK_KEYS_FILL: usize = 192;
+pub(super) const CHUNK_KEYS_FILL: usize = thresholds::INDEX_CHUNK_KEYS_FILL;
 /// Bytes of keys from which on a chunk is cut, however few they are: changes copy it while reads wait.
-const CHUNK_BYTES_MAX: usize = 256 << 10;
+const CHUNK_BYTES_MAX: usize = thresholds::INDEX_CHUNK_BYTES_MAX;
 /// A chunk that is cut or read gets this part as room for further keys.
 const SPARE: usize = 10;
 /// A search first compares every so many hints.

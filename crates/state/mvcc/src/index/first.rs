@@ -11,7 +11,7 @@ pub(super) struct First {
 }
 
 impl First {
-    const BYTES: usize = 63;
+    const BYTES: usize = thresholds::INDEX_FIRST_KEY_BYTES;
 
     /// The first key of a chunk, which has one.
     pub(super) fn of(chunk: &Chunk) -> First {

@@ -24,9 +24,9 @@ use crate::{
 };
 
 /// Hashes of compactions that are kept.
-pub(super) const REMEMBERED_MAX: usize = 10;
+pub(super) const REMEMBERED_MAX: usize = thresholds::COMPACTIONS_REMEMBERED;
 /// Bytes that one step of a compaction hashes.
-const STEP_BYTES_MAX: usize = 4 << 20;
+const STEP_BYTES_MAX: usize = thresholds::HASH_STEP_BYTES;
 
 /// A hash and what it is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -37,7 +37,7 @@ pub use replace::Replaced;
 pub use write::{Deleted, WriteTxn};
 
 /// About how many keys of the index are shared with a reader at a time.
-const PIECE_KEYS: usize = 1000;
+const PIECE_KEYS: usize = thresholds::RANGE_PIECE_KEYS;
 
 /// See the crate. One per member; readers share it.
 pub struct Store {

@@ -27,10 +27,10 @@ pub(super) const DATABASES_MAX: u32 = 2 * (Bucket::ALL.len() as u32 + 2) + 1;
 
 /// A longer value is cut into pieces of a page (`pieces`). A whole one needs adjacent pages, for which
 /// LMDB searches its list of free pages: up to here five, which it finds at once.
-pub(super) const WHOLE_BYTES_MAX: usize = 16 << 10;
+pub(super) const WHOLE_BYTES_MAX: usize = thresholds::WHOLE_BYTES_MAX;
 
 /// A shorter value is not compressed: its key and its row of `revision` take as much as could be saved.
-pub(super) const COMPRESSED_BYTES_MIN: usize = 384;
+pub(super) const COMPRESSED_BYTES_MIN: usize = thresholds::COMPRESSED_BYTES_MIN;
 
 /// A value is stored compressed if it then takes at most this share of its room: every read pays for it.
 pub(super) const COMPRESSED_PERCENT_MAX: u64 = 75;

@@ -11,9 +11,9 @@ use crate::{
 };
 
 /// A bucket of at most these bytes is inline; bbolt's limit.
-const INLINE_BYTES_MAX: usize = PAGE_BYTES / 4;
+const INLINE_BYTES_MAX: usize = thresholds::INLINE_BUCKET_BYTES_MAX;
 /// A page of at least these bytes is closed however much room it wastes.
-const NODE_BYTES_FULL: usize = 16 * PAGE_BYTES;
+const NODE_BYTES_FULL: usize = thresholds::SNAPSHOT_NODE_BYTES;
 /// A branch page has at least as many children, but for the last of a level: with one each, of long keys,
 /// a tree would never come to its root.
 const CHILDREN_MIN: usize = 4;

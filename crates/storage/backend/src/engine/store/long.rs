@@ -11,7 +11,7 @@ use super::{DataFile, LmdbRead, logical};
 use crate::{Bucket, Error, Op, engine::seal::SEAL_BYTES};
 
 /// The longest key that the engine itself takes.
-pub(super) const SHORT_BYTES_MAX: usize = 511;
+pub(super) const SHORT_BYTES_MAX: usize = thresholds::LMDB_KEY_BYTES_MAX;
 /// The names of the databases, one a generation.
 pub(super) const NAMES: [&str; 2] = ["long", "long'"];
 /// The length of a key in front of it.

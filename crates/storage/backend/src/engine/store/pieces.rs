@@ -35,6 +35,7 @@ const PAGE_HEADER_BYTES: usize = 16;
 const HEAD_BYTES: usize = 16;
 /// Length of what a piece's key has beside the key of the row.
 const PLACE_BYTES: usize = 5;
+const _: () = assert!(thresholds::PIECES_KEY_BYTES_MAX + PLACE_BYTES == SHORT_BYTES_MAX);
 
 /// The longest piece that takes one page.
 pub(super) fn piece_bytes(env: &Env<WithoutTls>) -> usize {

@@ -16,9 +16,9 @@ use crate::{
 use super::{ACTIVE, DataFile};
 
 /// A transaction is committed when it holds so many bytes of keys and values.
-const BATCH_BYTES: usize = 1 << 20;
+const BATCH_BYTES: usize = thresholds::REPLACE_BATCH_BYTES;
 /// Or so many operations.
-const BATCH_OPS: usize = 1 << 17;
+const BATCH_OPS: usize = thresholds::REPLACE_BATCH_OPS;
 
 /// See [`crate::Backend::replace`].
 pub(in crate::engine) fn replace(
