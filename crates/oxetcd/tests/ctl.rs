@@ -256,6 +256,18 @@ fn members_endpoints_and_snapshots() {
 }
 
 #[test]
+fn a_member_can_be_added_again_right_after_its_removal() {
+    let cluster = Cluster::start();
+    let [port] = crate::process::free_ports();
+    for _ in 0..5 {
+        let added =
+            cluster.run(&format!("member add m --learner --peer-urls=http://127.0.0.1:{port}"));
+        let id = added.stdout.split_whitespace().nth(1).unwrap_or_else(|| panic!("{added:?}"));
+        assert_eq!(cluster.run(&format!("member remove {id}")).code, Some(0));
+    }
+}
+
+#[test]
 fn a_snapshot_goes_into_what_is_no_file() {
     let cluster = Cluster::start();
     cluster.check("put a 1", "OK\n");

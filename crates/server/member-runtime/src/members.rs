@@ -57,12 +57,23 @@ impl From<&Handle> for Members {
 /// Pause between two tries to have the leader promote.
 const RETRY: Duration = Duration::from_millis(50);
 
-/// A member that a client wants to add, with the id that it gets now.
+/// Returns the member that a client wants to add, with a new ID.
 pub fn new_member(peer_urls: &[String], is_learner: bool) -> Result<Member, Failure> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    new_member_at(now, peer_urls, is_learner)
+}
+
+/// Derives the ID from the Unix time in nanoseconds. With whole seconds, as in etcd, a member that is added,
+/// removed and added again within one second would get the removed ID, and be refused.
+pub(crate) fn new_member_at(
+    now: Duration,
+    peer_urls: &[String],
+    is_learner: bool,
+) -> Result<Member, Failure> {
     let peer_urls = membership::urls::parse(peer_urls.iter().map(String::as_str))
         .map_err(|_| Failure::from(Error::MemberBadUrls))?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
-    let id = membership::member_id(&peer_urls, "", i64::try_from(now).ok());
+
+    let id = membership::member_id(&peer_urls, "", i64::try_from(now.as_nanos()).ok());
     Ok(Member { id, peer_urls, is_learner, ..Member::default() })
 }
 

@@ -254,6 +254,16 @@ async fn the_only_member_reports_a_lease_unknown_only_after_applying_what_is_com
     assert_eq!(renewal.await, Ok(3600));
 }
 
+#[test]
+fn a_member_that_is_added_again_within_a_second_gets_another_id() {
+    let urls = ["http://127.0.0.1:1".to_owned()];
+    let [first, second] = [0, 1_000].map(|nanos| {
+        let now = std::time::Duration::new(1_700_000_000, nanos);
+        members::new_member_at(now, &urls, true).unwrap().id
+    });
+    assert_ne!(first, second);
+}
+
 #[tokio::test]
 async fn adding_a_learner_proposes_it_and_returns_the_members() {
     let (port, proposer) = members_port(false);

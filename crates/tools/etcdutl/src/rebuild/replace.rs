@@ -134,7 +134,11 @@ impl Replacement<'_> {
         if listed.is_some() {
             dir.write(&Roster(members.clone()))?;
             let request = MemberRemoveRequest { id: old.0 };
-            self.patiently(source, async |client| client.member_remove(request).await)?;
+            self.patiently(source, async |client| match client.member_remove(request).await {
+                // The request of an interrupted run was applied after the members were listed.
+                Err(error) if error.is(Error::MemberNotFound) => Ok(()),
+                removed => removed.map(drop),
+            })?;
         }
         let complete = || -> Result<(Peer, u64, String)> {
             let new = match added {
@@ -257,7 +261,8 @@ impl Replacement<'_> {
         }
     }
 
-    /// Retries a membership change while the members have not been connected for long enough.
+    /// Retries a membership change while the members have not been connected for long enough, or while the new
+    /// ID is that of a removed member: etcd and earlier releases derive it from the current second.
     fn patiently<T>(
         &self,
         source: &Source,
@@ -265,12 +270,13 @@ impl Replacement<'_> {
     ) -> Result<T> {
         let _step = Step::begin("Waiting for the cluster to accept the membership change");
         let began = Instant::now();
+        let is_transient = |error: &client::error::Error| {
+            error.is(Error::UnhealthyCluster) || error.is(Error::MemberNotFound)
+        };
         self.dialer.call(async {
             loop {
                 match change(source.client.with_timeout(RESPONSE_LIMIT)).await {
-                    Err(error)
-                        if error.is(Error::UnhealthyCluster) && began.elapsed() < HEALTHY_LIMIT =>
-                    {
+                    Err(error) if is_transient(&error) && began.elapsed() < HEALTHY_LIMIT => {
                         tokio::time::sleep(Duration::from_millis(500)).await;
                     }
                     other => return other,
