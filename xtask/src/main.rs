@@ -1,4 +1,4 @@
-//! Project tasks: `cargo xtask ci | tidy | codegen | interop | upgrade | sim | mutants | bench | dist | peers`.
+//! Project tasks: `cargo xtask ci | tidy | codegen | interop | upgrade | sim | torture | mutants | bench | dist | peers`.
 
 mod bans;
 mod bench;
@@ -13,6 +13,7 @@ mod peers;
 mod shell;
 mod sim;
 mod tidy;
+mod torture;
 mod upgrade;
 
 use std::process::ExitCode;
@@ -32,6 +33,9 @@ cargo xtask TASK
                     build an earlier release and replace its members one by one by this one's, there
                     and back, under load; options are those of `cargo run -p cluster --bin upgrade`
   sim [OPTION..]    run seeds of the simulator; options: --seeds N, --from SEED, --threads N, --release
+  torture [OPTION..]
+                    test the release binary against a model, under faults, repairs and restores;
+                    options: --seed N, --minutes M, --binary PATH, --etcd PATH, --help for more
   mutants [--seeds N] [--threads N] [--mutant NAME,..]
                     look for the first seed that catches each mutant; of all, write docs/internals/mutants.md
   bench [OPTION..]  compare a release build with a real etcd ($REAL_ETCD, or 3.5) and write
@@ -57,6 +61,7 @@ fn main() -> ExitCode {
         "interop" => interop::run(&args[1..]),
         "upgrade" => upgrade::run(&args[1..]),
         "sim" => sim::run(&args[1..]),
+        "torture" => torture::run(&args[1..]),
         "mutants" => sim::mutants(&args[1..]),
         "bench" => bench::run(&args[1..]),
         "dist" => dist::all(&args[1..]),

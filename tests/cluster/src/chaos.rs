@@ -11,7 +11,7 @@
 pub mod fault;
 mod few;
 mod membership;
-mod nemesis;
+pub(crate) mod nemesis;
 pub mod plant;
 pub mod summary;
 
@@ -56,20 +56,28 @@ pub struct Plan {
     pub verbose: bool,
 }
 
+impl Plan {
+    /// Returns the cluster of this plan, with one spare slot.
+    pub(crate) fn options(&self) -> Options {
+        Options {
+            binaries: self.binaries.clone(),
+            flags: self.flags.clone(),
+            directory: self.directory.clone(),
+            seed: self.seed,
+            wired: self.wired,
+            tls: self.tls,
+            disks: self.disks,
+            volatile: self.power_loss,
+            ..Options::of(self.binaries[0].clone(), self.members).spare(1)
+        }
+    }
+}
+
 /// Runs a plan from start to judgement.
 pub fn run(plan: &Plan) -> Result<Summary> {
-    let mut options = Options::of(plan.binaries[0].clone(), plan.members).spare(1);
-    options.binaries.clone_from(&plan.binaries);
-    options.flags.clone_from(&plan.flags);
-    options.directory.clone_from(&plan.directory);
-    options.seed = plan.seed;
-    options.wired = plan.wired;
-    options.tls = plan.tls;
-    options.disks = plan.disks;
-    options.volatile = plan.power_loss;
     let of = plan.clone();
     let (mut summary, evidence) =
-        Cluster::with(options, async move |cluster| storm(cluster, &of).await)?;
+        Cluster::with(plan.options(), async move |cluster| storm(cluster, &of).await)?;
     summary.judgement = evidence.judge(plan.directory.as_deref())?;
     Ok(summary)
 }

@@ -2,6 +2,7 @@
 
 mod member;
 mod membership;
+mod tool;
 
 use std::{
     path::{Path, PathBuf},
@@ -12,14 +13,15 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use tempfile::TempDir;
 
-pub use self::member::Member;
+pub(crate) use self::member::NOBODY_TO_ASK;
+pub use self::{member::Member, tool::Output};
 use crate::{
     binary::Binary,
     certificates::Certificates,
     connection::{Connection, Server},
     disk::Disk,
     kept,
-    network::Network,
+    network::{CLIENT, Network},
     volatile::Volatile,
 };
 
@@ -138,6 +140,15 @@ impl Cluster {
         options: Options,
         test: impl AsyncFnOnce(&mut Cluster) -> Result<T> + Send,
     ) -> Result<T> {
+        Cluster::with_prepared(options, |_| {}, test)
+    }
+
+    /// Does the same, and lets `prepare` adjust the members before they first start.
+    pub fn with_prepared<T: Send>(
+        options: Options,
+        prepare: impl FnOnce(&mut Cluster) + Send,
+        test: impl AsyncFnOnce(&mut Cluster) -> Result<T> + Send,
+    ) -> Result<T> {
         let slots = options.members + options.spare;
         let network = match (&options.kept, options.wired) {
             (Some(kept), _) => Network::loopback_at(&kept::peers(kept)?)?,
@@ -148,6 +159,7 @@ impl Cluster {
         let inner = network.clone();
         network.run(move || async move {
             let mut cluster = Cluster::prepare(inner, &options)?;
+            prepare(&mut cluster);
             let result = async {
                 cluster.start_all().await?;
                 test(&mut cluster).await
@@ -174,7 +186,8 @@ impl Cluster {
         std::fs::create_dir_all(&directory)?;
         let certificates = match options.tls {
             true => {
-                let all = 0..options.members + options.spare;
+                // Tools connect to the peer ports from the address of the clients.
+                let all = (0..options.members + options.spare).chain([CLIENT]);
                 let mut addresses: Vec<String> = all.map(|slot| network.address(slot)).collect();
                 addresses.dedup();
                 Some(Certificates::make(&directory.join("pki"), &addresses)?)
@@ -346,16 +359,18 @@ impl Cluster {
     /// Waits until one member serves linearizable reads.
     pub async fn wait_member(&mut self, slot: usize, deadline: Instant) -> Result<()> {
         let mut last = String::from("nothing was asked");
+        // A busy member gets longer for each further attempt.
+        let mut limit = Duration::from_secs(2);
         while Instant::now() < deadline {
             self.members[slot].ensure_alive()?;
             let connection = self.connection(slot);
             let read = connection.get("ready", false);
-            match tokio::time::timeout(Duration::from_secs(2), read).await {
+            match tokio::time::timeout(limit, read).await {
                 Ok(Ok(_)) => return Ok(()),
                 // A learner serves, but not this.
                 Ok(Err(status)) if status.message().contains("for learner") => return Ok(()),
                 Ok(Err(status)) => last = status.to_string(),
-                Err(_) => last = "no answer".into(),
+                Err(_) => (last, limit) = ("no response".into(), CALL_LIMIT.min(limit * 2)),
             }
             tokio::time::sleep(POLL).await;
         }

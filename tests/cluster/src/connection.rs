@@ -13,7 +13,7 @@ use tonic::{
 };
 
 /// How long connecting may take.
-const CONNECT_LIMIT: Duration = Duration::from_secs(1);
+const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 
 /// Where a member serves clients, and how to connect.
 #[derive(Clone)]

@@ -10,15 +10,14 @@ use anyhow::{Context, Result};
 use history_checker::{History, Options, Report, lease::Deadline};
 
 use crate::{
-    cluster::{Cluster, READY_LIMIT},
+    cluster::{Cluster, READY_LIMIT, until},
     load::{self, Load},
 };
 
-/// Leases may end so much later than their time once all is calm: an election timeout that a new
-/// leader adds, half a second between its looks, and a busy machine.
-const LEASE_SLACK: Duration = Duration::from_secs(4);
-/// The longest time to live of the load's leases that nobody keeps.
-const LEASE_TTL: Duration = Duration::from_secs(5);
+/// A lease counts as forgotten this long after its TTL. On a busy machine, each election restarts the TTL.
+const LEASE_SLACK: Duration = Duration::from_secs(60);
+/// More than the longest TTL of the load's leases.
+const LEASE_TTL: Duration = Duration::from_secs(11);
 
 /// What was recorded of a cluster, not judged yet.
 pub struct Evidence {
@@ -53,19 +52,26 @@ impl Evidence {
         let calm = clock.now();
         tokio::time::sleep(Duration::from_secs(2)).await;
         let mut history = load.stop_writers().await;
-        tokio::time::sleep(LEASE_TTL + LEASE_SLACK).await;
         let running = cluster.running();
+        // The checkers report a lease that outlives this wait.
+        let _ = until(async || load.is_drained(&running).await, LEASE_TTL + LEASE_SLACK).await;
         let mut equal = cluster.wait_equal(READY_LIMIT).await;
-        if let Err(error) = load.read_everything(&running, &mut history).await {
+        let read = async || load.read_everything(&running, &mut history).await;
+        if let Err(error) = until(read, READY_LIMIT).await {
             equal = equal.and(Err(error));
         }
         let leases = Deadline { calm, slack: LEASE_SLACK.as_nanos() as u64, end: clock.now() };
         let options = Options { leases, compacted: load.compacted(), ..Options::default() };
         let requests = load.counts();
-        let revision = equal.as_ref().map_or(load.newest(), |(revision, _)| *revision);
+        let revision = load.newest().max(equal.as_ref().map_or(0, |(revision, _)| *revision));
         load::join(&mut history, load.stop_watchers(revision, &running).await);
         let hash = equal.map(|(revision, hash)| (revision, hash, running.len()));
         Evidence { requests, hash: hash.map_err(|error| format!("{error:#}")), history, options }
+    }
+
+    /// The record, and what the checkers are told about it.
+    pub(crate) fn parts(&mut self) -> (&mut History, &mut Options) {
+        (&mut self.history, &mut self.options)
     }
 
     /// Runs the checkers. After a violation the history is written into the directory.

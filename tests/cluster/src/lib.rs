@@ -13,6 +13,7 @@
 //! | [`judgement`] | whether it may be so |
 //! | [`measure`] | latencies of puts |
 //! | [`chaos`] | faults at random while the load runs |
+//! | [`torture`] | seeded schedules of faults, repairs and restores, checked against a model |
 //! | [`upgrade`] | members of one release replaced by another's while the load runs |
 //! | [`way_back`] | from a real etcd to oxetcd and back |
 //! | [`backup`] | everything lost under load, and restored as it was at a second |
@@ -38,6 +39,7 @@ pub mod measure;
 pub mod network;
 pub mod process;
 pub mod recovery;
+pub mod torture;
 pub mod upgrade;
 pub mod volatile;
 pub mod way_back;

@@ -3,6 +3,7 @@
 mod convert;
 mod keys;
 mod leases;
+mod objects;
 mod watchers;
 
 use std::{
@@ -13,19 +14,27 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use api::etcdserverpb as pb;
 use bytes::Bytes;
-use history_checker::history::{Consistency, History, Operation, Outcome, Request, Response, Step};
+use history_checker::history::{
+    Consistency, History, Kv, Operation, Outcome, Request, Response, Step, StepResult,
+};
 use tokio::task::JoinSet;
 use tonic::Status;
 
 use crate::connection::{Connection, Server};
+
+/// The time limit of requests that no client of the load waits for.
+const SLOW_CALL_LIMIT: Duration = Duration::from_secs(20);
 
 /// How a load is made up.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     /// Clients that read and write.
     pub clients: u32,
+    /// Further clients, which use objects as Kubernetes does, with values of real sizes.
+    pub object_clients: u32,
     /// Keys that they use; pairs for transactions come on top.
     pub keys: u32,
     /// Requests a second, of all clients together.
@@ -42,12 +51,17 @@ pub struct Plan {
     pub patience: Duration,
     /// So many revisions are kept when history is compacted now and then; 0: it never is.
     pub keep: i64,
+    /// The revision of the cluster when the load starts.
+    pub origin: i64,
+    /// The number of loads that have used this data before. It keeps values and lease IDs unique.
+    pub epoch: u32,
 }
 
 impl Default for Plan {
     fn default() -> Plan {
         Plan {
             clients: 16,
+            object_clients: 0,
             keys: 200,
             rate: 400,
             leases: 4,
@@ -56,6 +70,8 @@ impl Default for Plan {
             seed: 1,
             patience: Duration::from_secs(4),
             keep: 20_000,
+            origin: 1,
+            epoch: 0,
         }
     }
 }
@@ -89,6 +105,8 @@ struct Shared {
     expected: AtomicU64,
     /// The newest revision anybody was told of.
     newest: AtomicI64,
+    /// The watchers of everything have together seen every change before this revision.
+    watched: AtomicI64,
     compacted: AtomicI64,
     answered: AtomicU64,
     unanswered: AtomicU64,
@@ -108,6 +126,8 @@ pub struct Load {
     shared: Arc<Shared>,
     writers: JoinSet<History>,
     watchers: JoinSet<History>,
+    /// The requests of [`Load::put`].
+    probes: History,
 }
 
 impl Load {
@@ -121,19 +141,23 @@ impl Load {
             stop: AtomicBool::new(false),
             target: AtomicI64::new(0),
             expected: AtomicU64::new(0),
-            newest: AtomicI64::new(1),
-            compacted: AtomicI64::new(0),
+            newest: AtomicI64::new(plan.origin),
+            watched: AtomicI64::new(plan.origin),
+            compacted: AtomicI64::new(if plan.origin > 1 { plan.origin } else { 0 }),
             answered: AtomicU64::new(0),
             unanswered: AtomicU64::new(0),
             large: AtomicBool::new(false),
             lost_leases: AtomicU64::new(0),
             last_write: AtomicU64::new(clock.now()),
             pause: AtomicU64::new(0),
-            next_client: AtomicU64::new(0),
+            next_client: AtomicU64::new(u64::from(plan.epoch) * 10_000),
         });
         let (mut writers, mut watchers) = (JoinSet::new(), JoinSet::new());
         for number in 0..plan.clients {
             writers.spawn(keys::run(shared.clone(), number));
+        }
+        for number in 0..plan.object_clients {
+            writers.spawn(objects::run(shared.clone(), number));
         }
         for number in 0..plan.leases {
             writers.spawn(leases::run(shared.clone(), number));
@@ -150,7 +174,39 @@ impl Load {
         for number in 0..plan.watchers {
             writers.spawn(watchers::come_and_go(shared.clone(), number));
         }
-        Load { shared, writers, watchers }
+        Load { shared, writers, watchers, probes: History::default() }
+    }
+
+    /// Puts a key through one member, as part of the history, and returns the revision.
+    pub async fn put(&mut self, slot: usize, key: &str, value: &str) -> Result<i64> {
+        let shared = &self.shared;
+        let connection = Connection::to(&shared.servers[slot], SLOW_CALL_LIMIT)?;
+        let client = shared.next_client.fetch_add(1, Ordering::Relaxed) as u32;
+        let request = Request::put(key.to_owned(), format!("{value}{client}"));
+        let invoked = shared.clock.now();
+        let result = keys::call(&connection, &request, false).await;
+        shared.record(&mut self.probes, client, invoked, request, result.clone());
+        Ok(result?.revision)
+    }
+
+    /// Compacts as much history as possible through one member.
+    pub async fn compact(&self, slot: usize, physical: bool) -> Result<()> {
+        let connection = Connection::to(&self.shared.servers[slot], SLOW_CALL_LIMIT)?;
+        Ok(self.shared.compact(connection, self.newest(), physical).await?)
+    }
+
+    /// Succeeds if each of these members commits a new entry, and then has no key with a lease of the load.
+    pub async fn is_drained(&self, slots: &[usize]) -> Result<()> {
+        for &slot in slots {
+            let mut connection = Connection::to(&self.shared.servers[slot], SLOW_CALL_LIMIT)?;
+            connection.lease.lease_grant(pb::LeaseGrantRequest { ttl: 2, id: 0 }).await?;
+            let (key, range_end) = ("l/".into(), "l0".into());
+            let request =
+                pb::RangeRequest { key, range_end, count_only: true, ..Default::default() };
+            let left = connection.kv.range(request).await?.into_inner().count;
+            ensure!(left == 0, "{left} keys with a lease are left");
+        }
+        Ok(())
     }
 
     /// Requests answered and not answered so far.
@@ -194,7 +250,7 @@ impl Load {
     /// Ends the clients that write and answers what they recorded.
     pub async fn stop_writers(&mut self) -> History {
         self.shared.stop.store(true, Ordering::Relaxed);
-        let mut history = History::default();
+        let mut history = std::mem::take(&mut self.probes);
         while let Some(part) = self.writers.join_next().await {
             join(&mut history, part.expect("a client of the load does not panic"));
         }
@@ -203,12 +259,10 @@ impl Load {
 
     /// Reads everything that each of these members has, into the history.
     pub async fn read_everything(&self, slots: &[usize], history: &mut History) -> Result<()> {
-        let Shared { servers, plan, clock, .. } = &*self.shared;
-        let all = Bytes::from_static(b"\0");
-        let read = Request::of(Step::Range { key: all.clone(), end: all });
-        let read = Request { consistency: Consistency::Serializable, ..read };
+        let Shared { servers, clock, .. } = &*self.shared;
+        let read = everything(Consistency::Serializable);
         for &slot in slots {
-            let connection = Connection::to(&servers[slot], plan.patience)?;
+            let connection = Connection::to(&servers[slot], SLOW_CALL_LIMIT)?;
             let invoked = clock.now();
             let answer = keys::call(&connection, &read, false).await;
             let answer = answer.with_context(|| format!("read everything at {slot}"))?;
@@ -233,6 +287,21 @@ impl Load {
     }
 }
 
+fn everything(consistency: Consistency) -> Request {
+    let all = Bytes::from_static(b"\0");
+    Request { consistency, ..Request::of(Step::Range { key: all.clone(), end: all }) }
+}
+
+/// Reads all keys of a member at a revision, outside any history.
+pub async fn state_at(server: &Server, revision: i64) -> Result<Vec<Kv>> {
+    let connection = Connection::to(server, SLOW_CALL_LIMIT)?;
+    let response = keys::call(&connection, &everything(Consistency::At(revision)), false).await?;
+    match response.results.into_iter().next() {
+        Some(StepResult::Range(kvs)) => Ok(kvs),
+        _ => unreachable!("a range request has a range as its result"),
+    }
+}
+
 /// Adds a part of a history to another.
 pub fn join(history: &mut History, part: History) {
     history.operations.extend(part.operations);
@@ -243,6 +312,25 @@ pub fn join(history: &mut History, part: History) {
 impl Shared {
     fn stopped(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
+    }
+
+    /// Returns the mean time from one request of a client to its next.
+    fn pace(&self) -> Duration {
+        let clients = self.plan.clients + self.plan.object_clients;
+        Duration::from_secs_f64(f64::from(clients) / f64::from(self.plan.rate))
+    }
+
+    /// Compacts up to a revision, but spares changes that no watcher has seen: the checkers need all.
+    async fn compact(
+        &self,
+        mut to: Connection,
+        revision: i64,
+        physical: bool,
+    ) -> Result<(), Status> {
+        let revision = revision.min(self.watched.load(Ordering::Relaxed) - 1).max(1);
+        // It may take effect without a response.
+        self.compacted.fetch_max(revision, Ordering::Relaxed);
+        to.kv.compact(pb::CompactionRequest { revision, physical }).await.map(drop)
     }
 
     fn told(&self, revision: i64) {

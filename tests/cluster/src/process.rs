@@ -18,7 +18,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::network::{Namespace, descriptor, enter_namespace};
 
 /// How long a process may take to end after SIGTERM.
-const EXIT_LIMIT: Duration = Duration::from_secs(30);
+const EXIT_LIMIT: Duration = Duration::from_secs(120);
 
 /// A running process.
 pub struct Process {

@@ -95,16 +95,22 @@ pub fn production(binary: Binary) -> Options {
 }
 
 /// Enables authentication, and gives the root role to the user in our client certificate.
-async fn enable_auth(cluster: &Cluster) -> Result<()> {
-    let mut auth = cluster.connection(0).auth;
-    for user in ["root", "user"] {
-        let (name, password) = (user.to_owned(), user.to_owned());
-        auth.user_add(pb::AuthUserAddRequest { name, password, ..Default::default() }).await?;
-        let (user, role) = (user.to_owned(), "root".to_owned());
-        auth.user_grant_role(pb::AuthUserGrantRoleRequest { user, role }).await?;
-    }
-    auth.auth_enable(pb::AuthEnableRequest {}).await?;
-    Ok(())
+pub(crate) async fn enable_auth(cluster: &Cluster) -> Result<()> {
+    let attempt = async || {
+        let mut auth = cluster.connection(0).auth;
+        for user in ["root", "user"] {
+            let (name, password) = (user.to_owned(), user.to_owned());
+            let request = pb::AuthUserAddRequest { name, password, ..Default::default() };
+            if let Err(status) = auth.user_add(request).await {
+                ensure!(status.message().contains("already exists"), status);
+            }
+            let (user, role) = (user.to_owned(), "root".to_owned());
+            auth.user_grant_role(pb::AuthUserGrantRoleRequest { user, role }).await?;
+        }
+        auth.auth_enable(pb::AuthEnableRequest {}).await?;
+        Ok(())
+    };
+    until(attempt, READY_LIMIT).await
 }
 
 /// Waits until the member in `slot` reports exactly `count` members, all of which vote.

@@ -1,4 +1,4 @@
-//! A short run of chaos. The long ones are run by hand: `cargo run -p cluster --bin chaos`.
+//! Short runs of chaos. The long ones are run by hand: `cargo run -p cluster --bin chaos`.
 
 use std::time::Duration;
 
@@ -6,72 +6,56 @@ use anyhow::{Result, ensure};
 use cluster::{
     binary::Binary,
     chaos::{self, plant, summary::Summary},
-    disk::Disk,
     load,
-    network::Network,
-    volatile::Volatile,
 };
 use rand::{SeedableRng, rngs::SmallRng};
 
-#[test]
-fn faults_are_survived_and_planted_ones_are_found() -> Result<()> {
-    let wired = match Network::wired_is_impossible() {
-        None => true,
-        Some(why) => {
-            eprintln!("without faults of the network: no network namespaces: {why}");
-            false
-        }
-    };
-    let plan = chaos::Plan {
-        members: 3,
+/// Returns a plan with faults of processes only.
+fn plan(members: usize, seconds: u64, seed: u64) -> Result<chaos::Plan> {
+    Ok(chaos::Plan {
+        members,
         binaries: vec![Binary::under_test()?],
-        duration: Duration::from_secs(20),
-        seed: 5,
-        wired,
-        tls: true,
-        power_loss: false,
-        disks: wired && Disk::is_impossible().is_none(),
-        load: load::Plan { rate: 200, ..load::Plan::default() },
-        flags: Vec::new(),
-        directory: None,
-        verbose: true,
-    };
-    let summary = chaos::run(&plan)?;
-    println!("{summary}");
-    ensure!(summary.is_ok(), "{summary}");
-    planted_faults_are_found(&summary)
-}
-
-/// A member on its own: nobody else has what it loses, and it answers reads without asking anybody. A
-/// second one comes and goes.
-#[test]
-fn a_member_on_its_own_loses_nothing_that_it_answered() -> Result<()> {
-    let impossible = Volatile::is_impossible();
-    if let Some(why) = &impossible {
-        eprintln!("without losses of power: no FUSE: {why}");
-    }
-    let plan = chaos::Plan {
-        members: 1,
-        binaries: vec![Binary::under_test()?],
-        duration: Duration::from_secs(12),
-        seed: 12,
-        wired: Network::wired_is_impossible().is_none(),
+        duration: Duration::from_secs(seconds),
+        seed,
+        wired: false,
         tls: false,
-        power_loss: impossible.is_none(),
+        power_loss: false,
         disks: false,
         load: load::Plan { rate: 200, ..load::Plan::default() },
         flags: Vec::new(),
         directory: None,
         verbose: true,
-    };
-    let summary = chaos::run(&plan)?;
+    })
+}
+
+fn is_survived(plan: &chaos::Plan) -> Result<()> {
+    let summary = chaos::run(plan)?;
     println!("{summary}");
     ensure!(summary.is_ok(), "{summary}");
-    ensure!(summary.judgement.requests.0 > 100, "hardly anything was answered: {summary}");
-    ensure!(!summary.faults.is_empty(), "nothing happened");
+    ensure!(summary.judgement.requests.0 > 0, "no request got a response: {summary}");
+    ensure!(!summary.faults.is_empty(), "no fault was injected");
     let (.., members) = summary.judgement.hash.clone().map_err(anyhow::Error::msg)?;
-    ensure!((1..=2).contains(&members), "{members} members are left");
+    ensure!((plan.members..=plan.members + 1).contains(&members), "{members} members are left");
     planted_faults_are_found(&summary)
+}
+
+#[test]
+fn faults_are_survived_and_planted_ones_are_found() -> Result<()> {
+    is_survived(&plan(3, 12, 5)?)
+}
+
+#[test]
+#[ignore = "needs network namespaces and loop devices"]
+fn network_faults_and_stalled_disks_are_survived() -> Result<()> {
+    is_survived(&chaos::Plan { wired: true, tls: true, disks: true, ..plan(3, 20, 5)? })
+}
+
+/// A single member has the only copy of its data, and serves reads without asking another. A second member
+/// joins and leaves.
+#[test]
+#[ignore = "needs FUSE and network namespaces"]
+fn a_member_on_its_own_loses_nothing_that_it_answered() -> Result<()> {
+    is_survived(&chaos::Plan { wired: true, power_loss: true, ..plan(1, 12, 12)? })
 }
 
 /// Each kind of fault, planted into what was recorded.

@@ -5,7 +5,7 @@ use std::fmt;
 use rand::{rngs::SmallRng, seq::IndexedRandom};
 
 /// What is done to a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Fault {
     /// One member is killed and started again later.
     Kill,

@@ -39,6 +39,16 @@ impl Nemesis<'_> {
         changed
     }
 
+    /// Adds a learner to a single member, usually promotes it, and removes one of the two.
+    pub(crate) async fn grow_and_shrink(&mut self, cluster: &mut Cluster) -> Result<()> {
+        self.grow(cluster).await?;
+        if self.rng.random_bool(0.7) {
+            self.promote_last(cluster).await?;
+        }
+        let learner = self.learner(cluster).await?;
+        self.shrink(cluster, learner).await
+    }
+
     /// Waits until all members serve; if they do not soon, the network is made whole.
     async fn settle(&mut self, cluster: &mut Cluster) -> Result<()> {
         let mut last = cluster.wait_ready(Duration::from_secs(3)).await;

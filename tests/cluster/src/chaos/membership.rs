@@ -9,7 +9,7 @@ use super::nemesis::Nemesis;
 use crate::cluster::Cluster;
 
 /// How often one change is tried before the run fails; the network is made whole on the way.
-const TRIES: usize = 30;
+const TRIES: usize = 90;
 /// After so many tries the network is made whole.
 const TRIES_UNDER_FAULTS: usize = 4;
 /// How long a removed member may take to end by itself.

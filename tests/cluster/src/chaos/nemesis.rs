@@ -17,6 +17,7 @@ use super::{
     summary::Summary,
 };
 use crate::{
+    binary::Kind,
     cluster::Cluster,
     load::{Clock, Load},
     network::{CLIENT, Rule},
@@ -28,11 +29,13 @@ const TICK: Duration = Duration::from_millis(100);
 const UPKEEP: u64 = 0x4755_6b65_6570;
 
 /// Makes and ends faults.
-pub(super) struct Nemesis<'a> {
+pub(crate) struct Nemesis<'a> {
     pub(super) plan: &'a Plan,
-    pub(super) rng: SmallRng,
+    pub(crate) rng: SmallRng,
     clock: Clock,
-    pub(super) summary: Summary,
+    pub(crate) summary: Summary,
+    /// Whether a member that runs etcd is only killed when a fault of disks picks it.
+    pub(crate) spares_etcd: bool,
     process: Schedule,
     network: Schedule,
     operator: Instant,
@@ -70,7 +73,7 @@ fn longest(cluster: &Cluster, of_several: u64) -> u64 {
 }
 
 impl<'a> Nemesis<'a> {
-    pub(super) fn new(plan: &'a Plan, clock: Clock) -> Nemesis<'a> {
+    pub(crate) fn new(plan: &'a Plan, clock: Clock) -> Nemesis<'a> {
         let mut rng = SmallRng::seed_from_u64(plan.seed);
         let (process, network) = (Schedule::new(&mut rng), Schedule::new(&mut rng));
         let operator = soon(&mut rng);
@@ -78,7 +81,17 @@ impl<'a> Nemesis<'a> {
         let due = soon(&mut upkeep);
         let upkeep = Upkeep { rng: upkeep, due, under_way: JoinSet::new() };
         let summary = Summary::default();
-        Nemesis { plan, rng, clock, summary, process, network, operator, upkeep }
+        Nemesis {
+            plan,
+            rng,
+            clock,
+            summary,
+            spares_etcd: false,
+            process,
+            network,
+            operator,
+            upkeep,
+        }
     }
 
     pub(super) fn into_summary(self) -> Summary {
@@ -102,7 +115,7 @@ impl<'a> Nemesis<'a> {
                 self.operator = soon(&mut self.rng) + Duration::from_secs(3);
             }
             if now >= self.upkeep.due {
-                self.upkeep(cluster);
+                self.defragment(cluster);
             }
             self.collect_crashes(cluster);
             if told.elapsed() > Duration::from_secs(60) {
@@ -131,8 +144,8 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    /// Has one member make its store compact, and waits for nothing: faults may come in between.
-    fn upkeep(&mut self, cluster: &Cluster) {
+    /// Starts to defragment one member, and does not wait, so that faults can interrupt it.
+    pub(crate) fn defragment(&mut self, cluster: &Cluster) {
         let Upkeep { rng, due, under_way } = &mut self.upkeep;
         *due = soon(rng) + Duration::from_secs(4);
         while under_way.try_join_next().is_some() {}
@@ -146,7 +159,7 @@ impl<'a> Nemesis<'a> {
     }
 
     /// Notes members that ended by themselves, and starts them again.
-    pub(super) fn collect_crashes(&mut self, cluster: &mut Cluster) {
+    pub(crate) fn collect_crashes(&mut self, cluster: &mut Cluster) {
         let crashes = cluster.crashes();
         self.summary.ended_for_disk = cluster.ended_for_disk();
         for crash in &crashes {
@@ -164,7 +177,7 @@ impl<'a> Nemesis<'a> {
         self.summary.crashes.extend(crashes);
     }
 
-    pub(super) fn say(&self, what: &str) {
+    pub(crate) fn say(&self, what: &str) {
         if self.plan.verbose {
             println!("{:9.3} s  {what}", self.clock.now() as f64 / 1e9);
         }
@@ -190,11 +203,18 @@ impl<'a> Nemesis<'a> {
             fault::PROCESS
         };
         let fault = fault::draw(faults, cluster.configured().len(), &mut self.rng);
+        self.strike(cluster, fault).await
+    }
+
+    /// Begins a fault of processes or disks, which lasts until [`Nemesis::end_process`].
+    pub(crate) async fn strike(&mut self, cluster: &mut Cluster, fault: Fault) -> Result<()> {
         let victims = self.victims(cluster, fault).await;
         self.count(fault, &format!("{victims:?}"));
         for slot in victims {
             let member = cluster.member(slot);
+            let is_spared = self.spares_etcd && member.binary().kind() == Kind::Etcd;
             match fault {
+                _ if is_spared && fault::VOLATILE.contains(&fault) => member.kill(),
                 Fault::Pause | Fault::PauseLeader | Fault::PauseMajority => member.pause()?,
                 Fault::Freeze | Fault::FreezeLeader => member.freeze_disk()?,
                 Fault::Terminate => {
@@ -244,7 +264,7 @@ impl<'a> Nemesis<'a> {
         one.into_iter().collect()
     }
 
-    pub(super) fn end_process(&mut self, cluster: &mut Cluster) -> Result<()> {
+    pub(crate) fn end_process(&mut self, cluster: &mut Cluster) -> Result<()> {
         for slot in cluster.configured() {
             let member = cluster.member(slot);
             member.heal_disk();
@@ -271,8 +291,13 @@ impl<'a> Nemesis<'a> {
             self.network.due = soon(&mut self.rng);
             return Ok(());
         }
+        let fault = fault::draw(fault::NETWORK, cluster.configured().len(), &mut self.rng);
+        self.disturb(cluster, fault).await
+    }
+
+    /// Begins a fault of the network, which lasts until [`Nemesis::end_network`].
+    pub(crate) async fn disturb(&mut self, cluster: &mut Cluster, fault: Fault) -> Result<()> {
         let mut all = cluster.configured();
-        let fault = fault::draw(fault::NETWORK, all.len(), &mut self.rng);
         let leader = cluster.leader().await;
         all.shuffle(&mut self.rng);
         let first = all[0];
@@ -344,7 +369,7 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    pub(super) fn end_network(&mut self, cluster: &mut Cluster) -> Result<()> {
+    pub(crate) fn end_network(&mut self, cluster: &mut Cluster) -> Result<()> {
         if self.network.active {
             cluster.network().wire()?.heal();
             self.say("network whole");
@@ -358,6 +383,11 @@ impl<'a> Nemesis<'a> {
             return self.operate_few(cluster).await;
         }
         let fault = fault::draw(fault::OPERATOR, self.plan.members, &mut self.rng);
+        self.operate(cluster, fault).await
+    }
+
+    /// Moves the leadership or replaces a member, in a cluster of three or more.
+    pub(crate) async fn operate(&mut self, cluster: &mut Cluster, fault: Fault) -> Result<()> {
         self.count(fault, "");
         if fault == Fault::MoveLeader {
             return self.move_leader(cluster).await;

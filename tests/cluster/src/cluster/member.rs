@@ -14,7 +14,7 @@ use crate::{
 
 /// Why a new member ends that comes when nobody of the cluster runs, as etcd does: it is to be started
 /// again.
-const NOBODY_TO_ASK: &str = "cannot fetch cluster info from peer urls";
+pub(crate) const NOBODY_TO_ASK: &str = "cannot fetch cluster info from peer urls";
 
 /// Why a member ends whose removal took effect.
 const REMOVED: &str = "the member has been permanently removed from the cluster";
@@ -34,6 +34,10 @@ pub struct Member {
     joined: Option<(String, String)>,
     /// For what the next process needs beside that, such as `--force-new-cluster`.
     pub once: Vec<String>,
+    /// Further flags that it gets only while it runs oxetcd.
+    pub oxetcd_flags: Vec<String>,
+    /// What the next member in this slot runs, if that differs.
+    pub successor: Option<Binary>,
     /// Further environment variables of its processes.
     pub environment: Vec<(&'static str, String)>,
     /// The user that it runs as, instead of ours.
@@ -82,6 +86,8 @@ impl Member {
             flags: flags.to_vec(),
             joined: None,
             once: Vec::new(),
+            oxetcd_flags: Vec::new(),
+            successor: None,
             environment: Vec::new(),
             user: None,
             has_wal_dir: false,
@@ -127,14 +133,18 @@ impl Member {
 
     /// Where it keeps its data.
     pub fn data_dir(&self) -> PathBuf {
-        let volatile = self.volatile.as_ref().map(Volatile::path);
-        let disk = self.disk.as_ref().map(Disk::path).or(volatile);
-        let directory = disk.unwrap_or_else(|| self.directory.clone());
-        directory.join(format!("{}.etcd", self.name()))
+        self.volume().join(format!("{}.etcd", self.name()))
     }
 
-    fn wal_dir(&self) -> Option<PathBuf> {
-        self.has_wal_dir.then(|| self.directory.join(format!("{}.wal", self.name())))
+    /// The value of its `--wal-dir`, if it has one.
+    pub fn wal_dir(&self) -> Option<PathBuf> {
+        self.has_wal_dir.then(|| self.volume().join(format!("{}.wal", self.name())))
+    }
+
+    fn volume(&self) -> PathBuf {
+        let volatile = self.volatile.as_ref().map(Volatile::path);
+        let disk = self.disk.as_ref().map(Disk::path).or(volatile);
+        disk.unwrap_or_else(|| self.directory.clone())
     }
 
     /// Kills it and deletes its data, as if its machine had been replaced. Its flags stay the same.
@@ -143,7 +153,12 @@ impl Member {
         self.wal_dir()
             .into_iter()
             .chain([self.data_dir()])
+            .filter(|directory| directory.exists())
             .try_for_each(std::fs::remove_dir_all)?;
+        if self.volatile.is_some() {
+            // The deletion must outlast a loss of power.
+            std::fs::File::open(self.volume())?.sync_all()?;
+        }
         Ok(())
     }
 
@@ -210,9 +225,9 @@ impl Member {
     /// A new member in this slot: no data, another name, not part of the cluster yet.
     pub fn replace(&mut self) -> Result<()> {
         ensure!(self.process.is_none(), "{} runs while it is replaced", self.name());
-        let data = self.data_dir();
-        if data.exists() {
-            std::fs::remove_dir_all(&data)?;
+        self.wipe()?;
+        if let Some(successor) = &self.successor {
+            self.binary = successor.clone();
         }
         self.generation += 1;
         self.joined = None;
@@ -261,6 +276,9 @@ impl Member {
         ];
         arguments.extend(self.wal_dir().map(|dir| format!("--wal-dir={}", dir.display())));
         arguments.extend_from_slice(&self.flags);
+        if self.binary.kind() == Kind::Oxetcd {
+            arguments.extend_from_slice(&self.oxetcd_flags);
+        }
         Ok(arguments)
     }
 
@@ -394,6 +412,20 @@ impl Member {
             format!("{}: {text}", self.name())
         });
         panic.or(ended)
+    }
+
+    /// Returns what its process logged if that has exited, which the caller expects. Such an exit counts as
+    /// a crash only if the process panicked.
+    pub fn expected_exit(&mut self) -> Result<Option<String>> {
+        let Some(process) = &mut self.process else { return Ok(None) };
+        let Some(status) = process.status()? else { return Ok(None) };
+        self.process = None;
+        let log = self.log();
+        let fresh = log.get(self.judged..).unwrap_or_default();
+        let is_orderly = status.code().is_some() && !fresh.contains("panicked at");
+        ensure!(is_orderly, "{} crashed: {status}\n{}", self.name(), self.log_tail(20));
+        self.judged = log.len();
+        Ok(Some(self.log_tail(3)))
     }
 
     /// Everything it wrote.

@@ -2,7 +2,6 @@
 
 use std::{collections::HashMap, sync::Arc, sync::atomic::Ordering, time::Duration};
 
-use api::etcdserverpb as pb;
 use bytes::Bytes;
 use history_checker::history::{
     Compare, Consistency, History, Relation, Request, Response, Step, StepResult, Target,
@@ -104,8 +103,24 @@ impl Client {
         answer
     }
 
-    async fn once(&mut self) {
-        let (request, prev) = self.choose();
+    /// Returns the revision at which it last saw a key; 0 if the key was absent or never seen.
+    pub(super) fn known(&self, key: &Bytes) -> i64 {
+        self.revisions.get(key).copied().unwrap_or(0)
+    }
+
+    /// Sends the requests that `choose` draws, at the pace of the plan, until the load stops.
+    pub(super) async fn work(mut self, choose: fn(&mut Client) -> (Request, bool)) -> History {
+        while !self.shared.stopped() {
+            let pause = self.shared.pace().mul_f64(self.rng.random_range(0.5..1.5));
+            let due = tokio::time::Instant::now() + pause;
+            let (request, prev) = choose(&mut self);
+            self.once(request, prev).await;
+            tokio::time::sleep_until(due).await;
+        }
+        self.history
+    }
+
+    async fn once(&mut self, request: Request, prev: bool) {
         match self.send(request.clone(), prev).await {
             Some(response) => self.learn(&request, &response),
             None => self.move_on().await,
@@ -146,7 +161,7 @@ impl Client {
                 Request { consistency: at, ..Request::get(key) }
             }
             60..75 => {
-                let known = self.revisions.get(&key).copied().unwrap_or(0);
+                let known = self.known(&key);
                 Request::compare_and_put(key, known, value)
             }
             75..80 => self.compare_value_or_version(key, value),
@@ -177,7 +192,7 @@ impl Client {
         let target = match self.rng.random_range(0..4) {
             0 => Target::Version(self.rng.random_range(0..3)),
             1 => Target::Value(value.clone()),
-            2 => Target::Create(self.revisions.get(&key).copied().unwrap_or(0)),
+            2 => Target::Create(self.known(&key)),
             _ => Target::Lease(0),
         };
         let relations = [Relation::Equal, Relation::Greater, Relation::Less, Relation::NotEqual];
@@ -251,15 +266,7 @@ pub(super) async fn call(
 
 /// A client that reads and writes until the load stops.
 pub(super) async fn run(shared: Arc<Shared>, number: u32) -> History {
-    let mut client = Client::new(shared.clone(), 1, number);
-    let pace =
-        Duration::from_secs_f64(f64::from(shared.plan.clients) / f64::from(shared.plan.rate));
-    while !shared.stopped() {
-        let due = tokio::time::Instant::now() + pace.mul_f64(client.rng.random_range(0.5..1.5));
-        client.once().await;
-        tokio::time::sleep_until(due).await;
-    }
-    client.into_history()
+    Client::new(shared, 1, number).work(Client::choose).await
 }
 
 /// Compacts history now and then, so that a number of revisions is kept.
@@ -272,10 +279,7 @@ pub(super) async fn compact(shared: Arc<Shared>) -> History {
         if revision < shared.compacted.load(Ordering::Relaxed) + shared.plan.keep / 2 {
             continue;
         }
-        let request = pb::CompactionRequest { revision, physical: client.rng.random() };
-        // Unanswered or not: it may have happened.
-        shared.compacted.fetch_max(revision, Ordering::Relaxed);
-        if client.connection().kv.compact(request).await.is_err() {
+        if shared.compact(client.connection(), revision, client.rng.random()).await.is_err() {
             client.move_on().await;
         }
     }

@@ -23,7 +23,7 @@ const KEPT_TTL: i64 = 10;
 pub(super) async fn run(shared: Arc<Shared>, number: u32) -> History {
     let mut client = Client::new(shared.clone(), 3, number);
     let mut leases = Vec::new();
-    let mut count = 0;
+    let mut count = i64::from(shared.plan.epoch) << 20;
     while !shared.stopped() {
         count += 1;
         let id = (i64::from(number) + 1) << 32 | count;
@@ -42,7 +42,7 @@ pub(super) async fn run(shared: Arc<Shared>, number: u32) -> History {
 pub(super) async fn keep(shared: Arc<Shared>, number: u32) -> History {
     let mut client = Client::new(shared.clone(), 5, number);
     let mut leases = Vec::new();
-    let mut count = 0;
+    let mut count = i64::from(shared.plan.epoch) << 20;
     while !shared.stopped() {
         count += 1;
         let mut life = Life { client: &mut client, shared: &shared, record: Record::default() };

@@ -34,7 +34,7 @@ enum End {
 /// Watches everything through one member, from the beginning to the end of the load.
 pub(super) async fn everything(shared: Arc<Shared>, slot: usize) -> History {
     let mut history = History::default();
-    let mut next = 1;
+    let mut next = shared.plan.origin + 1;
     let mut last_call = None;
     loop {
         let mut record = Record {
@@ -69,7 +69,7 @@ pub(super) async fn everything(shared: Arc<Shared>, slot: usize) -> History {
                 return history;
             }
         }
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        tokio::time::sleep(NAP).await;
     }
 }
 
@@ -116,6 +116,9 @@ pub(super) async fn come_and_go(shared: Arc<Shared>, number: u32) -> History {
             _ => (newest - rng.random_range(0..2000)).max(1),
         };
         let (key, end) = match rng.random_range(0..3) {
+            _ if shared.plan.object_clients > 0 && rng.random() => {
+                ("/registry/pods/".to_owned(), "/registry/pods0")
+            }
             0 => (format!("k/{:05}", rng.random_range(0..10)), ""),
             1 => ("g/".to_owned(), "g0"),
             _ => ("k/00000".to_owned(), "k/00100"),
@@ -192,6 +195,9 @@ async fn follow(
         for watched in &message.events {
             last_revision = last_revision.max(watched.event.revision());
             shared.told(last_revision);
+            if until.is_none() {
+                shared.watched.fetch_max(last_revision, Ordering::Relaxed);
+            }
         }
         let canceled = matches!(message.kind, Kind::Canceled { .. });
         record.messages.push(message);

@@ -1,0 +1,164 @@
+//! The model-based test of a binary: `cargo xtask torture --seed 1` (`docs/internals/torture.md`).
+//!
+//! Exits with 1 if a check fails, or if the run has tested nothing.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use clap::Parser;
+use cluster::{
+    binary::{Binary, Kind},
+    network::Network,
+    torture::{
+        Failure, Scenario,
+        schedule::{self, Facilities, Step},
+        shrink::shrink,
+        tally::{Claim, Tally},
+    },
+    volatile::Volatile,
+};
+
+/// Tests a binary against a model, under seeded faults, repairs and restores.
+#[derive(Parser)]
+struct Arguments {
+    /// Decides the configuration and the schedule.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Continues with the following seeds, and begins no step after this many minutes.
+    #[arg(long, value_parser = minutes)]
+    minutes: Option<Duration>,
+    /// Runs these steps instead of the seed's own, such as `isolate+kill-leader+doctor:7,restore:1`.
+    #[arg(long, value_delimiter = ',', conflicts_with = "minutes")]
+    steps: Vec<Step>,
+    /// The binary under test.
+    #[arg(long, default_value = "oxetcd")]
+    binary: String,
+    /// A real etcd, 3.5 or later. The default is `OXETCD_REFERENCE_ETCD`.
+    #[arg(long)]
+    etcd: Option<PathBuf>,
+    /// Fails if the machine lacks network namespaces, FUSE or etcd.
+    #[arg(long)]
+    strict: bool,
+    /// Fails unless each of these claims was checked.
+    #[arg(long, value_delimiter = ',', default_value = "history,doctor")]
+    require: Vec<Claim>,
+    /// After a failure, looks for a shorter schedule for this many minutes; 0 disables that.
+    #[arg(long, value_parser = minutes, default_value = "10")]
+    shrink_minutes: Duration,
+    /// Requests per second.
+    #[arg(long, default_value_t = 25, value_parser = clap::value_parser!(u32).range(1..))]
+    rate: u32,
+    /// The directory for logs and data. Those of a seed are deleted when it has passed.
+    #[arg(long, default_value = "target/torture")]
+    out: PathBuf,
+    /// Only prints the configuration and the schedule.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+fn minutes(text: &str) -> Result<Duration> {
+    Ok(Duration::try_from_secs_f64(text.parse::<f64>()? * 60.0)?)
+}
+
+fn main() -> Result<ExitCode> {
+    let arguments = Arguments::parse();
+    let oxetcd = Binary::named(&arguments.binary)?;
+    ensure!(oxetcd.kind() == Kind::Oxetcd, "{} is not oxetcd", arguments.binary);
+    let etcd = match &arguments.etcd {
+        Some(path) => Ok(Binary::at(path)?),
+        None => Binary::reference(),
+    };
+    if let Ok(etcd) = &etcd {
+        let is_supported = etcd.kind() == Kind::Etcd && etcd.release() >= (3, 5);
+        ensure!(is_supported, "{} is not etcd 3.5 or later", etcd.path().display());
+    }
+    let mut untested = Vec::new();
+    let mut has = |what: &str, obstacle: Option<String>| {
+        untested.extend(obstacle.iter().map(|why| format!("NOT TESTED: {what}: {why}\n")));
+        obstacle.is_none()
+    };
+    let facilities = Facilities {
+        namespaces: has("network faults", Network::wired_is_impossible()),
+        fuse: has("power loss and disk faults", Volatile::is_impossible()),
+        etcd: has("export and takeover", etcd.as_ref().err().map(|error| format!("{error:#}"))),
+    };
+    let (untested, etcd) = (untested.concat(), etcd.ok());
+    ensure!(untested.is_empty() || !arguments.strict, "--strict was given, but:\n{untested}");
+    print!("{untested}");
+
+    fs::create_dir_all(&arguments.out)
+        .with_context(|| format!("create {}", arguments.out.display()))?;
+    let out = arguments.out.canonicalize()?;
+    let deadline = arguments.minutes.map(|minutes| Instant::now() + minutes);
+    let mut tally = Tally::default();
+    for seed in arguments.seed..=u64::MAX {
+        let (config, drawn) = schedule::draw(seed, facilities);
+        let steps = if arguments.steps.is_empty() { drawn } else { arguments.steps.clone() };
+        println!("seed {seed}: {config:?}\nsteps: {}", schedule::text(&steps));
+        if arguments.dry_run {
+            return Ok(ExitCode::SUCCESS);
+        }
+        let (oxetcd, etcd, directory) = (oxetcd.clone(), etcd.clone(), directory(&out, seed)?);
+        let scenario = Scenario { seed, config, oxetcd, etcd, rate: arguments.rate, directory };
+        if let Err(failure) = scenario.run(&steps, deadline, &mut tally) {
+            print!("{tally}{untested}");
+            report(&arguments, &scenario, &steps[..failure.steps], &failure);
+            return Ok(ExitCode::FAILURE);
+        }
+        fs::remove_dir_all(&scenario.directory)?;
+        if deadline.is_none_or(|deadline| Instant::now() > deadline) {
+            break;
+        }
+    }
+    print!("{tally}{untested}");
+    let missing = tally.missing(&arguments.require);
+    ensure!(missing.is_empty(), "result: FAILED, because {}", missing.join(", and "));
+    println!("result: PASSED");
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Creates a directory that no other run uses.
+fn directory(parent: &Path, seed: u64) -> Result<PathBuf> {
+    Ok(tempfile::TempDir::with_prefix_in(format!("{seed}-"), parent)?.keep())
+}
+
+/// Prints a failure, and the shortest schedule that was found to repeat it.
+fn report(arguments: &Arguments, scenario: &Scenario, steps: &[Step], failure: &Failure) {
+    let Scenario { seed, rate, .. } = scenario;
+    let describe = |steps: &[Step]| {
+        // Values can have a megabyte.
+        format!("{:#}", failure.error).lines().for_each(|line| println!("{line:.1000}"));
+        println!("result: FAILED, seed {seed}\nlogs: {}", scenario.directory.display());
+        let mut line =
+            format!("--seed {seed} --rate {rate} --binary {}", scenario.oxetcd.path().display());
+        line.extend(scenario.etcd.iter().map(|etcd| format!(" --etcd {}", etcd.path().display())));
+        line.extend((!steps.is_empty()).then(|| format!(" --steps {}", schedule::text(steps))));
+        println!("replay: cargo xtask torture {line}");
+    };
+    describe(steps);
+    if arguments.shrink_minutes.is_zero() {
+        return;
+    }
+    let deadline = Instant::now() + arguments.shrink_minutes;
+    let shortest = shrink(steps.to_vec(), |steps| {
+        if Instant::now() > deadline {
+            return None;
+        }
+        println!("trying: {}", schedule::text(steps));
+        let attempt =
+            Scenario { directory: directory(&scenario.directory, *seed).ok()?, ..scenario.clone() };
+        let result = attempt.run(steps, Some(deadline), &mut Tally::default());
+        let fails = result.is_err_and(|again| again.claim() == failure.claim());
+        if !fails {
+            fs::remove_dir_all(&attempt.directory).ok()?;
+        }
+        Some(fails)
+    });
+    println!("the shortest schedule found has {} of {} steps", shortest.len(), steps.len());
+    describe(&shortest);
+}

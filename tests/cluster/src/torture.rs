@@ -1,0 +1,24 @@
+//! A model-based test of a binary: seeded schedules of the faults of [`crate::chaos`], combined with
+//! repairs, recoveries, restores and exports (`docs/internals/torture.md`).
+//!
+//! | module | what |
+//! |---|---|
+//! | [`schedule`] | the configuration and the steps that a seed gives |
+//! | `run` | the execution of one schedule |
+//! | `model` | the expected key space, across recoveries and restores |
+//! | `doctor`, `backups` | checks of what the product claims about itself |
+//! | `repairs`, `recoveries` | the procedures of an operator |
+//! | [`shrink`] | the search for a shorter schedule that fails in the same way |
+//! | [`tally`] | the counts of steps and claims |
+
+mod backups;
+mod doctor;
+mod model;
+mod recoveries;
+mod repairs;
+mod run;
+pub mod schedule;
+pub mod shrink;
+pub mod tally;
+
+pub use self::run::{Failure, Scenario};

@@ -1,0 +1,132 @@
+//! The doctor's claim: if it finds nothing, every endpoint takes a write and the hashes agree.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
+
+use super::{
+    run::{PATIENCE, PAUSE, Run},
+    tally::Claim,
+};
+
+/// How long the doctor may insist that a cluster is healthy while an endpoint fails.
+const DISAGREEMENT_LIMIT: Duration = Duration::from_secs(60);
+/// Warnings that do not deny that the cluster serves. A busy machine causes the first three, a past
+/// recovery the fourth, and the last ones are compared with real restores instead.
+const UNRELATED: &[&str] = &["disk-slow", "disk-low", "clocks-differ", "twin-cluster", "backup-"];
+
+/// Returns the codes of the findings that deny the cluster's health.
+fn complaints(json: &str) -> Result<Vec<String>> {
+    let findings: Vec<Value> = serde_json::from_str(json)?;
+    ensure!(!findings.is_empty(), "there is no finding");
+    let grave = findings.iter().filter(|it| it["level"] != "healthy" && it["level"] != "note");
+    let codes = grave.map(|finding| finding["code"].as_str().unwrap_or("?").to_owned());
+    Ok(codes.filter(|code| !UNRELATED.iter().any(|start| code.starts_with(start))).collect())
+}
+
+impl Run<'_> {
+    /// Asks the doctor once, whatever faults are active, and checks a healthy verdict.
+    pub(super) async fn check_doctor(&mut self) -> Result<()> {
+        if let Some(complaints) = self.examine("3s").await? {
+            self.nemesis.say(&format!("the doctor reports {complaints}"));
+            self.tally.note("the doctor reported a problem");
+        }
+        Ok(())
+    }
+
+    /// Requires that the doctor finds a whole cluster healthy in the end, and checks that verdict.
+    pub(super) async fn await_doctor(&mut self) -> Result<()> {
+        let deadline = Instant::now() + PATIENCE;
+        while let Some(complaints) = self.examine("20s").await? {
+            ensure!(Instant::now() < deadline, "the doctor keeps reporting {complaints}");
+            self.settle().await?;
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the doctor's complaints, or `None` if it has none and is right. The cluster can change
+    /// after a verdict, so a failing endpoint refutes it only while the doctor keeps repeating it.
+    async fn examine(&mut self, timeout: &str) -> Result<Option<String>> {
+        let words = format!("etcdctl doctor -w json --command-timeout={timeout}");
+        let flags = self.cluster.client_flags(&self.cluster.configured());
+        let mut deadline = None;
+        loop {
+            let output = self.tool(&words, &flags).await?;
+            let complaints = complaints(&output.stdout);
+            let complaints = complaints.with_context(|| output.transcript.clone())?;
+            if !complaints.is_empty() {
+                return Ok(Some(complaints.join(", ")));
+            }
+            let Some(obstacle) = self.use_every_endpoint().await.context(Claim::Doctor)? else {
+                self.tally.held(Claim::Doctor);
+                return Ok(None);
+            };
+            if Instant::now() > *deadline.get_or_insert(Instant::now() + DISAGREEMENT_LIMIT) {
+                return Err(obstacle.context(output.transcript).context(Claim::Doctor));
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Writes through every member and compares their hashes. Returns what prevented that, and fails if the
+    /// hashes differ.
+    async fn use_every_endpoint(&mut self) -> Result<Option<anyhow::Error>> {
+        let (slots, mut revision) = (self.cluster.configured(), 0);
+        for &slot in &slots {
+            match self.load().put(slot, "probe", "").await {
+                Ok(written) => revision = written,
+                Err(error) => {
+                    return Ok(Some(error.context(format!("slot {slot} takes no write"))));
+                }
+            }
+        }
+        let mut hashes = Vec::new();
+        for &slot in &slots {
+            let connection = self.cluster.connection(slot);
+            // The read waits until the member has applied the last write.
+            let hash = async {
+                connection.get("probe", false).await.and(connection.hash_kv(revision).await)
+            };
+            match hash.await {
+                Ok(response) => hashes.push((response.compact_revision, response.hash)),
+                Err(status) => {
+                    return Ok(Some(anyhow::anyhow!("slot {slot} has no hash: {status}")));
+                }
+            }
+        }
+        match agree(&hashes) {
+            Ok(true) => Ok(None),
+            Ok(false) => Ok(Some(anyhow::anyhow!("the compacted revisions differ: {hashes:?}"))),
+            Err(error) => Err(error.context(format!("at revision {revision}"))),
+        }
+    }
+}
+
+/// Takes compacted revisions with hashes, and returns whether all could be compared.
+fn agree(hashes: &[(i64, u32)]) -> Result<bool> {
+    if hashes.iter().any(|a| hashes.iter().any(|b| a.0 == b.0 && a.1 != b.1)) {
+        bail!("the hashes differ (compacted revision, hash): {hashes:?}");
+    }
+    Ok(hashes.windows(2).all(|pair| pair[0] == pair[1]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_findings_about_serving_count_as_complaints() {
+        let json = r#"[{"level":"warning","code":"down"},{"level":"warning","code":"disk-slow"},
+            {"level":"note","code":"unchecked"},{"level":"healthy","code":"healthy"}]"#;
+        assert_eq!(complaints(json).unwrap(), ["down"]);
+        assert!(complaints("[]").is_err() && complaints("").is_err());
+    }
+
+    #[test]
+    fn different_hashes_refute_a_verdict_unless_a_compaction_explains_them() {
+        assert!(agree(&[(5, 1), (5, 1)]).unwrap() && !agree(&[(5, 1), (6, 2)]).unwrap());
+        assert!(agree(&[(5, 1), (6, 2), (5, 3)]).is_err());
+    }
+}

@@ -1,0 +1,257 @@
+//! The expected key space, across recoveries and restores.
+//!
+//! An *epoch* is the life of a cluster up to a recovery or restore that may drop writes or skip revisions. The
+//! checkers need one history without gaps. So the changes that an epoch inherits are put in front of its history
+//! as writes of their own, and its revisions are renumbered without the skipped ones.
+
+use anyhow::{Result, bail, ensure};
+use bytes::Bytes;
+use history_checker::{
+    History, Options,
+    history::{
+        Consistency, Event, Kv, Operation, Outcome, Request, Response, Step, StepResult, Target,
+        show, watch,
+    },
+    serial::Timeline,
+    store::Store,
+};
+
+/// The precision that a point-in-time restore promises, in nanoseconds.
+const TIME_PRECISION: u64 = 10_000_000;
+
+/// Every change that the cluster is known to have. Arguments are revisions as the cluster reports them.
+#[derive(Debug, Default)]
+pub(super) struct Model {
+    /// The changes from revision 2 on, renumbered.
+    changes: Vec<Vec<Event>>,
+    /// For each jump, the revision before and the one after it.
+    jumps: Vec<(i64, i64)>,
+}
+
+/// The key space that a restore or a recovery produced.
+#[derive(Clone, Debug)]
+pub(super) struct Observed {
+    /// The revision that the command reported.
+    pub(super) revision: i64,
+    pub(super) keys: Vec<Kv>,
+    /// The target of a point-in-time restore, on the clock of the history.
+    pub(super) moment: Option<u64>,
+}
+
+impl Model {
+    fn renumbered(&self, revision: i64) -> i64 {
+        let skipped = self.jumps.iter().map(|&(from, to)| (revision.min(to) - from).max(0));
+        revision - skipped.sum::<i64>()
+    }
+
+    fn renumber(&self, kv: &mut Kv) {
+        kv.create_revision = self.renumbered(kv.create_revision);
+        kv.mod_revision = self.renumbered(kv.mod_revision);
+    }
+
+    /// Turns the record of an epoch into a history that begins with an empty key space.
+    pub(super) fn complete(&self, history: &mut History, options: &mut Options) {
+        options.compacted = self.renumbered(options.compacted);
+        history.operations.iter_mut().for_each(|operation| self.renumber_operation(operation));
+        history.watches.iter_mut().for_each(|record| self.renumber_watch(record));
+        let inherited = (2..).zip(&self.changes).map(|(revision, events)| write(revision, events));
+        history.operations.extend(inherited);
+    }
+
+    fn renumber_operation(&self, operation: &mut Operation) {
+        if let Consistency::At(revision) = &mut operation.request.consistency {
+            *revision = self.renumbered(*revision);
+        }
+        for compare in &mut operation.request.compares {
+            if let Target::Create(revision) | Target::Mod(revision) = &mut compare.target {
+                *revision = self.renumbered(*revision);
+            }
+        }
+        let Outcome::Done(response) = &mut operation.outcome else { return };
+        response.revision = self.renumbered(response.revision);
+        for result in &mut response.results {
+            match result {
+                StepResult::Range(kvs) => kvs.iter_mut().for_each(|kv| self.renumber(kv)),
+                StepResult::Put { prev: Some(Some(kv)) } => self.renumber(kv),
+                StepResult::Put { .. } | StepResult::Delete { .. } => {}
+            }
+        }
+    }
+
+    fn renumber_watch(&self, record: &mut watch::Record) {
+        record.start_revision = self.renumbered(record.start_revision - 1) + 1;
+        record.complete_to = self.renumbered(record.complete_to);
+        for message in &mut record.messages {
+            message.revision = self.renumbered(message.revision);
+            for watched in &mut message.events {
+                self.renumber(&mut watched.event.kv);
+                watched.prev.iter_mut().for_each(|kv| self.renumber(kv));
+            }
+        }
+    }
+
+    /// Takes over the changes of a completed history that the checkers have accepted.
+    pub(super) fn learn(&mut self, timeline: &Timeline) {
+        self.changes = timeline.iter().map(|(_, change)| change.events.clone()).collect();
+    }
+
+    /// Drops the changes after `revision`. The next change has the revision after `start`.
+    pub(super) fn rewind(&mut self, revision: i64, start: i64) {
+        self.changes.truncate((self.renumbered(revision) - 1) as usize);
+        self.jumps.retain(|&(_, to)| to <= revision);
+        self.jumps.push((revision, start));
+    }
+
+    /// Fails unless these are exactly the keys of the model at that revision, with all their metadata.
+    pub(super) fn check(&self, observed: &Observed) -> Result<()> {
+        let revision = observed.revision;
+        let count = usize::try_from(self.renumbered(revision) - 1).unwrap_or(usize::MAX);
+        ensure!(count <= self.changes.len(), "the cluster never had revision {revision}");
+        let mut store = Store::default();
+        (2..).zip(&self.changes[..count]).for_each(|(at, events)| store.commit(at, events));
+        for found in &observed.keys {
+            let mut kv = found.clone();
+            self.renumber(&mut kv);
+            match store.get(&kv.key) {
+                Some(expected) if *expected == kv => {}
+                Some(expected) => bail!(
+                    "revision {revision} has {}, but the model has {} (revisions without jumps)",
+                    brief(&kv),
+                    brief(expected)
+                ),
+                None => bail!("revision {revision} has {}, but the model does not", brief(&kv)),
+            }
+            store.commit(0, &[Event::delete(kv.key, 0)]);
+        }
+        let all = Request::of(Step::Range { key: "\0".into(), end: "\0".into() });
+        match &store.plan(&all).response.results[..] {
+            [StepResult::Range(rest)] if !rest.is_empty() => {
+                bail!("revision {revision} lacks {} keys, such as {}", rest.len(), brief(&rest[0]))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails unless a point-in-time restore has every write of a completed history that was acknowledged
+    /// before its target, and none that was sent after it.
+    pub(super) fn check_moment(&self, observed: &Observed, history: &History) -> Result<()> {
+        let Some(moment) = observed.moment else { return Ok(()) };
+        let revision = self.renumbered(observed.revision);
+        for write in &history.operations {
+            let Some(response) = write.response().filter(|it| it.wrote()) else { continue };
+            let (at, is_included) = (response.revision, response.revision <= revision);
+            if !is_included && write.returned + TIME_PRECISION < moment {
+                let early = (moment - write.returned) / 1_000_000;
+                bail!(
+                    "it lacks revision {at}, which was acknowledged {early} ms before the target"
+                );
+            }
+            if is_included && write.invoked > moment + TIME_PRECISION {
+                let late = (write.invoked - moment) / 1_000_000;
+                bail!("it has revision {at}, which was sent {late} ms after the target");
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns a write that makes these changes, in the first nanoseconds of the history.
+fn write(revision: i64, events: &[Event]) -> Operation {
+    let step = |Event { kv, deleted }: &Event| match (kv.key.clone(), *deleted) {
+        (key, true) => (Step::Delete { key, end: Bytes::new() }, StepResult::Delete { deleted: 1 }),
+        (key, false) => (
+            Step::Put { key, value: kv.value.clone(), lease: kv.lease },
+            StepResult::Put { prev: None },
+        ),
+    };
+    let (success, results) = events.iter().map(step).unzip();
+    Operation {
+        client: u32::MAX,
+        invoked: 2 * revision as u64,
+        returned: 2 * revision as u64 + 1,
+        request: Request { success, ..Request::default() },
+        outcome: Outcome::Done(Response { revision, succeeded: true, results }),
+    }
+}
+
+fn brief(kv: &Kv) -> String {
+    let Kv { key, value, create_revision, mod_revision, version, lease } = kv;
+    format!(
+        "{:.80}={:.20} ({} bytes, created {create_revision}, modified {mod_revision}, \
+         version {version}, lease {lease:x})",
+        show(key),
+        show(value),
+        value.len()
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: u64 = 1_000_000;
+
+    fn kv(key: &'static str, create_revision: i64, mod_revision: i64, version: i64) -> Kv {
+        Kv { key: key.into(), value: "v".into(), create_revision, mod_revision, version, lease: 0 }
+    }
+
+    /// A put that takes 1 ms.
+    fn put(key: &'static str, revision: i64, ms: u64) -> Operation {
+        let put = write(revision, &[Event::put(kv(key, 0, 0, 0))]);
+        Operation { invoked: ms * MS, returned: (ms + 1) * MS, ..put }
+    }
+
+    fn close(model: &mut Model, operations: Vec<Operation>) -> Option<History> {
+        let mut history = History { operations, ..History::default() };
+        let mut options = Options::default();
+        model.complete(&mut history, &mut options);
+        let report = history_checker::check(&mut history, options);
+        report.is_ok().then(|| model.learn(&report.serial.timeline)).map(|()| history)
+    }
+
+    /// Writes `a`, `b` and `c`, goes back to before `c`, and jumps to revision 1000.
+    fn restored() -> Model {
+        let mut model = Model::default();
+        close(&mut model, vec![put("a", 2, 100), put("b", 3, 200), put("c", 4, 300)]).unwrap();
+        model.rewind(3, 1000);
+        model
+    }
+
+    #[test]
+    fn only_the_exact_state_of_a_revision_passes() {
+        let mut model = restored();
+        close(&mut model, vec![put("a", 1001, 400)]).unwrap();
+        let check = |revision, keys: &[Kv]| {
+            model.check(&Observed { revision, keys: keys.to_vec(), moment: None }).is_ok()
+        };
+        let (old, new, b) = (kv("a", 2, 2, 1), kv("a", 2, 1001, 2), kv("b", 3, 3, 1));
+        assert!(check(1000, &[old.clone(), b.clone()]) && check(1001, &[new.clone(), b.clone()]));
+        assert!(!check(1001, &[old, b.clone()]), "a stale key");
+        assert!(!check(1001, std::slice::from_ref(&new)), "a missing key");
+        assert!(!check(1001, &[new.clone(), b.clone(), kv("c", 4, 4, 1)]), "a dropped write");
+        assert!(!check(1002, &[new, b]), "a revision that never existed");
+    }
+
+    #[test]
+    fn reads_of_a_later_epoch_are_compared_with_what_it_inherited() {
+        let read = |key, found: Vec<Kv>| {
+            let results = vec![StepResult::Range(found)];
+            let outcome = Outcome::Done(Response { revision: 1000, succeeded: true, results });
+            let read = Operation { request: Request::get(key), outcome, ..put(key, 0, 400) };
+            close(&mut restored(), vec![read]).is_some()
+        };
+        assert!(read("b", vec![kv("b", 3, 3, 1)]) && read("c", vec![]));
+        assert!(!read("b", vec![]) && !read("c", vec![kv("c", 4, 4, 1)]));
+    }
+
+    #[test]
+    fn a_point_in_time_has_the_earlier_writes_and_no_later_one() {
+        let mut model = Model::default();
+        let history = close(&mut model, vec![put("a", 2, 100), put("b", 3, 200)]).unwrap();
+        let fits = |revision| {
+            let observed = Observed { revision, keys: Vec::new(), moment: Some(150 * MS) };
+            model.check_moment(&observed, &history).is_ok()
+        };
+        assert_eq!([1, 2, 3].map(fits), [false, true, false]);
+    }
+}

@@ -1,0 +1,190 @@
+//! Procedures on single members while the load continues: corruption and its repair, export and takeover.
+
+use std::{
+    fs::{self, OpenOptions},
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use rand::seq::SliceRandom;
+
+use super::{
+    run::{PATIENCE, PAUSE, Run},
+    tally::Claim,
+};
+use crate::{
+    binary::Kind,
+    cluster::{NOBODY_TO_ASK, until},
+};
+
+impl Run<'_> {
+    /// Corrupts a value in one member's WAL or backend, and has the member repaired.
+    pub(super) async fn corrupt(&mut self, in_wal: bool) -> Result<()> {
+        let ours = self.members_of(Kind::Oxetcd);
+        let slot = self.pick(&ours);
+        let marker = format!("<marker {}>", self.clock.now());
+        let key = format!("marker/{}", self.clock.now());
+        // The second write keeps the corrupt record from looking like a torn end of the WAL.
+        for (key, value) in [(&key[..], &marker[..]), ("probe", "")] {
+            until(async || self.load().put(slot, key, value).await.map(drop), PATIENCE).await?;
+        }
+        let mut old = 0;
+        until(async || self.cluster.id_of(slot).await.map(|id| old = id), PATIENCE).await?;
+        let member = self.cluster.member(slot);
+        member.terminate().await?;
+        let files = match (in_wal, member.data_dir()) {
+            (true, root) => segments(&member.wal_dir().unwrap_or(root.join("member/wal")))?,
+            (false, root) => vec![root.join("member/snap/oxetcd/data.mdb")],
+        };
+        let flips: Result<usize> = files.iter().map(|file| flip(file, marker.as_bytes())).sum();
+        if flips? == 0 {
+            // The member has received the write in a snapshot.
+            ensure!(in_wal, "the backend of slot {slot} lacks {marker} after an orderly stop");
+            self.tally.note("a WAL did not have the value to corrupt");
+            return Ok(());
+        }
+        self.nemesis.say(&format!("corrupted slot {slot}"));
+        self.repair(slot, old, in_wal).await.context(Claim::Repair)?;
+        self.tally.held(Claim::Repair);
+        Ok(())
+    }
+
+    async fn repair(&mut self, slot: usize, old: u64, in_wal: bool) -> Result<()> {
+        let check = self.tool("etcdutl check", &[self.cluster.data_dir_flag(slot)]).await?;
+        ensure!(!check.succeeded, "the corruption was not found:\n{}", check.transcript);
+        if self.scenario.config.self_heal && self.members_of(Kind::Etcd).is_empty() {
+            self.cluster.member(slot).start()?;
+            if self.chance(0.5) {
+                self.idle(0..3000).await;
+                self.crash(slot)?;
+                self.cluster.member(slot).start()?;
+            }
+            let exit = self.await_voter(slot, old).await?;
+            return exit.map_or(Ok(()), |log| Err(anyhow!("it exited instead of healing:\n{log}")));
+        }
+        if !in_wal && self.chance(0.5) {
+            // It serves its intact rows for a while, and must not return the corrupt one.
+            self.cluster.member(slot).start()?;
+            self.cluster.wait_member(slot, Instant::now() + PATIENCE).await?;
+            self.check_doctor().await?;
+            self.cluster.member(slot).terminate().await?;
+        }
+        self.rebuild(slot, if in_wal { "etcdutl rebuild --replace" } else { "etcdutl rebuild" })
+            .await
+    }
+
+    /// Runs `etcdutl rebuild` on a stopped member, starts it, and promotes it if it is a learner.
+    pub(super) async fn rebuild(&mut self, slot: usize, words: &str) -> Result<()> {
+        let mut flags = self.cluster.client_flags(&self.cluster.running());
+        flags.push(self.cluster.data_dir_flag(slot));
+        // An election interrupts the command, and the manual says to run it again.
+        let attempt = async || self.tool(words, &flags).await?.success().map(drop);
+        until(attempt, PATIENCE).await?;
+        self.crash(slot)?;
+        self.cluster.member(slot).start()?;
+        self.cluster.wait_member(slot, Instant::now() + PATIENCE).await?;
+        until(async || self.cluster.promote(slot, Duration::from_secs(10)).await, PATIENCE).await
+    }
+
+    /// Waits until a member serves as a voter with another ID than `old`. Returns the end of its log if it
+    /// exits first.
+    pub(super) async fn await_voter(&mut self, slot: usize, old: u64) -> Result<Option<String>> {
+        let deadline = Instant::now() + PATIENCE;
+        let url = self.cluster.member(slot).peer_url().to_owned();
+        loop {
+            match self.cluster.member(slot).expected_exit()? {
+                Some(log) if log.contains(NOBODY_TO_ASK) => self.cluster.member(slot).start()?,
+                Some(log) => return Ok(Some(log)),
+                None => {}
+            }
+            // A member that waits to be replaced does not respond.
+            let connection = self.cluster.connection(slot);
+            let members = tokio::time::timeout(Duration::from_secs(3), connection.members()).await;
+            if let Ok(Ok(members)) = &members
+                && members
+                    .iter()
+                    .any(|it| it.peer_urls.contains(&url) && it.id != old && !it.is_learner)
+            {
+                return Ok(None);
+            }
+            ensure!(Instant::now() < deadline, "slot {slot} does not become a voter: {members:?}");
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Moves one more member to etcd, or all of them at once if none runs etcd. Then takes over all but one.
+    pub(super) async fn export(&mut self) -> Result<()> {
+        let etcd = self.scenario.etcd.clone().context("there is no etcd")?;
+        let mut slots = self.members_of(Kind::Oxetcd);
+        // The cluster version stays at that of etcd only while a member runs etcd.
+        let all_stopped = self.members_of(Kind::Etcd).is_empty();
+        slots.shuffle(&mut self.nemesis.rng);
+        slots.truncate(if all_stopped { slots.len() } else { 1 });
+        let words = format!(
+            "etcdutl export --target-version=3.{} --all-stopped={all_stopped}",
+            etcd.release().1
+        );
+        let is_abrupt = !all_stopped && self.chance(0.5);
+        for &slot in &slots {
+            match is_abrupt {
+                true => self.crash(slot)?,
+                false => self.cluster.member(slot).terminate().await?,
+            }
+        }
+        for &slot in &slots {
+            let flags = [self.cluster.data_dir_flag(slot)];
+            let mut output = self.tool(&words, &flags).await?;
+            if is_abrupt && !output.succeeded && output.transcript.contains("SIGTERM") {
+                self.tally.note("an export after a crash asked for an orderly stop");
+                self.settle().await?;
+                self.cluster.member(slot).terminate().await?;
+                output = self.tool(&words, &flags).await?;
+            }
+            output.success()?;
+            self.crash(slot)?;
+            self.cluster.member(slot).install(&etcd);
+        }
+        self.has_run_etcd = true;
+        self.settle().await?;
+        self.idle(1000..4000).await;
+        let kept = usize::from(self.chance(0.6));
+        self.take_over(kept).await
+    }
+
+    /// Starts oxetcd on the data of the members that run etcd, one at a time, except for `kept` of them.
+    pub(super) async fn take_over(&mut self, kept: usize) -> Result<()> {
+        let mut slots = self.members_of(Kind::Etcd);
+        slots.shuffle(&mut self.nemesis.rng);
+        for slot in slots.into_iter().skip(kept) {
+            self.nemesis.say(&format!("oxetcd takes over slot {slot}"));
+            match self.chance(0.5) {
+                true => self.cluster.member(slot).kill(),
+                false => self.cluster.member(slot).terminate().await?,
+            }
+            self.cluster.member(slot).install(&self.scenario.oxetcd);
+            self.settle().await?;
+            self.tally.note("oxetcd took over a member from etcd");
+        }
+        Ok(())
+    }
+}
+
+fn segments(wal: &Path) -> Result<Vec<PathBuf>> {
+    let files = fs::read_dir(wal)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+    Ok(files.into_iter().filter(|file| file.extension().is_some_and(|it| it == "wal")).collect())
+}
+
+/// Flips a bit in each copy of `marker` in a file, durably, and returns their number.
+fn flip(path: &Path, marker: &[u8]) -> Result<usize> {
+    let bytes = fs::read(path).with_context(|| format!("read {}", path.display()))?;
+    let file = OpenOptions::new().write(true).open(path)?;
+    let mut count = 0;
+    for at in memchr::memmem::find_iter(&bytes, marker) {
+        file.write_all_at(&[marker[1] ^ 0x10], at as u64 + 1)?;
+        count += 1;
+    }
+    file.sync_all()?;
+    Ok(count)
+}

@@ -1,0 +1,431 @@
+//! The execution of one schedule on one cluster.
+
+use std::{
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use api::etcdserverpb as pb;
+use history_checker::History;
+use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+
+use super::{
+    model::{Model, Observed},
+    schedule::{Action, Config, Drill, Step},
+    tally::{Claim, Tally},
+};
+use crate::{
+    binary::{Binary, Kind},
+    chaos::{
+        self,
+        fault::{self, Fault},
+        nemesis::Nemesis,
+    },
+    cluster::{Cluster, Options, Output, until},
+    judgement::Evidence,
+    load::{self, Clock, Load},
+    recovery::enable_auth,
+};
+
+/// How long anything that must happen may take, even with an unoptimized binary on an overloaded machine.
+pub(super) const PATIENCE: Duration = Duration::from_secs(180);
+/// The pause between two attempts.
+pub(super) const PAUSE: Duration = Duration::from_millis(500);
+
+/// A cluster to test.
+#[derive(Clone, Debug)]
+pub struct Scenario {
+    /// Decides the requests, and what lossy links and disks drop.
+    pub seed: u64,
+    /// The cluster.
+    pub config: Config,
+    /// The binary under test.
+    pub oxetcd: Binary,
+    /// A real etcd.
+    pub etcd: Option<Binary>,
+    /// Requests per second.
+    pub rate: u32,
+    /// Where logs and data are written.
+    pub directory: PathBuf,
+}
+
+/// A schedule that failed.
+#[derive(Debug)]
+pub struct Failure {
+    /// The number of steps that had begun.
+    pub steps: usize,
+    /// The cause.
+    pub error: anyhow::Error,
+}
+
+impl Failure {
+    /// Returns the refuted claim; `None` for a crash, a stall or a failed command.
+    pub fn claim(&self) -> Option<Claim> {
+        self.error.downcast_ref().copied()
+    }
+}
+
+impl Scenario {
+    /// Runs the steps, and then the final checks. No step but the first begins after `deadline`.
+    pub fn run(
+        &self,
+        steps: &[Step],
+        deadline: Option<Instant>,
+        tally: &mut Tally,
+    ) -> Result<(), Failure> {
+        let (plan, mut begun) = (self.plan(), 0);
+        // The last slot is the machine for test restores, which clients do not use.
+        let options = Options { wal_dirs: self.config.wal_dir, ..plan.options().spare(2) };
+        let bucket = self.bucket(0);
+        let prepare = |cluster: &mut Cluster| {
+            for slot in 0..=self.scratch() {
+                cluster.member(slot).successor = Some(self.oxetcd.clone());
+            }
+            self.configure(cluster, &bucket);
+        };
+        let result = Cluster::with_prepared(options, prepare, async |cluster| {
+            if self.config.auth {
+                enable_auth(cluster).await?;
+            }
+            let clock = Clock::start();
+            let mut nemesis = Nemesis::new(&plan, clock);
+            nemesis.spares_etcd = true;
+            let mut run = Run {
+                scenario: self,
+                plan: plan.load,
+                cluster,
+                nemesis,
+                clock,
+                tally,
+                load: None,
+                opened: 0,
+                model: Model::default(),
+                restored: Vec::new(),
+                bucket: bucket.clone(),
+                has_run_etcd: self.config.mixed,
+            };
+            run.open_epoch(1);
+            for step in steps {
+                if begun > 0 && deadline.is_some_and(|deadline| Instant::now() > deadline) {
+                    break;
+                }
+                begun += 1;
+                run.nemesis.say(&format!("step {begun}: {step}"));
+                run.step(step).await?;
+            }
+            run.finish().await
+        });
+        tally.seeds += usize::from(result.is_ok());
+        result.map_err(|error| Failure { steps: begun, error })
+    }
+
+    fn plan(&self) -> chaos::Plan {
+        let Config { members, tls, wired, volatile, keep, .. } = self.config;
+        let mut binaries = vec![self.oxetcd.clone(); members + 2];
+        if let Some(etcd) = self.etcd.as_ref().filter(|_| self.config.mixed) {
+            binaries[0] = etcd.clone();
+        }
+        let mut flags = vec!["--bcrypt-cost=4".to_owned()];
+        flags.extend(self.config.short_log.then(|| "--snapshot-count=100".to_owned()));
+        let load = load::Plan {
+            clients: 3,
+            object_clients: 3,
+            keys: 50,
+            rate: self.rate,
+            leases: 2,
+            watchers: 1,
+            seed: self.seed,
+            keep,
+            ..load::Plan::default()
+        };
+        chaos::Plan {
+            members,
+            binaries,
+            duration: Duration::ZERO,
+            seed: self.seed,
+            wired,
+            disks: false,
+            power_loss: volatile,
+            tls,
+            load,
+            flags,
+            directory: Some(self.directory.clone()),
+            verbose: true,
+        }
+    }
+
+    /// Returns the slot for test restores.
+    pub(super) fn scratch(&self) -> usize {
+        self.config.members + 1
+    }
+
+    /// Returns the backup URL of a cluster that begins with this epoch.
+    pub(super) fn bucket(&self, epoch: u32) -> String {
+        format!("file://{}/backup-{epoch}", self.directory.display())
+    }
+
+    /// Sets the flags that etcd does not have.
+    pub(super) fn configure(&self, cluster: &mut Cluster, bucket: &str) {
+        let flags = [
+            (self.config.backup, format!("--backup-url={bucket}")),
+            (self.config.self_heal, "--self-heal".to_owned()),
+            (self.config.short_log, "--snapshot-catchup-entries=20".to_owned()),
+        ];
+        let flags: Vec<_> = flags.into_iter().filter_map(|(on, flag)| on.then_some(flag)).collect();
+        (0..self.scratch()).for_each(|slot| cluster.member(slot).oxetcd_flags.clone_from(&flags));
+    }
+}
+
+/// A scenario in progress.
+pub(super) struct Run<'a> {
+    pub(super) scenario: &'a Scenario,
+    /// The plan of the current load.
+    pub(super) plan: load::Plan,
+    pub(super) cluster: &'a mut Cluster,
+    pub(super) nemesis: Nemesis<'a>,
+    pub(super) clock: Clock,
+    pub(super) tally: &'a mut Tally,
+    /// `None` between two epochs.
+    load: Option<Load>,
+    /// When the current load started.
+    pub(super) opened: u64,
+    pub(super) model: Model,
+    /// Test restores of this epoch, which are compared with the model when it closes.
+    pub(super) restored: Vec<(Observed, Output)>,
+    /// The backup URL.
+    pub(super) bucket: String,
+    /// Whether a member has run etcd, which does not upload.
+    pub(super) has_run_etcd: bool,
+}
+
+impl Run<'_> {
+    async fn step(&mut self, step: &Step) -> Result<()> {
+        self.nemesis.rng = SmallRng::seed_from_u64(step.seed.into());
+        self.idle(500..2500).await;
+        let mut is_disturbed = false;
+        for &action in &step.actions {
+            if !self.applies(action) {
+                self.tally.note(&format!("{action} did not apply to the cluster"));
+                continue;
+            }
+            match action {
+                Action::Fault(fault) => is_disturbed |= self.fault(fault).await?,
+                Action::Drill(drill) => self.drill(drill).await?,
+            }
+            *self.tally.actions.entry(action.to_string()).or_default() += 1;
+        }
+        if is_disturbed {
+            self.idle(200..5000).await;
+        }
+        self.settle().await
+    }
+
+    fn applies(&mut self, action: Action) -> bool {
+        let Config { members, backup, wired, volatile, .. } = self.scenario.config;
+        match action {
+            Action::Fault(Fault::Grow) => members == 1,
+            Action::Fault(Fault::Promote | Fault::Shrink | Fault::Freeze | Fault::FreezeLeader) => {
+                false
+            }
+            Action::Fault(it) if members == 1 && !it.suits_one() => false,
+            Action::Fault(it) if fault::NETWORK.contains(&it) => wired,
+            Action::Fault(it) if fault::VOLATILE.contains(&it) => volatile,
+            Action::Fault(_) | Action::Drill(Drill::Compact | Drill::Doctor) => true,
+            Action::Drill(Drill::TestRestore | Drill::Restore | Drill::RestoreAfterEmptyStart) => {
+                backup
+            }
+            Action::Drill(Drill::Export) => self.scenario.etcd.is_some(),
+            Action::Drill(Drill::Takeover) => !self.members_of(Kind::Etcd).is_empty(),
+            Action::Drill(_) => members > 1,
+        }
+    }
+
+    /// Begins a fault, and returns whether it lasts.
+    async fn fault(&mut self, fault: Fault) -> Result<bool> {
+        let Run { nemesis, cluster, .. } = self;
+        match fault {
+            Fault::Defragment => {
+                nemesis.defragment(cluster);
+                Ok(false)
+            }
+            Fault::Grow => nemesis.grow_and_shrink(cluster).await.map(|()| false),
+            _ if fault::OPERATOR.contains(&fault) => {
+                nemesis.operate(cluster, fault).await.map(|()| false)
+            }
+            _ if fault::NETWORK.contains(&fault) => {
+                nemesis.disturb(cluster, fault).await.map(|()| true)
+            }
+            _ => nemesis.strike(cluster, fault).await.map(|()| true),
+        }
+    }
+
+    async fn drill(&mut self, drill: Drill) -> Result<()> {
+        if !matches!(drill, Drill::Compact | Drill::Doctor | Drill::TestRestore) {
+            self.settle().await?;
+        }
+        match drill {
+            Drill::Compact => {
+                let (slot, physical) = (self.pick(&self.cluster.configured()), self.chance(0.5));
+                if self.load().compact(slot, physical).await.is_err() {
+                    self.tally.note("a compaction was refused or got no response");
+                }
+                Ok(())
+            }
+            Drill::Doctor => self.check_doctor().await,
+            Drill::TestRestore => self.check_backup().await,
+            Drill::CorruptBackend | Drill::CorruptWal => {
+                self.corrupt(drill == Drill::CorruptWal).await
+            }
+            Drill::Export => self.export().await,
+            Drill::Takeover => self.take_over(0).await,
+            Drill::Recover => self.recover().await,
+            Drill::RecoverBehind => self.recover_behind().await,
+            Drill::RecoverTwice => self.recover_twice().await,
+            Drill::Restore | Drill::RestoreAfterEmptyStart => {
+                self.restore_cluster(drill != Drill::Restore).await
+            }
+        }
+    }
+
+    /// Requires that the doctor and the backup become healthy, checks their claims, and judges the history.
+    async fn finish(&mut self) -> Result<()> {
+        self.nemesis.say("final checks");
+        if self.scenario.config.backup {
+            let point = self.await_backup().await?;
+            self.test_restore(&point, false).await?;
+        }
+        self.await_doctor().await?;
+        self.close_epoch().await?;
+        for slot in self.cluster.configured() {
+            let look = async || {
+                let status = self
+                    .cluster
+                    .connection(slot)
+                    .auth
+                    .auth_status(pb::AuthStatusRequest {})
+                    .await?;
+                let is_enabled = status.into_inner().enabled;
+                ensure!(
+                    is_enabled == self.scenario.config.auth,
+                    "slot {slot} has another authentication status"
+                );
+                Ok(())
+            };
+            until(look, PATIENCE).await?;
+        }
+        self.ensure_no_crash()
+    }
+
+    /// Ends all faults, and waits until every member serves.
+    pub(super) async fn settle(&mut self) -> Result<()> {
+        self.nemesis.end_network(self.cluster)?;
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            self.ensure_no_crash()?;
+            self.nemesis.end_process(self.cluster)?;
+            match self.cluster.wait_ready(Duration::from_secs(20)).await {
+                Ok(()) => return Ok(()),
+                Err(error) if Instant::now() > deadline => {
+                    bail!("after all faults ended: {error:#}")
+                }
+                Err(_) => tokio::time::sleep(PAUSE).await,
+            }
+        }
+    }
+
+    fn ensure_no_crash(&mut self) -> Result<()> {
+        self.nemesis.collect_crashes(self.cluster);
+        let crashes = &self.nemesis.summary.crashes;
+        ensure!(crashes.is_empty(), "a member crashed: {}", crashes.join("\n"));
+        Ok(())
+    }
+
+    /// Starts the load on a cluster that was at this revision when it began to serve.
+    pub(super) fn open_epoch(&mut self, origin: i64) {
+        (self.plan.origin, self.opened) = (origin, self.clock.now());
+        self.plan.seed = self.plan.seed.wrapping_add(self.plan.epoch.into());
+        let servers = self.cluster.servers()[..self.scenario.scratch()].to_vec();
+        self.load = Some(Load::start(servers, self.plan, self.clock));
+    }
+
+    /// Stops the load, judges its history and the test restores, and updates the model. Returns the history
+    /// and the last revision.
+    pub(super) async fn close_epoch(&mut self) -> Result<(History, i64)> {
+        let load = self.load.take().expect("an epoch is open");
+        self.plan.epoch += 1;
+        let mut evidence = Evidence::collect(self.cluster, load).await;
+        self.ensure_no_crash()?;
+        let (history, options) = evidence.parts();
+        self.model.complete(history, options);
+        let judgement = evidence.judge(Some(&self.scenario.directory))?;
+        let (true, Some(report), Ok((revision, ..))) =
+            (judgement.is_ok(), &judgement.report, &judgement.hash)
+        else {
+            return Err(anyhow!("{judgement}").context(Claim::History));
+        };
+        self.tally.held(Claim::History);
+        self.tally.requests += judgement.requests.0;
+        self.nemesis.say(&format!(
+            "{} requests up to revision {revision} are consistent",
+            judgement.requests.0
+        ));
+        self.model.learn(&report.serial.timeline);
+        for (observed, output) in std::mem::take(&mut self.restored) {
+            self.compare_restore(&observed, &output, &judgement.history)?;
+        }
+        Ok((judgement.history, *revision))
+    }
+
+    pub(super) fn load(&mut self) -> &mut Load {
+        self.load.as_mut().expect("an epoch is open")
+    }
+
+    /// Runs a command of the binary under test.
+    pub(super) async fn tool(&self, words: &str, flags: &[String]) -> Result<Output> {
+        self.cluster.tool(&self.scenario.oxetcd, words, flags).await
+    }
+
+    /// Returns the members that run one of the two programs.
+    pub(super) fn members_of(&mut self, kind: Kind) -> Vec<usize> {
+        let mut slots = self.cluster.configured();
+        slots.retain(|&slot| self.cluster.member(slot).binary().kind() == kind);
+        slots
+    }
+
+    /// Stops a member abruptly: with a loss of power half of the time, if its disk supports that.
+    pub(super) fn crash(&mut self, slot: usize) -> Result<()> {
+        self.cluster.member(slot).kill();
+        if self.scenario.config.volatile && self.chance(0.5) {
+            self.cluster.member(slot).lose_power()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn pick(&mut self, slots: &[usize]) -> usize {
+        *slots.choose(&mut self.nemesis.rng).expect("there is a member to pick")
+    }
+
+    pub(super) fn chance(&mut self, probability: f64) -> bool {
+        self.nemesis.rng.random_bool(probability)
+    }
+
+    /// Leaves the cluster to the clients for a number of milliseconds.
+    pub(super) async fn idle(&mut self, ms: std::ops::Range<u64>) {
+        tokio::time::sleep(Duration::from_millis(self.nemesis.rng.random_range(ms))).await;
+    }
+
+    /// Reads the key space of a member that has just been started on restored or recovered data.
+    pub(super) async fn observe(
+        &mut self,
+        slot: usize,
+        revision: i64,
+        start: i64,
+    ) -> Result<Observed> {
+        self.cluster.wait_member(slot, Instant::now() + PATIENCE).await?;
+        let (server, mut keys) = (self.cluster.server(slot), Vec::new());
+        let read = async || load::state_at(&server, start).await.map(|found| keys = found);
+        until(read, PATIENCE).await.with_context(|| format!("read revision {start}"))?;
+        Ok(Observed { revision, keys, moment: None })
+    }
+}

@@ -1,0 +1,228 @@
+//! What a seed gives: a configuration, and a schedule as data.
+//!
+//! Every step begins and ends with a whole cluster, so any selection of steps and of their actions is a valid
+//! schedule. That is what makes a schedule easy to shrink.
+
+use std::{fmt, str::FromStr};
+
+use anyhow::{Context, Result};
+use clap::ValueEnum;
+use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+
+use super::tally::name;
+use crate::chaos::fault::{self, Fault};
+
+/// The steps of one seed.
+const STEPS: usize = 12;
+
+/// What the machine provides.
+#[derive(Clone, Copy, Debug)]
+pub struct Facilities {
+    /// Network namespaces, for faults of the network.
+    pub namespaces: bool,
+    /// FUSE, for losses of power and for full, slow and failing disks.
+    pub fuse: bool,
+    /// A real etcd, for mixed clusters, exports and takeovers.
+    pub etcd: bool,
+}
+
+/// The cluster of a seed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Config {
+    /// Voters.
+    pub members: usize,
+    /// Mutual TLS for peers and clients.
+    pub tls: bool,
+    /// Authentication by client certificate.
+    pub auth: bool,
+    /// `--wal-dir`.
+    pub wal_dir: bool,
+    /// A continuous backup to a directory.
+    pub backup: bool,
+    /// `--self-heal`.
+    pub self_heal: bool,
+    /// Whether the first member starts as a real etcd.
+    pub mixed: bool,
+    /// Whether the network can fail.
+    pub wired: bool,
+    /// Whether the disks can lose power and fail.
+    pub volatile: bool,
+    /// Whether the Raft log is so short that a member which was down needs a snapshot.
+    pub short_log: bool,
+    /// The revisions that periodic compaction keeps; 0 for none.
+    pub keep: i64,
+}
+
+/// A procedure or a check that the chaos test does not have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Drill {
+    /// Compacts all history.
+    Compact,
+    /// Runs the doctor, and checks its verdict.
+    Doctor,
+    /// If the backup is reported as healthy, restores it on a spare machine.
+    TestRestore,
+    /// Flips a bit in a member's backend, and repairs the member.
+    CorruptBackend,
+    /// Flips a bit in a member's WAL, and repairs the member.
+    CorruptWal,
+    /// Exports data directories, and starts etcd on them.
+    Export,
+    /// Starts oxetcd on the data directories of etcd.
+    Takeover,
+    /// Kills all members under load, and recovers from all their data directories.
+    Recover,
+    /// Recovers from one member that lacks the latest writes.
+    RecoverBehind,
+    /// Recovers on two survivors at once.
+    RecoverTwice,
+    /// Deletes all data, and restores the cluster from the backup.
+    Restore,
+    /// Does the same after the members have run with empty data directories.
+    RestoreAfterEmptyStart,
+}
+
+/// One part of a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// A fault of the chaos test. One of processes, disks or the network lasts until the step ends.
+    Fault(Fault),
+    /// A procedure or a check.
+    Drill(Drill),
+}
+
+/// Actions that overlap, written as `ACTION+ACTION:SEED`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Step {
+    /// The actions, in the order in which they begin.
+    pub actions: Vec<Action>,
+    /// Decides victims, durations and variants, independently of the other steps.
+    pub seed: u16,
+}
+
+/// Draws the configuration and the schedule of a seed. What the machine lacks is left out.
+pub fn draw(seed: u64, has: Facilities) -> (Config, Vec<Step>) {
+    let rng = &mut SmallRng::seed_from_u64(seed);
+    let members = *[1, 3, 3, 3, 3, 5, 5].choose(rng).expect("there are sizes");
+    let tls = rng.random();
+    let config = Config {
+        members,
+        tls,
+        auth: rng.random_bool(0.6) && tls,
+        wal_dir: rng.random_bool(0.4),
+        backup: rng.random_bool(0.7),
+        self_heal: rng.random(),
+        mixed: rng.random_bool(0.25) && has.etcd,
+        wired: rng.random_bool(0.7) && has.namespaces,
+        volatile: rng.random_bool(0.6) && has.fuse,
+        short_log: rng.random_bool(0.6),
+        keep: *[0, 100, 500].choose(rng).expect("there are choices"),
+    };
+    (config, (0..STEPS).map(|_| step(&config, has, rng)).collect())
+}
+
+fn step(config: &Config, has: Facilities, rng: &mut SmallRng) -> Step {
+    let several = config.members > 1;
+    let fault =
+        |faults, rng: &mut SmallRng| Action::Fault(fault::draw(faults, config.members, rng));
+    let drills = [
+        (Drill::CorruptBackend, several),
+        (Drill::CorruptWal, several),
+        (Drill::Export, has.etcd),
+        (Drill::Takeover, config.mixed),
+        (Drill::Recover, several),
+        (Drill::RecoverBehind, several),
+        (Drill::RecoverTwice, several),
+        (Drill::Restore, config.backup),
+        (Drill::RestoreAfterEmptyStart, config.backup),
+    ];
+    let drills: Vec<Drill> = drills.iter().filter(|(_, fits)| *fits).map(|(it, _)| *it).collect();
+    let mut actions = Vec::new();
+    actions.extend(rng.random_bool(0.3).then_some(Action::Drill(Drill::Compact)));
+    actions.extend(rng.random_bool(0.3).then_some(Action::Fault(Fault::Defragment)));
+    if let Some(&drill) = drills.choose(rng).filter(|_| rng.random_bool(0.35)) {
+        actions.push(Action::Drill(drill));
+    } else {
+        if config.wired && rng.random_bool(0.4) {
+            actions.push(fault(fault::NETWORK, rng));
+        }
+        actions.push(match rng.random_range(0..100) {
+            0..25 if several => fault(fault::OPERATOR, rng),
+            0..25 => Action::Fault(Fault::Grow),
+            25..75 if config.volatile => fault(fault::VOLATILE, rng),
+            _ => fault(fault::PROCESS, rng),
+        });
+    }
+    actions.extend(rng.random_bool(0.4).then_some(Action::Drill(Drill::Doctor)));
+    let restores = config.backup && rng.random_bool(0.25);
+    actions.extend(restores.then_some(Action::Drill(Drill::TestRestore)));
+    Step { actions, seed: rng.random() }
+}
+
+/// Returns a schedule in the form that `--steps` takes.
+pub fn text(steps: &[Step]) -> String {
+    steps.iter().map(Step::to_string).collect::<Vec<_>>().join(",")
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Action::Fault(fault) => f.pad(&name(fault)),
+            Action::Drill(drill) => f.pad(&name(drill)),
+        }
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<String> = self.actions.iter().map(Action::to_string).collect();
+        write!(f, "{}:{}", names.join("+"), self.seed)
+    }
+}
+
+impl FromStr for Step {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> Result<Step> {
+        let (names, seed) = text.split_once(':').unwrap_or((text, "0"));
+        let action = |name: &str| {
+            let fault = Fault::from_str(name, false).map(Action::Fault);
+            let action = fault.or_else(|_| Drill::from_str(name, false).map(Action::Drill));
+            action.ok().with_context(|| format!("unknown action {name:?}"))
+        };
+        let seed = seed.parse().with_context(|| format!("invalid seed {seed:?} of a step"))?;
+        Ok(Step { actions: names.split('+').map(action).collect::<Result<_>>()?, seed })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ALL: Facilities = Facilities { namespaces: true, fuse: true, etcd: true };
+
+    fn drawn(has: Facilities) -> Vec<Action> {
+        (0..300).flat_map(|seed| draw(seed, has).1).flat_map(|step| step.actions).collect()
+    }
+
+    #[test]
+    fn a_printed_schedule_is_read_back_unchanged() {
+        for seed in 0..100 {
+            let (_, steps) = draw(seed, ALL);
+            let read: Result<Vec<Step>> = text(&steps).split(',').map(str::parse).collect();
+            assert_eq!(read.unwrap(), steps);
+        }
+        assert!("kill+dance:1".parse::<Step>().is_err() && "kill:x".parse::<Step>().is_err());
+    }
+
+    #[test]
+    fn seeds_reach_every_drill_and_leave_out_what_the_machine_lacks() {
+        let all = drawn(ALL);
+        assert!(Drill::value_variants().iter().all(|drill| all.contains(&Action::Drill(*drill))));
+        let few = drawn(Facilities { namespaces: false, fuse: false, etcd: false });
+        for fault in [fault::NETWORK, fault::VOLATILE].concat().into_iter().map(Action::Fault) {
+            assert!(all.contains(&fault) && !few.contains(&fault), "{fault}");
+        }
+        assert!(!few.contains(&Action::Drill(Drill::Export)));
+    }
+}
