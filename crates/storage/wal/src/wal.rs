@@ -110,8 +110,9 @@ impl Wal {
     }
 
     /// Creates a WAL with its metadata and a snapshot record of index 0. It is built in `dir` + `.tmp`
-    /// and then renamed, so a crash leaves either a complete WAL or none. The parent of `dir` is
-    /// created if necessary, but the caller must make that durable.
+    /// and then renamed, so a crash leaves either a complete WAL or none. If `dir` has other contents,
+    /// such as the `lost+found` of a mount point, they are kept and only the segment is renamed. The
+    /// parent of `dir` is created if necessary, but the caller must make that durable.
     pub fn create(
         fs: Arc<dyn Fs>,
         dir: &Path,
@@ -124,10 +125,15 @@ impl Wal {
         let mut temporary = dir.as_os_str().to_owned();
         temporary.push(".tmp");
         let temporary = PathBuf::from(temporary);
-        fs.remove_dir_all(&temporary).attempt("remove", &temporary)?;
-        fs.create_dir_all(&temporary).attempt("create", &temporary)?;
         let name = Name { sequence: 0, first_index: 0 };
-        let path = temporary.join(name.to_string());
+        let is_shared = prepare::has_other_files(&*fs, dir)?;
+        let path = if is_shared {
+            dir.join(prepare::ON_DEMAND)
+        } else {
+            fs.remove_dir_all(&temporary).attempt("remove", &temporary)?;
+            fs.create_dir_all(&temporary).attempt("create", &temporary)?;
+            temporary.join(name.to_string())
+        };
         let file = prepare::allocate(&*fs, &path, &options, options.zero_fill && options.sync)?;
         let mut raw = Vec::new();
         record::field(&mut raw, 1, metadata.node_id);
@@ -138,10 +144,14 @@ impl Wal {
         wal.encoder.snapshot(&walpb::Snapshot::default());
         wal.flush()?;
         wal.sync_tail()?;
-        wal.fs.sync_dir(&temporary).attempt("sync", &temporary)?;
-        // The directory has no segments, so it contains nothing of value.
-        wal.fs.remove_dir_all(dir).attempt("remove", dir)?;
-        wal.fs.rename(&temporary, dir).attempt("rename to", dir)?;
+        if is_shared {
+            wal.fs.rename(&path, &dir.join(name.to_string())).attempt("rename", &path)?;
+            wal.fs.sync_dir(dir).attempt("sync", dir)?;
+        } else {
+            wal.fs.sync_dir(&temporary).attempt("sync", &temporary)?;
+            wal.fs.remove_dir_all(dir).attempt("remove", dir)?;
+            wal.fs.rename(&temporary, dir).attempt("rename to", dir)?;
+        }
         let parent = dir.parent().unwrap_or(Path::new(""));
         if !is_on(Mutant::LogDirNotSynced) {
             wal.fs.sync_dir(parent).attempt("sync", parent)?;

@@ -142,7 +142,7 @@ pub(crate) fn restore_with_v2(
         let _ = scratch.unmark();
     }
     made?;
-    if wal_user != 0 && owner(dir.wal()) == 0 {
+    if wal_user != 0 && owner(&dir.wal().join(SEGMENT)) == 0 {
         let word = |path: &Path| shell_word(&path.to_string_lossy());
         eprintln!(
             "Warning: the restored files belong to root. If the member runs as user {wal_user}, run: \

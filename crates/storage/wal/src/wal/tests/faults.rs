@@ -76,6 +76,29 @@ fn a_failed_creation_leaves_no_log() {
 }
 
 #[test]
+fn creation_keeps_lost_and_found_and_is_atomic() {
+    use Operation::*;
+    let recovered_file = dir().join("lost+found/#12");
+    for operation in [Open, Lock, Write, Preallocate, Truncate, Sync, Rename] {
+        let disk = disk();
+        disk.create_dir_all(&dir().join("lost+found")).unwrap();
+        disk.open(&recovered_file, OpenMode::CreateNew).unwrap();
+        let fs = FaultFs::new(Arc::new(disk.clone()));
+        fs.fail(operation, 1, Fault::Error(libc::ENOSPC));
+        assert!(Wal::create(Arc::new(fs), dir(), &METADATA, options(2048)).is_err());
+        assert!(!Wal::exists(&disk, dir()).unwrap());
+
+        let _wal = create(&disk, 2048);
+        assert_eq!(names(&disk), ["0000000000000000-0000000000000000.wal", "lost+found"]);
+        assert!(disk.exists(&recovered_file).unwrap());
+        for seed in 0..20 {
+            let (_, recovered) = open(&disk.crash_clone(seed), &snapshot(0, 0)).unwrap();
+            assert_eq!(recovered.metadata, METADATA);
+        }
+    }
+}
+
+#[test]
 fn a_failed_preparation_can_be_tried_again() {
     let fs = FaultFs::new(Arc::new(disk()));
     let mut wal = Wal::create(Arc::new(fs.clone()), dir(), &METADATA, options(2048)).unwrap();
