@@ -389,18 +389,18 @@ impl Walk<'_> {
                 "entry {number} ({bytes} bytes from page {first}) exceeds the file"
             ));
         }
-        for page in first..first + needed {
-            pages.take(page)?;
-        }
+        pages.take(first)?;
         self.at = first;
         let (kind, header) = pages.read(first)?;
         let held = u64::from(u32_at(&header, 12));
-        if kind != LONG_VALUE || held != needed {
+        // A value that shrinks within the transaction that wrote it keeps its pages.
+        if kind != LONG_VALUE || held < needed || first + held > pages.count {
             return fault(format!(
                 "expected {needed} overflow pages, found {held} of type {kind:#x}"
             ));
         }
-        self.pages[2] += needed;
+        (first + 1..first + held).try_for_each(|page| pages.take(page))?;
+        self.pages[2] += held;
         Ok(())
     }
 }

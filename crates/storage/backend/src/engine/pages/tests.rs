@@ -42,6 +42,16 @@ fn a_sound_store_has_no_fault() {
     assert_eq!(faults(dir.path()), [""; 0]);
 }
 
+#[test]
+fn a_value_that_shrinks_within_a_commit_is_not_a_fault() {
+    let dir = tempfile::tempdir().unwrap();
+    let put = |bytes| crate::engine::tests::put(Bucket::AuthRoles, b"role", &vec![7; bytes]);
+    let backend = LmdbBackend::open(dir.path(), LmdbOptions::default()).unwrap();
+    backend.commit(&[put(9000), put(3000)]).unwrap();
+    drop(backend);
+    assert_eq!(faults(dir.path()), [""; 0]);
+}
+
 /// The engine reads a store in which no fault was found to its end, whichever bit of a header or an entry
 /// has turned over: otherwise a signal ends this test.
 #[test]
