@@ -38,7 +38,8 @@ impl Catalog {
     /// Reads names and sizes; names that are not ours are passed over.
     pub fn read<N: AsRef<str>>(listing: impl IntoIterator<Item = (N, u64)>) -> Catalog {
         let mut catalog = Catalog::default();
-        let mut infos = Vec::new();
+        // A set, so that a name that is listed twice does not also make its full backup a fragment.
+        let mut infos = BTreeSet::new();
         for (name, bytes) in listing {
             let Some(object) = Object::parse(name.as_ref()) else {
                 catalog.markers.extend(Marker::parse(name.as_ref()));
@@ -55,7 +56,9 @@ impl Catalog {
                 Object::Idle(_, idle) => {
                     contents.idle.insert(idle);
                 }
-                Object::Info(history, base) => infos.push((history, base)),
+                Object::Info(history, base) => {
+                    infos.insert((history, base));
+                }
                 Object::Segment(_, segment) => {
                     contents.segments.insert(segment, bytes);
                 }

@@ -83,7 +83,7 @@ pub struct Idle {
 impl Idle {
     fn parse(text: &str) -> Option<Idle> {
         let mut fields = Fields(Some(text));
-        let idle = Idle { index: RaftIndex(fields.next(16)?), time_ms: fields.next(12)? };
+        let idle = Idle { index: fields.index()?, time_ms: fields.next(12)? };
         fields.end(idle)
     }
 }
@@ -181,7 +181,7 @@ impl Base {
     fn parse(text: &str) -> Option<Base> {
         let mut fields = Fields(Some(text));
         let base = Base {
-            index: RaftIndex(fields.next(16)?),
+            index: fields.index()?,
             term: Term(fields.next(16)?),
             revision: fields.next(16)?.try_into().ok()?,
             time_ms: fields.next(12)?,
@@ -215,8 +215,8 @@ impl Segment {
     fn parse(text: &str) -> Option<Segment> {
         let mut fields = Fields(Some(text));
         let segment = Segment {
-            first: RaftIndex(fields.next(16)?),
-            last: RaftIndex(fields.next(16)?),
+            first: fields.index()?,
+            last: fields.index()?,
             term: Term(fields.next(16)?),
             crc: fields.next(8)?.try_into().ok()?,
             revision: fields.next(16)?.try_into().ok()?,
@@ -251,6 +251,11 @@ impl Fields<'_> {
         };
         let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         digits.bytes().all(is_digit).then(|| u64::from_str_radix(digits, 16).ok())?
+    }
+
+    /// Reads a Raft index. The largest number is not one, because no entry could follow it.
+    fn index(&mut self) -> Option<RaftIndex> {
+        self.next(16).filter(|index| *index < u64::MAX).map(RaftIndex)
     }
 
     /// What was read, if nothing is left.

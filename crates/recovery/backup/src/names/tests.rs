@@ -65,6 +65,7 @@ fn other_names_are_passed_over() {
         // The last before the first, and an entry that there is not.
         Object::Segment(HISTORY, segment(12, 11)).to_string(),
         Object::Segment(HISTORY, segment(0, 11)).to_string(),
+        Object::Segment(HISTORY, segment(11, u64::MAX)).to_string(),
     ];
     for name in bad {
         assert_eq!(Object::parse(&name), None, "{name}");
@@ -73,8 +74,8 @@ fn other_names_are_passed_over() {
 
 proptest! {
     #[test]
-    fn names_sort_as_what_they_name(a in (1u64.., 0u64..), b in (1u64.., 0u64..)) {
-        let segment = |(first, more): (u64, u64)| segment(first, first.saturating_add(more));
+    fn names_sort_as_what_they_name(a in (1..u64::MAX, 0u64..), b in (1..u64::MAX, 0u64..)) {
+        let segment = |(first, more): (u64, u64)| segment(first, first.saturating_add(more).min(u64::MAX - 1));
         let (a, b) = (segment(a), segment(b));
         prop_assert_eq!(a.cmp(&b), a.to_string().cmp(&b.to_string()));
         prop_assert_eq!(Segment::parse(&a.to_string()), Some(a));

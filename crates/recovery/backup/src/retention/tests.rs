@@ -46,6 +46,13 @@ fn names(objects: &[Object]) -> Vec<String> {
 }
 
 #[test]
+fn a_full_backup_that_is_listed_twice_is_not_abandoned() {
+    let (image, info) = (Object::Image(history(1), base(1)), Object::Info(history(1), base(1)));
+    let catalog = Catalog::read([image, info, image, info].map(|object| (object.to_string(), 9)));
+    assert_eq!(expired(&catalog, history(1), 2 * DAY_MS, &Keep::default()), []);
+}
+
+#[test]
 fn a_base_a_day_stays() {
     let mut catalog = Catalog::default();
     let contents = catalog.histories.entry(history(1)).or_default();
