@@ -80,6 +80,12 @@ impl Loader {
         Loader { chunks, batch: Batch::default(), threads }
     }
 
+    /// Returns whether the keys of each chunk come before those of the next.
+    pub(crate) fn is_ordered(&self) -> bool {
+        let last_key = |chunk: &Chunk| chunk.entry(chunk.len() - 1).key();
+        self.chunks.is_sorted_by(|chunk, next| !next.begins_by(&last_key(chunk)))
+    }
+
     /// Adds the record of a revision, unless a stored chunk has it. Revisions come in ascending order.
     pub(crate) fn add(&mut self, revision: Revision, deleted: bool, record: &Record<'_>) {
         let version = if deleted {

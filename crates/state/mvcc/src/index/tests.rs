@@ -380,7 +380,7 @@ fn keys_of_32_bytes_are_packed_into_less_than_32_with_their_numbers() {
 }
 
 #[test]
-fn stored_chunks_with_any_bytes_are_refused_or_can_be_read() {
+fn stored_chunks_with_any_bytes_are_refused_or_in_order() {
     let (mut random, mut index, mut stored) = (Random(9), Index::default(), Vec::new());
     for main in 2..30 {
         index.put(&key(random.below(12)), Revision { main, sub: 0 }, main % 2);
@@ -392,7 +392,11 @@ fn stored_chunks_with_any_bytes_are_refused_or_can_be_read() {
             let mut changed = stored.clone();
             changed[at - 1] = byte;
             if let Some(run) = Run::decode(&changed) {
-                contents(&Loader::new([run], Threads::default()).finish().0);
+                let found = contents(&Loader::new([run], Threads::default()).finish().0);
+                assert!(found.is_sorted_by(|key, next| key.0 < next.0));
+                for (_, head, _, older) in found {
+                    assert!(older.iter().chain([&head]).is_sorted_by_key(|it| it.revision()));
+                }
             }
         }
     }

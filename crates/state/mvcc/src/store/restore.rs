@@ -108,6 +108,9 @@ fn resume(tx: &dyn ReadTx, dir: &CheckpointDir) -> Result<Option<Resumed>, Check
     let runs = runs.into_iter().collect::<Result<Vec<_>, CheckpointError>>()?;
     let mut loader = Loader::new(runs, dir.threads());
     drop(removals);
+    if !loader.is_ordered() {
+        return Err(CheckpointError::Mismatch);
+    }
     let added = load_rows(tx, seal.revision.saturating_add(1), &mut loader)?;
     let (versions, rows) = (loader.versions(), tx.count_revisions()?);
     if versions != rows {

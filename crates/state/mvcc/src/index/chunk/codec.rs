@@ -4,9 +4,12 @@
 //! Varints of the keys, the bytes of prefix and text, and the keys with older versions; the hints, the
 //! table and the text as they are; of each key with older versions their count, and four varints each.
 
+use backend::schema::key::REVISION_MAX;
 use prost::encoding::{decode_varint, encode_varint};
 
-use super::{CHUNK_KEYS_MAX, Chunk, HINT_BYTES, LENGTH, OLDER, SPARE, TAIL, Table, pack, unpack};
+use super::{
+    CHUNK_KEYS_MAX, Chunk, Entry, HINT_BYTES, LENGTH, OLDER, SPARE, TAIL, Table, pack, unpack,
+};
 
 impl Chunk {
     /// Appends the stored form.
@@ -29,7 +32,7 @@ impl Chunk {
         }
     }
 
-    /// Takes a chunk off the stored form. Lengths and places are checked; checksums vouch for the rest.
+    /// Takes a chunk off the stored form. Returns `None` unless it has all invariants of a chunk.
     pub(in crate::index) fn decode(input: &mut &[u8]) -> Option<Chunk> {
         let (keys, common) = (count(input)?, count(input)?);
         let (text_bytes, histories) = (count(input)?, count(input)?);
@@ -60,7 +63,33 @@ impl Chunk {
             rows.get(slot, TAIL).saturating_add(tail_bytes) <= text_bytes as u64
                 && rows.get(slot, OLDER) <= histories as u64
         });
-        is_within.then_some(Chunk { hints, rows, text, common, older })
+        let chunk = Chunk { hints, rows, text, common, older };
+        (is_within && chunk.is_consistent()).then_some(chunk)
+    }
+
+    /// Returns whether keys and versions ascend, and each list of older versions belongs to one key.
+    fn is_consistent(&self) -> bool {
+        let (mut is_owned, mut owned) = ([false; CHUNK_KEYS_MAX + 1], 0);
+        let order = |slot| (self.entry(slot).tail(), self.entry(slot).get(LENGTH));
+        let is_valid = |entry: Entry<'_>| {
+            let (slot, length) = (entry.slot, entry.get(LENGTH));
+            let hint = self.hints[slot];
+            let is_padded = length >= HINT_BYTES as u64 || hint << (8 * length) == 0;
+            let follows = slot == 0
+                || self.hints[slot - 1] < hint
+                || self.hints[slot - 1] == hint && order(slot - 1) < order(slot);
+            if !is_padded || !follows || !(0..=REVISION_MAX).contains(&entry.main()) {
+                return false;
+            }
+            if !entry.has_older() {
+                return true;
+            }
+            owned += 1;
+            !std::mem::replace(&mut is_owned[entry.get(OLDER) as usize], true)
+                && entry.older().first().is_some_and(|oldest| oldest.main >= 0)
+                && entry.versions().is_sorted_by(|a, b| a.revision() < b.revision())
+        };
+        self.entries().all(is_valid) && owned == self.older.len()
     }
 }
 
