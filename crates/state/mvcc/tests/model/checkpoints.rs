@@ -139,7 +139,7 @@ impl Node {
 /// Runs writes, compactions, commits, checkpoints and losses of power in a random order. Counts the
 /// starts that had to add to a checkpoint and remove from it.
 fn run(seed: u64, backend: Arc<dyn Backend>) -> usize {
-    let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+    let mut random = Random::new(seed);
     let (keys, chunk_keys) = [(10, 2), (60, 5), (200, 30), (1500, usize::MAX)][seed as usize % 4];
     let (mut node, mut telling) = (Node::open(backend, MemFs::new(), chunk_keys), 0);
     for turn in 0..800 {

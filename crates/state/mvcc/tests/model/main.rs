@@ -6,6 +6,7 @@
 mod checkpoints;
 #[path = "../common/mod.rs"]
 mod common;
+mod large;
 mod naive;
 
 use std::sync::Arc;
@@ -24,6 +25,10 @@ use naive::{Action, Entry, Model, Outcome, counted_as, outcome};
 struct Random(u64);
 
 impl Random {
+    fn new(seed: u64) -> Random {
+        Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
+    }
+
     fn below(&mut self, bound: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -47,15 +52,26 @@ struct Pair {
     log: Vec<Entry>,
     random: Random,
     recent: RecentLimits,
+    /// The keys to use, in order. Without any, keys have up to three letters.
+    keys: Vec<Bytes>,
 }
 
 impl Pair {
     fn key(&mut self) -> Bytes {
+        if !self.keys.is_empty() {
+            return self.keys[self.random.below(self.keys.len())].clone();
+        }
         let len = 1 + self.random.below(3);
         (0..len).map(|_| b"abcd"[self.random.below(4)]).collect::<Vec<u8>>().into()
     }
 
     fn key_range(&mut self) -> KeyRange {
+        if !self.keys.is_empty() {
+            let start = self.random.below(self.keys.len());
+            let width = self.random.pick(&[1, 1, 2, 10, 10, 100, 300, 1100]);
+            let end = self.keys.get(start + width).cloned().unwrap_or(Bytes::from_static(b"\0"));
+            return KeyRange::new(self.keys[start].clone(), end);
+        }
         let (start, end) = (self.key(), self.key());
         match self.random.below(6) {
             0 => KeyRange::From(start),
@@ -105,8 +121,8 @@ impl Pair {
         Ok(())
     }
 
-    fn step(&mut self) {
-        let entry = self.entry();
+    /// Applies to the member and to the model.
+    fn commit(&mut self, entry: Entry) {
         let result = Pair::apply(&mut self.member, &entry);
         match &entry {
             Entry::Compact(revision) => assert_eq!(result, self.model.compact(*revision)),
@@ -115,6 +131,11 @@ impl Pair {
         self.log.push(entry);
         assert_eq!(self.member.store.revision(), self.model.revision);
         assert_eq!(self.member.store.compact_revision(), self.model.compacted);
+    }
+
+    fn step(&mut self) {
+        let entry = self.entry();
+        self.commit(entry);
         match self.random.below(8) {
             0 => self.member.flush(),
             1 => {
@@ -125,17 +146,15 @@ impl Pair {
         }
     }
 
-    /// Opens the backend as a crash leaves it, and applies again what it lacks.
-    fn crash(&mut self) {
-        let backend = self.member.backend.clone();
-        let revision = self.member.store.revision();
-        self.member = Member::open_with(backend, self.recent);
+    /// Continues with a member that was opened after a crash, and applies the entries that it lacks.
+    fn resume(&mut self, member: Member) {
+        self.member = member;
         let applied = self.member.applied as usize;
         for entry in &self.log[applied..] {
             Pair::apply(&mut self.member, entry).ok();
         }
         assert_eq!(self.member.applied as usize, self.log.len());
-        assert_eq!(self.member.store.revision(), revision);
+        assert_eq!(self.member.store.revision(), self.model.revision);
         assert_eq!(self.member.store.compact_revision(), self.model.compacted);
     }
 
@@ -143,10 +162,7 @@ impl Pair {
     fn check_attachments(&mut self) {
         self.member.flush();
         let member = Member::open(self.member.backend.clone());
-        let state = self.model.state(self.model.revision);
-        let leased = state.values().filter(|kv| kv.lease != 0);
-        let expected: Vec<_> = leased.map(|kv| (LeaseId(kv.lease), kv.key.clone())).collect();
-        assert_eq!(member.attachments, expected);
+        assert_eq!(member.attachments, self.model.attachments());
     }
 
     fn query(&mut self) -> RangeQuery {
@@ -180,8 +196,8 @@ impl Pair {
         }
     }
 
-    fn check_reads(&mut self) {
-        for _ in 0..12 {
+    fn check_reads(&mut self, queries: usize) {
+        for _ in 0..queries {
             let query = self.query();
             let got = outcome(self.member.store.range(&query));
             assert_eq!(got, counted_as(&got, &query, self.model.range(&query)), "{query:?}");
@@ -189,11 +205,10 @@ impl Pair {
             self.log.push(Entry::Txn(Vec::new()));
             assert_eq!(got, counted_as(&got, &query, self.model.range(&query)), "{query:?}");
         }
-        let state = self.model.state(self.model.revision);
         let (range, log) = (self.key_range(), &mut self.log);
         log.push(Entry::Txn(Vec::new()));
         let (metas, _) = self.member.write(|txn| txn.metas(&range));
-        let within: Vec<_> = state.values().filter(|kv| range.contains(&kv.key)).collect();
+        let within = self.model.state(&range, self.model.revision);
         let got: Vec<_> = metas
             .iter()
             .map(|meta| (meta.create_revision, meta.modified.main, meta.version, meta.lease.0))
@@ -205,7 +220,7 @@ impl Pair {
         assert_eq!(got, expected);
         for (meta, kv) in metas.iter().zip(within) {
             let value = self.member.store.value(meta.modified).unwrap();
-            assert_eq!(value.unwrap().decode().unwrap(), *kv);
+            assert_eq!(value.unwrap().decode().unwrap(), kv);
         }
     }
 
@@ -252,11 +267,11 @@ impl Pair {
             for _ in 0..1 + self.random.below(6) {
                 self.step();
             }
-            self.check_reads();
+            self.check_reads(12);
             self.check_history();
             if crashes && self.random.chance(6) {
-                self.crash();
-                self.check_reads();
+                self.resume(Member::open_with(self.member.backend.clone(), self.recent));
+                self.check_reads(12);
                 self.check_history();
             }
         }
@@ -265,8 +280,8 @@ impl Pair {
 }
 
 fn pair(member: Member, seed: u64, recent: RecentLimits) -> Pair {
-    let random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
-    Pair { member, model: Model::new(), log: Vec::new(), random, recent }
+    let random = Random::new(seed);
+    Pair { member, model: Model::new(), log: Vec::new(), random, recent, keys: Vec::new() }
 }
 
 #[test]

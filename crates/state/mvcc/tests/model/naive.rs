@@ -4,7 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use api::{event::EventKind, ids::Revision, kv::KeyValue, range::KeyRange};
+use api::{
+    event::EventKind,
+    ids::{LeaseId, Revision},
+    kv::KeyValue,
+    range::KeyRange,
+};
 use bytes::Bytes;
 use mvcc::{RangeAnswer, RangeQuery, ReadError, SortOrder, SortTarget};
 
@@ -33,62 +38,84 @@ pub enum Action {
 #[derive(Clone)]
 pub struct Model {
     pub history: Vec<Change>,
+    /// The positions in `history` of each key's changes.
+    keys: BTreeMap<Bytes, Vec<usize>>,
     pub revision: i64,
     pub compacted: i64,
 }
 
 impl Model {
     pub fn new() -> Model {
-        Model { history: Vec::new(), revision: 1, compacted: -1 }
+        Model { history: Vec::new(), keys: BTreeMap::new(), revision: 1, compacted: -1 }
     }
 
-    /// The key-values at a main revision.
-    pub fn state(&self, main: i64) -> BTreeMap<Bytes, KeyValue> {
-        let mut state = BTreeMap::new();
-        for change in self.history.iter().filter(|change| change.revision.main <= main) {
-            match change.kind {
-                EventKind::Put => state.insert(change.kv.key.clone(), change.kv.clone()),
-                EventKind::Delete => state.remove(&change.kv.key),
-            };
-        }
-        state
+    /// Returns the last of a key's changes before a revision.
+    fn last_before(&self, changes: &[usize], revision: Revision) -> Option<&Change> {
+        changes.iter().map(|at| &self.history[*at]).rfind(|change| change.revision < revision)
+    }
+
+    /// Returns the key-values of a range at a main revision.
+    pub fn state(&self, range: &KeyRange, main: i64) -> Vec<KeyValue> {
+        let keys =
+            self.keys.range(range.start().clone()..).take_while(|(key, _)| range.contains(key));
+        let next = Revision { main: main + 1, sub: 0 };
+        let last = keys.filter_map(|(_, changes)| self.last_before(changes, next));
+        last.filter(|change| change.kind == EventKind::Put)
+            .map(|change| change.kv.clone())
+            .collect()
+    }
+
+    /// Returns the keys that have a lease.
+    pub fn attachments(&self) -> Vec<(LeaseId, Bytes)> {
+        let state = self.state(&KeyRange::From(Bytes::new()), self.revision).into_iter();
+        state.filter(|kv| kv.lease != 0).map(|kv| (LeaseId(kv.lease), kv.key)).collect()
+    }
+
+    /// Counts the versions that remain after compaction: all later ones, and each key's last one up to
+    /// the compact revision, unless that is an earlier delete.
+    pub fn kept_versions(&self) -> u64 {
+        let next = Revision { main: self.compacted + 1, sub: 0 };
+        let last = self.keys.values().filter_map(|changes| self.last_before(changes, next));
+        let kept =
+            last.filter(|it| it.kind == EventKind::Put || it.revision.main == self.compacted);
+        kept.chain(self.history.iter().filter(|change| change.revision >= next)).count() as u64
+    }
+
+    fn record(&mut self, main: i64, kind: EventKind, kv: KeyValue) {
+        let last =
+            self.history.last().map(|change| change.revision).filter(|last| last.main == main);
+        let revision = Revision { main, sub: last.map_or(0, |last| last.sub + 1) };
+        self.keys.entry(kv.key.clone()).or_default().push(self.history.len());
+        self.history.push(Change { revision, kind, kv });
+        self.revision = main;
     }
 
     pub fn apply(&mut self, actions: &[Action]) {
         let main = self.revision + 1;
-        let mut state = self.state(self.revision);
-        let mut sub = 0;
-        let mut record = |kind, kv| {
-            self.history.push(Change { revision: Revision { main, sub }, kind, kv });
-            sub += 1;
-        };
         for action in actions {
             match action {
                 Action::Put(key, value, lease) => {
-                    let before = state.get(key);
+                    let before = self.state(&KeyRange::Single(key.clone()), main).pop();
                     let kv = KeyValue {
                         key: key.clone(),
-                        create_revision: before.map_or(main, |kv| kv.create_revision),
+                        create_revision: before.as_ref().map_or(main, |kv| kv.create_revision),
                         mod_revision: main,
                         version: before.map_or(1, |kv| kv.version + 1),
                         value: value.clone(),
                         lease: *lease,
                     };
-                    state.insert(key.clone(), kv.clone());
-                    record(EventKind::Put, kv);
+                    self.record(main, EventKind::Put, kv);
                 }
                 Action::Delete(range) => {
-                    let keys: Vec<Bytes> =
-                        state.keys().filter(|key| range.contains(key)).cloned().collect();
-                    for key in keys {
-                        state.remove(&key);
-                        record(EventKind::Delete, KeyValue { key, ..KeyValue::default() });
+                    for KeyValue { key, .. } in self.state(range, main) {
+                        self.record(
+                            main,
+                            EventKind::Delete,
+                            KeyValue { key, ..KeyValue::default() },
+                        );
                     }
                 }
             }
-        }
-        if sub > 0 {
-            self.revision = main;
         }
     }
 
@@ -111,8 +138,7 @@ impl Model {
         if at < self.compacted {
             return Err(Outcome::Compacted);
         }
-        let mut kvs: Vec<KeyValue> =
-            self.state(at).into_values().filter(|kv| q.range.contains(&kv.key)).collect();
+        let mut kvs = self.state(&q.range, at);
         let mut answer =
             RangeAnswer { count: kvs.len() as i64, revision: self.revision, ..Default::default() };
         if q.count_only {
@@ -158,11 +184,8 @@ impl Model {
     /// The change of the same key before this one, if it left the key existing and is not compacted.
     pub fn before(&self, change: &Change) -> Option<Revision> {
         let last_before = |revision: Revision| {
-            let earlier = self
-                .history
-                .iter()
-                .filter(|earlier| earlier.kv.key == change.kv.key && earlier.revision < revision);
-            earlier.last().filter(|earlier| earlier.kind == EventKind::Put)
+            let last = self.last_before(&self.keys[&change.kv.key], revision);
+            last.filter(|earlier| earlier.kind == EventKind::Put)
         };
         // A change of what its own transaction made is shown with what was before the transaction.
         let mut last = last_before(change.revision)?;

@@ -1,4 +1,6 @@
-//! The engine beside its twin in memory, and what only the engine does.
+//! Tests of the engine as a whole, and their helpers.
+
+mod model;
 
 use std::{fs, ops::ControlFlow};
 
@@ -24,50 +26,6 @@ pub(super) fn entries(tx: &dyn ReadTx, bucket: Bucket, from: &[u8]) -> Vec<(Vec<
     })
     .unwrap();
     found
-}
-
-#[test]
-fn agrees_with_the_twin_in_memory() {
-    let dir = tempfile::tempdir().unwrap();
-    let (lmdb, mem) = (LmdbBackend::open(dir.path(), options()).unwrap(), MemBackend::new());
-    let mut seed = 7_u64;
-    let mut random = |below: u64| {
-        seed ^= seed << 13;
-        seed ^= seed >> 7;
-        seed ^= seed << 17;
-        seed % below
-    };
-    for _ in 0..40 {
-        let mut ops = Vec::new();
-        for _ in 0..random(20) {
-            let bucket = Bucket::ALL[random(Bucket::ALL.len() as u64) as usize];
-            let key = format!("{:03}", random(200)).into_bytes();
-            if random(4) == 0 {
-                ops.push(Op::Delete { bucket, key: key.into() });
-            } else {
-                ops.push(put(bucket, &key, &vec![b'v'; random(3000) as usize]));
-            }
-        }
-        lmdb.commit(&ops).unwrap();
-        mem.commit(&ops).unwrap();
-    }
-    let (a, b) = (lmdb.read().unwrap(), mem.read().unwrap());
-    for bucket in Bucket::ALL {
-        for from in ["", "050", "0505", "999"] {
-            assert_eq!(
-                entries(&*a, bucket, from.as_bytes()),
-                entries(&*b, bucket, from.as_bytes())
-            );
-        }
-        for number in 0..200 {
-            let key = format!("{number:03}");
-            assert_eq!(
-                a.get(bucket, key.as_bytes()).unwrap(),
-                b.get(bucket, key.as_bytes()).unwrap()
-            );
-        }
-    }
-    assert_eq!(hash_all(&*a).unwrap(), hash_all(&*b).unwrap());
 }
 
 #[test]

@@ -1,16 +1,16 @@
-//! Defragmentation beside commits, replacements, views and crashes, compared with the twin in memory.
+//! What a defragmentation does to files, read transactions and concurrent commits. The model test in
+//! `engine/tests/model.rs` interleaves its steps with all other operations.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
     thread,
 };
 
-use proptest::{collection::vec, prelude::*};
 use tempfile::TempDir;
 
 use super::*;
 use crate::{
-    Bucket, ReadTx,
+    Bucket,
     engine::{
         LmdbBackend, check_pages,
         tests::{entries, options, put},
@@ -19,10 +19,6 @@ use crate::{
 };
 
 const STEP: usize = 32 << 10;
-
-fn is_same(one: &dyn ReadTx, other: &dyn ReadTx) -> bool {
-    Bucket::ALL.into_iter().all(|bucket| entries(one, bucket, b"") == entries(other, bucket, b""))
-}
 
 fn names(dir: &Path) -> Vec<String> {
     let names = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name());
@@ -153,76 +149,4 @@ fn another_thread_reads_each_of_its_commits_across_swaps() {
         ended.store(true, Ordering::Relaxed);
         ends.unwrap();
     });
-}
-
-#[derive(Clone, Debug)]
-enum Action {
-    Commit(Vec<Change>),
-    Replace(Vec<Change>),
-    Step(usize),
-    Abandon,
-    Crash,
-}
-
-/// Bucket, byte and length of the key, and byte and length of the value, if it is a put.
-type Change = (Bucket, (u8, usize), Option<(u8, usize)>);
-
-fn op(&(bucket, (byte, length), value): &Change) -> Op {
-    let key = vec![byte; length];
-    match value {
-        Some((byte, length)) => put(bucket, &key, &vec![byte; length]),
-        None => Op::Delete { bucket, key: key.into() },
-    }
-}
-
-fn action() -> impl Strategy<Value = Action> {
-    use proptest::{option::weighted, sample::select};
-    let changes = || {
-        // Short keys, the longest that LMDB takes, long ones; whole values, and some in pieces.
-        let key = (0..4_u8, select(&[8, 8, 511, 600][..]));
-        let value = (any::<u8>(), select(&[0, 100, 5000, 17_000, 30_000][..]));
-        vec((select(&[Bucket::Key, Bucket::AuthUsers][..]), key, weighted(0.7, value)), 0..8)
-    };
-    prop_oneof![
-        20 => changes().prop_map(Action::Commit),
-        1 => changes().prop_map(Action::Replace),
-        40 => (1..40_000_usize).prop_map(Action::Step),
-        1 => Just(Action::Abandon),
-        4 => Just(Action::Crash),
-    ]
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { max_shrink_iters: 50, ..ProptestConfig::with_cases(12) })]
-
-    #[test]
-    fn steps_between_any_changes_and_crashes_keep_the_content(actions in vec(action(), 120)) {
-        let dir = tempfile::tempdir().unwrap();
-        // So small that both maps have to grow.
-        let small = LmdbOptions { map_size: 1 << 16, ..options() };
-        let (backend, twin) = (LmdbBackend::open(dir.path(), small).unwrap(), MemBackend::new());
-        let both: [&dyn Backend; 2] = [&backend, &twin];
-        for action in actions {
-            match action {
-                Action::Commit(changes) => for store in both {
-                    store.commit(&changes.iter().map(op).collect::<Vec<_>>()).unwrap();
-                },
-                Action::Replace(changes) => for store in both {
-                    store.replace(&mut changes.iter().map(op).map(Ok)).unwrap();
-                },
-                Action::Step(bytes) => drop(backend.defragment(bytes).unwrap()),
-                Action::Abandon => backend.abandon_defragmentation(),
-                Action::Crash => {
-                    let left = tempfile::tempdir().unwrap();
-                    for name in names(dir.path()) {
-                        fs::copy(dir.path().join(&name), left.path().join(&name)).unwrap();
-                    }
-                    let again = LmdbBackend::open(left.path(), options()).unwrap();
-                    prop_assert!(is_same(&*again.read().unwrap(), &*twin.read().unwrap()));
-                    prop_assert_eq!(names(left.path()), ["LOCK", "data.mdb", "lock.mdb"]);
-                }
-            }
-            prop_assert!(is_same(&*backend.read().unwrap(), &*twin.read().unwrap()));
-        }
-    }
 }

@@ -1,6 +1,6 @@
-//! The logical size compared with a plain map, with a bbolt file, and after an earlier release.
+//! The logical size compared with a bbolt file, and after an earlier release.
 
-use std::{collections::BTreeMap, ops::ControlFlow, path::Path};
+use std::path::Path;
 
 use api::{
     ids::{RaftIndex, Revision, Term},
@@ -31,10 +31,6 @@ impl Random {
         (self.0 % bound as u64) as usize
     }
 
-    fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
-        choices[self.below(choices.len())].clone()
-    }
-
     /// Returns `length` bytes, of which the first `percent` cannot be compressed.
     fn bytes(&mut self, length: usize, percent: usize) -> Bytes {
         let mut bytes: Vec<u8> =
@@ -50,88 +46,6 @@ fn open(dir: &Path, compress: bool) -> LmdbBackend {
 
 fn revision_key(main: i64, tombstone: bool) -> Bytes {
     RevisionKey::new(Revision { main, sub: 0 }, tombstone).to_bytes()
-}
-
-type Model = BTreeMap<(Bucket, Bytes), Bytes>;
-
-fn compare(backend: &LmdbBackend, model: &Model, seed: u64) {
-    let (view, mut found) = (backend.read().unwrap(), Model::new());
-    for bucket in Bucket::ALL {
-        view.scan(bucket, b"", &mut |key, value| {
-            found.insert((bucket, key.to_vec().into()), value.to_vec().into());
-            ControlFlow::Continue(())
-        })
-        .unwrap();
-    }
-    assert!(found == *model, "seed {seed}");
-    let mut size = 0;
-    for ((bucket, key), value) in model {
-        assert!(view.get(*bucket, key).unwrap().as_deref() == Some(&value[..]), "seed {seed}");
-        if ![Bucket::Revision, Bucket::Checkpoint].contains(bucket) {
-            size += (16 + key.len() + value.len()) as u64;
-        }
-    }
-    assert_eq!(backend.size().unwrap().logical, size, "seed {seed}");
-}
-
-/// Covers every composite key of the engine: pieces, long keys, and revisions with their tombstones.
-#[test]
-fn rows_whose_names_are_prefixes_of_each_other_match_a_plain_map() {
-    // Some names look like another name followed by the number of a piece.
-    let suffixes: [&[u8]; 7] =
-        [b"", b"1", b"10", b"\0", b"\0\0\0\0", b"\0\0\0\x01", b"\xff\xff\xff\xff"];
-    // Around the longest key that has pieces, and the longest key that LMDB accepts.
-    let stems = [1, 502, 506, 510, 2000].map(|length| vec![b'n'; length]);
-    let lengths = [0, 12, 400, 2100, 9000, 16_384, 16_385, 20_400, 70_000];
-    let buckets = [Bucket::AuthRoles, Bucket::AuthUsers, Bucket::V2, Bucket::Checkpoint];
-    for seed in 1..=4 {
-        let mut random = Random(0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(seed));
-        let dir = tempfile::tempdir().unwrap();
-        let (mut backend, mut model) = (open(dir.path(), true), Model::new());
-        for _ in 0..40 {
-            let mut ops = Vec::new();
-            for _ in 0..12 {
-                let (bucket, key) = if random.below(3) == 0 {
-                    let key = revision_key(1 + random.below(6) as i64, random.below(2) == 0);
-                    (random.pick(&[Bucket::Key, Bucket::Key, Bucket::Revision]), key)
-                } else {
-                    let name = [&random.pick(&stems)[..], random.pick(&suffixes)].concat();
-                    (random.pick(&buckets), name.into())
-                };
-                if random.below(4) == 0 {
-                    model.remove(&(bucket, key.clone()));
-                    ops.push(Op::Delete { bucket, key });
-                } else {
-                    let (length, percent) = (random.pick(&lengths), random.pick(&[0, 40, 100]));
-                    let value = random.bytes(length, percent);
-                    model.insert((bucket, key.clone()), value.clone());
-                    ops.push(Op::Put { bucket, key, value });
-                }
-            }
-            backend.commit(&ops).unwrap();
-            match random.below(20) {
-                0 => {
-                    let rows = model.clone().into_iter();
-                    let put = |((bucket, key), value)| Ok(Op::Put { bucket, key, value });
-                    backend.replace(&mut rows.map(put)).unwrap();
-                }
-                1 | 2 => {
-                    let file = backend.file();
-                    file.write(|txn| {
-                        KEYS.iter().try_for_each(|key| file.state.delete(txn, key).map(drop))
-                    })
-                    .unwrap();
-                    drop((file, backend));
-                    backend = open(dir.path(), random.below(2) == 0);
-                }
-                // A defragmentation runs between the commits.
-                _ => drop(backend.defragment(600_000).unwrap()),
-            }
-            compare(&backend, &model, seed);
-        }
-        while backend.defragment(1 << 20).unwrap() != Defragmented::Done {}
-        compare(&backend, &model, seed);
-    }
 }
 
 /// Returns the operations of a put, as `mvcc` writes them.

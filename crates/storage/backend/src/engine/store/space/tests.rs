@@ -124,7 +124,7 @@ fn the_room_for_growth_is_that_of_the_disk() {
 /// LMDB keeps 131,071 changed pages in memory; what is beyond goes to the file early. Run it with
 /// `--ignored`: it writes 700 MB.
 #[test]
-#[ignore = "writes 700 MB"]
+#[ignore = "needs disk space"]
 fn a_commit_larger_than_the_engine_keeps_in_memory() {
     let dir = tempfile::tempdir().unwrap();
     let options = LmdbOptions { map_size: 2 << 30, max_readers: 16, compress: false };
