@@ -1,8 +1,9 @@
 //! Log lines that a misconfigured or overloaded peer would repeat many times a second.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 /// The least time between two lines.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -29,12 +30,12 @@ impl Quiet {
 mod tests {
     use super::*;
 
-    #[test]
-    fn one_line_of_many() {
+    #[tokio::test(start_paused = true)]
+    async fn one_line_of_many() {
         let quiet = Quiet::default();
         assert!(quiet.may_log());
         assert!((0..1000).all(|_| !quiet.may_log()));
-        *quiet.last.lock() = Instant::now().checked_sub(INTERVAL);
+        tokio::time::advance(INTERVAL).await;
         assert!(quiet.may_log() && !quiet.may_log());
     }
 }

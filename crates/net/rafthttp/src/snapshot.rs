@@ -40,6 +40,8 @@ impl SnapshotBody {
 struct PostBody {
     head: Output,
     database: SnapshotBody,
+    /// The bytes of the database that are still to come.
+    remaining: u64,
     /// Told when the last chunk has been handed on.
     sent: Option<oneshot::Sender<()>>,
 }
@@ -66,10 +68,23 @@ impl Body for PostBody {
             return Poll::Ready(Some(Ok(Frame::data(segment))));
         }
         let next = ready!(self.database.chunks.as_mut().poll_next(cx));
-        if next.is_none()
-            && let Some(sent) = self.sent.take()
-        {
-            let _nobody_waits = sent.send(());
+        match &next {
+            Some(Ok(chunk)) => self.remaining = self.remaining.saturating_sub(chunk.len() as u64),
+            Some(Err(_)) => {}
+            // The protocol does not carry the size, so the peer would take a part for the whole.
+            None if self.remaining > 0 => {
+                let reason =
+                    format!("the last {} bytes of the snapshot are missing", self.remaining);
+                return Poll::Ready(Some(Err(io::Error::new(
+                    io::ErrorKind::UnexpectedEof,
+                    reason,
+                ))));
+            }
+            None => {
+                if let Some(sent) = self.sent.take() {
+                    let _nobody_waits = sent.send(());
+                }
+            }
         }
         Poll::Ready(next.map(|chunk| chunk.map(Frame::data)))
     }
@@ -109,12 +124,14 @@ impl Transfer {
         let mut head = Output::new();
         encode_message(&message, &mut head);
         let (sent, all_sent) = oneshot::channel();
-        let body = PostBody { head, database, sent: Some(sent) }.boxed_unsync();
+        let body =
+            PostBody { head, database, remaining: self.bytes, sent: Some(sent) }.boxed_unsync();
         let posted = async {
             let request = post_request(config, &url, PATH, "application/octet-stream", body)?;
             let stalled = config.timing.snapshot_stalled;
             let mut exchange = Exchange::open_patient(config, &url, stalled).await?;
             let (answer, body) = tokio::select! {
+                biased;
                 answer = exchange.send(request) => answer?,
                 error = late(all_sent, config.timing.snapshot_answer) => return Err(error.into()),
             }

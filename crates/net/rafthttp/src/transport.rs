@@ -200,17 +200,18 @@ impl Transport {
         self.shared.members.read().peers.keys().copied().collect()
     }
 
-    /// Drops all messages to and from a member until it is mended (tests of partitions).
-    pub fn cut(&self, id: MemberId) {
-        self.pause(id, true);
+    /// Drops all messages to and from a member until [`Transport::resume`]. Tests use this to
+    /// simulate a partition.
+    pub fn pause(&self, id: MemberId) {
+        self.set_paused(id, true);
     }
 
-    /// Ends a [`Transport::cut`].
-    pub fn mend(&self, id: MemberId) {
-        self.pause(id, false);
+    /// Undoes [`Transport::pause`].
+    pub fn resume(&self, id: MemberId) {
+        self.set_paused(id, false);
     }
 
-    fn pause(&self, id: MemberId, paused: bool) {
+    fn set_paused(&self, id: MemberId, paused: bool) {
         let members = self.shared.members.read();
         if let Some(peer) = members.peers.get(&id) {
             peer.pause(paused);

@@ -1,5 +1,4 @@
-//! The answers of the peer surface, request by request. The same table is asked of a real etcd,
-//! if there is one.
+//! The answers of the peer surface, request by request. The same table is asked of a real etcd.
 
 mod harness;
 #[path = "harness/reference.rs"]
@@ -11,7 +10,7 @@ use api::{
     ids::MemberId,
     raftpb::{Message, MessageType, Snapshot, SnapshotMetadata},
 };
-use harness::{Member, until};
+use harness::{Member, PATIENCE, nowhere, until};
 use prost::Message as _;
 use reference::{Answer, Etcd, ask};
 
@@ -195,12 +194,12 @@ async fn each_request_has_its_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_real_etcd_gives_the_same_answers() {
-    let Some(binary) = reference::binary() else { return };
-    let etcd = Etcd::start(&binary, &[], &[]);
+    let etcd = Etcd::start(&reference::binary(), &[], &[]);
     let members = b"GET /members HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
     let mut found = None;
-    for _ in 0..200 {
+    for _ in 0..PATIENCE.as_millis() / 50 {
         found = ask(etcd.peer, members).await.filter(|answer| answer.status == 200);
         if found.as_ref().is_some_and(|answer| answer.body.contains("\"id\"")) {
             break;
@@ -220,8 +219,7 @@ async fn a_real_etcd_gives_the_same_answers() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn answers_to_members_that_are_known() {
     let member = Member::start(1).await;
-    let nowhere = ["http://127.0.0.1:1".to_owned()];
-    member.transport.add_peer(MemberId(0x51), &nowhere).unwrap();
+    member.transport.add_peer(MemberId(0x51), &nowhere()).unwrap();
     member.sink.removed.lock().insert(MemberId(0x52));
 
     let known = case("to", "GET /raft/stream/message/51", 412, "to field mismatch\n");

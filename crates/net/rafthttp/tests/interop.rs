@@ -10,7 +10,7 @@ use api::{
     ids::{ClusterId, MemberId},
     raftpb::{Message, MessageType, Snapshot, SnapshotMetadata},
 };
-use harness::{Member, body_of, plain, until};
+use harness::{Member, PATIENCE, body_of, plain, until};
 use rafthttp::Timing;
 use reference::{Etcd, binary};
 use tokio::task::JoinHandle;
@@ -65,7 +65,8 @@ fn follow(
 
 async fn fake(id: MemberId, cluster: ClusterId, bind: SocketAddr) -> Arc<Member> {
     let dial = (plain(), None);
-    Arc::new(Member::start_with(id, cluster, bind, Timing::default(), dial).await)
+    let timing = Timing { stalled: PATIENCE, post: PATIENCE, ..Timing::default() };
+    Arc::new(Member::start_with(id, cluster, bind, timing, dial).await)
 }
 
 fn has_entry(messages: &[Message], data: &[u8]) -> bool {
@@ -74,8 +75,9 @@ fn has_entry(messages: &[Message], data: &[u8]) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_real_etcd_leads_a_cluster_of_itself_and_us() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let address = test_ports::reserve().unwrap();
     let url = format!("http://{address}");
     let etcd = Etcd::start(&binary, &[("fake", url.clone())], &[]);
@@ -120,8 +122,9 @@ async fn a_real_etcd_leads_a_cluster_of_itself_and_us() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
 async fn a_real_etcd_sends_its_database() {
-    let Some(binary) = binary() else { return };
+    let binary = binary();
     let version = std::process::Command::new(&binary).arg("--version").output().unwrap();
     let is_new = !String::from_utf8_lossy(&version.stdout).contains("etcd Version: 3.5");
     let catch_up = if is_new {

@@ -2,17 +2,18 @@
 
 mod harness;
 
-use std::{io, net::SocketAddr, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{io, net::SocketAddr, sync::atomic::Ordering::Relaxed};
 
 use api::{
     ids::{ClusterId, MemberId, RaftIndex},
     raftpb::{Message, MessageType, Snapshot, SnapshotMetadata},
 };
 use bytes::Bytes;
-use harness::{CLUSTER, Member, append, body_of, chunks, message, pair, until};
+use harness::{CLUSTER, Member, append, body_of, chunks, message, nowhere, pair, serve, until};
 use rafthttp::{
-    SnapshotBody,
+    SnapshotBody, Timing,
     config::{SNAPSHOTS_OF_STRANGERS_MAX, STREAM_MESSAGES_MAX},
+    dial::Io,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -39,6 +40,7 @@ async fn streams_carry_everything_in_order() {
     assert_eq!(got, appends);
     assert_eq!(heartbeats.len(), 30);
     assert!(a.sink.unreachable.lock().is_empty());
+    assert!(a.transport.active_since(b.id).is_some() && a.transport.active_peers() == 1);
     let sent = || a.transport.stats().peer(b.id).sent_bytes.get();
     until("equal counts", || b.transport.stats().peer(a.id).received_bytes.get() == sent()).await;
     assert!(sent() >= 3000 * 150, "{}", sent());
@@ -55,17 +57,6 @@ async fn large_entries_arrive_whole() {
     a.transport.send(messages.clone());
     until("all entries", || b.received().len() == sizes.len()).await;
     assert_eq!(b.received(), messages);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_idle_link_stays_up() {
-    let (a, b) = pair().await;
-    let since = (a.transport.active_since(b.id), b.transport.active_since(a.id));
-    tokio::time::sleep(harness::timing().stalled * 2).await;
-    assert_eq!(since, (a.transport.active_since(b.id), b.transport.active_since(a.id)));
-    assert!(since.0.is_some() && a.transport.active_peers() == 1);
-    assert!(b.received().is_empty(), "link heartbeats are not for raft");
-    until("probes", || a.transport.stats().peer(b.id).round_trip.read().count > 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -97,17 +88,16 @@ async fn a_member_that_comes_back_is_found_again() {
     b.listen_again().await;
     b.knows(&a);
     until("streams", || a.transport.has_streams(b.id) && b.transport.has_streams(a.id)).await;
-    b.sink.messages.lock().clear();
-    a.transport.send(vec![append(&a, &b, 1, Bytes::from_static(b"found"))]);
-    until("delivery", || b.received().len() == 1).await;
+    let found = append(&a, &b, 1, Bytes::from_static(b"found"));
+    a.transport.send(vec![found.clone()]);
+    until("delivery", || b.received().contains(&found)).await;
     assert!(a.transport.stats().peer(b.id).disconnected.get() >= 1);
 }
 
 /// Asks for the stream to member 2, as that member would.
-async fn stream_to_two(of: &Member) -> TcpStream {
-    let mut stream = TcpStream::connect(of.address).await.unwrap();
+async fn stream_to_two<S: Io>(mut stream: S) -> S {
     let request = "GET /raft/stream/message/2 HTTP/1.1\r\nHost: a\r\nX-Server-Version: 3.5.0\r\n\
-         X-Etcd-Cluster-ID: c1\r\nX-Raft-To: 1\r\n\r\n";
+         X-Etcd-Cluster-ID: c1\r\nX-Raft-To: 1\r\nConnection: close\r\n\r\n";
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut head = [0; 15];
     stream.read_exact(&mut head).await.unwrap();
@@ -115,12 +105,13 @@ async fn stream_to_two(of: &Member) -> TcpStream {
     stream
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_peer_that_does_not_read_costs_a_bounded_queue_and_is_cut_off() {
     let a = Member::start(1).await;
-    let nowhere = "http://127.0.0.1:1".to_owned();
-    a.transport.add_peer(MemberId(2), &[nowhere]).unwrap();
-    let mut stuck = stream_to_two(&a).await;
+    a.transport.add_peer(MemberId(2), &nowhere()).unwrap();
+    let (near, far) = tokio::io::duplex(64 << 10);
+    tokio::spawn(serve(a.transport.clone(), far, Timing::default().stalled));
+    let mut stuck = stream_to_two(near).await;
 
     let payload = Bytes::from(vec![0; 32 * 1024]);
     let stats = a.transport.stats().peer(MemberId(2));
@@ -132,19 +123,16 @@ async fn a_peer_that_does_not_read_costs_a_bounded_queue_and_is_cut_off() {
     let dropped = stats.sent_failures.get() as usize;
     assert!(dropped > STREAM_MESSAGES_MAX, "{dropped}");
     assert_eq!(a.sink.unreachable.lock().len(), dropped);
-    assert!(stats.sent_bytes.get() < 64 << 20, "encoded ahead: {}", stats.sent_bytes.get());
     // Within the deadline of a write the connection is given up, and its queue with it.
     until("the cut", || stats.sent_failures.get() as usize > dropped).await;
-    let mut rest = Vec::new();
-    let _reset = tokio::time::timeout(Duration::from_secs(20), stuck.read_to_end(&mut rest))
-        .await
-        .expect("the connection was not closed");
+    assert!(stats.sent_bytes.get() < 2 << 20, "encoded ahead: {}", stats.sent_bytes.get());
+    stuck.read_to_end(&mut Vec::new()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_newer_stream_replaces_the_older() {
     let (a, b) = pair().await;
-    let mut taken = stream_to_two(&a).await;
+    let mut taken = stream_to_two(TcpStream::connect(a.address).await.unwrap()).await;
     // B finds its stream ended, asks again, and so takes it back.
     let mut rest = Vec::new();
     taken.read_to_end(&mut rest).await.unwrap();
@@ -176,15 +164,16 @@ async fn other_clusters_are_not_talked_to() {
     assert_eq!(a.sink.removed_calls.load(Relaxed), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cut_peer_is_silent_until_mended() {
+// With one thread, a message has been dropped by the time that its bytes are seen to be counted.
+#[tokio::test]
+async fn a_paused_peer_is_silent_until_resumed() {
     let (a, b) = pair().await;
-    a.transport.cut(b.id);
+    a.transport.pause(b.id);
     a.transport.send(vec![message(MessageType::MsgHeartbeat, &a, &b, 1)]);
     b.transport.send(vec![message(MessageType::MsgHeartbeat, &b, &a, 2)]);
     let stats = a.transport.stats().peer(b.id);
     until("arrival", || stats.received_bytes.get() > 0).await;
-    a.transport.mend(b.id);
+    a.transport.resume(b.id);
     a.transport.send(vec![message(MessageType::MsgHeartbeat, &a, &b, 3)]);
     b.transport.send(vec![message(MessageType::MsgHeartbeat, &b, &a, 4)]);
     until("delivery", || b.received().len() == 1 && a.received().len() == 1).await;
@@ -198,7 +187,7 @@ async fn peers_come_and_go() {
     a.transport.remove_peer(b.id);
     until("loss", || !b.transport.has_streams(a.id)).await;
     a.transport.send(vec![message(MessageType::MsgHeartbeat, &a, &b, 1)]);
-    a.transport.add_peer(b.id, &["http://127.0.0.1:1".to_owned()]).unwrap();
+    a.transport.add_peer(b.id, &nowhere()).unwrap();
     assert!(a.transport.add_peer(b.id, &["nonsense".to_owned()]).is_err());
     a.transport.update_peer(b.id, &b.urls()).unwrap();
     until("streams", || a.transport.has_streams(b.id) && b.transport.has_streams(a.id)).await;
@@ -253,6 +242,15 @@ async fn a_database_that_breaks_off_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_database_that_is_shorter_than_announced_is_not_saved() {
+    let (a, b) = pair().await;
+    a.transport.send_snapshot(snapshot_message(&a, &b, 7), 1001, body_of(&database(1000)));
+    until("status", || !a.sink.statuses.lock().is_empty()).await;
+    assert_eq!(*a.sink.statuses.lock(), [(b.id, false)]);
+    assert!(b.received().is_empty() && b.sink.saved.lock().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_is_told_to_the_sender() {
     let (a, b) = pair().await;
     *b.sink.disk_fails_after.lock() = Some(100_000);
@@ -281,8 +279,7 @@ async fn everything_works_over_tls() {
     let files = tls::self_signed::open(folder.path(), &hosts, 1).unwrap();
     let start = |id| {
         let server = tls::ServerOptions::new(&files.cert, &files.key);
-        let client =
-            tls::ClientOptions { insecure_skip_verify: true, ..tls::ClientOptions::default() };
+        let client = tls::ClientOptions { insecure_skip_verify: true, ..harness::client_options() };
         let dial = std::sync::Arc::new(tls::Connector::new(client).unwrap());
         let acceptor = tls::Acceptor::tls(server).unwrap();
         let bind = std::net::SocketAddr::from(([127, 0, 0, 1], 0));

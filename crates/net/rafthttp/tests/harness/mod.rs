@@ -17,7 +17,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rafthttp::{
     Body, Config, Dial, Served, Sink, SnapshotBody, SnapshotReceiver, Timing, Transport, Versions,
-    serve_connection,
+    dial::Io, serve_connection,
 };
 use tokio::{net::TcpListener, runtime::Handle, task::JoinHandle};
 
@@ -116,13 +116,18 @@ pub struct Member {
     listener: Option<JoinHandle<()>>,
 }
 
-/// Times short enough for tests.
+/// How long a test waits for anything. It only serves to stop a test that has failed.
+pub const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Frequent retries and probes, and timeouts that a slow machine does not reach. The simulation
+/// tests the timeouts.
 pub fn timing() -> Timing {
     Timing {
         redial: Duration::from_millis(20),
-        stalled: Duration::from_millis(700),
-        link_heartbeat: Duration::from_millis(100),
-        post: Duration::from_secs(5),
+        stalled: PATIENCE,
+        link_heartbeat: PATIENCE / 2,
+        post: PATIENCE,
+        fresh_dial: PATIENCE,
         probe: Duration::from_millis(50),
         probe_report_unhealthy: Duration::from_millis(80),
         probe_report_healthy: Duration::from_millis(80),
@@ -130,8 +135,31 @@ pub fn timing() -> Timing {
     }
 }
 
+pub fn client_options() -> tls::ClientOptions {
+    tls::ClientOptions { dial_timeout: PATIENCE, handshake_timeout: PATIENCE, ..Default::default() }
+}
+
 pub fn plain() -> Arc<dyn Dial> {
-    Arc::new(tls::Connector::plain(&tls::ClientOptions::default()))
+    Arc::new(tls::Connector::plain(&client_options()))
+}
+
+/// The URLs of a member that is down.
+pub fn nowhere() -> Vec<String> {
+    vec![format!("http://{}", test_ports::reserve().unwrap())]
+}
+
+/// Serves the peer routes of `transport` on one connection.
+pub async fn serve(transport: Transport, stream: impl Io + 'static, stalled: Duration) {
+    let answer = |request| {
+        let transport = transport.clone();
+        async move {
+            match transport.serve(request).await {
+                Served::Answer(answer) => answer,
+                Served::NotMine(_) => http::Response::new(Body::full("not mine")),
+            }
+        }
+    };
+    let _ended = serve_connection(stream, stalled, answer, std::future::pending()).await;
 }
 
 impl Member {
@@ -188,18 +216,7 @@ impl Member {
                 connections.spawn(async move {
                     let acceptor = acceptor.unwrap_or_else(tls::Acceptor::plain);
                     let Ok((stream, _)) = acceptor.accept(stream).await else { return };
-                    let answer = |request| {
-                        let transport = transport.clone();
-                        async move {
-                            match transport.serve(request).await {
-                                Served::Answer(answer) => answer,
-                                Served::NotMine(_) => http::Response::new(Body::full("not mine")),
-                            }
-                        }
-                    };
-                    let stalled = timing().stalled;
-                    let never = std::future::pending();
-                    let _ended = serve_connection(stream, stalled, answer, never).await;
+                    serve(transport, stream, PATIENCE).await;
                 });
             }
         }));
@@ -236,9 +253,9 @@ pub async fn pair() -> (Member, Member) {
     (a, b)
 }
 
-/// Waits for a condition; the limit is only there to end a failing test.
+/// Waits for a condition.
 pub async fn until(what: &str, condition: impl Fn() -> bool) {
-    for _ in 0..2000 {
+    for _ in 0..PATIENCE.as_millis() / 10 {
         if condition() {
             return;
         }

@@ -1,4 +1,4 @@
-//! A real etcd as the other member, when there is one on this machine.
+//! A real etcd as the other member.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
 
 use std::{
@@ -13,17 +13,14 @@ use tokio::{
     net::TcpStream,
 };
 
-/// The executable: `OXETCD_REFERENCE_ETCD`, or the one under `~/.cache/etcd-peers`. Without one
-/// the test that asks ends early, and says so.
-pub fn binary() -> Option<PathBuf> {
+use crate::harness::PATIENCE;
+
+/// The executable that `OXETCD_REFERENCE_ETCD` names.
+pub fn binary() -> PathBuf {
     let named = std::env::var_os("OXETCD_REFERENCE_ETCD").map(PathBuf::from);
-    let home = std::env::var_os("HOME").map(PathBuf::from).unwrap_or_default();
-    let found = named.unwrap_or_else(|| home.join(".cache/etcd-peers/3.5/bin/etcd"));
-    if found.is_file() {
-        return Some(found);
-    }
-    eprintln!("skipped: no etcd at {}", found.display());
-    None
+    let path = named.expect("this test needs etcd 3.5: set OXETCD_REFERENCE_ETCD to its path");
+    assert!(path.is_file(), "OXETCD_REFERENCE_ETCD is not a file: {}", path.display());
+    path
 }
 
 /// A running etcd; killed when dropped.
@@ -69,7 +66,7 @@ impl Etcd {
              Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{json}"
         );
         let mut last = None;
-        for _ in 0..300 {
+        for _ in 0..PATIENCE.as_millis() / 50 {
             last = ask(self.client, request.as_bytes()).await;
             if let Some(answer) = last.as_ref().filter(|answer| answer.status == 200) {
                 return serde_json::from_str(&answer.body).unwrap();
@@ -118,7 +115,7 @@ pub async fn ask(address: SocketAddr, request: &[u8]) -> Option<Answer> {
     stream.write_all(request).await.ok()?;
     let mut bytes = Vec::new();
     loop {
-        let read = tokio::time::timeout(Duration::from_secs(10), stream.read_buf(&mut bytes)).await;
+        let read = tokio::time::timeout(PATIENCE, stream.read_buf(&mut bytes)).await;
         let ended = !matches!(read, Ok(Ok(1..)));
         if let Some(answer) = parse(&bytes, ended) {
             return Some(answer);

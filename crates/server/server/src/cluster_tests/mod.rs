@@ -310,12 +310,12 @@ impl Rig {
 
     /// Keeps a member from hearing and being heard.
     fn isolate(&self, number: usize) {
-        self.each_link(number, rafthttp::Transport::cut);
+        self.each_link(number, rafthttp::Transport::pause);
     }
 
     /// Ends that.
     fn rejoin(&self, number: usize) {
-        self.each_link(number, rafthttp::Transport::mend);
+        self.each_link(number, rafthttp::Transport::resume);
     }
 
     fn each_link(&self, number: usize, change: fn(&rafthttp::Transport, MemberId)) {
