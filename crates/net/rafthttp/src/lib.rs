@@ -39,7 +39,7 @@ pub use self::config::{Config, Timing};
 pub use dial::Dial;
 pub use handler::{Body, Served};
 pub use listener::serve_connection;
-pub use sink::{JOIN_ADVICE, Sink, SnapshotReceiver};
+pub use sink::{JOIN_ADVICE, Sink, SnapshotReceiver, SnapshotWriter};
 pub use snapshot::SnapshotBody;
 pub use stats::Stats;
 pub use transport::Transport;

@@ -105,7 +105,8 @@ impl Prober {
         let mut report = std::pin::pin!(sleep(timing.probe_report_unhealthy));
         loop {
             tokio::select! {
-                _ = ticks.tick() => self.probe().await,
+                // The report comes first, because slow probes are always due.
+                biased;
                 () = &mut report => {
                     self.report();
                     let healthy = self.found.healthy;
@@ -116,6 +117,7 @@ impl Prober {
                     };
                     report.as_mut().reset(Instant::now() + next);
                 }
+                _ = ticks.tick() => self.probe().await,
             }
         }
     }

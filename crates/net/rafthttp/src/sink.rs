@@ -1,12 +1,17 @@
 //! What a member does with what its transport learns.
 
-use std::io;
+use std::{io, pin::Pin};
 
 use api::{
     ids::{MemberId, RaftIndex},
     raftpb::Message,
 };
 use bytes::Bytes;
+use tokio::{runtime::Handle, task::JoinHandle};
+
+/// Writes one incoming snapshot to its [`SnapshotReceiver`] and returns its size. Polling it blocks
+/// on the disk.
+pub type SnapshotWriter = Pin<Box<dyn Future<Output = io::Result<u64>> + Send>>;
 
 /// The member behind a transport. Calls come from many threads, must never block, and must not call
 /// the transport back: it may hold a lock.
@@ -44,6 +49,12 @@ pub trait Sink: Send + Sync + 'static {
         from: MemberId,
         index: RaftIndex,
     ) -> io::Result<Box<dyn SnapshotReceiver>>;
+
+    /// Runs `writer` on a thread that may block. A simulation has no threads, and runs it as a task.
+    fn spawn_snapshot_writer(&self, writer: SnapshotWriter) -> JoinHandle<io::Result<u64>> {
+        let runtime = Handle::current();
+        tokio::task::spawn_blocking(move || runtime.block_on(writer))
+    }
 }
 
 /// Advice for a member that was started as part of a new cluster while its peers already form one.

@@ -6,14 +6,11 @@
 //!
 //! A place is left to nobody who does not use it: see [`Patience`].
 
-use std::{
-    collections::BTreeSet,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use api::ids::MemberId;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::config::{SNAPSHOT_RATE_MIN, SNAPSHOTS_OF_STRANGERS_MAX};
 

@@ -1,6 +1,6 @@
 //! `POST /raft/snapshot`: a MsgSnap and the database that belongs to it.
 
-use std::{io, time::Instant};
+use std::{io, sync::Arc};
 
 use api::{
     ids::{MemberId, RaftIndex},
@@ -9,7 +9,7 @@ use api::{
 use bytes::{Buf, Bytes};
 use http::{Method, Request, StatusCode};
 use prost::Message as _;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::Instant};
 
 use super::{
     Response,
@@ -20,7 +20,7 @@ use super::{
 use crate::{
     codec::{Input, MessageDecoder, SNAPSHOT_MESSAGE_BYTES_MAX},
     headers::{self, SERVER_FROM},
-    inbound::Inbound,
+    sink::Sink,
     stats::PeerStats,
     transport::Transport,
 };
@@ -236,8 +236,9 @@ impl Transport {
         B::Error: std::fmt::Display,
     {
         let (sender, receiver) = mpsc::channel(CHUNKS_WAITING_MAX);
-        let inbound = self.shared.inbound.clone();
-        let writer = tokio::task::spawn_blocking(move || write(&inbound, from, index, receiver));
+        let sink = &self.shared.inbound.sink;
+        let writer =
+            sink.spawn_snapshot_writer(Box::pin(write(sink.clone(), from, index, receiver)));
         let mut early = input.into_chunks();
         loop {
             let next = match early.next() {
@@ -272,17 +273,17 @@ enum Part {
     End,
 }
 
-/// Writes what comes; the file is kept only when its end has come too.
-fn write(
-    inbound: &Inbound,
+/// Writes the parts as they arrive. The file is kept only if the last part is [`Part::End`].
+async fn write(
+    sink: Arc<dyn Sink>,
     from: MemberId,
     index: RaftIndex,
     mut parts: mpsc::Receiver<Part>,
 ) -> io::Result<u64> {
-    let mut file = inbound.sink.receive_snapshot(from, index)?;
+    let mut file = sink.receive_snapshot(from, index)?;
     let mut size = 0;
     loop {
-        match parts.blocking_recv() {
+        match parts.recv().await {
             Some(Part::Bytes(bytes)) => {
                 size += bytes.len() as u64;
                 file.write(bytes)?;
