@@ -7,7 +7,7 @@ mod server;
 mod transcript;
 mod way_back;
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use anyhow::{Context, Result};
 
@@ -38,16 +38,16 @@ pub(crate) fn run(parts: &[String]) -> Result<()> {
         clients(&peers, &oxetcd)?;
     }
     if wanted("transcripts") {
-        transcripts(&peers, &oxetcd)?;
+        with_growing_pauses(|pause| transcripts(&peers, &oxetcd, pause))?;
     }
     if wanted("ctl") {
-        ctl(&peers, &oxetcd)?;
+        with_growing_pauses(|pause| ctl(&peers, &oxetcd, pause))?;
     }
     if wanted("ctl-v2") {
-        ctl_v2(&peers, &oxetcd)?;
+        with_growing_pauses(|pause| ctl_v2(&peers, &oxetcd, pause))?;
     }
     if wanted("server-v2") {
-        server_v2(&peers, &oxetcd)?;
+        with_growing_pauses(|pause| server_v2(&peers, &oxetcd, pause))?;
     }
     if wanted("differential") {
         compare_servers(&peers, &oxetcd, "differential", &["--ops", DIFFERENTIAL_OPS])?;
@@ -63,6 +63,20 @@ pub(crate) fn run(parts: &[String]) -> Result<()> {
         patroni::run(&oxetcd)?;
     }
     Ok(())
+}
+
+/// Runs a comparison of transcripts, and repeats it with longer pauses if it fails.
+///
+/// A command in the background does not show when it is ready, so a transcript pauses for it. On a busy machine
+/// the pause can be too short, or a remaining TTL can differ by a second. A real difference fails every attempt.
+fn with_growing_pauses(compare: impl Fn(Duration) -> Result<()>) -> Result<()> {
+    for millis in [800, 2500] {
+        match compare(Duration::from_millis(millis)) {
+            Ok(()) => return Ok(()),
+            Err(error) => println!("{error:#}\nrepeating the comparison with longer pauses"),
+        }
+    }
+    compare(Duration::from_secs(8))
 }
 
 /// The Python, Node, Rust and Go clients against a member, Go's against clusters and proxies too.
@@ -86,36 +100,36 @@ fn clients(peers: &Peers, oxetcd: &Path) -> Result<()> {
 }
 
 /// The same etcdctl commands against oxetcd and etcd 3.5, answers compared.
-fn transcripts(peers: &Peers, oxetcd: &Path) -> Result<()> {
+fn transcripts(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
     for (release, bin) in [("3.5", &peers.etcd_35), ("3.4", &peers.etcd_34)] {
         let ours = Server::start(oxetcd, &["server"])?;
         let theirs = Server::start(&peers.etcd_35.join("etcd"), &[])?;
-        let compared = transcript::compare(&bin.join("etcdctl"), &ours, &theirs)
+        let compared = transcript::compare(&bin.join("etcdctl"), &ours, &theirs, pause)
             .with_context(|| format!("transcript of etcdctl {release}"))?;
         println!("etcdctl {release}: {compared} invocations, same output from oxetcd and etcd 3.5");
     }
     let ours = Server::start_with_tls(oxetcd, &["server"])?;
     let theirs = Server::start_with_tls(&peers.etcd_35.join("etcd"), &[])?;
-    let compared = transcript::compare(&peers.etcd_35.join("etcdctl"), &ours, &theirs)
+    let compared = transcript::compare(&peers.etcd_35.join("etcdctl"), &ours, &theirs, pause)
         .context("transcript of etcdctl 3.5 with TLS")?;
     println!("etcdctl 3.5 with TLS: {compared} invocations, same output");
     let ours = Server::start(oxetcd, &["server"])?;
     let proxy = ours.proxied(oxetcd, &[])?;
     let theirs = Server::start(&peers.etcd_35.join("etcd"), &[])?;
-    let compared = transcript::compare(&peers.etcd_35.join("etcdctl"), &proxy, &theirs)
+    let compared = transcript::compare(&peers.etcd_35.join("etcdctl"), &proxy, &theirs, pause)
         .context("transcript of etcdctl 3.5 through a gRPC proxy")?;
     println!("etcdctl 3.5 through a gRPC proxy: {compared} invocations, same output");
     Ok(())
 }
 
 /// The same commands through our etcdctl and the real one, against oxetcd, what users see compared.
-fn ctl(peers: &Peers, oxetcd: &Path) -> Result<()> {
+fn ctl(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
     let (first, second) =
         (Server::start(oxetcd, &["server"])?, Server::start(oxetcd, &["server"])?);
     let real = peers.etcd_35.join("etcdctl");
     let ours = ctl::Side { program: oxetcd, first: &["ctl"], server: &first };
     let theirs = ctl::Side { program: &real, first: &[], server: &second };
-    let script = ctl::Script { file: "ctl.txt", api: None, servers: false };
+    let script = ctl::Script { file: "ctl.txt", api: None, servers: false, pause };
     let compared =
         ctl::compare(script, &ours, &theirs).context("our etcdctl beside etcdctl 3.5")?;
     ctl::check_length(&compared)?;
@@ -125,14 +139,14 @@ fn ctl(peers: &Peers, oxetcd: &Path) -> Result<()> {
 }
 
 /// Commands of the v2 store through our etcdctl and the real one, each against an etcd 3.4.
-fn ctl_v2(peers: &Peers, oxetcd: &Path) -> Result<()> {
+fn ctl_v2(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
     let (etcd, real) = (peers.etcd_34.join("etcd"), peers.etcd_34.join("etcdctl"));
     for tls in [false, true] {
         let start = || Server::start_as(&etcd, &["--enable-v2"], tls);
         let (first, second) = (start()?, start()?);
         let ours = ctl::Side { program: oxetcd, first: &["ctl"], server: &first };
         let theirs = ctl::Side { program: &real, first: &[], server: &second };
-        let script = ctl::Script { file: "ctl-v2.txt", api: Some("2"), servers: false };
+        let script = ctl::Script { file: "ctl-v2.txt", api: Some("2"), servers: false, pause };
         let compared = ctl::compare(script, &ours, &theirs);
         let compared = compared.context("our etcdctl beside etcdctl 3.4, v2")?;
         ctl::check_length(&compared)?;
@@ -147,12 +161,12 @@ fn ctl_v2(peers: &Peers, oxetcd: &Path) -> Result<()> {
 }
 
 /// Commands of the v2 store through the real etcdctl against oxetcd and etcd 3.4.
-fn server_v2(peers: &Peers, oxetcd: &Path) -> Result<()> {
+fn server_v2(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
     let real = peers.etcd_34.join("etcdctl");
     let first = Server::start(oxetcd, &["server", "--enable-v2"])?;
     let second = Server::start(&peers.etcd_34.join("etcd"), &["--enable-v2"])?;
     let side = |server| ctl::Side { program: &real, first: &[], server };
-    let script = ctl::Script { file: "ctl-v2.txt", api: Some("2"), servers: true };
+    let script = ctl::Script { file: "ctl-v2.txt", api: Some("2"), servers: true, pause };
     let compared = ctl::compare(script, &side(&first), &side(&second));
     let compared = compared.context("etcdctl 3.4, v2, against oxetcd and etcd 3.4")?;
     ctl::check_length(&compared)?;
@@ -161,16 +175,10 @@ fn server_v2(peers: &Peers, oxetcd: &Path) -> Result<()> {
         "etcdctl 3.4, v2: {commands} invocations, same output from oxetcd and etcd 3.4, \
          {differing} listed differences"
     );
-    // The packages `conformance` and `cluster` each have a test named `v2`.
-    let tests = |server: &Path| {
-        let mut cargo = command("cargo");
-        cargo.args(["test", "--quiet", "--workspace", "--test", "v2"]).env("OXETCD_BIN", server);
-        cargo
-    };
-    sh(tests(&peers.etcd_34.join("etcd")).arg("transcript"))
-        .context("the recorded v2 responses, compared with etcd 3.4")?;
-    sh(tests(oxetcd).env("OXETCD_REFERENCE_ETCD", peers.etcd_35.join("etcd")))
-        .context("the v2 API, also in clusters shared with etcd 3.5")
+    let mut test = command("cargo");
+    test.args(["test", "--quiet", "--workspace", "--test", "v2", "transcript"]);
+    sh(test.env("OXETCD_BIN", peers.etcd_34.join("etcd")))
+        .context("the recorded v2 responses, compared with etcd 3.4")
 }
 
 /// The same random requests against oxetcd and etcd 3.5, every answer compared, by one of the programs

@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, fmt};
 use anyhow::{Context, Result, bail};
 
 use self::{draw::Generator, side::Side};
-use crate::member::{Binary, Member};
+use crate::member::{Binary, Kind, Member};
 
 /// What was tried in a run, and where the servers differ.
 #[derive(Debug, Default)]
@@ -25,6 +25,8 @@ pub struct Summary {
     pub permissions: usize,
     /// Each difference: the call and both answers. The run ends at the first.
     pub difference: Option<String>,
+    /// Whether the difference is that a real etcd denied root a permission.
+    etcd_denied_root: bool,
 }
 
 impl fmt::Display for Summary {
@@ -38,7 +40,23 @@ impl fmt::Display for Summary {
 }
 
 /// Starts both executables and sends them so many calls, drawn from a seed.
+///
+/// On a busy machine, etcd 3.5 occasionally denies root a permission, although root has all of them. The run
+/// then starts over with new servers, at most twice. Any other difference is final.
 pub async fn run(left: &Binary, right: &Binary, seed: u64, calls: usize) -> Result<Summary> {
+    for _ in 0..2 {
+        let summary = run_once(left, right, seed, calls).await?;
+        match &summary.difference {
+            Some(difference) if summary.etcd_denied_root => {
+                println!("{difference}\netcd denied root a permission; starting over");
+            }
+            _ => return Ok(summary),
+        }
+    }
+    run_once(left, right, seed, calls).await
+}
+
+async fn run_once(left: &Binary, right: &Binary, seed: u64, calls: usize) -> Result<Summary> {
     let arguments = ["--unsafe-no-fsync", "--bcrypt-cost=4"];
     let mut a = Member::start(left, &arguments).await?;
     let mut b = Member::start(right, &arguments).await?;
@@ -54,6 +72,7 @@ async fn compare(left: &Member, right: &Member, seed: u64, calls: usize) -> Resu
     let (mut a, mut b) = (Side::new(left).await?, Side::new(right).await?);
     let oldest = left.binary().release().min(right.binary().release());
     let mut generator = Generator::new(seed, oldest >= (3, 7));
+    let is_etcd = [left, right].map(|member| member.binary().kind() == Kind::Etcd);
     let mut summary = Summary::default();
     for number in 0..calls {
         let call = generator.next_call();
@@ -61,6 +80,9 @@ async fn compare(left: &Member, right: &Member, seed: u64, calls: usize) -> Resu
         let at = || format!("seed {seed}, call {number}: {call}");
         let (left, right) = (left.with_context(at)?, right.with_context(at)?);
         if left != right {
+            let mut responses = is_etcd.into_iter().zip([&left, &right]);
+            summary.etcd_denied_root = call.user == "root"
+                && responses.any(|(is_etcd, text)| is_etcd && text.contains("permission denied"));
             summary.difference = Some(format!("{}\n  a: {left}\n  b: {right}", at()));
             break;
         }

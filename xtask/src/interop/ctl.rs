@@ -31,10 +31,6 @@ use super::{
 };
 use crate::shell::{command, root};
 
-/// How long a command in the background is left alone after it started, and after the last
-/// command that it should notice.
-const SETTLE: Duration = Duration::from_millis(800);
-
 /// A transcript and how it is run.
 #[derive(Clone, Copy)]
 pub(super) struct Script {
@@ -44,6 +40,9 @@ pub(super) struct Script {
     pub(super) api: Option<&'static str>,
     /// Whether one tool talks to two servers, not two tools to servers of one kind.
     pub(super) servers: bool,
+    /// How long a command in the background is left alone after it started, and after the last command that it
+    /// should notice.
+    pub(super) pause: Duration,
 }
 
 /// One tool and what it talks to.
@@ -93,11 +92,11 @@ pub(super) fn compare(script: Script, ours: &Side<'_>, theirs: &Side<'_>) -> Res
         let start = |side| Running::start(script, side, step);
         let (step, first, second) = if step.line == "join" {
             let (step, first, second) = waiting.take().context("join without async")?;
-            std::thread::sleep(SETTLE);
+            std::thread::sleep(script.pause);
             (step, first.interrupt()?, second.interrupt()?)
         } else if step.background {
             waiting = Some((step, start(ours)?, start(theirs)?));
-            std::thread::sleep(SETTLE);
+            std::thread::sleep(script.pause);
             continue;
         } else {
             // Together: some commands take seconds.

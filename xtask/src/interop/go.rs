@@ -1,8 +1,8 @@
-//! The Go client of etcd: the program of `tests/clients/go`, where a Go that can build it is present.
+//! The Go client of etcd: the program of `tests/clients/go`.
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::server::Server;
 use crate::shell::{capture, command, root, run as sh};
@@ -12,10 +12,7 @@ const GO_MINOR: u32 = 26;
 
 /// Runs the checks against one member, three, one with TLS, and through both proxies.
 pub(super) fn run(oxetcd: &Path) -> Result<()> {
-    let Some(program) = build()? else {
-        println!("Go client: skipped, there is no Go 1.{GO_MINOR} or newer");
-        return Ok(());
-    };
+    let program = build()?;
     let one = Server::start(oxetcd, &["server"])?;
     check(&program, &[], &[&one]).context("Go client, one member")?;
     let proxy = one.proxied(oxetcd, &[])?;
@@ -39,17 +36,16 @@ fn check(program: &Path, flags: &[&str], members: &[&Server]) -> Result<()> {
     sh(command(program).args(flags).arg(endpoints.join(",")))
 }
 
-/// The program, built; `None` where there is no Go for it.
-fn build() -> Result<Option<PathBuf>> {
-    let Ok(version) = capture(command("go").args(["env", "GOVERSION"])) else { return Ok(None) };
+/// Builds the program, and returns its path.
+fn build() -> Result<PathBuf> {
+    let version = capture(command("go").args(["env", "GOVERSION"]))?;
     let minor = version.trim().strip_prefix("go1.").and_then(|rest| rest.split('.').next());
-    if minor.and_then(|minor| minor.parse::<u32>().ok()).is_none_or(|minor| minor < GO_MINOR) {
-        return Ok(None);
-    }
+    let minor = minor.and_then(|minor| minor.parse::<u32>().ok());
+    ensure!(minor >= Some(GO_MINOR), "the Go client needs Go 1.{GO_MINOR} or newer, not {version}");
     let program = root().join("target/peers/go-client");
     let mut build = command("go");
     build.current_dir(root().join("tests/clients/go")).args(["build", "-o"]).arg(&program).arg(".");
     build.env("GOFLAGS", "-mod=mod -buildvcs=false").env("GOTOOLCHAIN", "local");
     sh(&mut build).context("build the Go client")?;
-    Ok(Some(program))
+    Ok(program)
 }

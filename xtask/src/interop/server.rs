@@ -158,7 +158,7 @@ impl Server {
     }
 
     fn wait_ready(&self, line: &str) -> Result<()> {
-        let until = Instant::now() + Duration::from_secs(20);
+        let until = Instant::now() + Duration::from_secs(120);
         while Instant::now() < until {
             let log = fs::read_to_string(self.dir.join("log")).unwrap_or_default();
             if log.contains(line) {

@@ -26,7 +26,12 @@ struct Seen {
 }
 
 /// Runs the transcript; the number of commands that were compared.
-pub(crate) fn compare(etcdctl: &Path, ours: &Server, theirs: &Server) -> Result<usize> {
+pub(crate) fn compare(
+    etcdctl: &Path,
+    ours: &Server,
+    theirs: &Server,
+    pause: Duration,
+) -> Result<usize> {
     let path = root().join("tests/conformance/transcripts/etcdctl.txt");
     let text = std::fs::read_to_string(&path).with_context(|| format!("read {path:?}"))?;
     let old = etcdctl.components().any(|part| part.as_os_str() == "3.4");
@@ -47,12 +52,12 @@ pub(crate) fn compare(etcdctl: &Path, ours: &Server, theirs: &Server) -> Result<
             let first = start(etcdctl, ours, line, "")?;
             let second = start(etcdctl, theirs, line, "")?;
             waiting = Some((line.to_owned(), first, second));
-            std::thread::sleep(Duration::from_millis(700));
+            std::thread::sleep(pause);
             continue;
         }
         let (what, first, second) = if line == "join" {
             let (line, first, second) = waiting.take().context("join without async")?;
-            std::thread::sleep(Duration::from_millis(700));
+            std::thread::sleep(pause);
             (line, interrupt(first)?, interrupt(second)?)
         } else {
             let first = start(etcdctl, ours, line, &stdin)?;
