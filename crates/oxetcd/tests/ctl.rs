@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::process::Process;
+use crate::process::{PATIENCE, PATIENT_ETCDCTL, Process};
 
 /// A member, and the tool pointed at it.
 struct Cluster(Process);
@@ -32,7 +32,7 @@ impl Cluster {
             }
         }
         let folder = self.0.dir.path().to_str().unwrap();
-        command.args(["ctl", "--endpoints", &self.0.address()]);
+        command.args(["ctl", "--endpoints", &self.0.address()]).envs(PATIENT_ETCDCTL);
         command.args(line.split(' ').map(|word| word.replace("{TMP}", folder)));
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
@@ -116,12 +116,12 @@ fn keys_are_written_read_and_deleted() {
 #[test]
 fn leases_locks_and_watches() {
     let cluster = Cluster::start();
-    let granted = cluster.run("lease grant 60").stdout;
+    let granted = cluster.run("lease grant 600").stdout;
     let id = granted.split(' ').nth(1).unwrap();
-    assert_eq!(granted, format!("lease {id} granted with TTL(60s)\n"));
+    assert_eq!(granted, format!("lease {id} granted with TTL(600s)\n"));
     cluster.check(&format!("put k v --lease={id}"), "OK\n");
     cluster.check("lease list", &format!("found 1 leases\n{id}\n"));
-    let renewed = format!("lease {id} keepalived with TTL(60)\n");
+    let renewed = format!("lease {id} keepalived with TTL(600)\n");
     cluster.check(&format!("lease keep-alive {id} --once"), &renewed);
     let seen = cluster.run(&format!("lease timetolive {id} --keys")).stdout;
     assert!(seen.ends_with("s), attached keys([k])\n"), "{seen}");
@@ -174,7 +174,7 @@ impl Drop for Running {
 /// Asks again and again, until the answer is this one.
 #[track_caller]
 fn await_answer(cluster: &Cluster, line: &str, stdout: &str) {
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let seen = cluster.run(line);
         if seen.stdout == stdout {

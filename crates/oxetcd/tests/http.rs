@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::process::{Process, ask, ended_in_order, get, lone_member, run};
+use crate::process::{PATIENCE, Process, ask, ended_in_order, get, lone_member, run};
 
 /// Addresses of a member that ends before it serves.
 const NO_CLIENTS: [&str; 2] =
@@ -35,7 +35,7 @@ fn version_options_and_unknown_paths() {
     let member = Process::member(&[]);
     let expected = r#"{"etcdserver":"3.7.1","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
     // The leader decides the cluster's version, and each member follows with that of its storage.
-    let until = Instant::now() + Duration::from_secs(20);
+    let until = Instant::now() + PATIENCE;
     loop {
         let (code, body) = member.get("/version");
         assert_eq!(code, 200);

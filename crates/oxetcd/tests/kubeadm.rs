@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::process::{Process, ask, ended_in_order, testdata};
+use crate::process::{PATIENCE, Process, ask, ended_in_order, testdata};
 
 const MANIFEST: &str = include_str!("../../../packaging/kubeadm-etcd.yaml");
 
@@ -55,7 +55,7 @@ fn the_flags_of_the_manifest_start_a_member_whose_probes_are_answered() {
     let mut member = Process::begin(arguments, "");
     let is_well =
         |path: &str| ask(member.ports[2], "GET", path).is_ok_and(|answer| answer.code == 200);
-    let until = Instant::now() + Duration::from_secs(60);
+    let until = Instant::now() + PATIENCE;
     // The probes as the manifest has them: startup and readiness, then liveness.
     while !is_well("/readyz") {
         assert!(member.child.try_wait().unwrap().is_none(), "it ended: {}", member.log());

@@ -14,7 +14,11 @@ use std::{
 use tempfile::TempDir;
 
 /// How long a test waits for what must come.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Replaces etcdctl's default timeouts of a few seconds, which a busy machine can exceed.
+pub(crate) const PATIENT_ETCDCTL: [(&str, &str); 2] =
+    [("ETCDCTL_DIAL_TIMEOUT", "60s"), ("ETCDCTL_COMMAND_TIMEOUT", "60s")];
 /// What a member logs when it serves.
 const SERVES: &str = "ready to serve client requests";
 

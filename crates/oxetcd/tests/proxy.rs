@@ -80,6 +80,18 @@ async fn follow(watcher: &mut Watcher, first: i64, last: i64) {
     }
 }
 
+/// Requests a health check of the proxy until it succeeds. Its own read times out after one second.
+fn healthy(port: u16, path: &str) -> (u16, String) {
+    let until = Instant::now() + PATIENCE;
+    loop {
+        let response = get(port, path);
+        if response.0 == 200 || Instant::now() > until {
+            return response;
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
 /// Waits until a series has a value.
 fn wait_for_series(port: u16, path: &str, line: &str) {
     let until = Instant::now() + PATIENCE;
@@ -129,7 +141,7 @@ async fn serializable_reads_are_cached_until_a_write_through_the_proxy() {
     wait_for_series(proxy.port(), "/proxy/metrics", "etcd_grpc_proxy_cache_misses_total 1");
     for path in ["/health", "/proxy/health"] {
         let health = (200, r#"{"health":"true","reason":""}"#.to_owned());
-        assert_eq!(get(proxy.port(), path), health, "{path}");
+        assert_eq!(healthy(proxy.port(), path), health, "{path}");
     }
     assert!(get(proxy.port(), "/metrics").1.contains("etcd_server_has_leader 1"));
     assert_eq!(get(proxy.port(), "/version").0, 404);
@@ -342,7 +354,7 @@ async fn a_namespace_is_not_seen_by_its_clients() {
     ];
     let proxy = proxy_of(&member.address(), &flags);
     let (direct, proxied) = (client_of(&member).await, client_of(&proxy).await);
-    let lease = proxied.lease_grant(LeaseGrantRequest { ttl: 60, id: 0 }).await.unwrap().id;
+    let lease = proxied.lease_grant(LeaseGrantRequest { ttl: 600, id: 0 }).await.unwrap().id;
     proxied.put(PutRequest { lease, ..put("a", "1") }).await.unwrap();
     direct.put(PutRequest { lease, ..put("other", "x") }).await.unwrap();
     assert_eq!(value(&direct, "ns/a", false).await, "1");
@@ -365,16 +377,17 @@ async fn renewals_of_a_lease_reach_the_member_until_it_ends() {
     let member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);
     let client = client_of(&proxy).await;
-    let id = client.lease_grant(LeaseGrantRequest { ttl: 3, id: 0 }).await.unwrap().id;
+    // The proxy responds with its next renewal, a third of the TTL later, and the client waits five seconds.
+    let id = client.lease_grant(LeaseGrantRequest { ttl: 6, id: 0 }).await.unwrap().id;
     let (mut one, mut other) = (client.keep_alive(id), client.keep_alive(id));
     for _ in 0..2 {
         for keep_alive in [&mut one, &mut other] {
             let answer: Option<LeaseKeepAliveResponse> = keep_alive.next().await;
-            assert_eq!(answer.map(|answer| answer.ttl), Some(3));
+            assert_eq!(answer.map(|answer| answer.ttl), Some(6));
         }
     }
     // A client that ends its side is answered, and the stream ends.
-    assert_eq!(client.keep_alive_once(id).await.unwrap().ttl, 3);
+    assert_eq!(client.keep_alive_once(id).await.unwrap().ttl, 6);
     client.lease_revoke(LeaseRevokeRequest { id }).await.unwrap();
     assert!(client.keep_alive_once(id).await.is_err());
 }
@@ -449,7 +462,7 @@ async fn both_sides_may_have_tls() {
     let client = Client::new(config).await.unwrap();
     client.put(put("a", "1")).await.unwrap();
     assert_eq!(value(&client, "a", false).await, "1");
-    assert_eq!(get(proxy.ports[1], "/health").0, 200);
+    assert_eq!(healthy(proxy.ports[1], "/health").0, 200);
     wait_for_series(proxy.ports[1], "/proxy/metrics", "etcd_grpc_proxy_cache_keys_total 1");
 }
 

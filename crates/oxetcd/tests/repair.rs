@@ -15,16 +15,19 @@ use std::{
 };
 
 use self::interrupt::kill_at;
-use crate::process::{PATIENCE, Process, testdata};
+use crate::process::{PATIENCE, PATIENT_ETCDCTL, Process, testdata};
 
-const FLAGS: [&str; 3] = ["--wal-dir=wal", "--heartbeat-interval=20", "--election-timeout=200"];
+/// Only processes are killed here, so the members need not sync, and a slow disk causes no election.
+const FLAGS: [&str; 2] = ["--wal-dir=wal", "--unsafe-no-fsync"];
+/// For tests that restart members many times, and repeat every request that an election can fail.
+const FAST_ELECTIONS: [&str; 2] = ["--heartbeat-interval=20", "--election-timeout=200"];
 const NOBODY: u32 = 65534;
 const RECOVER: &str = "etcdutl recover --yes --data-dir data";
 const REPLACE: &str = "etcdutl rebuild --replace --data-dir data";
 
 fn command(member: &Process, line: &str) -> Command {
     let mut tool = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
-    tool.args(line.split(' ')).current_dir(&member.dir);
+    tool.args(line.split(' ')).current_dir(&member.dir).envs(PATIENT_ETCDCTL);
     if line.starts_with("etcdctl") && !line.contains("--endpoints") {
         tool.env("ETCDCTL_ENDPOINTS", member.address());
     }
@@ -129,8 +132,8 @@ fn assert_one_owner(member: &Process) {
 }
 
 /// Returns two running members that have applied `a=kept`, and have recorded each other's addresses.
-fn pair() -> [Process; 2] {
-    let members = Process::pair_with("http", &FLAGS);
+fn pair(flags: &[&str]) -> [Process; 2] {
+    let members = Process::pair_with("http", &[&FLAGS, flags].concat());
     eventually(&members[0], "etcdctl put a kept", "OK");
     for member in &members {
         eventually(member, "etcdctl get a", "kept");
@@ -169,7 +172,7 @@ fn kill_everywhere(
 
 #[test]
 fn a_recovery_that_is_killed_at_any_step_is_completed_by_running_it_again() {
-    let [mut survivor, gone] = pair();
+    let [mut survivor, gone] = pair(&FAST_ELECTIONS);
     drop(gone);
     save(&mut survivor);
     let mut outcomes = BTreeSet::new();
@@ -185,7 +188,7 @@ fn a_recovery_that_is_killed_at_any_step_is_completed_by_running_it_again() {
 
 #[test]
 fn an_export_that_is_killed_at_any_step_leaves_a_member_that_starts_and_can_be_exported() {
-    let mut member = Process::member(&FLAGS);
+    let mut member = Process::member(&[FLAGS, FAST_ELECTIONS].concat());
     member.wait_for("cluster version is updated");
     eventually(&member, "etcdctl put a kept", "OK");
     save(&mut member);
@@ -206,8 +209,18 @@ fn an_export_that_is_killed_at_any_step_leaves_a_member_that_starts_and_can_be_e
 }
 
 #[test]
+#[ignore = "needs root"]
+fn files_that_root_creates_belong_to_the_owner_even_if_it_is_killed() {
+    let mut member = Process::member(&FLAGS);
+    member.wait_for("cluster version is updated");
+    save(&mut member);
+    assert_eq!(member.path("data").metadata().unwrap().uid(), NOBODY);
+    kill_everywhere(&mut member, "etcdutl export --data-dir data", 6, |member, _| reset(member));
+}
+
+#[test]
 fn a_rebuild_that_is_killed_at_any_step_is_completed_by_running_it_again() {
-    let [peer, mut member] = pair();
+    let [peer, mut member] = pair(&FAST_ELECTIONS);
     save(&mut member);
     let rebuild = format!("etcdutl rebuild --data-dir data --endpoints {}", peer.address());
     kill_everywhere(&mut member, &rebuild, 6, |member, step| {
@@ -228,7 +241,7 @@ fn a_rebuild_that_is_killed_at_any_step_is_completed_by_running_it_again() {
 
 #[test]
 fn a_replacement_that_is_killed_at_any_step_costs_no_quorum_and_is_completed() {
-    let [mut survivor, mut old] = pair();
+    let [mut survivor, mut old] = pair(&FAST_ELECTIONS);
     kill(&mut survivor);
     save(&mut old);
     check(&survivor, RECOVER, true, "Recovered");
@@ -245,14 +258,14 @@ fn a_replacement_that_is_killed_at_any_step_costs_no_quorum_and_is_completed() {
 
 #[test]
 fn a_fenced_member_lists_its_newer_writes_and_keeps_them_until_they_are_discarded() {
-    let [mut survivor, mut old] = pair();
+    let [mut survivor, mut old] = pair(&[]);
     eventually(&old, "etcdctl put /registry/pods/one x", "OK");
     eventually(&survivor, "etcdctl get /registry/pods/one", "x");
     save(&mut survivor);
     survivor.restart();
     eventually(&old, "etcdctl get a", "kept");
-    check(&old, "etcdctl --command-timeout=30s put late value", true, "OK");
-    check(&old, "etcdctl --command-timeout=30s del a", true, "1");
+    check(&old, "etcdctl put late value", true, "OK");
+    check(&old, "etcdctl del a", true, "1");
     old.terminate();
     reset(&mut survivor);
     let declined = format!("{RECOVER} --dry-run --bump-revision=0");
@@ -278,7 +291,7 @@ fn a_fenced_member_lists_its_newer_writes_and_keeps_them_until_they_are_discarde
 
 #[test]
 fn an_old_member_can_overrule_a_recovery_and_an_export_warns_of_old_members() {
-    let [mut first, mut second] = pair();
+    let [mut first, mut second] = pair(&[]);
     kill(&mut first);
     kill(&mut second);
     check(&first, RECOVER, true, "Recovered");
@@ -362,8 +375,7 @@ fn with_mutual_tls_and_authentication_the_data_dir_and_a_password_are_enough() {
     let flags: Vec<&str> = flags.iter().map(String::as_str).chain(FLAGS).collect();
     let [survivor, mut old] = Process::pair_with("https", &flags);
     let endpoint = format!("--endpoints=https://{}", survivor.address());
-    let etcdctl =
-        format!("etcdctl {endpoint} --cacert={ca} --cert={cert} --key={key} --command-timeout=30s");
+    let etcdctl = format!("etcdctl {endpoint} --cacert={ca} --cert={cert} --key={key}");
     eventually(&survivor, &format!("{etcdctl} put a kept"), "OK");
     for words in ["user add root:pw", "role add root", "user grant-role root root", "auth enable"] {
         check(&survivor, &format!("{etcdctl} {words}"), true, "");

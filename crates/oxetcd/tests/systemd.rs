@@ -4,10 +4,9 @@
 use std::{
     os::unix::net::UnixDatagram,
     process::{Command, Stdio},
-    time::Duration,
 };
 
-use crate::process::{ended_in_order, free_ports, get, lone_member, signal};
+use crate::process::{PATIENCE, ended_in_order, free_ports, get, lone_member, signal};
 
 /// The next message that is not only a sign of life.
 fn next_news(socket: &UnixDatagram, signs_of_life: &mut u32) -> String {
@@ -27,7 +26,7 @@ fn systemd_sees_ready_signs_of_life_and_stopping() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
     let [client, metrics] = free_ports();
     let client = format!("http://127.0.0.1:{client}");
     let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));

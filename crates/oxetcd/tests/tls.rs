@@ -9,7 +9,7 @@ use std::{
 use tls::{ClientOptions, Connector, Scheme, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::process::{Process, lone_member, testdata};
+use crate::process::{PATIENCE, Process, lone_member, testdata};
 
 /// A client that trusts the authorities and shows this certificate.
 fn client(name: Option<&str>) -> Connector {
@@ -97,7 +97,7 @@ async fn clients_need_a_certificate_that_is_not_revoked() {
     let mut old = good.connect(Scheme::Tls, "127.0.0.1", member.ports[0]).await.unwrap();
     assert_eq!(ask(&mut old, "/health").await.unwrap().0, 200);
     fs::copy(testdata("revoked.crl"), crl.path()).unwrap();
-    let until = Instant::now() + Duration::from_secs(20);
+    let until = Instant::now() + PATIENCE;
     while get(&good, Scheme::Tls, member.ports[0], "/health").await.is_ok() {
         assert!(Instant::now() < until, "the list is not read again:\n{}", member.log());
         tokio::time::sleep(Duration::from_millis(50)).await;

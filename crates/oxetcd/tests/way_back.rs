@@ -3,14 +3,14 @@
 
 use std::process::Command;
 
-use crate::process::{Process, ended_in_order};
+use crate::process::{PATIENT_ETCDCTL, Process, ended_in_order};
 
 /// Runs a tool in the member's folder, and looks for a text in all that it prints.
 #[track_caller]
 fn check(member: &Process, line: &str, code: i32, told: &str) {
     let mut tool = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
     tool.args(line.split(' ')).current_dir(&member.dir).env("ETCDCTL_ENDPOINTS", member.address());
-    let output = tool.env("ETCDCTL_COMMAND_TIMEOUT", "30s").output().unwrap();
+    let output = tool.envs(PATIENT_ETCDCTL).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(output.status.code() == Some(code) && text.contains(told), "{line}: {text}");
 }

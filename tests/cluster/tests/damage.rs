@@ -1,6 +1,7 @@
 //! A member whose store is damaged says so, answers nothing that is damaged, and comes back with one
 //! command. One whose log is damaged does not start, and comes back as a new member with one command.
 
+mod patient;
 #[path = "damage/recovery.rs"]
 mod recovery;
 #[path = "damage/self_healing.rs"]
@@ -18,8 +19,8 @@ use cluster::{
     cluster::{Cluster, Options, READY_LIMIT},
 };
 
-/// How long a member may take to find what it was not asked for.
-const FOUND_LIMIT: Duration = Duration::from_secs(30);
+use crate::patient::Patient;
+
 /// These tests write less; the rest of a segment is zeros, and takes a debug build seconds to search.
 const WRITTEN_BYTES_MAX: usize = 4 << 20;
 
@@ -62,7 +63,7 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
         let bulk = "x".repeat(2000);
         for number in 0..40 {
             let value = format!("<VALUE {number:03}>{bulk}");
-            cluster.connection(0).put(&format!("key{number:03}"), &value).await?;
+            cluster.put_patiently(0, &format!("key{number:03}"), &value).await?;
         }
         cluster.wait_equal(READY_LIMIT).await?;
         let leader = cluster.wait_leader(READY_LIMIT).await?;
@@ -87,7 +88,7 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
             told >= 2 && log.contains("\"key\":\"key007\"") && log.contains("\"key\":\"key030\"")
         };
         while !says(&cluster.member(victim).log()) {
-            ensure!(began.elapsed() < FOUND_LIMIT, "nothing is said of the damage");
+            ensure!(began.elapsed() < READY_LIMIT, "nothing is said of the damage");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         for serializable in [true, false] {
@@ -95,15 +96,15 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
             let error = format!("{:#}", error.err().context("a damaged row was answered")?);
             ensure!(error.contains("etcdserver: corrupt cluster"), "{error}");
         }
-        ensure!(cluster.connection(victim).get("key008", false).await?.is_some());
+        ensure!(cluster.get_patiently(victim, "key008").await?.is_some());
         for other in (0..3).filter(|other| *other != victim) {
-            ensure!(cluster.connection(other).get("key007", false).await?.is_some());
+            ensure!(cluster.get_patiently(other, "key007").await?.is_some());
         }
-        cluster.connection(victim).put("later", "while it was damaged").await?;
+        cluster.put_patiently(victim, "later", "while it was damaged").await?;
 
         let peer = cluster.member(leader).client_url().to_owned();
         cluster.member(victim).terminate().await?;
-        cluster.connection(leader).put("later", "while it was down").await?;
+        cluster.put_patiently(leader, "later", "while it was down").await?;
         let own = cluster.member(victim).client_url().to_owned();
         let endpoints = format!("{own},{peer}");
         let rebuild = ["rebuild", "--data-dir", &dir, "--endpoints", &endpoints];
@@ -119,7 +120,7 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
         ensure!(sound, "{told}");
         cluster.member(victim).start()?;
         cluster.wait_ready(READY_LIMIT).await?;
-        cluster.connection(victim).put("last", "1").await?;
+        cluster.put_patiently(victim, "last", "1").await?;
         cluster.wait_equal(READY_LIMIT).await?;
         Ok(())
     })
@@ -132,7 +133,7 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
     Cluster::with(Options::of(binary, 3), async |cluster| {
         for number in 0..20 {
             let value = format!("<VALUE {number:03}>");
-            cluster.connection(0).put(&format!("key{number:03}"), &value).await?;
+            cluster.put_patiently(0, &format!("key{number:03}"), &value).await?;
         }
         cluster.wait_equal(READY_LIMIT).await?;
         let leader = cluster.wait_leader(READY_LIMIT).await?;
@@ -155,7 +156,7 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
         ensure!(code == Some(1), "{code:?}: {said}");
         ensure!(said.contains("failed to read the WAL: walpb: crc mismatch"), "{said}");
         ensure!(said.contains("0000000000000000-0000000000000000.wal"), "{said}");
-        cluster.connection(leader).put("later", "while it was down").await?;
+        cluster.put_patiently(leader, "later", "while it was down").await?;
 
         let peer = cluster.member(leader).client_url().to_owned();
         let rebuild = ["rebuild", "--data-dir", &dir, "--endpoints", &peer];
@@ -169,7 +170,7 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
         cluster.wait_ready(READY_LIMIT).await?;
         let read = cluster.connection(victim).get("key007", true).await?;
         ensure!(read.as_deref() == Some("<VALUE 007>"), "{read:?}");
-        cluster.connection(victim).put("last", "1").await?;
+        cluster.put_patiently(victim, "last", "1").await?;
         cluster.wait_equal(READY_LIMIT).await?;
         cluster.member(victim).terminate().await?;
         let (sound, told) = etcdutl(&program, &["check", "--data-dir", &dir])?;

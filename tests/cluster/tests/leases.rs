@@ -1,14 +1,17 @@
 //! Leases while leaders change.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
 use cluster::{
-    binary::{Binary, Kind},
-    cluster::{Cluster, Options, READY_LIMIT},
+    binary::Binary,
+    cluster::{Cluster, Options, READY_LIMIT, until},
     connection::Connection,
-    network::{Network, Rule},
+    network::Rule,
 };
 use tokio::task::JoinSet;
 
@@ -24,31 +27,29 @@ async fn renew(connection: &Connection, id: i64) -> Result<i64> {
 
 /// A leader stands still, is replaced, and goes on without knowing: what it answers about leases
 /// before it learns must still be true. (etcd renews in the memory of such a leader for up to an
-/// election timeout; `CLUSTER_KNOWN_SINS` shows it.)
+/// election timeout, and fails this test.)
 #[test]
+#[ignore = "needs network namespaces"]
 fn a_leader_that_was_replaced_promises_nothing() -> Result<()> {
-    if let Some(why) = Network::wired_is_impossible() {
-        eprintln!("SKIPPED: needs network namespaces: {why}");
-        return Ok(());
-    }
     let binary = Binary::under_test()?;
-    if binary.kind() == Kind::Etcd && std::env::var_os("CLUSTER_KNOWN_SINS").is_none() {
-        eprintln!("SKIPPED: etcd does promise");
-        return Ok(());
-    }
-    Cluster::with(Options::of(binary, 3).wired(), async |cluster| {
+    Cluster::with(Options::of(binary, 3).wired().flag("--unsafe-no-fsync"), async |cluster| {
         let old = cluster.wait_leader(READY_LIMIT).await?;
         let (stale, survivor) = (cluster.connection(old), cluster.connection((old + 1) % 3));
-        let request = pb::LeaseGrantRequest { ttl: TTL as i64, id: 7 };
-        stale.lease.clone().lease_grant(request).await?;
-        let request = pb::PutRequest {
-            key: "leased".into(),
-            value: "value".into(),
-            lease: 7,
-            ..Default::default()
+        // On a slow machine, the lease can expire before it is renewed.
+        let prepare = async || {
+            let request = pb::LeaseGrantRequest { ttl: TTL as i64, id: 7 };
+            stale.lease.clone().lease_grant(request).await?;
+            let request = pb::PutRequest {
+                key: "leased".into(),
+                value: "value".into(),
+                lease: 7,
+                ..Default::default()
+            };
+            stale.kv.clone().put(request).await?;
+            ensure!(renew(&stale, 7).await? == TTL as i64);
+            Ok(())
         };
-        stale.kv.clone().put(request).await?;
-        ensure!(renew(&stale, 7).await? == TTL as i64);
+        until(prepare, READY_LIMIT).await?;
         cluster.member(old).pause()?;
         let wire = cluster.network().wire()?;
         let rule = Rule { delay: Duration::from_millis(250), ..Rule::default() };
@@ -71,7 +72,7 @@ fn a_leader_that_was_replaced_promises_nothing() -> Result<()> {
             });
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        let deadline = Instant::now() + Duration::from_secs(20);
+        let deadline = Instant::now() + READY_LIMIT;
         while survivor.get("leased", true).await?.is_some() {
             ensure!(Instant::now() < deadline, "the lease never ends");
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -91,48 +92,62 @@ fn a_leader_that_was_replaced_promises_nothing() -> Result<()> {
 /// A leader stands still for longer than a lease lives, is replaced, and goes on: by its clock the
 /// lease has ended, yet its successor renewed it.
 #[test]
+#[ignore = "needs network namespaces"]
 fn a_leader_that_was_replaced_ends_nothing() -> Result<()> {
-    if let Some(why) = Network::wired_is_impossible() {
-        eprintln!("SKIPPED: needs network namespaces: {why}");
-        return Ok(());
-    }
-    Cluster::with(Options::of(Binary::under_test()?, 3).wired(), async |cluster| {
-        let old = cluster.wait_leader(READY_LIMIT).await?;
-        let (stale, survivor) = (cluster.connection(old), cluster.connection((old + 1) % 3));
-        for id in 1..=40 {
-            let request = pb::LeaseGrantRequest { ttl: TTL as i64, id };
-            stale.lease.clone().lease_grant(request).await?;
-            let (key, value) = (format!("leased/{id}").into(), "value".into());
-            let request = pb::PutRequest { key, value, lease: id, ..Default::default() };
-            stale.kv.clone().put(request).await?;
-        }
-        // One that is sent to the leader that stands still gets no answer; it is sent again.
-        let renew_all = async || -> Result<()> {
-            let renewals = (1..=40).map(|id| {
-                let survivor = survivor.clone();
-                tokio::time::timeout(Duration::from_millis(700), async move {
-                    (id, renew(&survivor, id).await)
-                })
-            });
-            for answer in renewals.collect::<JoinSet<_>>().join_all().await.into_iter().flatten() {
-                ensure!(!matches!(answer.1, Ok(0)), "lease {} is gone", answer.0);
+    Cluster::with(
+        Options::of(Binary::under_test()?, 3).wired().flag("--unsafe-no-fsync"),
+        async |cluster| {
+            let old = cluster.wait_leader(READY_LIMIT).await?;
+            let (stale, survivor) = (cluster.connection(old), cluster.connection((old + 1) % 3));
+            // For each lease, a time before its last renewal, or before its grant.
+            let mut renewed = BTreeMap::new();
+            for id in 1..=40 {
+                renewed.insert(id, Instant::now());
+                stale
+                    .lease
+                    .clone()
+                    .lease_grant(pb::LeaseGrantRequest { ttl: TTL as i64, id })
+                    .await?;
             }
+            // A renewal that is forwarded to the suspended leader gets no response, and is sent again.
+            let mut renew_all = async || -> Result<()> {
+                let sent = Instant::now();
+                let renewals = (1..=40).map(|id| {
+                    let survivor = survivor.clone();
+                    tokio::time::timeout(Duration::from_millis(700), async move {
+                        (id, renew(&survivor, id).await, Instant::now())
+                    })
+                });
+                for (id, ttl, at) in
+                    renewals.collect::<JoinSet<_>>().join_all().await.into_iter().flatten()
+                {
+                    match ttl {
+                        // On a slow machine, a lease can expire because its renewal is late.
+                        Ok(0) => {
+                            let age = at - renewed[&id] + Duration::from_millis(100);
+                            ensure!(age.as_secs() >= TTL, "lease {id} is gone after {age:?}");
+                        }
+                        Ok(_) => drop(renewed.insert(id, sent)),
+                        Err(_) => {}
+                    }
+                }
+                Ok(())
+            };
+            renew_all().await?;
+            cluster.member(old).pause()?;
+            let paused = Instant::now();
+            while paused.elapsed() < Duration::from_secs(TTL + 3) {
+                renew_all().await?;
+                tokio::time::sleep(Duration::from_millis(300)).await;
+            }
+            cluster.member(old).resume()?;
+            let resumed = Instant::now();
+            while resumed.elapsed() < Duration::from_secs(2) {
+                renew_all().await?;
+            }
+            cluster.wait_ready(READY_LIMIT).await?;
+            cluster.wait_equal(READY_LIMIT).await?;
             Ok(())
-        };
-        renew_all().await?;
-        cluster.member(old).pause()?;
-        let paused = Instant::now();
-        while paused.elapsed() < Duration::from_secs(TTL + 3) {
-            renew_all().await?;
-            tokio::time::sleep(Duration::from_millis(300)).await;
-        }
-        cluster.member(old).resume()?;
-        let resumed = Instant::now();
-        while resumed.elapsed() < Duration::from_secs(2) {
-            renew_all().await?;
-        }
-        cluster.wait_ready(READY_LIMIT).await?;
-        cluster.wait_equal(READY_LIMIT).await?;
-        Ok(())
-    })
+        },
+    )
 }

@@ -1,13 +1,17 @@
 //! A cluster as a unit file of systemd starts it: certificates for peers and clients, both sides.
 
+mod patient;
+
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster::{
-    binary::{Binary, Kind},
+    binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT},
     connection::{Connection, Server},
 };
+
+use crate::patient::{Patient, patiently};
 
 const LIMIT: Duration = Duration::from_secs(5);
 
@@ -15,8 +19,8 @@ const LIMIT: Duration = Duration::from_secs(5);
 fn members_and_clients_show_certificates() -> Result<()> {
     let options = Options::of(Binary::under_test()?, 3).tls();
     Cluster::with(options, async |cluster| {
-        cluster.connection(0).put("key", "value").await?;
-        let members = cluster.connection(1).members().await?;
+        cluster.put_patiently(0, "key", "value").await?;
+        let members = patiently(async || Ok(cluster.connection(1).members().await?)).await?;
         ensure!(members.len() == 3);
         for member in &members {
             let urls = member.peer_urls.iter().chain(&member.client_urls);
@@ -25,7 +29,7 @@ fn members_and_clients_show_certificates() -> Result<()> {
         strangers_are_refused(cluster).await?;
         let leader = cluster.wait_leader(READY_LIMIT).await?;
         cluster.restart(leader).await?;
-        ensure!(cluster.connection(leader).get("key", false).await?.as_deref() == Some("value"));
+        ensure!(cluster.get_patiently(leader, "key").await?.as_deref() == Some("value"));
         cluster.wait_equal(READY_LIMIT).await?;
         Ok(())
     })
@@ -51,17 +55,19 @@ async fn strangers_are_refused(cluster: &mut Cluster) -> Result<()> {
 #[test]
 fn the_tool_lists_members_over_tls() -> Result<()> {
     let binary = Binary::under_test()?;
-    if binary.kind() == Kind::Etcd {
-        eprintln!("SKIPPED: a real etcd has its tool in another file");
-        return Ok(());
-    }
     let options = Options::of(binary.clone(), 3).tls();
     Cluster::with(options, async move |cluster| {
         let certificates = cluster.certificates().expect("the cluster has TLS").clone();
         let user = certificates.pair("user");
         let run = async |with_certificate: bool| {
             let mut command = tokio::process::Command::new(binary.path());
-            command.args(["ctl", "--command-timeout=5s", "--dial-timeout=2s"]);
+            command.args(["ctl", "--dial-timeout=60s"]);
+            // Without a certificate, the command retries until its timeout.
+            command.arg(if with_certificate {
+                "--command-timeout=60s"
+            } else {
+                "--command-timeout=2s"
+            });
             command.arg(format!("--endpoints=https://{}", cluster.server(0).address));
             command.arg(format!("--cacert={}", certificates.ca("client").display()));
             if with_certificate {

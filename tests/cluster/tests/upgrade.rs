@@ -1,21 +1,22 @@
 //! A cluster that an earlier release left goes on with this one. Releases side by side, under load:
 //! `cargo xtask upgrade`.
 
+mod patient;
+
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
 use cluster::{
-    binary::{Binary, Kind},
+    binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT},
 };
+
+use crate::patient::Patient;
 
 #[test]
 fn a_cluster_of_an_earlier_release_goes_on_whole() -> Result<()> {
     let binary = Binary::under_test()?;
-    if binary.kind() == Kind::Etcd {
-        return Ok(());
-    }
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/30cf536");
     let expected = std::fs::read_to_string(kept.join("expected"))?;
     let (revision, hash) = expected.trim().split_once(' ').context("a revision and a hash")?;
@@ -30,11 +31,11 @@ fn a_cluster_of_an_earlier_release_goes_on_whole() -> Result<()> {
             let connection = cluster.connection(slot);
             let found = connection.hash_kv(revision).await?.hash;
             ensure!(found == hash, "member {slot} has the hash {found} at {revision}, not {hash}");
-            let last = connection.get("last", false).await?;
+            let last = cluster.get_patiently(slot, "last").await?;
             ensure!(last.as_deref() == Some("in the log"), "member {slot} has {last:?}");
             let large = connection.get("large", true).await?.context("a large value")?;
             ensure!(large == "large ".repeat(5000), "member {slot} has another large value");
-            connection.put(&format!("after/{slot}"), &large).await?;
+            cluster.put_patiently(slot, &format!("after/{slot}"), &large).await?;
         }
         let mut lease = cluster.connection(0).lease;
         let leases = lease.lease_leases(pb::LeaseLeasesRequest {}).await?.into_inner().leases;

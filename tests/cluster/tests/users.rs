@@ -1,6 +1,8 @@
 //! Authentication in a cluster: a token is good at every member, whoever gave it, also where some
 //! members are real etcd; and users come with a snapshot.
 
+mod patient;
+
 use anyhow::{Context, Result, ensure};
 use api::{
     authpb::{Permission, permission::Type},
@@ -15,8 +17,13 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-/// Cheap hashes: the tests are not about them.
-const CHEAP: &str = "--bcrypt-cost=4";
+use crate::patient::Patient;
+
+/// Returns three members with cheap hashes. They do not sync, because an election that a slow disk causes would fail
+/// a request that cannot be repeated.
+fn options() -> Result<Options> {
+    Ok(Options::of(Binary::under_test()?, 3).flag("--bcrypt-cost=4").flag("--unsafe-no-fsync"))
+}
 
 fn auth(cluster: &Cluster, slot: usize) -> Result<AuthClient<Channel>> {
     let address = cluster.server(slot).address;
@@ -87,7 +94,7 @@ async fn tokens_are_good_everywhere(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn a_token_is_good_at_every_member() -> Result<()> {
-    let options = Options::of(Binary::under_test()?, 3).flag(CHEAP);
+    let options = options()?;
     Cluster::with(options, async |cluster| {
         set_up(cluster).await?;
         tokens_are_good_everywhere(cluster).await?;
@@ -106,14 +113,12 @@ fn a_token_is_good_at_every_member() -> Result<()> {
     })
 }
 
-/// Needs `OXETCD_REFERENCE_ETCD`: tokens are the same text at members of both kinds.
+/// Tokens are the same text at members of both kinds.
 #[test]
+#[ignore = "needs etcd"]
 fn a_token_is_good_at_members_that_are_real_etcd() -> Result<()> {
-    if std::env::var_os("OXETCD_REFERENCE_ETCD").is_none() {
-        return Ok(());
-    }
     let (ours, theirs) = (Binary::under_test()?, Binary::reference()?);
-    let mut options = Options::of(ours.clone(), 3).flag(CHEAP);
+    let mut options = options()?;
     options.binaries = vec![ours.clone(), theirs, ours];
     Cluster::with(options, async |cluster| {
         set_up(cluster).await?;
@@ -124,7 +129,7 @@ fn a_token_is_good_at_members_that_are_real_etcd() -> Result<()> {
 #[test]
 fn users_come_with_a_snapshot() -> Result<()> {
     let binary = Binary::under_test()?;
-    let mut options = Options::of(binary.clone(), 3).flag(CHEAP);
+    let mut options = options()?;
     options.flags.extend(binary.short_log_flags(50, 20));
     Cluster::with(options, async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
@@ -145,7 +150,7 @@ fn users_come_with_a_snapshot() -> Result<()> {
                 Err(_) => tokio::time::sleep(std::time::Duration::from_millis(50)).await,
             }
         };
-        ensure!(cluster.member(away).log().contains("applied snapshot"), "no snapshot was applied");
+        cluster.wait_logged(away, "applied snapshot").await?;
         put(cluster, away, &token, "a").await?;
         get(cluster, away, &token, "a").await?;
         let denied = get(cluster, away, &token, "b").await.expect_err("not alice's");

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT},
+    cluster::{Cluster, Options, READY_LIMIT, until},
     http,
 };
 
@@ -91,7 +91,14 @@ fn what_a_follower_took_survives_its_death() -> Result<()> {
         put(cluster, leader, "meanwhile", "value=1").await?;
         cluster.restart(follower).await?;
         let request = "GET /v2/keys/meanwhile?quorum=true";
-        ensure!(ask(cluster, follower, request, "").await?.0 == 200, "the entry is applied");
+        let read = async || {
+            ensure!(
+                ask(cluster, follower, request, "").await?.0 == 200,
+                "the entry is not applied"
+            );
+            Ok(())
+        };
+        until(read, READY_LIMIT).await?;
         wait_gone(cluster, follower, "soon").await?;
         let before = equal_keys(cluster).await?;
         ensure!(before.contains(r#""key":"/a/19","value":"19""#), "{before}");
@@ -178,13 +185,10 @@ fn a_snapshot_of_the_leader_brings_the_keys() -> Result<()> {
     })
 }
 
-/// Members of etcd 3.5 and of this release share keys, and send each other their stores. Needs
-/// `OXETCD_REFERENCE_ETCD`.
+/// Members of etcd 3.5 and of this release share keys, and send each other their stores.
 #[test]
+#[ignore = "needs etcd"]
 fn keys_are_shared_with_members_of_etcd() -> Result<()> {
-    if std::env::var_os("OXETCD_REFERENCE_ETCD").is_none() {
-        return Ok(());
-    }
     let reference = Binary::reference()?;
     let mut options = options(3);
     options.flags.extend(reference.short_log_flags(100, 20));

@@ -1,7 +1,5 @@
 //! One connection to a server, with the stubs of every service and short forms of common calls.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result};
 use api::{
     etcdserverpb::{
@@ -18,10 +16,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-/// How long a connection may take.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// How long an answer may take to begin: a hanging server shall fail a test, not hang it.
-const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+use crate::PATIENCE;
 
 /// All services over one HTTP/2 connection, but for watches, which have their own: a watch may
 /// wait for its first answer without end. Clones share the connections.
@@ -46,9 +41,9 @@ pub struct Client {
 impl Client {
     /// Connects to a server at a URL such as `http://127.0.0.1:2379`.
     pub async fn connect(url: &str) -> Result<Client> {
-        let endpoint = Endpoint::from_shared(url.to_owned())?.connect_timeout(CONNECT_LIMIT);
+        let endpoint = Endpoint::from_shared(url.to_owned())?.connect_timeout(PATIENCE);
         let watch_channel = endpoint.connect_lazy();
-        let endpoint = endpoint.timeout(ANSWER_LIMIT);
+        let endpoint = endpoint.timeout(PATIENCE);
         let channel = endpoint.connect().await.with_context(|| format!("connect to {url}"))?;
         let limit = usize::MAX;
         Ok(Client {

@@ -54,6 +54,11 @@ impl Writer {
         self
     }
 
+    /// Makes one write, which must succeed.
+    pub async fn write(&mut self, client: &mut Client) -> Result<()> {
+        Ok(self.write_once(client).await?)
+    }
+
     /// How many writes were acknowledged since the last [`verify`].
     pub fn acknowledged(&self) -> usize {
         self.acknowledged.len()

@@ -27,3 +27,6 @@ pub mod rights;
 pub mod tool;
 pub mod watching;
 pub mod wire;
+
+/// How long a test waits for something that must happen. An unoptimized server on a busy machine is slow.
+pub const PATIENCE: std::time::Duration = std::time::Duration::from_secs(120);

@@ -16,13 +16,9 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use tempfile::TempDir;
 
-use crate::client::Client;
+use crate::{PATIENCE, client::Client};
 pub use cluster::binary::{Binary, Kind};
 
-/// How long a server may take until it answers; a debug build on a busy machine is slow.
-const READY_LIMIT: Duration = Duration::from_secs(30);
-/// How long a server may take to end after SIGTERM.
-const EXIT_LIMIT: Duration = Duration::from_secs(20);
 /// Pause between two looks at a process that is starting or ending.
 const POLL: Duration = Duration::from_millis(10);
 
@@ -102,7 +98,7 @@ impl Member {
         // SAFETY: `kill` touches no memory; the child was not waited for, so the id is its own.
         let sent = unsafe { libc::kill(pid as libc::pid_t, libc::SIGTERM) };
         ensure!(sent == 0, "send SIGTERM: {}", std::io::Error::last_os_error());
-        let deadline = Instant::now() + EXIT_LIMIT;
+        let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
             let child = self.child.as_mut().context("the member is not running")?;
             if let Some(status) = child.try_wait()? {
@@ -113,7 +109,7 @@ impl Member {
             }
             tokio::time::sleep(POLL).await;
         }
-        bail!("still running {EXIT_LIMIT:?} after SIGTERM\n{}", self.log_tail())
+        bail!("still running {PATIENCE:?} after SIGTERM\n{}", self.log_tail())
     }
 
     /// A new connection to this member.
@@ -165,9 +161,9 @@ impl Member {
     }
 
     /// The same once it holds `text`: lines are written a moment after what they tell of. Panics when
-    /// that takes longer than ten seconds.
+    /// that takes longer than [`PATIENCE`].
     pub async fn log_with(&self, text: &str) -> String {
-        let deadline = Instant::now() + Duration::from_secs(10);
+        let deadline = Instant::now() + PATIENCE;
         loop {
             let log = self.log();
             if log.contains(text) {
@@ -212,7 +208,7 @@ impl Member {
     }
 
     async fn wait_ready(&mut self) -> Result<()> {
-        let deadline = Instant::now() + READY_LIMIT;
+        let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
             let child = self.child.as_mut().expect("spawned by the caller");
             if let Some(status) = child.try_wait()? {
@@ -231,7 +227,7 @@ impl Member {
             }
             tokio::time::sleep(POLL).await;
         }
-        bail!("not ready within {READY_LIMIT:?}\n{}", self.log_tail())
+        bail!("not ready within {PATIENCE:?}\n{}", self.log_tail())
     }
 
     fn own_arguments(&self) -> Vec<String> {

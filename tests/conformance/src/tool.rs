@@ -5,15 +5,11 @@ use std::{
     path::PathBuf,
     process::{Command, Output, Stdio},
     sync::mpsc::{self, RecvTimeoutError},
-    time::Duration,
 };
 
 use anyhow::{Context, Result, ensure};
 
-use crate::member::Member;
-
-/// How long a command may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::{PATIENCE, member::Member};
 
 /// The executable of this build, whatever the one under test is.
 pub fn oxetcd() -> Result<PathBuf> {
@@ -32,17 +28,19 @@ pub fn etcdctl(member: &Member, words: &[&str], input: &[u8]) -> Result<Output> 
             command.env_remove(name);
         }
     }
+    command.envs(["ETCDCTL_DIAL_TIMEOUT", "ETCDCTL_COMMAND_TIMEOUT"].map(|name| (name, "60s")));
     command.args(["ctl", "--endpoints", &member.client_url()]).args(words);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().context("start etcdctl")?;
     // A tool that needs no input may have ended.
     let _ = child.stdin.take().context("stdin")?.write_all(input);
     // A command that waits for what never comes fails the test, not the machine.
-    let id = child.id().to_string();
+    let id = libc::pid_t::try_from(child.id())?;
     let (done, wait) = mpsc::channel::<()>();
     let watchdog = std::thread::spawn(move || {
         if wait.recv_timeout(PATIENCE) == Err(RecvTimeoutError::Timeout) {
-            let _ = Command::new("kill").arg(&id).status();
+            // SAFETY: `kill` touches no memory.
+            unsafe { libc::kill(id, libc::SIGKILL) };
         }
     });
     let output = child.wait_with_output();

@@ -12,7 +12,7 @@ use tonic::{Request, Status, Streaming};
 use crate::client::Client;
 
 /// How long an expected message may take.
-pub const MESSAGE_LIMIT: Duration = Duration::from_secs(10);
+pub const MESSAGE_LIMIT: Duration = crate::PATIENCE;
 /// How long silence must last to count as "nothing is sent".
 pub const SILENCE: Duration = Duration::from_millis(300);
 

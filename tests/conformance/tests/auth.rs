@@ -1,6 +1,9 @@
 //! Logins, tokens, users over restarts, and what never reaches the disk.
 
-use std::{path::Path, time::Duration};
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use anyhow::Result;
 use api::{
@@ -112,7 +115,10 @@ async fn tokens_end_with_what_they_stand_for() -> Result<()> {
 }
 
 /// Watches the key that alice may read, takes her role from her, and answers what the watch says next.
-async fn watch_without_its_right(extra: &[&str]) -> Result<Option<pb::WatchResponse>> {
+async fn watch_without_its_right(
+    extra: &[&str],
+    limit: Duration,
+) -> Result<Option<pb::WatchResponse>> {
     let (_member, mut client) = guarded(&[&[CHEAP], extra].concat()).await?;
     let (root, alice) = (login(&mut client, "root").await?, login(&mut client, "alice").await?);
     let create = pb::WatchCreateRequest { key: "a".into(), ..Default::default() };
@@ -129,15 +135,17 @@ async fn watch_without_its_right(extra: &[&str]) -> Result<Option<pb::WatchRespo
     let (name, role) = ("alice".to_owned(), "alice-a-READWRITE".to_owned());
     let revoke = pb::AuthUserRevokeRoleRequest { name, role };
     client.auth.user_revoke_role(with_token(revoke, &root)).await?;
-    tokio::time::timeout(Duration::from_secs(3), stream.next()).await.ok().transpose()
+    stream.next_within(limit).await
 }
 
 #[tokio::test]
 async fn watches_end_with_their_right_if_asked() -> Result<()> {
-    let end = watch_without_its_right(&["--watch-needs-right"]).await?.expect("the watch ends");
+    let end = watch_without_its_right(&["--watch-needs-right"], conformance::PATIENCE)
+        .await?
+        .expect("the watch ends");
     let reason = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
     assert!(end.canceled && end.cancel_reason == reason, "{end:?}");
-    assert_eq!(watch_without_its_right(&[]).await?, None, "as in etcd");
+    assert_eq!(watch_without_its_right(&[], Duration::from_secs(3)).await?, None, "as in etcd");
     Ok(())
 }
 
@@ -145,11 +153,16 @@ async fn watches_end_with_their_right_if_asked() -> Result<()> {
 async fn an_unused_token_ends_and_a_used_one_does_not() -> Result<()> {
     let (_member, mut client) = guarded(&[CHEAP, "--auth-token-ttl=2"]).await?;
     let idle = login(&mut client, "alice").await?;
+    let mut last_use = Instant::now();
     let used = login(&mut client, "alice").await?;
-    // Six times half a life.
-    for _ in 0..6 {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        get_as(&mut client, &used, "a").await?;
+    for _ in 0..10 {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        let sent = Instant::now();
+        match get_as(&mut client, &used, "a").await {
+            Ok(()) => last_use = sent,
+            // On a slow machine, the pause between two uses can be longer than the token's life.
+            Err(status) => assert!(last_use.elapsed() > Duration::from_millis(1900), "{status}"),
+        }
     }
     assert_eq!(refused(get_as(&mut client, &idle, "a").await).0, Code::Unauthenticated);
     Ok(())
@@ -313,7 +326,10 @@ async fn no_password_reaches_the_disk() -> Result<()> {
             files.extend(std::fs::read_dir(&path)?.filter_map(|entry| Some(entry.ok()?.path())));
             continue;
         }
+        // Most of a WAL segment is preallocated zeros, which are slow to search.
         let content = std::fs::read(&path)?;
+        let content =
+            content.chunks(4096).filter(|block| *block != [0; 4096]).collect::<Vec<_>>().concat();
         looked_at += usize::from(content.windows(3).any(|part| part == b"bob"));
         for secret in SECRETS {
             let found = content.windows(secret.len()).any(|part| part == secret.as_bytes());
@@ -347,7 +363,7 @@ async fn thousands_of_clients_come_back() -> Result<()> {
 
 #[tokio::test]
 async fn logins_do_not_hold_up_writes() -> Result<()> {
-    let (_member, mut client) = guarded(&[]).await?;
+    let (_member, mut client) = guarded(&["--unsafe-no-fsync"]).await?;
     let token = login(&mut client, "alice").await?;
     let mut logins = tokio::task::JoinSet::new();
     for n in 0..50 {

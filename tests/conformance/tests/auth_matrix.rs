@@ -24,7 +24,6 @@ async fn every_call_is_judged_as_in_etcd_3_7() -> Result<()> {
     let found = matrix::text(&matrix::run(&member).await?);
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(transcript(), &found)?;
-        return Ok(());
     }
     let expected = std::fs::read_to_string(transcript()).context("read the transcript")?;
     let differing = differences(&expected, &found);
@@ -64,12 +63,9 @@ const OF_3_5: &[(&str, &str)] = &[
     ("Watch/Watch from work on", "GHSA-xg4h-6gfc-h4m8: 3.5.30 lets an open end pass"),
 ];
 
-/// Needs `OXETCD_REFERENCE_ETCD`.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn only_known_answers_differ_from_etcd_3_5() -> Result<()> {
-    if std::env::var_os("OXETCD_REFERENCE_ETCD").is_none() {
-        return Ok(());
-    }
     let reference = Member::start(&Binary::reference()?, &ARGUMENTS).await?;
     let theirs = matrix::run(&reference).await?;
     let member = Member::under_test(&ARGUMENTS).await;

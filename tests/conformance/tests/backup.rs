@@ -18,14 +18,12 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use client::{client::Client, config::Config, endpoint::Endpoint};
 use conformance::{
+    PATIENCE,
     member::Member,
     tool::{etcdctl, oxetcd, printed},
 };
 use serde_json::Value;
 use tempfile::TempDir;
-
-/// How long the backup may take to get somewhere.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A member with a backup, and the folder where that is.
 struct Shipped {
@@ -77,7 +75,7 @@ impl Shipped {
 
     /// Writes until the status is as wanted, and returns it.
     async fn write_until(&self, is_wanted: impl Fn(&Value) -> bool) -> Result<Value> {
-        let deadline = tokio::time::Instant::now() + PATIENCE * 2;
+        let deadline = tokio::time::Instant::now() + PATIENCE;
         loop {
             self.shipped().await?;
             let status = self.json(&["backup", "status"])?[0].take();

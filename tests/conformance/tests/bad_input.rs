@@ -292,9 +292,6 @@ async fn enumerations_without_that_value() -> Result<()> {
 #[tokio::test]
 async fn an_unknown_alarm_action_does_no_harm() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
-    if member.binary().kind() == Kind::Etcd {
-        return Ok(());
-    }
     let mut client = member.client().await;
     for action in [3, -1, i32::MAX] {
         for alarm in [0, 1, 7] {
@@ -382,9 +379,6 @@ async fn a_put_and_an_open_deletion_of_one_key() -> Result<()> {
 #[tokio::test]
 async fn keeping_the_value_of_a_key_that_is_just_deleted() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
-    if member.binary().kind() == Kind::Etcd {
-        return Ok(());
-    }
     let mut client = member.client().await;
     for (ignore_value, ignore_lease) in [(true, false), (false, true), (true, true)] {
         client.put("b", "old").await?;

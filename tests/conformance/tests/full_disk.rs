@@ -13,7 +13,7 @@ use cluster::{
     cluster::{READY_LIMIT, until},
     measure::noise,
 };
-use conformance::member::{Binary, Kind, Member};
+use conformance::member::{Binary, Member};
 use tonic::Code;
 
 /// Starts the server in a mount namespace of its own, where its data dir is a file system of SIZE MiB.
@@ -25,13 +25,8 @@ mkdir -p "$dir" && mount -t tmpfs -o size=SIZEm tmpfs "$dir" && exec BINARY "$@"
 "#;
 
 /// Starts a member, and names a file on its disk.
-async fn on_a_disk_of(mebibytes: u32) -> Result<Option<(Member, PathBuf)>> {
+async fn on_a_disk_of(mebibytes: u32) -> Result<(Member, PathBuf)> {
     let binary = Binary::under_test()?;
-    let may_mount = Command::new("unshare").args(["-m", "true"]).output();
-    if binary.kind() == Kind::Etcd || !may_mount.is_ok_and(|output| output.status.success()) {
-        eprintln!("passed over: etcd ends here, and others than root cannot mount a small disk");
-        return Ok(None);
-    }
     let dir = tempfile::tempdir()?;
     let script = dir.path().join("oxetcd-on-a-small-disk");
     let path = binary.path().display().to_string();
@@ -43,7 +38,7 @@ async fn on_a_disk_of(mebibytes: u32) -> Result<Option<(Member, PathBuf)>> {
     let member = Member::start(&Binary::at(&script)?, &[]).await?;
     let root = format!("/proc/{}/root{}", member.pid()?, member.data_dir().display());
     let ballast = Path::new(&root).join("something-else");
-    Ok(Some((member, ballast)))
+    Ok((member, ballast))
 }
 
 /// Fills the disk with another file to the last byte.
@@ -95,8 +90,9 @@ fn follow_the_doctor(member: &Member) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs mount namespaces"]
 async fn deleting_a_third_of_the_data_frees_a_disk_that_has_no_space_for_a_copy() -> Result<()> {
-    let Some((mut member, _)) = on_a_disk_of(190).await? else { return Ok(()) };
+    let (mut member, _) = on_a_disk_of(190).await?;
     let (mut client, value) = (member.client().await, noise(1_000_000));
     let stored = put_until_full(&member, "k", &value).await?;
     assert!(stored > 90, "the WAL must leave most of the disk to the backend, not {stored} MB");
@@ -115,8 +111,9 @@ async fn deleting_a_third_of_the_data_frees_a_disk_that_has_no_space_for_a_copy(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs mount namespaces"]
 async fn a_member_on_a_full_disk_reads_deletes_and_recovers() -> Result<()> {
-    let Some((mut member, ballast)) = on_a_disk_of(150).await? else { return Ok(()) };
+    let (mut member, ballast) = on_a_disk_of(150).await?;
     let mut client = member.client().await;
     client.put("first", "1").await?;
     // Something else fills the disk.
@@ -145,8 +142,9 @@ async fn a_member_on_a_full_disk_reads_deletes_and_recovers() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs mount namespaces"]
 async fn delete_compact_and_defragment_free_a_disk_without_a_byte_left() -> Result<()> {
-    let Some((mut member, ballast)) = on_a_disk_of(200).await? else { return Ok(()) };
+    let (mut member, ballast) = on_a_disk_of(200).await?;
     let mut client = member.client().await;
     for number in 0..50 {
         client.put(format!("k{number}"), noise(1_000_000)).await?;

@@ -305,11 +305,8 @@ async fn said(member: &Member, request: &str) -> Result<(u16, Option<String>, Ve
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_real_etcd_answers_the_same() -> Result<()> {
-    if std::env::var_os("OXETCD_REFERENCE_ETCD").is_none() {
-        eprintln!("skipped: OXETCD_REFERENCE_ETCD names no real etcd");
-        return Ok(());
-    }
     let reference = Binary::reference()?;
     let old = reference.kind() == Kind::Etcd && reference.release() < (3, 6);
     let ours = Member::under_test(&[]).await;

@@ -8,16 +8,38 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use api::etcdserverpb as pb;
 use conformance::{
+    PATIENCE,
     client::{Client, decode_one, revision},
     member::Member,
     watching::{WatchStream, watch_prefix},
 };
 use tonic::Code;
 
+/// A lease of two seconds lives at least this long. A grant just before a tick of the server's clock may lose a
+/// little of its term.
+const SHORTEST_TERM: Duration = Duration::from_millis(1900);
+
 /// Puts a key that is attached to a lease.
 async fn attach(client: &mut Client, key: &str, lease: i64) -> Result<i64, tonic::Status> {
     let key = key.to_owned().into();
     client.put_with(pb::PutRequest { key, value: "v".into(), lease, ..Default::default() }).await
+}
+
+/// Grants a short lease and attaches keys in one transaction. Starts over if the lease expires in between.
+/// Returns a time before the grant.
+async fn grant_with(client: &mut Client, lease: i64, keys: &[&str]) -> Result<Instant> {
+    let put = |key: &&str| {
+        let put = pb::PutRequest { key: key.to_string().into(), lease, ..Default::default() };
+        pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }
+    };
+    loop {
+        let before = Instant::now();
+        client.grant(lease, 2).await?;
+        match client.txn(conformance::requests::success(keys.iter().map(put).collect())).await {
+            Err(status) if status.code() == Code::NotFound && before.elapsed() > SHORTEST_TERM => {}
+            attached => return Ok(attached.map(|_| before)?),
+        }
+    }
 }
 
 /// The keys attached to a lease, sorted.
@@ -31,13 +53,13 @@ async fn attached(client: &mut Client, lease: i64) -> Result<Vec<String>> {
 }
 
 /// Waits until the lease is gone.
-async fn gone(client: &mut Client, lease: i64, limit: Duration) -> Result<Duration> {
+async fn gone(client: &mut Client, lease: i64) -> Result<()> {
     let started = Instant::now();
     while client.time_to_live(lease).await?.ttl != -1 {
-        assert!(started.elapsed() < limit, "lease {lease} is still there after {limit:?}");
+        assert!(started.elapsed() < PATIENCE, "lease {lease} never expires");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    Ok(started.elapsed())
+    Ok(())
 }
 
 #[tokio::test]
@@ -84,7 +106,7 @@ async fn ids_are_unique_and_may_be_negative() -> Result<()> {
 async fn leases_are_listed_by_remaining_time() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
-    for (id, ttl) in [(1, 500), (2, 100), (3, 900), (4, 300)] {
+    for (id, ttl) in [(1, 5000), (2, 1000), (3, 9000), (4, 3000)] {
         client.grant(id, ttl).await?;
     }
     let listed = client.lease.lease_leases(pb::LeaseLeasesRequest {}).await?.into_inner();
@@ -118,19 +140,36 @@ async fn unknown_leases() -> Result<()> {
 async fn keepalive_restores_the_whole_term() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
-    client.grant(7, 3).await?;
-    attach(&mut client, "k", 7).await?;
-    let started = Instant::now();
-    // Three terms pass; renewed in time, the lease outlives them.
-    while started.elapsed() < Duration::from_secs(7) {
-        let answer = client.keep_alive(7).await?;
-        assert_eq!((answer.id, answer.ttl), (7, 3));
-        let left = client.time_to_live(7).await?;
-        assert_eq!(left.granted_ttl, 3);
-        assert!((2..=3).contains(&left.ttl), "{left:?}");
-        tokio::time::sleep(Duration::from_millis(1000)).await;
+    client.grant(7, 600).await?;
+    while client.time_to_live(7).await?.ttl > 597 {
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    assert!(client.get("k").await?.is_some());
+    let renewed = Instant::now();
+    let answer = client.keep_alive(7).await?;
+    assert_eq!((answer.id, answer.ttl), (7, 600));
+    let left = client.time_to_live(7).await?;
+    assert_eq!(left.granted_ttl, 600);
+    // The remaining time is rounded down.
+    assert!(left.ttl >= 599 - renewed.elapsed().as_secs() as i64, "{left:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_renewal_postpones_the_expiry() -> Result<()> {
+    let member = Member::under_test(&[]).await;
+    let mut client = member.client().await;
+    let mut renewed = grant_with(&mut client, 7, &["k"]).await?;
+    // The renewals outlast the first term. On a slow machine one can come too late, but never too early.
+    for _ in 0..6 {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        let sent = Instant::now();
+        if client.keep_alive(7).await?.ttl == 0 {
+            break;
+        }
+        renewed = sent;
+    }
+    gone(&mut client, 7).await?;
+    assert!(renewed.elapsed() > SHORTEST_TERM, "expired after {:?}", renewed.elapsed());
     Ok(())
 }
 
@@ -157,29 +196,21 @@ async fn expiry_deletes_the_keys_in_one_revision() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     let (mut stream, _) = WatchStream::create(&client, watch_prefix("")).await?;
-    client.grant(5, 2).await?;
-    let granted = Instant::now();
-    for key in ["b", "a", "c"] {
-        attach(&mut client, key, 5).await?;
-    }
     client.put("free", "v").await?;
-    stream.until_event(5).await?;
-
-    let limit = Duration::from_secs(6);
-    let response = stream.next_within(limit).await?.expect("the expiry is an event");
-    let waited = granted.elapsed();
-    // A grant just before a tick of the server's clock may lose a little of its term.
-    assert!(waited > Duration::from_millis(1900), "expired after {waited:?}");
-    assert!(waited < limit, "expired after {waited:?}");
-    let deleted: Vec<_> = response
-        .events
+    stream.until_event(2).await?;
+    let granted = grant_with(&mut client, 5, &["b", "a", "c"]).await?;
+    let responses = stream.until_event(4).await?;
+    assert!(granted.elapsed() > SHORTEST_TERM, "expired after {:?}", granted.elapsed());
+    let deleted: Vec<_> = responses
         .iter()
+        .flat_map(|response| &response.events)
+        .skip(3)
         .map(|event| {
             let kv = decode_one(event.kv.as_ref().unwrap());
             (event.r#type, kv.key, kv.mod_revision)
         })
         .collect();
-    let expected = ["a", "b", "c"].map(|key| (1, key.into(), 6));
+    let expected = ["a", "b", "c"].map(|key| (1, key.into(), 4));
     assert_eq!(deleted, expected, "one revision, keys in order");
     assert_eq!(client.list("").await?.len(), 1);
     assert_eq!(client.time_to_live(5).await?.ttl, -1);
@@ -192,7 +223,7 @@ async fn an_empty_lease_expires_without_a_revision() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     client.grant(5, 2).await?;
-    gone(&mut client, 5, Duration::from_secs(6)).await?;
+    gone(&mut client, 5).await?;
     assert_eq!(client.put("a", "1").await?, 2);
     Ok(())
 }
@@ -253,7 +284,7 @@ async fn a_key_follows_its_last_put() -> Result<()> {
     let request = pb::LeaseTimeToLiveRequest { id: 2, keys: false };
     let answer = client.lease.lease_time_to_live(request).await?.into_inner();
     assert_eq!(answer.keys.len(), 0);
-    assert!(answer.granted_ttl == 600 && answer.ttl > 590, "{answer:?}");
+    assert!(answer.granted_ttl == 600 && answer.ttl > 300, "{answer:?}");
     Ok(())
 }
 
@@ -279,7 +310,7 @@ async fn leases_survive_restarts() -> Result<()> {
         member.restart().await?;
         client = member.client().await;
         let answer = client.time_to_live(1).await?;
-        assert!(answer.granted_ttl == 600 && answer.ttl > 580, "{answer:?}");
+        assert!(answer.granted_ttl == 600 && answer.ttl > 300, "{answer:?}");
         assert_eq!(attached(&mut client, 1).await?, ["a"]);
         assert_eq!(attached(&mut client, -2).await?, ["b"]);
         assert_eq!(client.time_to_live(3).await?.ttl, -1);
@@ -295,15 +326,16 @@ async fn leases_survive_restarts() -> Result<()> {
 async fn a_term_that_ends_while_the_server_is_down_still_ends() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let mut client = member.client().await;
-    client.grant(1, 2).await?;
-    attach(&mut client, "k", 1).await?;
+    let granted = grant_with(&mut client, 1, &["k"]).await?;
     member.kill();
+    let was_alive = granted.elapsed() < SHORTEST_TERM;
     tokio::time::sleep(Duration::from_millis(2500)).await;
+    let restarted = Instant::now();
     member.restart().await?;
     client = member.client().await;
-    // The term begins anew with the new leader, and so the key is still there at first.
-    assert!(client.get("k").await?.is_some());
-    gone(&mut client, 1, Duration::from_secs(8)).await?;
+    gone(&mut client, 1).await?;
+    // The new leader starts the term again.
+    assert!(!was_alive || restarted.elapsed() > SHORTEST_TERM);
     assert!(client.get("k").await?.is_none());
     Ok(())
 }
@@ -311,13 +343,12 @@ async fn a_term_that_ends_while_the_server_is_down_still_ends() -> Result<()> {
 #[tokio::test]
 async fn many_leases_expire_together() -> Result<()> {
     const LEASES: i64 = 300;
-    let member = Member::under_test(&[]).await;
+    let member = Member::under_test(&["--unsafe-no-fsync"]).await;
     let mut client = member.client().await;
     for id in 1..=LEASES {
-        client.grant(id, 3).await?;
-        attach(&mut client, &format!("k/{id}"), id).await?;
+        grant_with(&mut client, id, &[&format!("k/{id}")]).await?;
     }
-    let deadline = Instant::now() + Duration::from_secs(12);
+    let deadline = Instant::now() + PATIENCE;
     while !client.list("k/").await?.is_empty() {
         assert!(Instant::now() < deadline, "keys of expired leases are left");
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -142,7 +142,20 @@ async fn every_series_is_there_and_moves_as_the_page_says() -> Result<()> {
     let member = Member::under_test(&["--snapshot-count=20", "--metrics=extensive"]).await;
     let before = scrape(&member).await?;
     let _watching = load(&member).await?;
-    let after = scrape(&member).await?;
+    // Snapshots and commits are counted in the background.
+    let deadline = tokio::time::Instant::now() + conformance::PATIENCE;
+    loop {
+        let wrong = unexpected(&before, &scrape(&member).await?);
+        if wrong.is_empty() {
+            return Ok(());
+        }
+        assert!(tokio::time::Instant::now() < deadline, "{wrong:#?}");
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+}
+
+/// Returns the series that do not appear or change as expected between two scrapes.
+fn unexpected(before: &BTreeMap<String, Family>, after: &BTreeMap<String, Family>) -> Vec<String> {
     let rows = rows();
     assert_eq!(rows.len(), 112);
     let mut wrong = Vec::new();
@@ -157,7 +170,9 @@ async fn every_series_is_there_and_moves_as_the_page_says() -> Result<()> {
         let Some(family) = after.get(name) else {
             let absent =
                 shown == "peers" || moves.starts_with("upon") || moves.starts_with("never");
-            assert!(absent, "no {name} after the load");
+            if !absent {
+                wrong.push(format!("no {name} after the load"));
+            }
             continue;
         };
         assert_eq!(family.kind, kind, "{name}");
@@ -173,8 +188,7 @@ async fn every_series_is_there_and_moves_as_the_page_says() -> Result<()> {
             wrong.push(format!("{name} does not move as expected: {moves}"));
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
-    Ok(())
+    wrong
 }
 
 /// What the alerts and panels of etcd's mixin read, with the labels that they select or group by;

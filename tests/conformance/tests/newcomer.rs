@@ -45,7 +45,7 @@ async fn a_newcomer_that_would_found_the_cluster_is_told_how_to_join_it() -> Res
         "--initial-cluster-state=new".to_owned(),
     ]);
     let _newcomer = Running(command.stdout(Stdio::null()).stderr(File::create(&log)?).spawn()?);
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + conformance::PATIENCE;
     // Once when it starts, and with each line about a request that is refused.
     let told = |text: &str| {
         let advises = |line: &&str| line.contains("--initial-cluster-state=existing");

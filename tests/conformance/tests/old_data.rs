@@ -17,7 +17,7 @@ use backend::{
 use cluster::kept;
 use conformance::{
     client::Client,
-    member::{Binary, Kind, Member},
+    member::{Binary, Member},
     plain::ask,
     tool::{etcdctl, oxetcd, printed},
 };
@@ -49,13 +49,10 @@ impl Kept {
     }
 }
 
-/// Starts today's server on the data; `None` when a real etcd is under test.
-async fn start(kept: &Kept) -> Result<Option<Member>> {
+/// Starts today's server on the data.
+async fn start(kept: &Kept) -> Result<Member> {
     let binary = Binary::under_test()?;
-    if binary.kind() == Kind::Etcd {
-        return Ok(None);
-    }
-    Ok(Some(Member::start_on(&binary, &["--enable-v2"], |dir| kept.unpack(dir)).await?))
+    Member::start_on(&binary, &["--enable-v2"], |dir| kept.unpack(dir)).await
 }
 
 /// Compares the hash of each revision, and reads what hashes do not tell.
@@ -92,7 +89,7 @@ async fn value(client: &mut Client, key: &str) -> Result<Vec<u8>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_of_format_2_that_was_stopped_opens_whole() -> Result<()> {
     let kept = Kept::open("store-format-2/stopped")?;
-    let Some(mut member) = start(&kept).await? else { return Ok(()) };
+    let mut member = start(&kept).await?;
     let mut client = member.client().await;
     assert_eq!(revision_of(&mut client).await?, kept.number("revision")?);
     let v2 = ask(&member, "GET /v2/keys/dir?recursive=true&sorted=true", &[], "").await?;
@@ -105,7 +102,7 @@ async fn a_store_of_format_2_that_was_stopped_opens_whole() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_of_format_2_that_was_killed_opens_whole() -> Result<()> {
     let kept = Kept::open("store-format-2/killed")?;
-    let Some(member) = start(&kept).await? else { return Ok(()) };
+    let member = start(&kept).await?;
     let mut client = member.client().await;
     assert_eq!(revision_of(&mut client).await?, kept.number("revision")? + 1);
     assert_eq!(value(&mut client, "last").await?, b"only in the log");
@@ -116,7 +113,7 @@ async fn a_store_of_format_2_that_was_killed_opens_whole() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_of_format_4_opens_whole() -> Result<()> {
     let kept = Kept::open("store-format-4")?;
-    let Some(member) = start(&kept).await? else { return Ok(()) };
+    let member = start(&kept).await?;
     let mut client = member.client().await;
     assert_eq!(revision_of(&mut client).await?, kept.number("revision")?);
     // The release that wrote it counted whole pages. The logical size is a little lower.

@@ -23,10 +23,6 @@ async fn alarms(client: &mut Client) -> Result<Vec<pb::AlarmMember>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_member_refuses_writes_until_there_is_room() -> Result<()> {
     let member = Member::under_test(&["--quota-backend-bytes", "2000000"]).await;
-    if member.binary().kind() == conformance::member::Kind::Etcd {
-        // etcd counts the file, which needs a defragmentation to shrink.
-        return Ok(());
-    }
     let mut client = member.client().await;
     let mut count = 0;
     let refused = loop {
@@ -82,9 +78,6 @@ async fn what_was_given_back_counts_at_once() -> Result<()> {
     // With the smallest quotas of etcd's own tests, and a larger one.
     for (quota, bytes) in [(65_536, 4_000), (200_000, 20_000), (3_000_000, 100_000)] {
         let member = Member::under_test(&["--quota-backend-bytes", &quota.to_string()]).await;
-        if member.binary().kind() == conformance::member::Kind::Etcd {
-            return Ok(());
-        }
         let mut client = member.client().await;
         for defragment in [false, true] {
             while client.put("k", noise(bytes)).await.is_ok() {}
@@ -131,9 +124,6 @@ async fn an_almost_empty_store_counts_little() -> Result<()> {
 async fn a_snapshot_taken_too_slowly_is_given_up() -> Result<()> {
     const QUOTA: u64 = 20_000_000;
     let member = Member::under_test(&["--quota-backend-bytes", &QUOTA.to_string()]).await;
-    if member.binary().kind() == conformance::member::Kind::Etcd {
-        return Ok(());
-    }
     let mut client = member.client().await;
     let fill = async |client: &mut Client, rounds: usize| -> Result<()> {
         for _ in 0..rounds {
@@ -167,10 +157,7 @@ async fn a_snapshot_taken_too_slowly_is_given_up() -> Result<()> {
 }
 
 /// Starts a member, writes so many megabytes, and asks for the compaction of all but `kept`.
-async fn sparse(flags: &[&str], megabytes: u8, kept: u8) -> Result<Option<(Member, Client)>> {
-    if conformance::member::Binary::under_test()?.kind() == conformance::member::Kind::Etcd {
-        return Ok(None);
-    }
+async fn sparse(flags: &[&str], megabytes: u8, kept: u8) -> Result<(Member, Client)> {
     let member = Member::under_test(flags).await;
     let mut client = member.client().await;
     let mut revision = 0;
@@ -180,7 +167,7 @@ async fn sparse(flags: &[&str], megabytes: u8, kept: u8) -> Result<Option<(Membe
     client.maintenance.hash(pb::HashRequest {}).await?;
     assert!(file_bytes(&member) > u64::from(megabytes) * 1_000_000);
     client.kv.compact(pb::CompactionRequest { revision, physical: false }).await?;
-    Ok(Some((member, client)))
+    Ok((member, client))
 }
 
 const DEFRAGMENTED: &str = "finished defragmenting directory";
@@ -188,7 +175,7 @@ const DEFRAGMENTED: &str = "finished defragmenting directory";
 #[tokio::test(flavor = "multi_thread")]
 async fn a_defragmentation_waits_for_the_compaction_and_shrinks_the_file() -> Result<()> {
     let slowly = ["--compaction-batch-limit=1", "--compaction-sleep-interval=300ms"];
-    let Some((mut member, mut client)) = sparse(&slowly, 12, 3).await? else { return Ok(()) };
+    let (mut member, mut client) = sparse(&slowly, 12, 3).await?;
     client.maintenance.defragment(pb::DefragmentRequest {}).await?;
     assert!(file_bytes(&member) < 4_000_000, "{}", file_bytes(&member));
     assert_eq!(gauge(&member, "etcd_disk_defrag_inflight").await?, 0.0);
@@ -202,12 +189,12 @@ async fn a_defragmentation_waits_for_the_compaction_and_shrinks_the_file() -> Re
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_defragmentation_that_a_snapshot_holds_up_answers_before_the_deadline() -> Result<()> {
-    let Some((member, mut client)) = sparse(&[], 16, 8).await? else { return Ok(()) };
+    let (member, mut client) = sparse(&[], 16, 8).await?;
     let mut other = member.client().await;
     let mut snapshot = other.maintenance.snapshot(pb::SnapshotRequest {}).await?.into_inner();
     assert!(snapshot.message().await?.is_some());
     let mut request = tonic::Request::new(pb::DefragmentRequest {});
-    request.set_timeout(std::time::Duration::from_secs(8));
+    request.set_timeout(std::time::Duration::from_secs(10));
     client.maintenance.defragment(request).await?;
     assert_eq!(gauge(&member, "etcd_disk_defrag_inflight").await?, 1.0);
     while snapshot.message().await?.is_some() {}
@@ -218,9 +205,7 @@ async fn a_defragmentation_that_a_snapshot_holds_up_answers_before_the_deadline(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_stays_mostly_free_shrinks_by_itself() -> Result<()> {
-    let Some((member, _)) = sparse(&["--auto-defrag-delay=0s"], 70, 1).await? else {
-        return Ok(());
-    };
+    let (member, _) = sparse(&["--auto-defrag-delay=0s"], 70, 1).await?;
     member.log_with(DEFRAGMENTED).await;
     assert!(file_bytes(&member) < 2_000_000, "{}", file_bytes(&member));
     Ok(())
@@ -229,7 +214,7 @@ async fn a_file_that_stays_mostly_free_shrinks_by_itself() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_defragments_above_its_threshold() -> Result<()> {
     let flags = ["--bootstrap-defrag-threshold-megabytes=3"];
-    let Some((mut member, _)) = sparse(&flags, 6, 1).await? else { return Ok(()) };
+    let (mut member, _) = sparse(&flags, 6, 1).await?;
     assert!(!member.log_with("finished scheduled compaction").await.contains(DEFRAGMENTED));
     member.kill();
     member.restart().await?;

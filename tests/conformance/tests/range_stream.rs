@@ -8,12 +8,6 @@ use conformance::{
 };
 use tonic::{Code, Status};
 
-/// A member that knows the call, or `None`: a real etcd before 3.7 has nothing to check here.
-async fn member() -> Option<Member> {
-    let member = Member::under_test(&[]).await;
-    (member.binary().release() >= (3, 7)).then_some(member)
-}
-
 async fn stream(
     client: &mut Client,
     request: pb::RangeRequest,
@@ -32,7 +26,7 @@ fn everything() -> pb::RangeRequest {
 
 #[tokio::test]
 async fn chunks_join_to_the_range() -> Result<()> {
-    let Some(member) = member().await else { return Ok(()) };
+    let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     for i in 0..700 {
         client.put(format!("k/{i:04}"), vec![b'v'; i * 7 % 3000]).await?;
@@ -70,7 +64,7 @@ async fn chunks_join_to_the_range() -> Result<()> {
 
 #[tokio::test]
 async fn all_chunks_are_of_one_revision() -> Result<()> {
-    let Some(member) = member().await else { return Ok(()) };
+    let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     for i in 0..200 {
         client.put(format!("k/{i:03}"), vec![b'0'; 20_000]).await?;
@@ -95,7 +89,7 @@ async fn all_chunks_are_of_one_revision() -> Result<()> {
 
 #[tokio::test]
 async fn what_it_does_not_do() -> Result<()> {
-    let Some(mut member) = member().await else { return Ok(()) };
+    let mut member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     client.put("k", "v").await?;
     let base = everything();

@@ -17,7 +17,7 @@ use conformance::member::Member;
 use tokio::{sync::mpsc, time::timeout};
 
 /// Long enough for anything that should happen, on a busy machine.
-const LONG: Duration = Duration::from_secs(20);
+const LONG: Duration = conformance::PATIENCE;
 /// Long enough to show that something does not happen.
 const SHORT: Duration = Duration::from_millis(300);
 
@@ -30,9 +30,9 @@ async fn a_lock_has_one_owner_and_a_queue() {
     let member = Member::under_test(&[]).await;
     let client = client(&member).await;
     let sessions = [
-        Session::new(&client, 10).await.unwrap(),
-        Session::new(&client, 10).await.unwrap(),
-        Session::new(&client, 10).await.unwrap(),
+        Session::new(&client, 600).await.unwrap(),
+        Session::new(&client, 600).await.unwrap(),
+        Session::new(&client, 600).await.unwrap(),
     ];
     let mut first = Mutex::new(&sessions[0], "l");
     first.lock().await.unwrap();
@@ -41,7 +41,16 @@ async fn a_lock_has_one_owner_and_a_queue() {
     first.lock().await.unwrap();
 
     let mut second = Mutex::new(&sessions[1], "l");
-    assert!(timeout(SHORT, second.lock()).await.is_err());
+    let queued = async {
+        while client.kv().get_prefix("l/").await.unwrap().count < 2 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        tokio::time::sleep(SHORT).await;
+    };
+    tokio::select! {
+        locked = second.lock() => panic!("the lock has two owners: {locked:?}"),
+        () = queued => {}
+    }
     let mut third = Mutex::new(&sessions[2], "l");
     let waiting = async { timeout(LONG, third.lock()).await.unwrap().unwrap() };
     let leaving = async {
@@ -58,9 +67,10 @@ async fn a_lock_has_one_owner_and_a_queue() {
 async fn a_lock_goes_with_its_session() {
     let member = Member::under_test(&[]).await;
     let client = client(&member).await;
-    let lost = Session::new(&client, 10).await.unwrap();
+    let lost = Session::new(&client, 600).await.unwrap();
     Mutex::new(&lost, "l").lock().await.unwrap();
-    let heir = Session::new(&client, 10).await.unwrap();
+    // It learns of its revocation at its next renewal, after a third of its TTL.
+    let heir = Session::new(&client, 20).await.unwrap();
     let mut mutex = Mutex::new(&heir, "l");
     let (locked, ()) = tokio::join!(timeout(LONG, mutex.lock()), async {
         lost.close().await.unwrap();
@@ -68,11 +78,13 @@ async fn a_lock_goes_with_its_session() {
     locked.unwrap().unwrap();
 
     // A place whose lease is gone is no lock.
-    let owner = Session::new(&client, 10).await.unwrap();
+    let owner = Session::new(&client, 600).await.unwrap();
     Mutex::new(&owner, "m").lock().await.unwrap();
     let mut late = Mutex::new(&heir, "m");
     let (locked, ()) = tokio::join!(timeout(LONG, late.lock()), async {
-        tokio::time::sleep(SHORT).await;
+        while client.kv().get_prefix("m/").await.unwrap().count < 2 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
         client.lease_revoke(LeaseRevokeRequest { id: heir.lease() }).await.unwrap();
         owner.close().await.unwrap();
     });
@@ -93,7 +105,7 @@ async fn an_election_has_one_leader_after_the_other() {
     };
 
     let (one, two) =
-        (Session::new(&client, 10).await.unwrap(), Session::new(&client, 10).await.unwrap());
+        (Session::new(&client, 600).await.unwrap(), Session::new(&client, 600).await.unwrap());
     let mut first = Election::new(&one, "e");
     let mut second = Election::new(&two, "e");
     first.campaign("first").await.unwrap();

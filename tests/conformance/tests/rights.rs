@@ -16,10 +16,10 @@ async fn permissions_with_one_start_are_those_of_etcd_3_7() -> Result<()> {
     let file = path.join("roles.txt");
     if std::env::var_os("UPDATE").is_some() {
         std::fs::create_dir_all(path)?;
-        std::fs::write(file, &found)?;
-        return Ok(());
+        std::fs::write(&file, &found)?;
     }
     let expected = std::fs::read_to_string(file).context("read what etcd made of the roles")?;
+    assert_eq!(found.lines().count(), expected.lines().count());
     for (expected, found) in expected.lines().zip(found.lines()) {
         assert_eq!(found, expected);
     }

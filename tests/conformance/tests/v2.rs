@@ -12,12 +12,11 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use conformance::{
+    PATIENCE,
     member::Member,
     plain::{Answer, Exchange, ask, open},
 };
 
-/// How long something may take that comes by itself.
-const LIMIT: Duration = Duration::from_secs(60);
 const FORM: &str = "application/x-www-form-urlencoded";
 
 fn transcript(name: &str) -> PathBuf {
@@ -36,7 +35,7 @@ struct Session {
 impl Session {
     /// Waits until all is told to the cluster that a new member tells.
     async fn new(member: Member) -> Result<Session> {
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + PATIENCE;
         loop {
             let answer = ask(&member, "GET /v2/keys", &[], "").await?;
             ensure!(Instant::now() < deadline, "the index never was 3: {answer:?}");
@@ -85,7 +84,7 @@ impl Session {
                 return Ok(None);
             }
             "gone:" => {
-                let deadline = Instant::now() + LIMIT;
+                let deadline = Instant::now() + PATIENCE;
                 loop {
                     let answer = self.ask(&format!("GET {rest}"), FORM, "").await?;
                     ensure!(Instant::now() < deadline, "still there: {answer:?}");
@@ -190,7 +189,9 @@ fn base64(text: &str) -> String {
 
 #[tokio::test]
 async fn the_transcript_is_that_of_etcd_3_4() -> Result<()> {
-    let mut session = Session::new(Member::under_test(&["--enable-v2"]).await).await?;
+    // Some keys live for one second, in which the next requests must arrive, so nothing waits for the disk.
+    let member = Member::under_test(&["--enable-v2", "--unsafe-no-fsync"]).await;
+    let mut session = Session::new(member).await?;
     let requests = std::fs::read_to_string(transcript("v2-requests.txt"))?;
     let mut answers = String::new();
     for line in requests.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
@@ -199,8 +200,7 @@ async fn the_transcript_is_that_of_etcd_3_4() -> Result<()> {
         answers += &format!("> {line}\n{}\n", came.trim_end_matches('\n'));
     }
     if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(transcript("v2-answers.txt"), answers)?;
-        return Ok(());
+        std::fs::write(transcript("v2-answers.txt"), &answers)?;
     }
     let expected = std::fs::read_to_string(transcript("v2-answers.txt"))?;
     let (theirs, ours): (Vec<_>, Vec<_>) =

@@ -387,9 +387,11 @@ async fn periodic_progress_is_sent_to_idle_watchers_that_asked() -> Result<()> {
     let (mut stream, _) = WatchStream::create(&client, asked).await?;
     let (mut silent, _) = WatchStream::create(&client, watch_key("a")).await?;
     let at = client.put("other", "1").await?;
-    // The first may have been on its way before the put.
-    let mut seen = 0;
-    for _ in 0..3 {
+    // Some may have been sent before the put.
+    let (mut seen, mut count) = (0, 0);
+    while seen < at || count < 3 {
+        count += 1;
+        assert!(count < 600, "the progress stays at revision {seen}");
         let response = stream.next().await?;
         assert_eq!(response.watch_id, 3, "{response:?}");
         assert!(response.events.is_empty() && !response.created, "{response:?}");

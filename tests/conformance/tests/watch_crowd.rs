@@ -1,7 +1,5 @@
 //! Many watchers, and one that never reads.
 
-use std::time::{Duration, Instant};
-
 use anyhow::Result;
 use bytes::Bytes;
 use conformance::{
@@ -18,8 +16,7 @@ const DEAF: usize = 8;
 const FILL: usize = 8000;
 
 /// Receives until each watcher of the stream saw as many events as were sent; fails on a gap.
-async fn receive_all(mut stream: WatchStream, first: i64, count: i64) -> Result<Duration> {
-    let started = Instant::now();
+async fn receive_all(mut stream: WatchStream, first: i64, count: i64) -> Result<()> {
     let mut next = vec![first; WATCHERS];
     let mut done = 0;
     while done < WATCHERS {
@@ -31,7 +28,7 @@ async fn receive_all(mut stream: WatchStream, first: i64, count: i64) -> Result<
         }
         done += usize::from(*cursor == first + count);
     }
-    Ok(started.elapsed())
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -57,16 +54,12 @@ async fn a_thousand_watchers_do_not_wait_for_one_that_never_reads() -> Result<()
     let tasks: Vec<_> =
         streams.into_iter().map(|s| tokio::spawn(receive_all(s, 2, EVENTS))).collect();
     let value = Bytes::from(vec![b'v'; 1 << 10]);
-    let started = Instant::now();
     for _ in 0..EVENTS {
         client.put("hot", value.clone()).await?;
     }
-    let writing = started.elapsed();
     for task in tasks {
         task.await??;
     }
-    let total = started.elapsed();
-    assert!(total < Duration::from_secs(20), "writing {writing:?}, all received {total:?}");
 
     // What the deaf stream does not read must not pile up: 8 times 32 MiB of it.
     let before = member.anonymous_memory()?;

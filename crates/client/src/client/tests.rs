@@ -195,9 +195,16 @@ async fn a_deadline_ends_a_call_and_says_why_nothing_was_connected() {
     assert_eq!(error, Error::DeadlineExceeded { connecting: None });
     let dead = test_ports::reserve().unwrap();
     let nobody = Client::new(config(&[dead])).await.unwrap();
-    let error = nobody.with_timeout(timeout).range(kv::get("a")).await.unwrap_err();
     let why =
         format!("transport: Error while dialing: dial tcp {dead}: connect: connection refused");
+    // On a busy machine, a deadline can pass before the first attempt to connect has failed.
+    let mut error = Error::DeadlineExceeded { connecting: None };
+    for _ in 0..600 {
+        error = nobody.with_timeout(timeout).range(kv::get("a")).await.unwrap_err();
+        if error != (Error::DeadlineExceeded { connecting: None }) {
+            break;
+        }
+    }
     assert_eq!(error, Error::DeadlineExceeded { connecting: Some(why) });
 }
 

@@ -48,7 +48,7 @@ fn moto() -> (Moto, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs an S3 server in S3_SERVER, or moto_server"]
+#[ignore = "needs S3"]
 async fn objects_are_stored_on_a_real_server() {
     // Keys are always given: nothing is ever asked for them.
     let variable = |name: &str, other: &str| std::env::var(name).unwrap_or(other.to_owned());

@@ -8,6 +8,7 @@ use cluster::{
 };
 
 use super::{damage, flip};
+use crate::patient::{Patient, patiently};
 
 pub(super) const VALUE: &str = "<a value to be damaged>";
 pub(super) const LOG: &str = "member/wal/0000000000000000-0000000000000000.wal";
@@ -32,8 +33,7 @@ pub(super) fn expect(
 /// Puts a key, and waits until all running members have it.
 pub(super) async fn spread(cluster: &mut Cluster, key: &str, value: &str) -> Result<()> {
     let running = cluster.running();
-    let put = async || Ok(cluster.connection(running[0]).put(key, value).await.map(drop)?);
-    until(put, READY_LIMIT).await?;
+    cluster.put_patiently(running[0], key, value).await?;
     for slot in running {
         has(cluster, slot, key, value).await?;
     }
@@ -128,8 +128,8 @@ fn a_learner_goes_on_when_the_five_voters_are_gone_damaged_or_behind() -> Result
         is_refused(cluster, 0).await?;
         cluster.restart(5).await?;
         has(cluster, 5, "second", "kept").await?;
-        ensure!(cluster.connection(5).get("third", false).await?.is_none());
-        ensure!(cluster.connection(5).put("fourth", "new").await? > 1000);
+        ensure!(cluster.get_patiently(5, "third").await?.is_none());
+        ensure!(cluster.put_patiently(5, "fourth", "new").await? > 1000);
         Ok(())
     })
 }
@@ -221,12 +221,12 @@ fn a_replacement_goes_on_after_the_removal_and_after_the_addition() -> Result<()
             cluster.member(slot).terminate().await?;
             until(async || cluster.remove(slot).await, READY_LIMIT).await?;
             if was_added {
-                cluster.add(slot, false).await?;
+                until(async || cluster.add(slot, false).await, READY_LIMIT).await?;
             }
             expect(replace(cluster, slot, 0)?, true, &["Start it."])?;
             cluster.restart(slot).await?;
             has(cluster, slot, "key", VALUE).await?;
-            ensure!(cluster.members().await?.len() == 3);
+            ensure!(patiently(async || cluster.members().await).await?.len() == 3);
         }
         Ok(())
     })

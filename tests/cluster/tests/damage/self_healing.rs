@@ -16,17 +16,10 @@ use super::{
     damage, flip,
     recovery::{LOG, VALUE, expect, has, spread},
 };
+use crate::patient::{Patient, patiently};
 
 fn healing() -> Result<Options> {
     Ok(Options::of(Binary::under_test()?, 3).flag("--self-heal"))
-}
-
-async fn logs(cluster: &mut Cluster, slot: usize, text: &str) -> Result<()> {
-    let look = async || {
-        ensure!(cluster.member(slot).log().contains(text), "slot {slot} has not logged {text:?}");
-        Ok(())
-    };
-    until(look, READY_LIMIT).await
 }
 
 /// Waits until a member exits with an error that contains all of these texts, and returns the error.
@@ -133,7 +126,7 @@ fn of_two_recovered_clusters_the_later_one_stops_and_can_overrule_the_other() ->
             expect(etcdutl(cluster, "recover --yes", &[slot], "")?, true, &["Recovered"])?;
         }
         cluster.restart(1).await?;
-        cluster.connection(1).put("only", "on the second").await?;
+        cluster.put_patiently(1, "only", "on the second").await?;
         cluster.member(0).start()?;
         let error =
             exits(cluster, 1, &["split brain", "write that the recovered cluster lacks"]).await?;
@@ -142,7 +135,7 @@ fn of_two_recovered_clusters_the_later_one_stops_and_can_overrule_the_other() ->
 
         expect(follow(cluster, &error, "--overrule")?, true, &["Recovered"])?;
         cluster.member(1).start()?;
-        logs(cluster, 0, "has been fenced").await?;
+        cluster.wait_logged(0, "has been fenced").await?;
         wait_for_voters(cluster, 1, 2).await?;
         cluster.member(2).start()?;
         wait_for_voters(cluster, 1, 3).await?;
@@ -175,7 +168,7 @@ fn a_member_with_newer_writes_reports_them_and_does_not_rejoin() -> Result<()> {
         cluster.member(0).terminate().await?;
         cluster.wait_ready(READY_LIMIT).await?;
         for number in 0..5 {
-            cluster.connection(1).put("late", &number.to_string()).await?;
+            cluster.put_patiently(1, "late", &number.to_string()).await?;
         }
         has(cluster, 2, "late", "4").await?;
         cluster.member(1).terminate().await?;
@@ -184,7 +177,7 @@ fn a_member_with_newer_writes_reports_them_and_does_not_rejoin() -> Result<()> {
         cluster.restart(0).await?;
         cluster.member(1).start()?;
         let error = exits(cluster, 1, &["holds 5 committed writes", "does not rejoin"]).await?;
-        ensure!(cluster.members().await?.len() == 1);
+        ensure!(patiently(async || cluster.members().await).await?.len() == 1);
         expect(follow(cluster, &error, "--discard-writes")?, true, &[])?;
         cluster.member(1).start()?;
         has(cluster, 1, "key", VALUE).await
@@ -203,9 +196,12 @@ fn a_member_that_cannot_heal_keeps_serving_and_one_that_waits_blocks_no_recovery
         std::fs::rename(&wal, &elsewhere)?;
         std::os::unix::fs::symlink(&elsewhere, &wal)?;
         cluster.member(2).start()?;
-        logs(cluster, 2, "cannot heal, so it keeps serving").await?;
+        cluster.wait_logged(2, "cannot heal, so it keeps serving").await?;
         spread(cluster, "later", "2").await?;
-        ensure!(cluster.id_of(2).await? == old && cluster.members().await?.len() == 3);
+        ensure!(
+            cluster.id_of(2).await? == old
+                && patiently(async || cluster.members().await).await?.len() == 3
+        );
 
         (1..3).for_each(|slot| cluster.member(slot).kill());
         std::fs::remove_file(&wal)?;
@@ -218,7 +214,7 @@ fn a_member_that_cannot_heal_keeps_serving_and_one_that_waits_blocks_no_recovery
             [("NOTIFY_SOCKET", path.display().to_string()), ("WATCHDOG_USEC", "400000".to_owned())];
         cluster.member(2).environment = environment.to_vec();
         cluster.member(2).start()?;
-        logs(cluster, 2, "waiting to be replaced").await?;
+        cluster.wait_logged(2, "waiting to be replaced").await?;
         for _ in 0..5 {
             let mut message = [0; 64];
             let length = systemd.recv(&mut message)?;
@@ -232,7 +228,7 @@ fn a_member_that_cannot_heal_keeps_serving_and_one_that_waits_blocks_no_recovery
 }
 
 #[test]
-#[ignore = "needs etcd 3.5 or newer: OXETCD_REFERENCE_ETCD"]
+#[ignore = "needs etcd"]
 fn old_members_are_fenced_by_a_survivor_that_was_exported_to_etcd() -> Result<()> {
     Cluster::with(Options::of(Binary::under_test()?, 3), async |cluster| {
         spread(cluster, "key", VALUE).await?;

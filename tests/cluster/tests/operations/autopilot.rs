@@ -6,6 +6,7 @@ use cluster::{
     cluster::{Cluster, Options, READY_LIMIT, until},
 };
 
+use crate::patient::Patient;
 use crate::{Ctl, add_learner, logged, measured, options};
 
 const LIST: &str = "member list --replication";
@@ -17,7 +18,7 @@ fn addresses(cluster: &Cluster) -> Vec<String> {
 /// Kills the third member and starts a learner; waits until that has taken its place.
 async fn replace_the_third(cluster: &mut Cluster) -> Result<()> {
     let (ctl, dead) = (Ctl::at(cluster, 0)?, cluster.id_of(2).await?);
-    cluster.connection(0).put("key", "value").await?;
+    cluster.put_patiently(0, "key", "value").await?;
     cluster.member(2).kill();
     let silent = format!("oxetcd_member_state{{member_id=\"{dead:x}\",state=\"silent\"}} 1");
     measured(&addresses(cluster), &[&silent, "oxetcd_cluster_failure_tolerance 0"]).await?;
@@ -29,7 +30,7 @@ async fn replace_the_third(cluster: &mut Cluster) -> Result<()> {
     let members = cluster.members().await?;
     ensure!(members.len() == 3 && members.iter().all(|it| it.id != dead), "{members:?}");
     ctl.says("doctor", 0, &["3 of 3 voting members are serving"]).await?;
-    ensure!(cluster.connection(3).get("key", false).await?.as_deref() == Some("value"));
+    ensure!(cluster.get_patiently(3, "key").await?.as_deref() == Some("value"));
     Ok(())
 }
 
@@ -45,7 +46,7 @@ fn a_learner_takes_the_place_of_a_dead_member() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs etcd 3.5 or newer: OXETCD_REFERENCE_ETCD"]
+#[ignore = "needs etcd"]
 fn members_of_etcd_bear_the_settings_and_are_replaced() -> Result<()> {
     let etcd = Binary::reference()?;
     let binaries = vec![Binary::under_test()?, etcd.clone(), etcd.clone(), etcd];

@@ -9,6 +9,7 @@ use cluster::{
     cluster::{Cluster, Options, READY_LIMIT},
 };
 
+use crate::patient::{Patient, patiently};
 use crate::{Ctl, add_learner, options, remedy::PASSWORD};
 
 /// Restarts a member with a peer certificate that the others reject.
@@ -58,7 +59,7 @@ fn a_removed_member_among_the_endpoints_is_reported_and_rejoins_as_printed() -> 
         remedy.follow("").await?;
         cluster.member(2).start()?;
         third.says("doctor", 0, &["healthy", "hashes match"]).await?;
-        ensure!(cluster.members().await?.len() == 3);
+        ensure!(patiently(async || cluster.members().await).await?.len() == 3);
         Ok(())
     })
 }
@@ -78,13 +79,13 @@ fn a_suspended_member_is_not_reported_as_down_and_the_wait_is_announced() -> Res
 }
 
 #[test]
-#[ignore = "needs root and loop devices"]
+#[ignore = "needs loop devices"]
 fn a_stalled_disk_is_never_reported_as_a_dead_member() -> Result<()> {
     Cluster::with(Options::of(Binary::under_test()?, 3).disks(), async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
         let (ctl, follower) = (Ctl::at(cluster, leader)?, (leader + 1) % 3);
         cluster.member(follower).freeze_disk()?;
-        cluster.connection(leader).put("key", "value").await?;
+        cluster.put_patiently(leader, "key", "value").await?;
         ctl.says("doctor", 20, &["is running, but its disk is stalled"]).await?;
         cluster.member(follower).thaw_disk()?;
         cluster.wait_equal(READY_LIMIT).await.map(drop)
@@ -139,7 +140,7 @@ fn corrupt_rows_of_the_only_member_are_cured_as_printed() -> Result<()> {
         for (is_overwritten, value) in [(true, "an-old-revision"), (false, "a-current-revision")] {
             ctl.says(&format!("put {value} {value}-value"), 0, &[]).await?;
             let revision = match is_overwritten {
-                true => cluster.connection(0).put(value, "new").await? - 1,
+                true => cluster.put_patiently(0, value, "new").await? - 1,
                 false => 0,
             };
             cluster.member(0).terminate().await?;
@@ -170,7 +171,7 @@ fn writes_and_compactions_are_not_mistaken_for_different_data() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs etcd as the reference binary"]
+#[ignore = "needs etcd"]
 fn members_that_run_etcd_are_not_mistaken_for_different_data() -> Result<()> {
     let binaries = vec![Binary::under_test()?, Binary::reference()?];
     compare_under_load(Options { binaries, ..options(3)? })
@@ -180,7 +181,7 @@ fn compare_under_load(options: Options) -> Result<()> {
     Cluster::with(options, async |cluster| {
         let (path, mut connection) =
             (Binary::under_test()?.path().to_owned(), cluster.connection(0));
-        let (ctl, idle) = (Ctl::at(cluster, 0)?, cluster.connection(0));
+        let ctl = Ctl::at(cluster, 0)?;
         let load = async {
             for count in 1_u64.. {
                 // An election on a busy machine may fail a request.
@@ -207,7 +208,7 @@ fn compare_under_load(options: Options) -> Result<()> {
             checked = checks => checked?,
             () = load => {}
         }
-        let revision = idle.put("last", "value").await?;
+        let revision = cluster.put_patiently(0, "last", "value").await?;
         ctl.says(&format!("compaction {revision}"), 0, &[]).await?;
         ctl.says("doctor", 0, &["hashes match"]).await?;
         ctl.says("doctor --skip-hashes", 0, &["healthy as far as checked"]).await

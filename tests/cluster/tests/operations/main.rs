@@ -4,6 +4,8 @@
 mod autopilot;
 mod certificates;
 mod doctor;
+#[path = "../patient/mod.rs"]
+mod patient;
 mod priority;
 mod remedy;
 mod restores;

@@ -132,29 +132,36 @@ async fn unix_sockets_work_with_and_without_tls() {
 }
 
 #[tokio::test]
-async fn a_host_that_is_left_out_is_this_machine_in_both_families() {
+async fn a_host_that_is_left_out_is_this_machine() {
+    connect_without_a_host("127.0.0.1:0").await;
+}
+
+#[tokio::test]
+#[ignore = "needs IPv6"]
+async fn a_host_that_is_left_out_is_this_machine_over_ipv6() {
+    connect_without_a_host("[::1]:0").await;
+}
+
+async fn connect_without_a_host(address: &str) {
     let authority = Authority::new("ca");
     let pair = authority.issue(&Leaf::default());
     let acceptor = Acceptor::tls(server(&pair)).unwrap().or_plain();
     let connector = Connector::new(client(&authority, None)).unwrap();
-    for address in ["127.0.0.1:0", "[::1]:0"] {
-        // A machine may do without IPv6.
-        let Ok(listener) = TcpListener::bind(address).await else { continue };
-        let port = listener.local_addr().unwrap().port();
-        for scheme in [Scheme::Plain, Scheme::Tls] {
-            let accept = async {
-                let (socket, _) = listener.accept().await.unwrap();
-                let (_, identity) = acceptor.accept(socket).await.unwrap();
-                assert_eq!(identity.is_tls, scheme == Scheme::Tls);
-            };
-            let open = async {
-                let mut stream = connector.connect(scheme, "", port).await.unwrap();
-                stream.write_all(b"hello").await.unwrap();
-                stream.flush().await.unwrap();
-                stream
-            };
-            tokio::join!(accept, open);
-        }
+    let listener = TcpListener::bind(address).await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    for scheme in [Scheme::Plain, Scheme::Tls] {
+        let accept = async {
+            let (socket, _) = listener.accept().await.unwrap();
+            let (_, identity) = acceptor.accept(socket).await.unwrap();
+            assert_eq!(identity.is_tls, scheme == Scheme::Tls);
+        };
+        let open = async {
+            let mut stream = connector.connect(scheme, "", port).await.unwrap();
+            stream.write_all(b"hello").await.unwrap();
+            stream.flush().await.unwrap();
+            stream
+        };
+        tokio::join!(accept, open);
     }
 }
 

@@ -43,7 +43,7 @@ async fn use_a_member() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    let _late = tokio::time::timeout(PATIENCE / 4, restored).await;
+    let _late = tokio::time::timeout(PATIENCE, restored).await;
     assert_eq!(process_state(), before);
     assert!(!tracing::dispatcher::has_been_set());
 }

@@ -12,7 +12,7 @@ use tokio::{
 use super::*;
 use crate::leases::Renewed;
 
-const SECOND: Duration = Duration::from_secs(1);
+const PATIENCE: Duration = Duration::from_secs(60);
 
 fn client() -> PeerClient {
     let dial = tls::Connector::plain(&tls::ClientOptions::default());
@@ -64,7 +64,7 @@ async fn a_connection_is_used_again() {
     let (url, connections) = member(ok("hello"), usize::MAX).await;
     let client = client();
     for _ in 0..5 {
-        let answer = client.ask(ask(&url, SECOND)).await.unwrap();
+        let answer = client.ask(ask(&url, PATIENCE)).await.unwrap();
         assert_eq!((answer.status, answer.text().as_str()), (StatusCode::OK, "hello"));
     }
     assert_eq!(connections.load(Ordering::Relaxed), 1);
@@ -78,7 +78,7 @@ async fn a_connection_outlives_the_runtime_of_its_first_caller() {
         let (client, url) = (client.clone(), url.clone());
         let caller = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            runtime.unwrap().block_on(client.ask(ask(&url, SECOND * 10))).unwrap();
+            runtime.unwrap().block_on(client.ask(ask(&url, PATIENCE))).unwrap();
         });
         caller.join().unwrap();
     }
@@ -90,7 +90,7 @@ async fn a_connection_that_was_closed_is_replaced() {
     let (url, connections) = member(ok("hello"), 1).await;
     let client = client();
     for _ in 0..3 {
-        client.ask(ask(&url, SECOND)).await.unwrap();
+        client.ask(ask(&url, PATIENCE)).await.unwrap();
         // Until this side has noticed.
         while !client.pool.servers().is_empty() {
             tokio::task::yield_now().await;
@@ -103,18 +103,18 @@ async fn a_connection_that_was_closed_is_replaced() {
 async fn long_late_or_malformed_answers_are_errors() {
     let client = client();
     let (url, _) = member(ok("more than ten bytes"), 1).await;
-    let error = client.ask(ask(&url, SECOND)).await.err().unwrap();
+    let error = client.ask(ask(&url, PATIENCE)).await.err().unwrap();
     assert!(matches!(error, PeerError::TooLong(10)), "{error}");
     let (url, _) = member(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n".to_vec(), 2).await;
     let error = client.ask(ask(&url, Duration::from_millis(50))).await.err().unwrap();
     assert!(matches!(error, PeerError::Deadline), "{error}");
     let (url, _) = member(b"no HTTP at all\r\n\r\n".to_vec(), 1).await;
-    let error = client.ask(ask(&url, SECOND)).await.err().unwrap();
+    let error = client.ask(ask(&url, PATIENCE)).await.err().unwrap();
     assert!(matches!(error, PeerError::Http(_)), "{error}");
-    let error = client.ask(ask("ftp://a:1", SECOND)).await.err().unwrap();
+    let error = client.ask(ask("ftp://a:1", PATIENCE)).await.err().unwrap();
     assert!(matches!(error, PeerError::Url(_)), "{error}");
     let free = test_ports::reserve().unwrap();
-    let error = client.ask(ask(&format!("http://{free}"), SECOND)).await.err().unwrap();
+    let error = client.ask(ask(&format!("http://{free}"), PATIENCE)).await.err().unwrap();
     assert!(matches!(error, PeerError::Dial(_)), "{error}");
 }
 
@@ -126,11 +126,11 @@ async fn the_first_url_that_answers_tells_the_cluster() {
     let (good, _) =
         member(ok("[{\"id\":7,\"peerURLs\":[\"http://a:1\"],\"name\":\"a\"}]\n"), 9).await;
     let urls = [broken.clone(), empty, good.clone()];
-    let (cluster, members) = client.cluster_of(&urls, SECOND).await.expect("the third answers");
+    let (cluster, members) = client.cluster_of(&urls, PATIENCE).await.expect("the third answers");
     assert_eq!(cluster, ClusterId(0xcafe));
     assert_eq!((members[0].id, members[0].name.as_str()), (MemberId(7), "a"));
-    assert_eq!(client.cluster_of(&[broken], SECOND).await, None);
-    assert_eq!(client.cluster_of(&[], SECOND).await, None);
+    assert_eq!(client.cluster_of(&[broken], PATIENCE).await, None);
+    assert_eq!(client.cluster_of(&[], PATIENCE).await, None);
 }
 
 #[tokio::test]
@@ -143,12 +143,12 @@ async fn versions_decide_who_may_join() {
     };
     let versions = r#"{"etcdserver":"3.5.30","etcdcluster":"3.5.0"}"#;
     let (url, _) = member(ok(versions), 9).await;
-    let told = client.versions(&member_at(&url), SECOND).await.expect("it answers");
+    let told = client.versions(&member_at(&url), PATIENCE).await.expect("it answers");
     assert_eq!((told.server.as_str(), told.cluster.as_str()), ("3.5.30", "3.5.0"));
-    assert!(client.is_compatible(&[member_at(&url)], MemberId(8), SECOND).await);
-    assert!(!client.is_compatible(&[member_at(&url)], MemberId(7), SECOND).await, "only itself");
+    assert!(client.is_compatible(&[member_at(&url)], MemberId(8), PATIENCE).await);
+    assert!(!client.is_compatible(&[member_at(&url)], MemberId(7), PATIENCE).await, "only itself");
     let (url, _) = member(ok(r#"{"etcdcluster":"3.9.0"}"#), 9).await;
-    assert!(!client.is_compatible(&[member_at(&url)], MemberId(8), SECOND).await);
+    assert!(!client.is_compatible(&[member_at(&url)], MemberId(8), PATIENCE).await);
 }
 
 /// The ends of connections are noticed by the tasks that drive them.
@@ -157,9 +157,9 @@ async fn connections_that_were_closed_are_forgotten() {
     let client = client();
     let (gone, _) = member(ok("once"), 1).await;
     let (stays, _) = member(ok("often"), 9).await;
-    client.ask(ask(&gone, SECOND * 10)).await.unwrap();
+    client.ask(ask(&gone, PATIENCE)).await.unwrap();
     for _ in 0..1000 {
-        client.ask(ask(&stays, SECOND * 10)).await.unwrap();
+        client.ask(ask(&stays, PATIENCE)).await.unwrap();
         if client.pool.servers() == [stays.parse().unwrap()] {
             return;
         }
@@ -180,6 +180,6 @@ async fn a_member_of_etcd_renews_no_leases_together() {
         (ok("\n\x01\x05"), None),
     ] {
         let (url, _) = member(answer, 9).await;
-        assert_eq!(client.renew_all(&url, &ids, SECOND * 10).await.ok(), told);
+        assert_eq!(client.renew_all(&url, &ids, PATIENCE).await.ok(), told);
     }
 }

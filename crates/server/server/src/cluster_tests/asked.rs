@@ -121,14 +121,19 @@ async fn a_leader_that_is_cut_off_does_not_say_that_a_lease_is_gone() {
 async fn changes_of_members_are_refused_for_etcds_reasons() {
     let mut rig = Rig::serving(3);
     rig.start_all().await;
+    let stopped = rig.follower().await;
+    let stopped_id = rig.handle(stopped).member();
+    rig.stop(stopped).await;
     let leader = rig.leader().await;
     let follower = rig.follower().await;
     for number in [leader, follower] {
+        let is_missed = || rig.handle(number).status().active_since(stopped_id).is_none();
+        eventually("the stopped member is missed", is_missed).await;
         let client = rig.client(number).await;
         let add = |url: &str, is_learner| {
             client.member_add(MemberAddRequest { peer_urls: vec![url.into()], is_learner })
         };
-        // Nobody has been connected for five seconds.
+        // Two members are not a quorum of four, and one is not a quorum of two.
         refused(add("http://127.0.0.1:1", false).await, Error::UnhealthyCluster);
         refused(add("http://127.0.0.1:1", true).await, Error::UnhealthyCluster);
         refused(add("127.0.0.1:1", true).await, Error::MemberBadUrls);

@@ -139,7 +139,7 @@ async fn a_follower_whose_disk_hangs_does_not_stall_writes() {
     let (leader, stuck) = (rig.leader().await, rig.follower().await);
     let term = rig.handle(leader).progress().term();
     switches[stuck - 1].store(true, Ordering::SeqCst);
-    let until = tokio::time::Instant::now() + 3 * Duration::from_millis(500);
+    let until = tokio::time::Instant::now() + Duration::from_millis(2500);
     let mut count = 0;
     while tokio::time::Instant::now() < until || count < 20 {
         rig.put(leader, "k", &count.to_string()).await;

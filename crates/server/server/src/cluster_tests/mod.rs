@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// How long anything may take before a test has failed.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A running member.
 struct Running {
@@ -100,8 +100,9 @@ impl Rig {
     /// A rig with room for `size` members, none of them started.
     fn new(size: usize) -> Rig {
         let mut config = Config::default();
+        // Several tests rely on the leader staying in office while the machine is busy.
         config.set("heartbeat-interval", 50).unwrap();
-        config.set("election-timeout", 500).unwrap();
+        config.set("election-timeout", 1000).unwrap();
         config.set("initial-cluster-token", "rig").unwrap();
         config.set("backend-batch-interval", "10ms").unwrap();
         config.set("unsafe-no-fsync", true).unwrap();

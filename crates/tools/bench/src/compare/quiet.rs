@@ -11,16 +11,24 @@ const LOOK: Duration = Duration::from_millis(500);
 
 /// Returns when the machine is quiet, or after `patience`; `false` when it was not quiet then.
 pub(crate) async fn wait(patience: Duration) -> bool {
+    wait_for(is_quiet, patience).await
+}
+
+async fn wait_for(condition: impl AsyncFn() -> bool, patience: Duration) -> bool {
     let begun = Instant::now();
     while begun.elapsed() < patience {
-        let Some(before) = procfs::machine_time() else { return true };
-        sleep(LOOK).await;
-        let Some(after) = procfs::machine_time() else { return true };
-        if after.busy_since(before).as_secs_f64() < QUIET_CORES * LOOK.as_secs_f64() {
+        if condition().await {
             return true;
         }
     }
     patience.is_zero()
+}
+
+async fn is_quiet() -> bool {
+    let Some(before) = procfs::machine_time() else { return true };
+    sleep(LOOK).await;
+    let Some(after) = procfs::machine_time() else { return true };
+    after.busy_since(before).as_secs_f64() < QUIET_CORES * LOOK.as_secs_f64()
 }
 
 #[cfg(test)]
@@ -34,9 +42,8 @@ mod tests {
     }
 
     #[test]
-    fn patience_ends() {
-        let begun = Instant::now();
-        block_on(wait(Duration::from_millis(10))).expect("runtime");
-        assert!(begun.elapsed() < Duration::from_secs(5));
+    fn the_wait_ends_when_the_machine_is_quiet_or_the_patience_is_used_up() {
+        assert!(block_on(wait_for(async || true, Duration::MAX)).expect("runtime"));
+        assert!(!block_on(wait_for(async || false, Duration::from_millis(10))).expect("runtime"));
     }
 }

@@ -396,12 +396,12 @@ fn an_interrupted_restore_blocks_a_start_and_can_be_repeated() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn new_directories_get_the_owner_of_their_nearest_parent() {
     use std::os::unix::fs::{MetadataExt, chown};
 
     let dir = given(ETCD_3_7);
-    // Only root can give the directory away. Any other user must remain the owner.
-    let _ = chown(dir.path(), Some(12_345), Some(12_345));
+    chown(dir.path(), Some(12_345), Some(12_345)).unwrap();
     let (data_dir, wal_dir) = (dir.path().join("new/data"), dir.path().join("log"));
     let config = Restore { data_dir, wal_dir: Some(wal_dir), ..config(dir.path()) };
     let acting = act_as_owner(&config);
