@@ -1,4 +1,4 @@
-//! Project tasks: `cargo xtask ci | tidy | codegen | interop | upgrade | sim | torture | mutants | bench | dist | peers`.
+//! Project tasks: `cargo xtask ci | tidy | ignored | codegen | interop | upgrade | sim | torture | mutants | bench | dist | peers`.
 
 mod bans;
 mod bench;
@@ -7,6 +7,7 @@ mod circles;
 mod compat;
 mod dist;
 mod folders;
+mod ignored;
 mod interop;
 mod paths;
 mod peers;
@@ -22,8 +23,11 @@ const USAGE: &str = "\
 cargo xtask TASK
   ci                format, lint, tidy, generated code: what a machine checks besides tests
   tidy [--circles]  folders, circles of imports, module docs, words that must not land, paths in
-                    documents and comments, rows of COMPAT.md; or only list the circles of three
-                    files and more
+                    documents and comments, rows of COMPAT.md, tests that skip silently; or only
+                    list the circles of three files and more
+  ignored [--strict] [-p PACKAGE].. [FILTER..]
+                    run the tests that need more than Rust (root, FUSE, etcd, S3 and so on), and list
+                    those that this machine cannot run; with --strict, fail if there are any
   bans              test that the bans on clocks, threads and I/O apply to each deterministic crate
   codegen [--check] write (or check) crates/api/src/generated
   interop [PART..]  tests with a real etcd, the real etcdctl and other languages' clients; parts:
@@ -56,6 +60,7 @@ fn main() -> ExitCode {
         "ci" => ci::run(),
         "tidy" if args.iter().any(|arg| arg == "--circles") => circles::print(),
         "tidy" => tidy::run(),
+        "ignored" => ignored::run(&args[1..]),
         "bans" => bans::test(),
         "codegen" => ci::codegen(args.iter().any(|arg| arg == "--check")),
         "interop" => interop::run(&args[1..]),

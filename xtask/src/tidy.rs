@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail};
 use crate::{
     circles, compat,
     folders::{self, Crate},
+    ignored,
     paths::Files,
     shell::root,
 };
@@ -27,6 +28,7 @@ pub(crate) fn run() -> Result<()> {
         let text = fs::read_to_string(&file).with_context(|| format!("read {file:?}"))?;
         let name = file.strip_prefix(root()).expect("listed below the root").display().to_string();
         source(&name, &text, &mut findings);
+        ignored::rule::check(&name, &text, &mut findings);
         files.check(&name, &text, &mut findings);
     }
     circles::check(&mut findings)?;
