@@ -4,8 +4,8 @@ use api::ids::{ClusterId, MemberId};
 use sha1::{Digest, Sha1};
 
 /// The id of a member: of its sorted peer URLs and the cluster's token, or, for a member added to a
-/// running cluster, an empty token and the time of the request in Unix seconds.
-pub fn member_id(peer_urls: &[String], token: &str, unix_seconds: Option<i64>) -> MemberId {
+/// running cluster, an empty token and the time of the request.
+pub fn member_id(peer_urls: &[String], token: &str, time: Option<i64>) -> MemberId {
     let mut sorted: Vec<&str> = peer_urls.iter().map(String::as_str).collect();
     sorted.sort_unstable();
     let mut hash = Sha1::new();
@@ -13,8 +13,8 @@ pub fn member_id(peer_urls: &[String], token: &str, unix_seconds: Option<i64>) -
         hash.update(url);
     }
     hash.update(token);
-    if let Some(seconds) = unix_seconds {
-        hash.update(seconds.to_string());
+    if let Some(time) = time {
+        hash.update(time.to_string());
     }
     MemberId(first_eight(hash))
 }
