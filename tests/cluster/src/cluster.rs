@@ -257,7 +257,8 @@ impl Cluster {
         for slot in self.configured() {
             self.members[slot].start()?;
         }
-        self.wait_ready(READY_LIMIT).await
+        // On a FUSE disk, creating the WAL takes 16,000 round trips, each of which waits for a CPU.
+        self.wait_ready(5 * READY_LIMIT).await
     }
 
     /// A member by its slot.

@@ -4,7 +4,7 @@
 //! | module | what |
 //! |---|---|
 //! | [`schedule`] | the configuration and the steps that a seed gives |
-//! | `run` | the execution of one schedule |
+//! | `scenario`, `run` | the execution of one schedule |
 //! | `model` | the expected key space, across recoveries and restores |
 //! | `doctor`, `backups` | checks of what the product claims about itself |
 //! | `repairs`, `recoveries` | the procedures of an operator |
@@ -17,8 +17,9 @@ mod model;
 mod recoveries;
 mod repairs;
 mod run;
+mod scenario;
 pub mod schedule;
 pub mod shrink;
 pub mod tally;
 
-pub use self::run::{Failure, Scenario};
+pub use self::scenario::{Failure, Scenario};

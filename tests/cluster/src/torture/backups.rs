@@ -1,7 +1,7 @@
 //! The claims of the backup: a healthy status means that a restore succeeds and reaches the reported
 //! revision, and a successful restore has the state of the model.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use history_checker::History;
@@ -137,7 +137,7 @@ impl Run<'_> {
             match target {
                 Target::Latest => {}
                 Target::Revision(revision) => flags.push(format!("--revision={revision}")),
-                Target::At(moment) => flags.push(format!("--at={}", self.wall_time(moment)?)),
+                Target::At(moment) => flags.push(format!("--at={}", self.wall_time(moment))),
             }
             let output = self.restore(slots[0], slots, flags).await?;
             if output.succeeded {
@@ -170,12 +170,6 @@ impl Run<'_> {
             self.tally.held(Claim::BackupStatus);
         }
         Ok(Restored { target, revision, start, output })
-    }
-
-    /// Converts a moment of the history for `--at`.
-    fn wall_time(&self, moment: u64) -> Result<String> {
-        let now = SystemTime::UNIX_EPOCH.elapsed()?.as_nanos() as u64;
-        Ok(go_text::moment::format(i64::try_from(now - (self.clock.now() - moment))?))
     }
 
     /// Runs `etcdutl restore` for one member of a new cluster of `slots`.

@@ -117,6 +117,9 @@ impl Run<'_> {
     /// Moves one more member to etcd, or all of them at once if none runs etcd. Then takes over all but one.
     pub(super) async fn export(&mut self) -> Result<()> {
         let etcd = self.scenario.etcd.clone().context("there is no etcd")?;
+        if self.members_of(Kind::Oxetcd).is_empty() {
+            self.take_over(0).await?;
+        }
         let mut slots = self.members_of(Kind::Oxetcd);
         // The cluster version stays at that of etcd only while a member runs etcd.
         let all_stopped = self.members_of(Kind::Etcd).is_empty();

@@ -1,9 +1,6 @@
 //! The execution of one schedule on one cluster.
 
-use std::{
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::etcdserverpb as pb;
@@ -12,170 +9,26 @@ use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
 use super::{
     model::{Model, Observed},
+    scenario::Scenario,
     schedule::{Action, Config, Drill, Step},
     tally::{Claim, Tally},
 };
 use crate::{
-    binary::{Binary, Kind},
+    binary::Kind,
     chaos::{
         self,
         fault::{self, Fault},
         nemesis::Nemesis,
     },
-    cluster::{Cluster, Options, Output, until},
+    cluster::{Cluster, Output, until},
     judgement::Evidence,
     load::{self, Clock, Load},
-    recovery::enable_auth,
 };
 
 /// How long anything that must happen may take, even with an unoptimized binary on an overloaded machine.
-pub(super) const PATIENCE: Duration = Duration::from_secs(180);
+pub(super) const PATIENCE: Duration = Duration::from_secs(300);
 /// The pause between two attempts.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
-
-/// A cluster to test.
-#[derive(Clone, Debug)]
-pub struct Scenario {
-    /// Decides the requests, and what lossy links and disks drop.
-    pub seed: u64,
-    /// The cluster.
-    pub config: Config,
-    /// The binary under test.
-    pub oxetcd: Binary,
-    /// A real etcd.
-    pub etcd: Option<Binary>,
-    /// Requests per second.
-    pub rate: u32,
-    /// Where logs and data are written.
-    pub directory: PathBuf,
-}
-
-/// A schedule that failed.
-#[derive(Debug)]
-pub struct Failure {
-    /// The number of steps that had begun.
-    pub steps: usize,
-    /// The cause.
-    pub error: anyhow::Error,
-}
-
-impl Failure {
-    /// Returns the refuted claim; `None` for a crash, a stall or a failed command.
-    pub fn claim(&self) -> Option<Claim> {
-        self.error.downcast_ref().copied()
-    }
-}
-
-impl Scenario {
-    /// Runs the steps, and then the final checks. No step but the first begins after `deadline`.
-    pub fn run(
-        &self,
-        steps: &[Step],
-        deadline: Option<Instant>,
-        tally: &mut Tally,
-    ) -> Result<(), Failure> {
-        let (plan, mut begun) = (self.plan(), 0);
-        // The last slot is the machine for test restores, which clients do not use.
-        let options = Options { wal_dirs: self.config.wal_dir, ..plan.options().spare(2) };
-        let bucket = self.bucket(0);
-        let prepare = |cluster: &mut Cluster| {
-            for slot in 0..=self.scratch() {
-                cluster.member(slot).successor = Some(self.oxetcd.clone());
-            }
-            self.configure(cluster, &bucket);
-        };
-        let result = Cluster::with_prepared(options, prepare, async |cluster| {
-            if self.config.auth {
-                enable_auth(cluster).await?;
-            }
-            let clock = Clock::start();
-            let mut nemesis = Nemesis::new(&plan, clock);
-            nemesis.spares_etcd = true;
-            let mut run = Run {
-                scenario: self,
-                plan: plan.load,
-                cluster,
-                nemesis,
-                clock,
-                tally,
-                load: None,
-                opened: 0,
-                model: Model::default(),
-                restored: Vec::new(),
-                bucket: bucket.clone(),
-                has_run_etcd: self.config.mixed,
-            };
-            run.open_epoch(1);
-            for step in steps {
-                if begun > 0 && deadline.is_some_and(|deadline| Instant::now() > deadline) {
-                    break;
-                }
-                begun += 1;
-                run.nemesis.say(&format!("step {begun}: {step}"));
-                run.step(step).await?;
-            }
-            run.finish().await
-        });
-        tally.seeds += usize::from(result.is_ok());
-        result.map_err(|error| Failure { steps: begun, error })
-    }
-
-    fn plan(&self) -> chaos::Plan {
-        let Config { members, tls, wired, volatile, keep, .. } = self.config;
-        let mut binaries = vec![self.oxetcd.clone(); members + 2];
-        if let Some(etcd) = self.etcd.as_ref().filter(|_| self.config.mixed) {
-            binaries[0] = etcd.clone();
-        }
-        let mut flags = vec!["--bcrypt-cost=4".to_owned()];
-        flags.extend(self.config.short_log.then(|| "--snapshot-count=100".to_owned()));
-        let load = load::Plan {
-            clients: 3,
-            object_clients: 3,
-            keys: 50,
-            rate: self.rate,
-            leases: 2,
-            watchers: 1,
-            seed: self.seed,
-            keep,
-            ..load::Plan::default()
-        };
-        chaos::Plan {
-            members,
-            binaries,
-            duration: Duration::ZERO,
-            seed: self.seed,
-            wired,
-            disks: false,
-            power_loss: volatile,
-            tls,
-            load,
-            flags,
-            directory: Some(self.directory.clone()),
-            verbose: true,
-        }
-    }
-
-    /// Returns the slot for test restores.
-    pub(super) fn scratch(&self) -> usize {
-        self.config.members + 1
-    }
-
-    /// Returns the backup URL of a cluster that begins with this epoch.
-    pub(super) fn bucket(&self, epoch: u32) -> String {
-        format!("file://{}/backup-{epoch}", self.directory.display())
-    }
-
-    /// Sets the flags that etcd does not have.
-    pub(super) fn configure(&self, cluster: &mut Cluster, bucket: &str) {
-        let flags = [
-            (self.config.backup, format!("--backup-url={bucket}")),
-            (self.config.self_heal, "--self-heal".to_owned()),
-            (self.config.short_log, "--snapshot-catchup-entries=20".to_owned()),
-        ];
-        let flags: Vec<_> = flags.into_iter().filter_map(|(on, flag)| on.then_some(flag)).collect();
-        (0..self.scratch()).for_each(|slot| cluster.member(slot).oxetcd_flags.clone_from(&flags));
-    }
-}
 
 /// A scenario in progress.
 pub(super) struct Run<'a> {
@@ -199,8 +52,43 @@ pub(super) struct Run<'a> {
     pub(super) has_run_etcd: bool,
 }
 
-impl Run<'_> {
-    async fn step(&mut self, step: &Step) -> Result<()> {
+impl<'a> Run<'a> {
+    /// Starts the load on a new cluster.
+    pub(super) fn start(
+        scenario: &'a Scenario,
+        plan: &'a chaos::Plan,
+        cluster: &'a mut Cluster,
+        tally: &'a mut Tally,
+    ) -> Run<'a> {
+        let clock = Clock::start();
+        let mut run = Run {
+            scenario,
+            plan: plan.load,
+            cluster,
+            nemesis: Nemesis::new(plan, clock),
+            clock,
+            tally,
+            load: None,
+            opened: 0,
+            model: Model::default(),
+            restored: Vec::new(),
+            bucket: scenario.bucket(0),
+            has_run_etcd: scenario.config.mixed,
+        };
+        run.nemesis.spares_etcd = true;
+        run.nemesis.say(&format!("the time is {}", run.wall_time(0)));
+        run.open_epoch(1);
+        run
+    }
+
+    /// Formats a moment of the history as a date and time.
+    pub(super) fn wall_time(&self, moment: u64) -> String {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as u64;
+        go_text::moment::format((now - (self.clock.now() - moment)) as i64)
+    }
+
+    /// Carries out a step, and makes the cluster whole again.
+    pub(super) async fn step(&mut self, step: &Step) -> Result<()> {
         self.nemesis.rng = SmallRng::seed_from_u64(step.seed.into());
         self.idle(500..2500).await;
         let mut is_disturbed = false;
@@ -289,7 +177,7 @@ impl Run<'_> {
     }
 
     /// Requires that the doctor and the backup become healthy, checks their claims, and judges the history.
-    async fn finish(&mut self) -> Result<()> {
+    pub(super) async fn finish(&mut self) -> Result<()> {
         self.nemesis.say("final checks");
         if self.scenario.config.backup {
             let point = self.await_backup().await?;

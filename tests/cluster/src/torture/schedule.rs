@@ -114,7 +114,7 @@ pub fn draw(seed: u64, has: Facilities) -> (Config, Vec<Step>) {
         self_heal: rng.random(),
         mixed: rng.random_bool(0.25) && has.etcd,
         wired: rng.random_bool(0.7) && has.namespaces,
-        volatile: rng.random_bool(0.6) && has.fuse,
+        volatile: rng.random_bool(0.5) && has.fuse,
         short_log: rng.random_bool(0.6),
         keep: *[0, 100, 500].choose(rng).expect("there are choices"),
     };

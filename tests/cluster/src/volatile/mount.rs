@@ -1,7 +1,7 @@
 //! The tree as a file system that the kernel knows (FUSE).
 //!
 //! The kernel keeps pages, so files can be mapped, but no names and no attributes; writes come at
-//! once. Times stand still: a changed time would make the kernel throw pages away.
+//! once. All times of a file are that of its creation, because a change would make the kernel drop its pages.
 
 use std::{
     ffi::OsStr,
@@ -59,7 +59,7 @@ impl Mounted {
     fn attr(tree: &Tree, ino: u64) -> Result<FileAttr, Number> {
         let node = tree.node(ino)?;
         let is_dir = matches!(node.kind, Kind::Dir(_));
-        let (size, time) = (node.size(), SystemTime::UNIX_EPOCH + Duration::from_secs(1 << 30));
+        let (size, time) = (node.size(), node.created);
         Ok(FileAttr {
             ino: INodeNo(ino),
             size,

@@ -11,6 +11,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ffi::{OsStr, OsString},
+    time::SystemTime,
 };
 
 use rand::{Rng, rngs::SmallRng};
@@ -78,13 +79,14 @@ pub(super) enum Kind {
 pub(super) struct Node {
     pub(super) kind: Kind,
     pub(super) mode: u32,
+    pub(super) created: SystemTime,
     /// How often the kernel was told of it and has not forgotten it.
     lookups: u64,
 }
 
 impl Node {
     fn new(kind: Kind, mode: u32) -> Node {
-        Node { kind, mode, lookups: 0 }
+        Node { kind, mode, created: SystemTime::now(), lookups: 0 }
     }
 
     pub(super) fn size(&self) -> u64 {
@@ -288,7 +290,10 @@ impl Tree {
             return Err(libc::EIO);
         }
         for change in file.pending.drain(..) {
-            apply(&mut file.durable, &change, &mut |_| true);
+            match change {
+                Change::Size(size) => file.durable.resize(size),
+                Change::Write { offset, data } => file.durable.write(offset, &data.bytes()),
+            }
         }
         Ok(())
     }

@@ -1,0 +1,148 @@
+//! The cluster of a seed, and the loop over its steps.
+
+use std::{
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use anyhow::Result;
+
+use super::{
+    run::Run,
+    schedule::{Config, Step},
+    tally::{Claim, Tally},
+};
+use crate::{
+    binary::Binary,
+    chaos,
+    cluster::{Cluster, Options},
+    load,
+    recovery::enable_auth,
+};
+
+/// A cluster to test.
+#[derive(Clone, Debug)]
+pub struct Scenario {
+    /// Decides the requests, and what lossy links and disks drop.
+    pub seed: u64,
+    /// The cluster.
+    pub config: Config,
+    /// The binary under test.
+    pub oxetcd: Binary,
+    /// A real etcd.
+    pub etcd: Option<Binary>,
+    /// Requests per second.
+    pub rate: u32,
+    /// Where logs and data are written.
+    pub directory: PathBuf,
+}
+
+/// A schedule that failed.
+#[derive(Debug)]
+pub struct Failure {
+    /// The number of steps that had begun.
+    pub steps: usize,
+    /// The cause.
+    pub error: anyhow::Error,
+}
+
+impl Failure {
+    /// Returns the refuted claim; `None` for a crash, a stall or a failed command.
+    pub fn claim(&self) -> Option<Claim> {
+        self.error.downcast_ref().copied()
+    }
+}
+
+impl Scenario {
+    /// Runs the steps, and then the final checks. No step but the first begins after `deadline`.
+    pub fn run(
+        &self,
+        steps: &[Step],
+        deadline: Option<Instant>,
+        tally: &mut Tally,
+    ) -> Result<(), Failure> {
+        let (plan, mut begun) = (self.plan(), 0);
+        // The last slot is the machine for test restores, which clients do not use.
+        let options = Options { wal_dirs: self.config.wal_dir, ..plan.options().spare(2) };
+        let bucket = self.bucket(0);
+        let prepare = |cluster: &mut Cluster| {
+            for slot in 0..=self.scratch() {
+                cluster.member(slot).successor = Some(self.oxetcd.clone());
+            }
+            self.configure(cluster, &bucket);
+        };
+        let result = Cluster::with_prepared(options, prepare, async |cluster| {
+            if self.config.auth {
+                enable_auth(cluster).await?;
+            }
+            let mut run = Run::start(self, &plan, cluster, tally);
+            for step in steps {
+                if begun > 0 && deadline.is_some_and(|deadline| Instant::now() > deadline) {
+                    break;
+                }
+                begun += 1;
+                run.nemesis.say(&format!("step {begun}: {step}"));
+                run.step(step).await?;
+            }
+            run.finish().await
+        });
+        tally.seeds += usize::from(result.is_ok());
+        result.map_err(|error| Failure { steps: begun, error })
+    }
+
+    fn plan(&self) -> chaos::Plan {
+        let Config { members, tls, wired, volatile, keep, .. } = self.config;
+        let mut binaries = vec![self.oxetcd.clone(); members + 2];
+        if let Some(etcd) = self.etcd.as_ref().filter(|_| self.config.mixed) {
+            binaries[0] = etcd.clone();
+        }
+        let mut flags = vec!["--bcrypt-cost=4".to_owned()];
+        flags.extend(self.config.short_log.then(|| "--snapshot-count=100".to_owned()));
+        let load = load::Plan {
+            clients: 3,
+            object_clients: 3,
+            keys: 50,
+            rate: self.rate,
+            leases: 2,
+            watchers: 1,
+            seed: self.seed,
+            keep,
+            ..load::Plan::default()
+        };
+        chaos::Plan {
+            members,
+            binaries,
+            duration: Duration::ZERO,
+            seed: self.seed,
+            wired,
+            disks: false,
+            power_loss: volatile,
+            tls,
+            load,
+            flags,
+            directory: Some(self.directory.clone()),
+            verbose: true,
+        }
+    }
+
+    /// Returns the slot for test restores.
+    pub(super) fn scratch(&self) -> usize {
+        self.config.members + 1
+    }
+
+    /// Returns the backup URL of a cluster that begins with this epoch.
+    pub(super) fn bucket(&self, epoch: u32) -> String {
+        format!("file://{}/backup-{epoch}", self.directory.display())
+    }
+
+    /// Sets the flags that etcd does not have.
+    pub(super) fn configure(&self, cluster: &mut Cluster, bucket: &str) {
+        let flags = [
+            (self.config.backup, format!("--backup-url={bucket}")),
+            (self.config.self_heal, "--self-heal".to_owned()),
+            (self.config.short_log, "--snapshot-catchup-entries=20".to_owned()),
+        ];
+        let flags: Vec<_> = flags.into_iter().filter_map(|(on, flag)| on.then_some(flag)).collect();
+        (0..self.scratch()).for_each(|slot| cluster.member(slot).oxetcd_flags.clone_from(&flags));
+    }
+}
