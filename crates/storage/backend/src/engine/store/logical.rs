@@ -46,21 +46,25 @@ pub(super) fn of_row(bucket: Bucket, key_bytes: usize, value_bytes: usize) -> u6
 }
 
 impl DataFile {
-    /// Returns the logical size of a stored row. A row of format 1 is not `sealed` with a checksum.
+    /// Returns the logical size of a stored row. A row of format 1 is not `sealed` with a checksum. The
+    /// transaction has added `unwritten` bytes, which the file may not contain yet.
     pub(super) fn logical_size_of(
         &self,
         bucket: Bucket,
         key: &[u8],
         row: &[u8],
         sealed: bool,
+        unwritten: u64,
     ) -> u64 {
         if !sealed {
             return of_row(bucket, key.len(), row.len());
         }
         let stored = row.len().saturating_sub(SEAL_BYTES);
-        // A longer row is a plain value of format 2, or has a corrupt length. Neither needs to be read.
+        // A longer row is a plain value of format 2 or under a key that is too long for pieces, or has a
+        // corrupt length. None of them needs to be read.
         if stored > WHOLE_BYTES_MAX {
-            let fits = self.data.metadata().is_ok_and(|file| stored as u64 <= file.len());
+            let fits =
+                self.data.metadata().is_ok_and(|file| stored as u64 <= file.len() + unwritten);
             return of_row(bucket, key.len(), if fits { stored } else { WHOLE_BYTES_MAX });
         }
         let length = match self.seals.open_encoded(bucket, key, row) {
@@ -146,7 +150,7 @@ impl LmdbRead<'_> {
                 self.note_scanned(key);
                 self.note_scanned(row);
                 size +=
-                    self.backend.logical_size_of(bucket, key, row, !self.plain.has(bucket, key));
+                    self.backend.logical_size_of(bucket, key, row, !self.plain.has(bucket, key), 0);
                 if size - forgotten >= FORGET_BYTES {
                     forgotten = size;
                     self.forget_pages();

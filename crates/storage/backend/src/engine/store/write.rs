@@ -78,12 +78,12 @@ impl DataFile {
             let database = self.generations[to][bucket as usize];
             let sealed = !plain.has(bucket, key);
             let Op::Put { value, .. } = op else {
-                removed += self.retire(txn, to, (bucket, key), sealed)?;
+                removed += self.retire(txn, to, (bucket, key), sealed, added)?;
                 database.delete(txn, key)?;
                 continue;
             };
             if !sealed {
-                removed += self.retire(txn, to, (bucket, key), sealed)?;
+                removed += self.retire(txn, to, (bucket, key), sealed, added)?;
                 database.put(txn, key, value)?;
                 continue;
             }
@@ -104,7 +104,7 @@ impl DataFile {
                 self.seals.seal_encoded(bucket, key, stored, &mut row);
             }
             if !bucket.is_append_only() || !append(database, txn, key, &row)? {
-                removed += self.retire(txn, to, (bucket, key), sealed)?;
+                removed += self.retire(txn, to, (bucket, key), sealed, added)?;
                 database.put(txn, key, &row)?;
             }
             if in_pieces {
@@ -130,12 +130,13 @@ impl DataFile {
         to: usize,
         (bucket, key): (Bucket, &[u8]),
         sealed: bool,
+        unwritten: u64,
     ) -> Result<u64, heed::Error> {
         if !logical::is_counted(bucket) && self.pieces[to].is_empty(txn)? {
             return Ok(0);
         }
         let Some(row) = self.generations[to][bucket as usize].get(txn, key)? else { return Ok(0) };
-        let size = self.logical_size_of(bucket, key, row, sealed);
+        let size = self.logical_size_of(bucket, key, row, sealed, unwritten);
         if sealed && Head::open(&self.seals, bucket, key, row).is_some() {
             self.delete_pieces(txn, to, (bucket, key))?;
         }

@@ -92,6 +92,9 @@ struct Case {
     snapshot: Option<(Vec<u8>, Rows)>,
     /// The size of etcd's file, which does not shrink until it is defragmented or replaced.
     bbolt_bytes: u64,
+    /// The size of the values that were overwritten in the window. LMDB may keep their pages, as bbolt
+    /// does if it commits between the two writes.
+    overwritten_bytes: u64,
 }
 
 fn open(dir: &TempDir, draw: &mut Generator) -> (LmdbBackend, bool) {
@@ -117,6 +120,7 @@ impl Case {
             committed: Rows::default(),
             snapshot: None,
             bbolt_bytes: 0,
+            overwritten_bytes: 0,
         }
     }
 
@@ -149,7 +153,14 @@ impl Case {
     fn append(&mut self, draw: fn(&mut Generator) -> Vec<Op>) {
         let ops = draw(&mut self.draw);
         self.index += 1;
-        apply(&mut self.applied, &ops);
+        for op in &ops {
+            let [applied, committed] = [&self.applied, &self.committed]
+                .map(|rows| rows[op.bucket() as usize].get(op.key()));
+            if matches!(op, Op::Put { .. }) && applied != committed {
+                self.overwritten_bytes += applied.map_or(0, |value| value.len() as u64);
+            }
+            apply(&mut self.applied, std::slice::from_ref(op));
+        }
         apply(&mut self.applied, &meta::put_consistent(RaftIndex(self.index), Term(1)));
         for window in &self.windows {
             window.append(ops.clone(), (RaftIndex(self.index), Term(1)), 0);
@@ -161,6 +172,7 @@ impl Case {
             window.flush(backend).unwrap();
         }
         self.committed = self.applied.clone();
+        self.bbolt_bytes += std::mem::take(&mut self.overwritten_bytes);
         self.check();
     }
 

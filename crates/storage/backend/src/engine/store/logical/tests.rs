@@ -103,6 +103,17 @@ fn the_quota_bounds_the_pages_that_a_compaction_leaves_partly_empty() {
 }
 
 #[test]
+fn a_row_larger_than_the_file_is_subtracted_whole_by_the_commit_that_wrote_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let (backend, bucket) = (open(dir.path(), true), Bucket::AuthRoles);
+    // This key is too long for its value to be stored in pieces.
+    let key = Bytes::from(vec![b'n'; thresholds::LMDB_KEY_BYTES_MAX]);
+    let put = Op::Put { bucket, key: key.clone(), value: vec![7; 1 << 20].into() };
+    backend.commit(&[put, Op::Delete { bucket, key }]).unwrap();
+    assert_eq!(backend.size().unwrap().logical, 0);
+}
+
+#[test]
 fn a_start_recounts_only_after_another_release_or_corruption() {
     let dir = tempfile::tempdir().unwrap();
     let logical = || open(dir.path(), true).size().unwrap().logical;
