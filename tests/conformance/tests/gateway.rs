@@ -240,6 +240,7 @@ const REQUESTS: &str = include_str!("gateway/requests.txt");
 const NEWER: &[&str] = &[
     "/v3/maintenance/status",
     "/v3/maintenance/hashkv",
+    "/v3/maintenance/defragment",
     "/v3/maintenance/downgrade",
     "\"sort_order\":9",
     "POST /v3 |",
@@ -253,7 +254,6 @@ const OWN: &[&str] = &[
     "ID",
     "leader",
     "raft_term",
-    "leader_id",
     "raftTerm",
     "raftIndex",
     "raftAppliedIndex",
@@ -274,6 +274,12 @@ const OWN: &[&str] = &[
 fn without_own(value: &mut Value) {
     match value {
         Value::Object(members) => {
+            // Headers have this field since etcd 3.8.
+            members.remove("leader_id");
+            // The remaining time of a lease depends on when each server is asked.
+            if members.contains_key("grantedTTL") {
+                members.entry("TTL").and_modify(|ttl| *ttl = json!("own"));
+            }
             for (name, value) in members {
                 if OWN.contains(&name.as_str()) && !value.is_object() {
                     *value = json!("own");
