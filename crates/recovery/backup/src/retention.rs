@@ -11,6 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::ids::RaftIndex;
 use mutants::{Mutant, is_on};
 
 use crate::{
@@ -70,6 +71,22 @@ impl Ages {
         ages
     }
 
+    fn of_lineage(catalog: &Catalog, lineage: &BTreeSet<History>, now_ms: u64) -> Ages {
+        let timelines = catalog.histories.iter().filter(|(timeline, _)| lineage.contains(timeline));
+        let bases = timelines.flat_map(|(of, contents)| contents.bases.keys().map(|b| (*of, *b)));
+        Ages::new(&bases.collect::<Vec<_>>(), now_ms)
+    }
+
+    /// The full backup of a timeline that the retention period begins with. It cannot lie in the future.
+    fn anchor(&self, timeline: History, now_ms: u64, keep: &Keep) -> Option<&Base> {
+        let found = self.bases.iter().rfind(|((of, base), age_ms)| {
+            *of == timeline
+                && (base.time_ms <= now_ms || **age_ms > 0)
+                && **age_ms >= keep.moments_ms
+        });
+        found.map(|((_, base), _)| base)
+    }
+
     fn of(&self, time_ms: u64) -> u64 {
         let Some((next_ms, age_ms)) = self.points.range(time_ms..).next() else { return 0 };
         let interval_ms = next_ms - time_ms;
@@ -78,13 +95,18 @@ impl Ages {
     }
 }
 
+/// The entry up to which the segments of a timeline have expired, or 0 if none has.
+pub fn expired_through(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> RaftIndex {
+    let ages = Ages::of_lineage(catalog, &catalog.lineage(own), now_ms);
+    ages.anchor(own, now_ms, keep).map_or(RaftIndex(0), |base| base.index)
+}
+
 /// The objects that the writer of `own` may delete at a time (Unix milliseconds), in order: a full backup loses
 /// its `info.json` first, so that a half-deleted one does not count. The listing must be complete.
 pub fn expired(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> Vec<Object> {
     let lineage = catalog.lineage(own);
     let timelines = || catalog.histories.iter().filter(|(timeline, _)| lineage.contains(timeline));
-    let bases = timelines().flat_map(|(of, contents)| contents.bases.keys().map(|b| (*of, *b)));
-    let ages = Ages::new(&bases.collect::<Vec<_>>(), now_ms);
+    let ages = Ages::of_lineage(catalog, &lineage, now_ms);
     let daily_ms = keep.days.saturating_mul(DAY_MS);
     let newest_proofs = |among: &BTreeSet<History>| {
         [false, true].map(|restored| newest_proof(catalog, among, restored, now_ms))
@@ -99,10 +121,7 @@ pub fn expired(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> Vec
         let age_ms = |base: &Base| ages.bases[&(timeline, *base)];
         let is_replaced = replaced.contains(&timeline);
         let verified = if timeline == own { of_own } else { of_all };
-        // The full backup that the retention period begins with. It cannot lie in the future.
-        let is_past = |base: &Base| base.time_ms <= now_ms || age_ms(base) > 0;
-        let anchor =
-            contents.bases.keys().rfind(|base| is_past(base) && age_ms(base) >= keep.moments_ms);
+        let anchor = ages.anchor(timeline, now_ms, keep);
         let (proofs, outdated): (Vec<Proof>, Vec<Proof>) =
             contents.proofs.iter().partition(|proof| verified.contains(&Some(**proof)));
         let outdated = outdated.into_iter().filter(|proof| proof.time_ms <= now_ms);

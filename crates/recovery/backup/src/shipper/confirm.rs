@@ -224,7 +224,6 @@ impl Shipper {
             self.looked_ms = self.listed_ms.unwrap_or(0);
         }
         self.note_verifications(timeline);
-        let ends = written?.ends().into_iter();
-        ends.map(|end| end.last).find(|last| self.state.first <= *last)
+        self.open_end(self.line.as_ref()?.history, &written?).map(|end| end.last)
     }
 }

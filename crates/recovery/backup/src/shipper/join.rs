@@ -19,7 +19,6 @@ use super::{
     line::{Line, joint_of},
 };
 use crate::{
-    catalog::Contents,
     lineage::{Fact, Kind, Marker, Origin},
     names::{History, Segment},
     segment::Joint,
@@ -146,9 +145,8 @@ impl Shipper {
                 continue;
             }
             // If entries are missing that the WAL still has, they come first.
-            let ends = self.listing.catalog.histories.get(&tip).map(Contents::ends);
-            let ends = ends.unwrap_or_default();
-            let end = ends.iter().find(|end| self.state.first <= end.last).or(ends.last()).copied();
+            let contents = self.listing.catalog.histories.get(&tip);
+            let end = contents.and_then(|it| self.open_end(tip, it).or_else(|| it.ends().pop()));
             let verdict = end.map_or(Verdict::Purged, |end| self.compare(tip, end, now_ms, out));
             let is_older = written.is_some_and(|written| tip < written);
             match (verdict, end) {

@@ -11,6 +11,7 @@ use crate::{
     catalog::{Catalog, Contents},
     lineage::{Fact, Marker},
     names::{self, History, Object},
+    retention,
     segment::{Joint, Writer},
 };
 
@@ -160,6 +161,27 @@ impl Shipper {
     pub(super) fn has_base(&self, line: &Line) -> bool {
         let contents = self.listing.catalog.histories.get(&line.history);
         contents.is_some_and(|contents| !contents.bases.is_empty())
+    }
+
+    /// The first segment after which entries are missing that the WAL has and that retention keeps, or else
+    /// the last segment if the WAL has its end.
+    ///
+    /// Retention leaves gaps of its own: a deletion can be refused, and a merge can finish after its parts
+    /// have expired.
+    pub(super) fn open_end(
+        &self,
+        timeline: History,
+        contents: &Contents,
+    ) -> Option<names::Segment> {
+        let has_expired = |end: &names::Segment| {
+            let next = contents.segments.keys().find(|next| next.first > end.last);
+            next.is_some_and(|next| {
+                let (catalog, keep) = (&self.listing.catalog, &self.settings.keep);
+                next.first
+                    <= retention::expired_through(catalog, timeline, self.time_ms(), keep).next()
+            })
+        };
+        contents.ends().into_iter().find(|end| self.state.first <= end.last && !has_expired(end))
     }
 
     /// Uploads the markers that the listing lacks, and returns whether it had all.
@@ -325,12 +347,13 @@ impl Shipper {
     /// has them, replaced by a full backup.
     pub(super) fn find_missing(&mut self, began_ms: u64, now_ms: u64, out: &mut Vec<Request>) {
         self.upkeep.is_marked = self.put_markers(now_ms, out);
-        let Some(line) = &mut self.line else { return };
+        let Some(timeline) = self.line.as_ref().map(|line| line.history) else { return };
         let nothing = Contents::default();
-        let contents = self.listing.catalog.histories.get(&line.history).unwrap_or(&nothing);
+        let contents = self.listing.catalog.histories.get(&timeline).unwrap_or(&nothing);
+        let end = self.open_end(timeline, contents);
+        let Some(line) = &mut self.line else { return };
         line.forget_deleted(contents, self.hold);
         let first = self.state.first;
-        let end = contents.ends().into_iter().find(|end| first <= end.last);
         let seen = end.as_ref().map_or(line.start, joint_of);
         let base = contents.bases.keys().next_back();
         let reached = contents.reach(base.map_or(line.start.index, |base| base.index));

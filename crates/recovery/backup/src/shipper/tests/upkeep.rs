@@ -101,6 +101,25 @@ fn retention_spares_the_last_proven_state() {
 }
 
 #[test]
+fn a_segment_that_outlives_its_expired_neighbours_is_not_followed_by_a_loss() {
+    let mut bench = Bench::new(Settings {
+        keep: crate::retention::Keep { moments_ms: MINUTE_MS, days: 0 },
+        base_every_ms: MINUTE_MS,
+        audit_ms: MINUTE_MS,
+        verify_every_ms: 0,
+        ..eager()
+    });
+    bench.load(20_000);
+    let (name, bytes) = bench.bucket.iter().find(|(name, _)| name.contains("/log/")).unwrap();
+    let (name, bytes) = (name.clone(), bytes.clone());
+    bench.load(5 * MINUTE_MS);
+    assert!(bench.bucket.insert(name.clone(), bytes).is_none());
+    bench.load(2 * MINUTE_MS);
+    assert_eq!((bench.shipper.status().lost, bench.problems()), (0, vec![]));
+    assert!(!bench.bucket.contains_key(&name));
+}
+
+#[test]
 fn a_corrupt_merge_that_cannot_be_deleted_does_not_block_later_ones() {
     let mut bench = Bench::new(eager());
     bench.refuses = |work| matches!(work, Work::Delete { .. });
