@@ -20,4 +20,5 @@ pub mod renewals;
 pub mod snapshots;
 pub mod stall;
 pub mod store;
+pub mod transfer;
 pub mod wal_writer;

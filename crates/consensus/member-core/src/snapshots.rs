@@ -23,6 +23,9 @@ use raft_node::{Input, Node, Output};
 
 use crate::order;
 
+/// The value of [`Limits::install_ms`] in the server.
+pub const INSTALL_MS: u64 = 30_000;
+
 /// The limits of the in-memory Raft log.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::{ids::RaftIndex, ids::Term};
 use backend::{Backend, Bucket, Error, Flushed, Op, Window, schema::meta};
+use mutants::{Mutant, is_on};
 use mvcc::{CompactionStep, Replaced, Store};
 
 /// The three layers that hold a member's data.
@@ -64,7 +65,10 @@ impl Parts<'_> {
         }
         let mut ops = Vec::new();
         let step = self.store.advance_compaction(batch, &mut ops)?;
+        let is_hidden =
+            || is_on(Mutant::CompactionsStarveWaiters) && self.store.compacting().is_some();
         let finished = match step {
+            CompactionStep::Finished(_) if is_hidden() => None,
             CompactionStep::Finished(revision) => Some(revision),
             CompactionStep::Idle | CompactionStep::Advanced => None,
         };

@@ -95,7 +95,8 @@ pub fn absent(own: &Standing, roster: &[Peer], is_connected: impl Fn(u64) -> boo
     let known = if own.members.is_empty() { roster } else { &own.members };
     let (present, away): (Vec<&Peer>, Vec<&Peer>) =
         known.iter().partition(|peer| peer.id == own.member || is_connected(peer.id));
-    let urls = away.iter().flat_map(|peer| &peer.urls).chain(former_urls(&own.recoveries));
+    let former = former_urls(&own.recoveries).filter(|_| !is_on(Mutant::FormerPeersForgotten));
+    let urls = away.iter().flat_map(|peer| &peer.urls).chain(former);
     let is_present = |url: &&String| present.iter().any(|peer| peer.urls.contains(url));
     let mut urls: Vec<String> = urls.filter(|url| !is_present(url)).cloned().collect();
     urls.sort_unstable();

@@ -56,9 +56,9 @@ settings! {
     /// `--wal-dir`: another directory for the raft log; empty for `<data-dir>/member/wal`.
     lend wal_dir: String = String::new();
     /// `--snapshot-count`: applied entries between snapshots.
-    copy snapshot_count: u64 = 10_000;
+    copy snapshot_count: u64 = thresholds::SNAPSHOT_COUNT as u64;
     /// `--snapshot-catchup-entries`: log entries kept for slow followers.
-    copy snapshot_catchup_entries: u64 = 5_000;
+    copy snapshot_catchup_entries: u64 = thresholds::SNAPSHOT_CATCHUP_ENTRIES as u64;
     /// `--max-snapshots`: snapshot files kept.
     copy max_snapshots: u64 = 5;
     /// `--max-wals`: segment files kept.
@@ -262,7 +262,10 @@ impl Config {
 
     /// The revisions removed in one step of a compaction; 1,000 by default.
     pub fn compaction_batch_revisions(&self) -> u64 {
-        u64::try_from(self.compaction_batch_limit).ok().filter(|n| *n > 0).unwrap_or(1_000)
+        u64::try_from(self.compaction_batch_limit)
+            .ok()
+            .filter(|n| *n > 0)
+            .unwrap_or(thresholds::COMPACTION_BATCH as u64)
     }
 
     /// The pause between two steps of a compaction; 10 ms by default.

@@ -101,7 +101,7 @@ pub struct Limits {
     pub catchup_entries: u64,
     /// Entries after which the log in memory is cut, when the store has them.
     pub memory_snapshot_count: u64,
-    /// `.snap` and `.snap.db` files kept (`--max-snapshots`); 0 keeps all.
+    /// `.snap` files kept (`--max-snapshots`); 0 keeps all.
     pub snapshots_max: usize,
     /// WAL segments kept (`--max-wals`); 0 keeps all.
     pub wals_max: usize,
@@ -142,7 +142,7 @@ impl Limits {
             batch_linger: Duration::from_millis(10),
             // With 300 clients, whose batches are smaller, one thread measured no slower than several. With more,
             // only several keep `apply_gap_max`: one thread has applied whatever is committed.
-            one_thread_entries_max: 200,
+            one_thread_entries_max: thresholds::ONE_THREAD_ENTRIES_MAX,
             window_bytes_max: 256 << 20,
             window_bytes_flush: 16 << 20,
             window_ops_flush: usize::try_from(config.backend_commit_ops()).unwrap_or(10_000),
@@ -162,7 +162,7 @@ impl Limits {
                 config.snapshot_catchup_entries(),
                 defaults.snapshot_catchup_entries(),
             ),
-            memory_snapshot_count: 100,
+            memory_snapshot_count: thresholds::LOG_TRIM_ENTRIES as u64,
             snapshots_max: usize::try_from(config.max_snapshots()).unwrap_or(usize::MAX),
             wals_max: usize::try_from(config.max_wals()).unwrap_or(usize::MAX),
             snapshot_streams_max: 8,

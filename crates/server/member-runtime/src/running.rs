@@ -331,10 +331,6 @@ async fn advance_ticks(handle: Handle, election_ticks: usize) {
     }
 }
 
-/// The time that a follower is given to install a snapshot, in addition to twice the transfer time,
-/// before the entries after the snapshot may be discarded.
-const INSTALL: Duration = Duration::from_secs(30);
-
 fn node_loop(
     options: &Options,
     (member, members): (MemberId, usize),
@@ -344,7 +340,7 @@ fn node_loop(
     let limits = snapshots::Limits {
         memory_count: options.limits.memory_snapshot_count,
         catchup: options.limits.catchup_entries,
-        install_ms: INSTALL.as_millis() as u64,
+        install_ms: snapshots::INSTALL_MS,
     };
     let snapshots = Snapshots::new(limits, recovered.snapshot.2.clone(), recovered.applied);
     let config = raft_node::Config {

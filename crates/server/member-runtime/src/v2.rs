@@ -104,18 +104,12 @@ pub async fn put_cluster_key(
     proposer.outcome(proposer.send_entry(id, request.to_entry().into(), None)?).await
 }
 
-/// The rows of the v2 store that came with a snapshot. Data without one, as members of etcd from 3.6
-/// on may send, means an empty store; those of 3.8 send no data at all.
+/// Returns the rows of the v2 store that came with a snapshot. Data without one means an empty store.
 pub fn rows_of(data: &[u8]) -> Vec<Op> {
-    let mut ops = Vec::new();
-    if data.is_empty() {
-        return ops;
-    }
-    match v2store::Store::recover(data) {
-        Ok(mut store) => store.take_ops(&mut ops),
-        Err(error) => tracing::warn!(%error, "a snapshot came without a v2 store"),
-    }
-    ops
+    member_core::transfer::v2_rows(data).unwrap_or_else(|error| {
+        tracing::warn!(%error, "a snapshot came without a v2 store");
+        Vec::new()
+    })
 }
 
 /// As the leader, tells the cluster the time while there are keys that expire. Until the member stops.

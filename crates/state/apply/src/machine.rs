@@ -39,6 +39,8 @@ pub struct Config {
     pub store_checkpoints: bool,
     /// `--auth-token-ttl` in milliseconds: the time after which an unused simple token expires.
     pub token_ttl_ms: u64,
+    /// How many committed revisions stay in memory.
+    pub recent: mvcc::RecentLimits,
 }
 
 impl Config {
@@ -52,6 +54,7 @@ impl Config {
             lease: ::lease::Options::new(2),
             store_checkpoints: false,
             token_ttl_ms: 300_000,
+            recent: mvcc::RecentLimits::default(),
         }
     }
 }

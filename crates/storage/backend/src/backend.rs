@@ -3,6 +3,7 @@
 use std::{borrow::Cow, ops::ControlFlow};
 
 use bytes::Bytes;
+use mutants::{Mutant, is_on};
 
 use crate::{Bucket, Damage, Error, KEY_BYTES_MAX, Op};
 
@@ -145,6 +146,9 @@ impl Size {
     /// of etcd's file for the same rows. It is higher only if compactions have left the pages so empty that
     /// the quota would no longer bound the file; a defragmentation then lowers it.
     pub fn counted(&self) -> u64 {
+        if is_on(Mutant::QuotaCountsPages) {
+            return self.in_use;
+        }
         self.logical.saturating_add(Size::META_BYTES).max(self.in_use.div_ceil(Size::EXPANSION_MAX))
     }
 }

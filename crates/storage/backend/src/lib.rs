@@ -11,6 +11,7 @@
 mod backend;
 mod bucket;
 mod damage;
+mod db_sum;
 #[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "LMDB maps a real file")]
 pub mod engine;
 mod error;
@@ -24,6 +25,7 @@ mod window;
 pub use backend::{Backend, Defragmented, ReadTx, Size, Visit, to_bytes};
 pub use bucket::{Bucket, Op};
 pub use damage::Damage;
+pub use db_sum::{DbSum, SUM_SUFFIX};
 pub use error::Error;
 pub use hash::hash_all;
 pub use window::{Flushed, Window};

@@ -103,8 +103,12 @@ thresholds! {
 
     /// The compactions whose hashes are remembered, and that may wait for their turn.
     Count COMPACTIONS_REMEMBERED = 10;
+    /// The entries after which the Raft log in memory is trimmed.
+    Count LOG_TRIM_ENTRIES = 100;
     /// The keys with which a chunk of the index is built.
     Count INDEX_CHUNK_KEYS_FILL = 192;
+    /// The new entries at which a member without peers changes from one thread to several.
+    Count ONE_THREAD_ENTRIES_MAX = 200;
     /// The most keys in a chunk of the index.
     Count INDEX_CHUNK_KEYS_MAX = 255;
     /// The leases that expire in one pass.
@@ -115,6 +119,12 @@ thresholds! {
     Count CHECKPOINT_REMOVALS_MAX = 1000;
     /// The revisions in one delivery to a watcher that is catching up.
     Count WATCH_BATCH_REVISIONS = 1000;
+    /// The default of `--compaction-batch-limit`.
+    Count COMPACTION_BATCH = 1000;
+    /// The default of `--snapshot-catchup-entries`.
+    Count SNAPSHOT_CATCHUP_ENTRIES = 5000;
+    /// The default of `--snapshot-count`.
+    Count SNAPSHOT_COUNT = 10_000;
     /// The operations in one transaction of a snapshot that is being installed.
     Count REPLACE_BATCH_OPS = 1 << 17;
     /// The versions at which a backend gets an index checkpoint.

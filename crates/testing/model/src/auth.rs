@@ -24,6 +24,8 @@ use bytes::Bytes;
 use crate::keyspace::Keyspace;
 
 const ROOT: &str = "root";
+/// The longest name of a user or role, which is the longest key of bbolt.
+const NAME_BYTES_MAX: usize = 32_768;
 
 /// Who asks, and the auth revision as of which that is known; 0 for nobody.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -253,6 +255,7 @@ impl Auth {
     }
 
     fn add_user(&mut self, name: &str) -> Result<bool, Error> {
+        check_name(name)?;
         if self.users.contains_key(name) {
             return Err(Error::UserAlreadyExist);
         }
@@ -284,6 +287,7 @@ impl Auth {
     }
 
     fn add_role(&mut self, name: &str) -> Result<bool, Error> {
+        check_name(name)?;
         if self.roles.contains_key(name) {
             return Err(Error::RoleAlreadyExist);
         }
@@ -331,6 +335,10 @@ impl Auth {
         held.retain(|held| held.key != revoke.key || held.range_end != revoke.range_end);
         if held.len() < before { Ok(true) } else { Err(Error::PermissionNotGranted) }
     }
+}
+
+fn check_name(name: &str) -> Result<(), Error> {
+    if name.len() > NAME_BYTES_MAX { Err(Error::RequestTooLarge) } else { Ok(()) }
 }
 
 /// Whether a request is about users, roles or permissions: an administrator's alone.

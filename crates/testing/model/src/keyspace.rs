@@ -73,15 +73,14 @@ impl Keyspace {
 
     /// A key as it was at a revision.
     pub fn get_at(&self, key: &[u8], revision: i64) -> Option<&KeyValue> {
-        let versions = self.versions.get(key)?;
-        let last = versions.iter().rfind(|change| change.kv.mod_revision <= revision)?;
-        if last.deleted { None } else { Some(&last.kv) }
+        at_revision(self.versions.get(key)?, revision)
     }
 
     /// The keys of a range as they were at a revision, in their order.
     pub fn existing(&self, range: &KeyRange, revision: i64) -> Vec<&KeyValue> {
-        let keys = self.versions.keys().filter(|key| range.contains(key));
-        keys.filter_map(|key| self.get_at(key, revision)).collect()
+        let keys = self.versions.range(range.start().clone()..);
+        let keys = keys.take_while(|(key, _)| range.contains(key));
+        keys.filter_map(|(_, versions)| at_revision(versions, revision)).collect()
     }
 
     /// The keys that are attached to a lease, in their order.
@@ -224,6 +223,12 @@ impl Transaction {
         self.keys.versions.entry(change.kv.key.clone()).or_default().push(change.clone());
         self.changes.push(change);
     }
+}
+
+/// The version of a key at a revision, unless it did not exist then.
+fn at_revision(versions: &[Change], revision: i64) -> Option<&KeyValue> {
+    let last = versions.iter().rfind(|change| change.kv.mod_revision <= revision)?;
+    if last.deleted { None } else { Some(&last.kv) }
 }
 
 fn has_filters(request: &RangeRequest) -> bool {

@@ -10,6 +10,7 @@
 //!
 //! Source: `docs/internals/spec/grpc.md`, sections 4 (keys), 5 (watch), 6 (leases), 9 (users and roles).
 
+mod alarm;
 mod auth;
 mod keyspace;
 mod lease;
@@ -25,6 +26,7 @@ use api::{
     },
 };
 
+pub use alarm::needs_space;
 pub use auth::{Auth, Who};
 pub use keyspace::{Change, Keyspace};
 pub use lease::Leases;
@@ -36,6 +38,7 @@ pub struct Model {
     keys: Keyspace,
     leases: Leases,
     auth: Auth,
+    no_space: alarm::NoSpace,
 }
 
 /// What a request is answered with. Headers carry the revision only.
@@ -53,7 +56,7 @@ pub enum Answer {
     LeaseRevoke(i64),
     /// Users, roles or permissions changed: the revision of the keys.
     AuthChange(i64),
-    /// The request is none that the model knows.
+    /// The model does not know the response.
     Nothing,
 }
 
@@ -66,6 +69,7 @@ impl Model {
     /// Carries out one request, as the whole of what it does or, with an error, not at all.
     /// `now_ms` is when it takes effect.
     pub fn apply(&mut self, request: &InternalRaftRequest, now_ms: u64) -> Result<Answer, Error> {
+        self.no_space.admit(request)?;
         self.auth.admit(&who(request), request, &self.keys)?;
         if auth::is_change(request) {
             self.auth.change(request).map(|()| Answer::AuthChange(self.keys.revision()))
@@ -84,6 +88,7 @@ impl Model {
         } else if let Some(revoke) = &request.lease_revoke {
             self.lease_revoke(revoke).map(Answer::LeaseRevoke)
         } else {
+            request.alarm.iter().for_each(|alarm| self.no_space.change(alarm));
             Ok(Answer::Nothing)
         }
     }

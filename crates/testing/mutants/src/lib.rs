@@ -66,7 +66,7 @@ mutants! {
         "the current revision is derived from the keys that remain after a compaction";
     DeleteLost = "delete-lost", "etcd 18089", "mvcc index",
         "compacting at a delete's revision drops the delete if the key was later recreated";
-    SecondSnapshotLost = "second-snapshot-lost", "etcd 18055", "driver (as the simulator has it)",
+    SecondSnapshotLost = "second-snapshot-lost", "etcd 18055", "member_core::transfer",
         "installing a snapshot deletes the file of a newer snapshot that has already arrived";
     TxnCheckedWhereAwaited = "txn-checked-where-awaited", "etcd 18667", "apply::txn",
         "only the responding member checks whether a transaction reads compacted revisions";
@@ -76,7 +76,7 @@ mutants! {
         "a progress notification is sent to a watcher that starts at a future revision";
     FutureEvents = "future-events", "etcd 20221", "watch::WatchHub",
         "a watcher that starts at a future revision receives earlier events";
-    SnapshotOfTwoViews = "snapshot-of-two-views", "etcd 20271", "peers (as the simulator has it)",
+    SnapshotOfTwoViews = "snapshot-of-two-views", "etcd 20271", "member_core::transfer",
         "a snapshot sent to a member mixes data from two states of the backend";
     ReadIdReused = "read-id-reused", "etcd 20418", "member_core::reads",
         "a response to an older ReadIndex request is accepted for a newer one";
@@ -166,6 +166,18 @@ mutants! {
         "a point-in-time restore includes writes without checking when they were sent";
     RestoreRepeatsRevisions = "restore-repeats-revisions", "oxetcd", "backup::revisions",
         "a restore starts above the revisions in the backup, but not above those of an earlier restore";
+    PiecesOfLongerKeys = "pieces-of-longer-keys", "oxetcd", "backend::engine",
+        "the pieces of a large row include those of every row whose key starts with its key";
+    ReadAfterRemoval = "read-after-removal", "oxetcd", "raft_node::Node",
+        "the last member serves reads before applying writes that a removed member acknowledged";
+    CheckpointOverflow = "checkpoint-overflow", "oxetcd", "mvcc index",
+        "a checkpoint that continues in the middle of a chunk overflows with the default chunk size";
+    QuotaCountsPages = "quota-counts-pages", "oxetcd", "backend::Size",
+        "the quota counts LMDB's pages, which take more space than etcd's file";
+    CompactionsStarveWaiters = "compactions-starve-waiters", "oxetcd", "member_core::store",
+        "a compaction is reported as finished only when no later one is queued";
+    FormerPeersForgotten = "former-peers-forgotten", "oxetcd", "repair::fence",
+        "a recovered member forgets its former peers, so two recovered clusters never meet";
 }
 
 #[cfg(feature = "switch")]

@@ -14,6 +14,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use crate::{
     machine::{Member, same_answer},
     requests,
+    shape::Shape,
 };
 
 /// What one run did.
@@ -35,10 +36,12 @@ pub fn run(seed: u64, steps: u64) -> Result<Report, String> {
     let mut member = Member::new();
     let mut model = Model::new();
     let mut report = Report::default();
+    let auth = seed.is_multiple_of(2);
+    let shape = if seed.is_multiple_of(5) { Shape::draw(&mut rng, auth) } else { Shape::small() };
     for step in 0..steps {
         let told = |what: String| format!("seed {seed}, step {step}: {what}");
         let now_ms = step * 10;
-        let request = request(&mut rng, &model, step + 1, seed.is_multiple_of(2));
+        let request = request(&mut rng, &shape, &model, step + 1, auth);
         let expected = model.apply(&request, now_ms);
         let applied = member.apply(&request, now_ms);
         compare_answers(&expected, &applied).map_err(|what| {
@@ -57,20 +60,26 @@ pub fn run(seed: u64, steps: u64) -> Result<Report, String> {
             member = member.crash(now_ms);
             report.crashes += 1;
         }
-        compare_reads(&mut rng, &model, &member).map_err(told)?;
+        compare_reads(&mut rng, &shape, &model, &member).map_err(told)?;
     }
     report.revision = model.keys().revision();
     Ok(report)
 }
 
 /// A request by somebody; with `auth` users and roles change, too.
-fn request(rng: &mut StdRng, model: &Model, id: u64, auth: bool) -> InternalRaftRequest {
+fn request(
+    rng: &mut StdRng,
+    shape: &Shape,
+    model: &Model,
+    id: u64,
+    auth: bool,
+) -> InternalRaftRequest {
     let mut request = match auth && rng.random_bool(0.15) {
-        true => requests::auth_change(rng),
-        false => requests::request(rng, model.keys().revision(), id),
+        true => requests::auth_change(rng, shape),
+        false => requests::request(rng, shape, model.keys().revision(), id),
     };
     let (username, auth_revision) = match auth {
-        true => requests::sender(rng, model.auth().revision()),
+        true => requests::sender(rng, shape, model.auth().revision()),
         false => Default::default(),
     };
     request.header = Some(RequestHeader { id, username, auth_revision });
@@ -103,7 +112,12 @@ fn compare_changes(model: &Model, changes: Option<&Changes>) -> Result<(), Strin
 }
 
 /// Reads at a random revision, leases, history and, now and then, everything.
-fn compare_reads(rng: &mut StdRng, model: &Model, member: &Member) -> Result<(), String> {
+fn compare_reads(
+    rng: &mut StdRng,
+    shape: &Shape,
+    model: &Model,
+    member: &Member,
+) -> Result<(), String> {
     let shared = member.shared();
     let store = shared.store();
     if store.revision() != model.keys().revision()
@@ -117,7 +131,7 @@ fn compare_reads(rng: &mut StdRng, model: &Model, member: &Member) -> Result<(),
             model.keys().compacted()
         ));
     }
-    let request = requests::range(rng, model.keys().revision());
+    let request = requests::range(rng, shape, model.keys().revision());
     member.compare_range(model, &request)?;
     if rng.random_bool(0.02) {
         compare_leases(model, member)?;

@@ -13,4 +13,5 @@ pub mod machine;
 pub mod mutant_table;
 pub mod requests;
 pub mod runner;
+pub mod shape;
 pub mod verdict;

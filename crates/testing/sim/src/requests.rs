@@ -1,4 +1,4 @@
-//! Random requests over few keys, so that they meet.
+//! Random requests of a [`Shape`]. Most of them use the same few keys, so that they conflict.
 
 use std::cmp::Ordering;
 
@@ -17,22 +17,33 @@ use api::{
 use bytes::Bytes;
 use rand::{Rng, rngs::StdRng};
 
+use crate::shape::{self, Shape};
+
 /// How deep random transactions nest.
 const DEPTH_MAX: u32 = 3;
+/// The default of `--max-txn-ops`.
+const TXN_OPS_MAX: usize = 128;
 /// Random lease ids are from 1 to this.
 const LEASES: i64 = 4;
+/// The first ID of the leases that [`setup`] grants.
+const SETUP_LEASES: i64 = 1 << 40;
 
 /// A request that a service would let pass, with this id, for a store at `revision`.
-pub fn request(rng: &mut StdRng, revision: i64, id: u64) -> InternalRaftRequest {
+pub fn request(rng: &mut StdRng, shape: &Shape, revision: i64, id: u64) -> InternalRaftRequest {
     let mut request = InternalRaftRequest {
         header: Some(RequestHeader { id, ..RequestHeader::default() }),
         ..InternalRaftRequest::default()
     };
     match rng.random_range(0..100) {
-        0..30 => request.put = Some(put(rng)),
-        30..40 => request.delete_range = Some(delete_range(rng)),
-        40..75 => request.txn = Some(valid_txn(rng, revision)),
-        75..85 => request.range = Some(range(rng, revision)),
+        0..3 if !shape.crowd.is_empty() => {
+            let first = rng.random_range(0..shape.crowd.len());
+            let count = rng.random_range(1..=TXN_OPS_MAX).min(shape.crowd.len() - first);
+            request.txn = Some(put_all(rng, &shape.crowd[first..first + count]));
+        }
+        0..30 => request.put = Some(put(rng, shape)),
+        30..40 => request.delete_range = Some(delete_range(rng, shape)),
+        40..75 => request.txn = Some(valid_txn(rng, shape, revision)),
+        75..85 => request.range = Some(range(rng, shape, revision)),
         85..88 => request.compaction = Some(compaction(rng, revision)),
         88..95 => request.lease_grant = Some(lease_grant(rng)),
         _ => request.lease_revoke = Some(LeaseRevokeRequest { id: lease_id(rng) }),
@@ -40,23 +51,19 @@ pub fn request(rng: &mut StdRng, revision: i64, id: u64) -> InternalRaftRequest 
     request
 }
 
-/// The names of users; the first is nobody's.
-const USERS: &[&str] = &["", "root", "alice", "bob"];
-const ROLES: &[&str] = &["root", "readers", "writers"];
-
 /// Somebody, as of an auth revision near `revision`, most often that one.
-pub fn sender(rng: &mut StdRng, revision: u64) -> (String, u64) {
-    let user = USERS[rng.random_range(0..USERS.len())];
+pub fn sender(rng: &mut StdRng, shape: &Shape, revision: u64) -> (String, u64) {
+    let user = if rng.random_bool(0.25) { String::new() } else { shape.user(rng) };
     let stale = if rng.random_bool(0.2) { rng.random_range(0..3) } else { 0 };
     let revision = if user.is_empty() { 0 } else { revision.saturating_sub(stale) };
-    (user.to_owned(), revision)
+    (user, revision)
 }
 
 /// A change of users, roles or permissions; authentication is on about half of the time.
-pub fn auth_change(rng: &mut StdRng) -> InternalRaftRequest {
+pub fn auth_change(rng: &mut StdRng, shape: &Shape) -> InternalRaftRequest {
     let mut request = InternalRaftRequest::default();
-    let user = USERS[rng.random_range(1..USERS.len())].to_owned();
-    let role = ROLES[rng.random_range(0..ROLES.len())].to_owned();
+    let user = shape.user(rng);
+    let role = shape.role(rng);
     let root = || "root".to_owned();
     match rng.random_range(0..100) {
         0..12 => request.auth_enable = Some(AuthEnableRequest {}),
@@ -78,7 +85,7 @@ pub fn auth_change(rng: &mut StdRng) -> InternalRaftRequest {
         54..64 => request.auth_role_add = Some(AuthRoleAddRequest { name: role }),
         64..67 => request.auth_role_delete = Some(AuthRoleDeleteRequest { role }),
         67..94 => {
-            let (key, range_end) = span(rng);
+            let (key, range_end) = span(rng, shape);
             // One type for a range: which of several permissions on it a further grant changes hangs on
             // how etcd sorts them, which the model does not know.
             let perm_type =
@@ -88,7 +95,7 @@ pub fn auth_change(rng: &mut StdRng) -> InternalRaftRequest {
                 Some(AuthRoleGrantPermissionRequest { name: role, perm });
         }
         _ => {
-            let (key, range_end) = span(rng);
+            let (key, range_end) = span(rng, shape);
             request.auth_role_revoke_permission =
                 Some(AuthRoleRevokePermissionRequest { role, key, range_end });
         }
@@ -96,9 +103,46 @@ pub fn auth_change(rng: &mut StdRng) -> InternalRaftRequest {
     request
 }
 
+/// The requests that fill a new cluster: the crowd, large roles, and leases that expire together.
+pub fn setup(rng: &mut StdRng, shape: &Shape) -> Vec<InternalRaftRequest> {
+    let mut requests = Vec::new();
+    let nothing = InternalRaftRequest::default;
+    for keys in shape.crowd.chunks(TXN_OPS_MAX) {
+        requests.push(InternalRaftRequest { txn: Some(put_all(rng, keys)), ..nothing() });
+    }
+    for (name, bytes) in &shape.large_roles {
+        let auth_role_add = Some(AuthRoleAddRequest { name: name.clone() });
+        requests.push(InternalRaftRequest { auth_role_add, ..nothing() });
+        let count = rng.random_range(1..20);
+        for number in 0..count {
+            // No other request uses these keys.
+            let key = format!("/{number}/{}", "p".repeat(bytes / count)).into();
+            let perm = Some(Permission { perm_type: 0, key, range_end: Bytes::new() });
+            let grant = AuthRoleGrantPermissionRequest { name: name.clone(), perm };
+            requests
+                .push(InternalRaftRequest { auth_role_grant_permission: Some(grant), ..nothing() });
+        }
+    }
+    for number in 0..shape.leases {
+        let lease_grant = Some(LeaseGrantRequest { id: SETUP_LEASES + number as i64, ttl: 5 });
+        requests.push(InternalRaftRequest { lease_grant, ..nothing() });
+    }
+    requests
+}
+
+/// A transaction that puts a small value in each of these keys.
+fn put_all(rng: &mut StdRng, keys: &[Bytes]) -> TxnRequest {
+    let put = |key: &Bytes| {
+        let (key, value) = (key.clone(), shape::small_value(rng));
+        let put = PutRequest { key, value, ..PutRequest::default() };
+        RequestOp { request: Some(Request::RequestPut(put)) }
+    };
+    TxnRequest { success: keys.iter().map(put).collect(), ..TxnRequest::default() }
+}
+
 /// A range of any kind.
-pub fn range(rng: &mut StdRng, revision: i64) -> RangeRequest {
-    let (key, range_end) = span(rng);
+pub fn range(rng: &mut StdRng, shape: &Shape, revision: i64) -> RangeRequest {
+    let (key, range_end) = span(rng, shape);
     let bound = |rng: &mut StdRng| match rng.random_bool(0.1) {
         true => rng.random_range(1..=revision + 1),
         false => 0,
@@ -129,22 +173,17 @@ fn read_revision(rng: &mut StdRng, revision: i64) -> i64 {
     }
 }
 
-fn key(rng: &mut StdRng) -> Bytes {
-    const KEYS: &[&[u8]] = &[b"a", b"aa", b"ab", b"b", b"b\0", b"b\xff", b"c", b"\0", b"\xff\xff"];
-    Bytes::from_static(KEYS[rng.random_range(0..KEYS.len())])
-}
-
 /// A key and a range end: one key, a prefix, a span, or from a key on.
 ///
 /// None ends before it starts: whether a user may ask for that hangs on how etcd searches its
 /// permissions, which the model does not know. Package `conformance` compares it with a real etcd.
-fn span(rng: &mut StdRng) -> (Bytes, Bytes) {
-    let start = key(rng);
+pub fn span(rng: &mut StdRng, shape: &Shape) -> (Bytes, Bytes) {
+    let start = shape.key(rng);
     let end = match rng.random_range(0..10) {
         0..5 => Bytes::new(),
         5..7 => prefix_end(&start),
         7..9 => {
-            let other = key(rng);
+            let other = shape.key(rng);
             return match start.cmp(&other) {
                 Ordering::Less => (start, other),
                 Ordering::Equal => (start, Bytes::new()),
@@ -156,22 +195,18 @@ fn span(rng: &mut StdRng) -> (Bytes, Bytes) {
     (start, end)
 }
 
-fn value(rng: &mut StdRng) -> Bytes {
-    let len = rng.random_range(0..4);
-    (0..len).map(|_| rng.random_range(b'0'..b'4')).collect::<Vec<u8>>().into()
-}
-
 /// One of the few leases.
 pub fn lease_id(rng: &mut StdRng) -> i64 {
     rng.random_range(1..=LEASES)
 }
 
-fn put(rng: &mut StdRng) -> PutRequest {
+fn put(rng: &mut StdRng, shape: &Shape) -> PutRequest {
     let ignore_value = rng.random_bool(0.1);
     let ignore_lease = rng.random_bool(0.1);
+    let key = shape.key(rng);
     PutRequest {
-        key: key(rng),
-        value: if ignore_value { Bytes::new() } else { value(rng) },
+        value: if ignore_value { Bytes::new() } else { shape.value(rng, &key) },
+        key,
         lease: if !ignore_lease && rng.random_bool(0.3) { lease_id(rng) } else { 0 },
         prev_kv: rng.random_bool(0.3),
         ignore_value,
@@ -179,8 +214,8 @@ fn put(rng: &mut StdRng) -> PutRequest {
     }
 }
 
-fn delete_range(rng: &mut StdRng) -> DeleteRangeRequest {
-    let (key, range_end) = span(rng);
+fn delete_range(rng: &mut StdRng, shape: &Shape) -> DeleteRangeRequest {
+    let (key, range_end) = span(rng, shape);
     DeleteRangeRequest { key, range_end, prev_kv: rng.random_bool(0.3) }
 }
 
@@ -194,46 +229,47 @@ fn lease_grant(rng: &mut StdRng) -> LeaseGrantRequest {
 }
 
 /// A transaction that passes the checks of a service.
-fn valid_txn(rng: &mut StdRng, revision: i64) -> TxnRequest {
+fn valid_txn(rng: &mut StdRng, shape: &Shape, revision: i64) -> TxnRequest {
     loop {
-        let txn = txn(rng, revision, DEPTH_MAX);
-        if apply::validate::check_txn(&txn, 128).is_ok() && !apply::txn::is_read_only(&txn) {
+        let txn = txn(rng, shape, revision, DEPTH_MAX);
+        if apply::validate::check_txn(&txn, TXN_OPS_MAX).is_ok() && !apply::txn::is_read_only(&txn)
+        {
             return txn;
         }
     }
 }
 
-fn txn(rng: &mut StdRng, revision: i64, depth: u32) -> TxnRequest {
+fn txn(rng: &mut StdRng, shape: &Shape, revision: i64, depth: u32) -> TxnRequest {
     let compares = rng.random_range(0..3);
     TxnRequest {
-        compare: (0..compares).map(|_| compare(rng, revision)).collect(),
-        success: ops(rng, revision, depth),
-        failure: ops(rng, revision, depth),
+        compare: (0..compares).map(|_| compare(rng, shape, revision)).collect(),
+        success: ops(rng, shape, revision, depth),
+        failure: ops(rng, shape, revision, depth),
     }
 }
 
-fn ops(rng: &mut StdRng, revision: i64, depth: u32) -> Vec<RequestOp> {
+fn ops(rng: &mut StdRng, shape: &Shape, revision: i64, depth: u32) -> Vec<RequestOp> {
     let count = rng.random_range(0..4);
-    (0..count).map(|_| RequestOp { request: Some(op(rng, revision, depth)) }).collect()
+    (0..count).map(|_| RequestOp { request: Some(op(rng, shape, revision, depth)) }).collect()
 }
 
-fn op(rng: &mut StdRng, revision: i64, depth: u32) -> Request {
+fn op(rng: &mut StdRng, shape: &Shape, revision: i64, depth: u32) -> Request {
     match rng.random_range(0..10) {
-        0..4 => Request::RequestPut(put(rng)),
-        4..6 => Request::RequestDeleteRange(delete_range(rng)),
-        6..8 if depth > 0 => Request::RequestTxn(txn(rng, revision, depth - 1)),
-        _ => Request::RequestRange(range(rng, revision)),
+        0..4 => Request::RequestPut(put(rng, shape)),
+        4..6 => Request::RequestDeleteRange(delete_range(rng, shape)),
+        6..8 if depth > 0 => Request::RequestTxn(txn(rng, shape, revision, depth - 1)),
+        _ => Request::RequestRange(range(rng, shape, revision)),
     }
 }
 
-fn compare(rng: &mut StdRng, revision: i64) -> Compare {
-    let (key, range_end) = span(rng);
+fn compare(rng: &mut StdRng, shape: &Shape, revision: i64) -> Compare {
+    let (key, range_end) = span(rng, shape);
     let number = if rng.random() { rng.random_range(0..3) } else { rng.random_range(0..=revision) };
     let target_union = match rng.random_range(0..6) {
         0 => Some(TargetUnion::Version(number)),
         1 => Some(TargetUnion::CreateRevision(number)),
         2 => Some(TargetUnion::ModRevision(number)),
-        3 => Some(TargetUnion::Value(value(rng))),
+        3 => Some(TargetUnion::Value(shape::small_value(rng))),
         4 => Some(TargetUnion::Lease(rng.random_range(0..=LEASES))),
         _ => None,
     };

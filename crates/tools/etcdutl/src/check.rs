@@ -137,7 +137,7 @@ fn snapshots(snap_dir: &Path, findings: &mut Findings) -> Result<(), Failure> {
                 wal::snap::decode(&content).map(drop).map_err(|error| error.to_string())
             })
         } else if name.ends_with(".snap.db") {
-            let whole = engine::DbSum::verify(&path).map_err(|error| error.to_string());
+            let whole = backend::DbSum::verify(&OsFs, &path).map_err(|error| error.to_string());
             let db = whole.and_then(|()| engine::open_db(&path).map_err(|error| error.to_string()));
             db.and_then(|db| {
                 let mut ops = backend::image::import(&db);

@@ -51,7 +51,7 @@ impl Node {
         self.leads()
             && !self.leaving
             && !self.has_other_members()
-            && self.shared_commit <= self.applied
+            && (self.shared_commit <= self.applied || is_on(Mutant::ReadAfterRemoval))
             && (is_term_of(self.applied) || is_on(Mutant::ReadBeforeApplied))
     }
 

@@ -5,14 +5,13 @@
 
 pub mod connections;
 mod members;
-pub mod receive;
 mod send;
 mod sink;
 
 use api::raftpb::{Message, MessageType};
 
+pub use member_core::transfer::received::{self, received_path, remove_temporary};
 pub use members::member_corrections;
-pub use receive::{received_path, remove_temporary};
 pub(crate) use sink::MemberSink;
 
 use crate::handle::Handle;

@@ -1,19 +1,11 @@
-//! Sending the store to a follower that is too far behind for the log.
-//!
-//! Raft's message only says that the follower needs it. What is sent is a view of the store as it is
-//! by now, flushed before, and the message is made anew from that view: its index, its term and its
-//! members belong together by construction. The message's data is the v2 store as JSON, from which
-//! members of etcd up to 3.6 also read the membership.
+//! Sends the backend to a follower that is too far behind for the Raft log. `member_core::transfer`
+//! decides what is sent, and this module paces it.
 
 use std::io;
 
-use api::{
-    ids::MemberId,
-    raftpb::{Message, Snapshot, SnapshotMetadata},
-};
-use backend::{ReadTx, image::Image};
+use api::{ids::MemberId, raftpb::Message};
 use bytes::Bytes;
-use membership::Membership;
+use member_core::transfer::Outgoing;
 use rafthttp::SnapshotBody;
 
 use crate::{
@@ -44,13 +36,11 @@ pub(super) fn snapshot(handle: &Handle, message: Message) {
 
 /// Hands the transfer over to the transport, then feeds it on this thread, which holds the view.
 fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
-    storage_loop::flush(handle.store());
-    let broken = |error: backend::Error| io::Error::other(error);
-    let view = handle.store().backend().read().map_err(broken)?;
+    let flush = || storage_loop::flush(handle.store());
+    let outgoing = Outgoing::open(&**handle.store().backend(), handle.cluster(), flush)?;
     let mut spread = Spread::at_rate(PLAN_RATE);
-    let mut pause = |bytes| spread.pass(handle.progress().stopping(), bytes);
-    let image = Image::plan_in_pieces(&*view, &mut pause).map_err(broken)?;
-    message.snapshot = Some(describe(handle, &*view)?);
+    let image = outgoing.image(&mut |bytes| spread.pass(handle.progress().stopping(), bytes))?;
+    message.snapshot = Some(outgoing.snapshot().clone());
     let Some(transport) = handle.status().network().transport() else {
         return Err(io::ErrorKind::NotConnected.into());
     };
@@ -60,7 +50,7 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     let mut spread = Spread::over(image.bytes());
     let mut send = |chunk: Bytes| {
         spread.pass(handle.progress().stopping(), chunk.len());
-        if room::keeper::pins_too_much(handle.store(), &*view) {
+        if room::keeper::pins_too_much(handle.store(), outgoing.view()) {
             return Err(io::Error::other(TOO_SLOW));
         }
         feed.send(chunk)
@@ -73,22 +63,6 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
             Ok(())
         }
     }
-}
-
-/// The description of the store in `view`.
-fn describe(handle: &Handle, view: &dyn ReadTx) -> io::Result<Snapshot> {
-    let at = backend::schema::read_consistent(view).map_err(io::Error::other)?;
-    let (index, term) = at.unwrap_or_default();
-    let membership =
-        Membership::load(view, handle.cluster(), usize::MAX).map_err(io::Error::other)?;
-    let metadata = SnapshotMetadata {
-        conf_state: Some(membership.conf_state()),
-        index: index.0,
-        term: term.0,
-    };
-    let v2 = v2store::Store::load(view).map_err(io::Error::other)?;
-    let data = v2.save(&membership.to_v2_node()).into();
-    Ok(Snapshot { data, metadata: Some(metadata) })
 }
 
 /// Chunks that may wait for the connection.

@@ -4,12 +4,12 @@ use std::{io, time::Instant};
 
 use api::{
     ids::{MemberId, RaftIndex},
-    raftpb::{Message, MessageType},
+    raftpb::Message,
 };
 use bytes::Bytes;
+use member_core::transfer::received::{self, Receiver};
 use rafthttp::{Sink, SnapshotReceiver};
 
-use super::receive::{Receiver, received_path};
 use crate::{handle::Handle, threads::NodeEvent};
 
 /// The transport's interface to this member.
@@ -24,20 +24,15 @@ pub(super) fn size_of_message(message: &Message) -> usize {
 impl MemberSink {
     /// Rejects a snapshot message whose database file has not been received.
     fn admit(&self, message: &Message) -> bool {
-        if message.r#type != MessageType::MsgSnap as i32 {
-            return true;
-        }
-        let metadata = message.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.as_ref());
-        let index = metadata.map_or(0, |metadata| metadata.index);
-        let there = received_path(self.0.snap_dir(), RaftIndex(index)).exists();
-        if !there {
+        let missing = received::missing(&**self.0.fs(), self.0.snap_dir(), message);
+        if let Some(index) = missing {
             tracing::warn!(
-                "snapshot-index" = index,
+                "snapshot-index" = index.0,
                 "remote-peer-id" = %MemberId(message.from),
                 "ignored a snapshot message that arrived without a database file"
             );
         }
-        there
+        missing.is_none()
     }
 }
 
@@ -104,21 +99,21 @@ impl Sink for MemberSink {
         _from: MemberId,
         index: RaftIndex,
     ) -> io::Result<Box<dyn SnapshotReceiver>> {
-        let receiver = Box::new(Receiver::create(self.0.fs(), self.0.snap_dir(), index)?);
+        let receiver = Receiver::create(self.0.fs(), self.0.snap_dir(), index)?;
         Ok(Box::new(Timed { receiver, began: Instant::now(), handle: self.0.clone() }))
     }
 }
 
 /// A snapshot that is being received, with its start time for the metrics.
 struct Timed {
-    receiver: Box<Receiver>,
+    receiver: Receiver,
     began: Instant,
     handle: Handle,
 }
 
 impl SnapshotReceiver for Timed {
     fn write(&mut self, chunk: Bytes) -> io::Result<()> {
-        self.receiver.write(chunk)
+        self.receiver.write(&chunk)
     }
 
     fn finish(self: Box<Self>) -> io::Result<()> {

@@ -8,14 +8,14 @@ use std::{
 };
 
 use api::ids::{LeaseId, RaftIndex, Term};
-use backend::{Op, engine::DbSum};
+use backend::Op;
 use bytes::Bytes;
-use member_core::store::Parts;
+use member_core::{store::Parts, transfer::received};
 
 use super::{NodeEvent, snapshots, spread::Spread};
 use crate::{
-    fatal::fatal, handle::Handle, inbox::Inbox, metrics::Compactions,
-    peers::receive::received_path, room, store_handle::StoreHandle,
+    fatal::fatal, handle::Handle, inbox::Inbox, metrics::Compactions, room,
+    store_handle::StoreHandle,
 };
 
 /// The interval at which free space is measured while idle, because other programs can fill the disks
@@ -181,13 +181,12 @@ pub fn flush(handle: &StoreHandle) {
 /// thread waits for this and the window is locked.
 fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId, Bytes)> {
     let (index, term) = at;
-    let path = received_path(handle.snap_dir(), index);
+    let path = received::received_path(handle.snap_dir(), index);
     tracing::info!(path = %path.display(), "snapshot-index" = index.0, "restoring the backend from a snapshot");
     let broken = |error: &dyn std::fmt::Display| -> ! {
         fatal(&format!("failed to read the snapshot {}", path.display()), error)
     };
-    DbSum::verify(&path).unwrap_or_else(|error| broken(&error));
-    let db = backend::engine::open_db(&path).unwrap_or_else(|error| broken(&error));
+    let db = received::open(&**handle.fs(), &path).unwrap_or_else(|error| broken(&error));
     let bytes = std::fs::metadata(&path).map_or(0, |file| file.len());
     let mut spread = Spread::over(bytes);
     let imported = backend::image::import(&db).inspect(|op| {

@@ -6,7 +6,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use api::ids::RaftIndex;
 use config::GoDuration;
 use member_core::wal_writer::{Keep, Purged, WalJob, WalStep, WalWriter};
 use wal::Wal;
@@ -69,10 +68,10 @@ impl WalLoop {
                 WalStep::Released(index, purged) => {
                     // The backend has passed this index, so snapshots received earlier are obsolete.
                     snapshots::remove_covered(handle.snap_dir(), index);
-                    released(handle, index, &purged);
+                    log_purge(&purged);
                 }
-                WalStep::Restored(index, purged, signal) => {
-                    released(handle, index, &purged);
+                WalStep::Restored(_, purged, signal) => {
+                    log_purge(&purged);
                     let _stopping = signal.send(());
                 }
             }
@@ -188,16 +187,13 @@ fn warn_of_sync(took: Duration) {
     }
 }
 
-/// Logs a purge of the WAL, and deletes old snapshots received from the leader before `index`.
-fn released(handle: &Handle, index: RaftIndex, purged: &Purged) {
+/// Logs a purge of the WAL.
+fn log_purge(purged: &Purged) {
     let Purged { segments, snapshots, error } = purged;
     if segments + snapshots > 0 {
         tracing::info!(segments, snapshots, "purged old WAL segments and snapshot files");
     }
     if let Some(error) = error {
         tracing::warn!(%error, "failed to purge old WAL segments and snapshot files");
-    }
-    if handle.limits().snapshots_max > 0 {
-        snapshots::purge(handle.snap_dir(), handle.limits().snapshots_max, index);
     }
 }

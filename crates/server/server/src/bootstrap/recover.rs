@@ -9,7 +9,7 @@ use api::{
     walpb,
 };
 use apply::StateMachine;
-use backend::{Backend, engine::DbSum, schema::meta};
+use backend::{Backend, schema::meta};
 use raft_node::Recovered;
 use wal::Wal;
 
@@ -135,13 +135,12 @@ pub(super) fn apply_config(
     cluster: ClusterId,
 ) -> apply::Config {
     apply::Config {
-        member_id: member,
-        cluster_id: cluster,
         quota_bytes: settings.limits.quota_bytes,
         max_learners: settings.learners_max,
         lease: lease_options(settings),
         store_checkpoints: settings.lease_checkpoint_persist,
         token_ttl_ms: settings.config.auth_token_ttl().saturating_mul(1000),
+        ..apply::Config::new(member, cluster)
     }
 }
 
@@ -182,15 +181,13 @@ fn catch_up(
         "applied-index" = applied,
         "replacing the backend with a snapshot from the leader"
     );
-    DbSum::verify(&path).with_context(|| format!("failed to read {}", path.display()))?;
-    let db = backend::engine::open_db(&path)
-        .with_context(|| format!("failed to open {}", path.display()))?;
-    let at = meta::put_consistent(RaftIndex(newest.index), Term(newest.term));
+    let db = peers::received::open(fs, &path)
+        .with_context(|| format!("failed to read {}", path.display()))?;
+    let at = (RaftIndex(newest.index), Term(newest.term));
     let snapshot = snapshot_at(fs, snap_dir, newest).unwrap_or_default();
-    let rows = v2::rows_of(&snapshot.data).into_iter();
-    let rows = rows.chain(peers::member_corrections(&path, &snapshot));
-    backend
-        .replace(&mut backend::image::import(&db).chain(at.into_iter().chain(rows).map(Ok)))
+    let mut rows = v2::rows_of(&snapshot.data);
+    rows.extend(peers::member_corrections(&path, &snapshot));
+    peers::received::install_at_start(backend, &db, at, rows)
         .with_context(|| format!("failed to recover v3 backend from snapshot {}", path.display()))
 }
 

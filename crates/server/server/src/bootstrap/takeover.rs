@@ -17,8 +17,8 @@ use api::{
 };
 use apply::StateMachine;
 use backend::{
-    Backend, Op,
-    engine::{self, ADOPTED_NAME, Adopted, Adoption, DbSum, LmdbBackend, LmdbOptions},
+    Backend, DbSum, Op,
+    engine::{self, ADOPTED_NAME, Adopted, Adoption, LmdbBackend, LmdbOptions},
     schema::meta,
 };
 use member_runtime::peers;
@@ -239,7 +239,7 @@ impl Plan {
                 adoption.source().display(),
                 newest.index
             );
-            DbSum::verify(&received)?;
+            DbSum::verify(&vfs::os::OsFs, &received)?;
             stored = Stored::read(&received)?;
             adoption.replace_source(received)?;
             (applied, term) = (newest.index, newest.term);

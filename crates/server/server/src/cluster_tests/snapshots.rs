@@ -1,11 +1,7 @@
 //! Members too far behind for the log.
 
 use api::{ids::RaftIndex, raftpb::HardState, walpb};
-use backend::{
-    Backend,
-    engine::{DbSum, LmdbBackend},
-    image::Image,
-};
+use backend::{Backend, DbSum, engine::LmdbBackend, image::Image};
 
 use super::*;
 use member_runtime::peers::received_path;
@@ -138,7 +134,7 @@ async fn a_start_finishes_what_a_crash_cut_off() {
     drop(wal);
     // A database that was altered after it arrived does not become the store.
     let path = received_path(&rig.data_dir(follower).join("member/snap"), index);
-    DbSum::of(&path).unwrap().save(&path).unwrap();
+    DbSum::of(&vfs::os::OsFs, &path).unwrap().save(&vfs::os::OsFs, &path).unwrap();
     let whole = std::fs::read(&path).unwrap();
     let value = whole.windows(3).position(|bytes| bytes == b"399").expect("a value is there");
     let mut damaged = whole.clone();

@@ -45,7 +45,7 @@ pub(super) fn open(
     config: &Config,
     dir: Option<&mvcc::CheckpointDir>,
 ) -> Result<Shared, OpenError> {
-    let opened = mvcc::Store::open_from(backend.clone(), mvcc::RecentLimits::default(), dir)?;
+    let opened = mvcc::Store::open_from(backend.clone(), config.recent, dir)?;
     let view = backend.read()?;
     let loaded = Loaded::read(&*view, config, opened.attachments)?;
     let mut tokens = ::auth::SimpleTokens::new(config.token_ttl_ms);

@@ -54,6 +54,11 @@ impl CheckpointRules {
         CheckpointRules { versions_min, ..self }
     }
 
+    /// Changes the number of bytes that a step writes, so that a small store takes several steps.
+    pub fn in_steps_of(self, step_bytes: usize) -> CheckpointRules {
+        CheckpointRules { step_bytes: step_bytes.max(1), ..self }
+    }
+
     /// The changes of the index from the beginning of one checkpoint to that of the next.
     pub(crate) fn interval(&self, versions: u64) -> i64 {
         (versions / SHARE).max(self.versions_min / 2).max(1) as i64

@@ -8,6 +8,8 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
+use mutants::{Mutant, is_on};
+
 use super::{Bounds, Chunk, Entry, Index, Position};
 
 /// See the module.
@@ -98,7 +100,11 @@ impl Piece {
             }
             let mut copy = Chunk::clone(chunk);
             for from in (from..to).step_by(keys_max) {
-                encode(&copy.extract(from..to.min(from.saturating_add(keys_max))));
+                let end = match is_on(Mutant::CheckpointOverflow) {
+                    true => from.wrapping_add(keys_max),
+                    false => from.saturating_add(keys_max),
+                };
+                encode(&copy.extract(from..to.min(end)));
             }
         }
         (versions, newest)

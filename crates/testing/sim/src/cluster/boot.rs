@@ -17,30 +17,35 @@ use backend::{Backend, Window, schema};
 use member_core::{
     apply::Applier,
     consensus::Consensus,
-    snapshots::{self, Cuts, Snapshots},
+    snapshots::{Cuts, Snapshots},
+    transfer::{
+        self,
+        received::{self, received_path},
+    },
     wal_writer::WalWriter,
 };
+use mvcc::Checkpointer;
 use raft_node::{Node, Recovered, bootstrap_entries};
+use rand::{SeedableRng, rngs::StdRng};
 use vfs::{Fs, fault::FaultFs};
 use wal::Wal;
 
 use super::{
     checkpoints,
-    disk::{Disk, Failing, with_import},
-    member::{Happened, Identity, KEEP, Live, snap_dir, wal_dir, wal_options},
+    disk::{Disk, Failing},
+    member::{Happened, Identity, Live, snap_dir, wal_dir},
+    storage::Waiters,
     watching::Watching,
     workers::{Environment, Workers},
 };
 
 /// An election timeout, in ticks of 100 ms.
 pub(super) const ELECTION_MS: u64 = 1_000;
-/// So few clients rarely make more entries at once: members without others change between one thread
-/// and several all the time.
-const MANY_ENTRIES: usize = 3;
 
 impl Live {
     /// Starts from a disk: a first start, or a recovery (`docs/internals/spec/storage.md`, section 7).
     pub(super) fn start(identity: Identity, mut disk: Disk, seed: u64) -> Result<Live, String> {
+        let tuning = identity.tuning.clone();
         let faults = FaultFs::new(Arc::new(disk.fs.clone()));
         let fs: Arc<dyn Fs> = Arc::new(faults.clone());
         let exists = Wal::exists(&*fs, &wal_dir()).map_err(|error| error.to_string())?;
@@ -51,12 +56,13 @@ impl Live {
             for dir in ["/member", "/"] {
                 fs.sync_dir(Path::new(dir)).map_err(|error| error.to_string())?;
             }
-            Wal::create(fs.clone(), &wal_dir(), &metadata, wal_options())
+            Wal::create(fs.clone(), &wal_dir(), &metadata, tuning.wal.clone())
                 .map_err(|error| error.to_string())?;
         }
+        received::remove_temporary(&*fs, &snap_dir()).map_err(|error| error.to_string())?;
         let backend = Arc::new(Failing::new(disk.store.open()?));
         let snapshot = newest_snapshot(&*fs, &mut disk, &*backend)?;
-        let opened = Wal::open(fs.clone(), &wal_dir(), &snapshot, wal_options());
+        let opened = Wal::open(fs.clone(), &wal_dir(), &snapshot, tuning.wal.clone());
         let (mut wal, log) = opened.map_err(|error| error.to_string())?;
         let (mut hard_state, mut entries) = (log.hard_state, log.entries);
         let is_first = snapshot.index == 0 && entries.is_empty() && hard_state.term == 0;
@@ -75,23 +81,18 @@ impl Live {
             applied: RaftIndex(applied.0.max(snapshot.index)),
         };
         let applied = recovered.applied;
-        let config = raft_node::Config {
-            pre_vote: identity.pre_vote,
-            ..raft_node::Config::new(identity.member, seed)
-        };
+        let config = raft_node::Config { id: identity.member, seed, ..tuning.raft.clone() };
         let node = Node::new(config, recovered).map_err(|error| error.to_string())?;
-        let cuts = Cuts::new(RaftIndex(snapshot.index), identity.snapshot_count);
+        let cuts = Cuts::new(RaftIndex(snapshot.index), tuning.snapshot_count);
         let shared = machine.shared().clone();
         let resumed = checkpoints::check(shared.store(), backend.clone())?;
-        let checkpointer = checkpoints::checkpointer(shared.store(), &disk.index, seed);
-        let limits = snapshots::Limits {
-            memory_count: identity.snapshot_count,
-            catchup: identity.snapshot_count / 3,
-            install_ms: identity.install_ms,
-        };
-        let snapshots = Snapshots::new(limits, conf_state, applied);
-        let workers = Workers {
-            wal: WalWriter::new(wal, fs, snap_dir(), KEEP),
+        let rules = tuning.checkpoint_rules(&mut StdRng::seed_from_u64(seed));
+        let checkpointer = Checkpointer::new(shared.store(), checkpoints::dir(&disk.index), rules);
+        let snapshots = Snapshots::new(tuning.log, conf_state, applied);
+        let mut waiters = Waiters::default();
+        waiters.opened(shared.store());
+        let mut workers = Workers {
+            wal: WalWriter::new(wal, fs, snap_dir(), tuning.keep),
             apply: Applier::new(machine, (applied, applied_term), cuts),
             inline: false,
             writes: Vec::new(),
@@ -99,7 +100,9 @@ impl Live {
             vote: (0, 0),
             voted: false,
             env: Environment {
-                watching: Watching::new(shared.store().revision(), identity.watch_batch),
+                watching: Watching::new(shared.store().revision(), tuning.watch),
+                waiters,
+                counted_bytes: 0,
                 identity,
                 shared,
                 faults,
@@ -116,15 +119,9 @@ impl Live {
                 now_ms: 0,
             },
         };
-        let consensus = Consensus::new(node, snapshots, ELECTION_MS, MANY_ENTRIES);
-        Ok(Live {
-            consensus,
-            workers,
-            inputs: Vec::new(),
-            is_busy: false,
-            defragments: false,
-            checkpointer,
-        })
+        workers.env.measure().map_err(|died| died.0)?;
+        let consensus = Consensus::new(node, snapshots, ELECTION_MS, tuning.one_thread_entries_max);
+        Ok(Live { consensus, workers, inputs: Vec::new(), is_busy: false, checkpointer })
     }
 }
 
@@ -133,7 +130,11 @@ fn open_machine(
     disk: &Disk,
     backend: Arc<dyn Backend>,
 ) -> Result<(StateMachine, (RaftIndex, Term)), String> {
-    let config = apply::Config::new(identity.member, identity.cluster);
+    let config = apply::Config {
+        quota_bytes: identity.quota_bytes.map_or(-1, |bytes| bytes as i64),
+        recent: identity.tuning.recent,
+        ..apply::Config::new(identity.member, identity.cluster)
+    };
     StateMachine::open_from(backend, config, Some(&checkpoints::dir(&disk.index)))
         .map_err(|error| error.to_string())
 }
@@ -152,18 +153,17 @@ fn newest_snapshot(
     drop(view);
     let consistent = consistent.map_or(0, |at| at.0.0);
     if newest.index > consistent {
-        let Some(received) = disk.received.get(&newest.index) else {
-            return Err(format!(
-                "store (index {consistent}) does not match with snapshot (index {})",
-                newest.index
-            ));
-        };
         let at = (RaftIndex(newest.index), Term(newest.term));
-        let index = schema::meta::put_consistent(at.0, at.1);
-        with_import(received, |rows| backend.replace(&mut rows.chain(index.map(Ok))))?;
+        let db = received::open(fs, &received_path(&snap_dir(), at.0)).map_err(|error| {
+            format!("the backend (index {consistent}) is behind snapshot {}: {error}", newest.index)
+        })?;
+        let file = fs.read(&snap_dir().join(wal::snap::name(at.1, at.0))).ok();
+        let snapshot = file.and_then(|file| wal::snap::decode(&file).ok()).unwrap_or_default();
+        received::install_at_start(backend, &db, at, transfer::v2_rows(&snapshot.data)?)
+            .map_err(|error| error.to_string())?;
         disk.replaced = newest.index;
     }
-    disk.received.retain(|index, _| *index > newest.index);
+    disk.remove_covered(RaftIndex(consistent.max(newest.index)));
     Ok(newest)
 }
 

@@ -1,21 +1,14 @@
-//! Checkpoints of the index, at sizes that simulated stores reach. Every start from one is compared with
-//! a start from all rows.
+//! Compares every start from a checkpoint of the index with a start from all rows.
 
 use std::sync::Arc;
 
 use backend::Backend;
-use mvcc::{CheckpointDir, CheckpointError, CheckpointRules, Checkpointer, Origin, Store};
+use mvcc::{CheckpointDir, CheckpointError, Origin, Store};
 use vfs::mem::MemFs;
 
 /// The folder of checkpoints on their file system.
 pub(super) fn dir(fs: &MemFs) -> CheckpointDir {
     CheckpointDir::new(Arc::new(fs.clone()), "/".into())
-}
-
-/// Makes the checkpointer of one life. Its chunks are tiny, so the next life has an index of many.
-pub(super) fn checkpointer(store: &Store, fs: &MemFs, seed: u64) -> Checkpointer {
-    let rules = CheckpointRules::small(8 + seed % 57, 2 + (seed % 7) as usize);
-    Checkpointer::new(store, dir(fs), rules)
 }
 
 /// Checks a store that was just opened, and tells whether that was from a checkpoint.

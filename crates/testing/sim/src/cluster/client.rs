@@ -15,6 +15,8 @@ pub(super) struct Client {
     pub(super) who: Who,
     /// What it does, if that is to count under a lock.
     pub(super) locker: Option<Locker>,
+    /// Whether it acts only at the moments when a member changes its view of the cluster.
+    pub(super) is_probe: bool,
 }
 
 impl Client {

@@ -4,7 +4,6 @@
 //! file as it was after the last commit: commits are synced, and one under way is there or not.
 
 use std::{
-    collections::BTreeMap,
     ops::ControlFlow,
     path::Path,
     sync::{
@@ -13,16 +12,20 @@ use std::{
     },
 };
 
+use api::ids::RaftIndex;
 use backend::{
     Backend, Bucket, Damage, Defragmented, Error, Op, ReadTx, Size,
     engine::{LmdbBackend, LmdbOptions},
-    image::{self, Image},
+    image::Image,
     mem::MemBackend,
 };
 use bytes::Bytes;
+use member_core::transfer::received;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 use vfs::{Fs, OpenMode, mem::MemFs};
+
+use super::{member::snap_dir, tuning::Tuning};
 
 /// Address space of a simulated member's engine.
 const MAP_BYTES: usize = 64 << 20;
@@ -30,20 +33,18 @@ const MAP_BYTES: usize = 64 << 20;
 /// Where the store is kept.
 pub(super) enum Store {
     Memory(MemBackend),
-    Engine(TempDir),
+    /// The directory, and whether values are compressed.
+    Engine(TempDir, bool),
 }
 
 impl Store {
-    fn new(real: bool) -> Store {
-        if real { Store::Engine(folder()) } else { Store::Memory(MemBackend::new()) }
-    }
-
     /// Opens it. One of the engine is open once at a time.
     pub(super) fn open(&self) -> Result<Arc<dyn Backend>, String> {
         match self {
             Store::Memory(backend) => Ok(Arc::new(backend.clone())),
-            Store::Engine(dir) => {
-                let options = LmdbOptions { map_size: MAP_BYTES, max_readers: 64, compress: true };
+            Store::Engine(dir, compress) => {
+                let options =
+                    LmdbOptions { map_size: MAP_BYTES, max_readers: 64, compress: *compress };
                 let opened = LmdbBackend::open(dir.path(), options);
                 Ok(Arc::new(opened.map_err(|error| error.to_string())?))
             }
@@ -53,14 +54,14 @@ impl Store {
     fn after_crash(&self) -> Store {
         match self {
             Store::Memory(backend) => Store::Memory(backend.fork()),
-            Store::Engine(dir) => {
+            Store::Engine(dir, compress) => {
                 let copy = folder();
                 // With the copy of a defragmentation, if one is under way.
                 for file in std::fs::read_dir(dir.path()).expect("the folder is there").flatten() {
                     std::fs::copy(file.path(), copy.path().join(file.file_name()))
                         .expect("the engine's files can be copied");
                 }
-                Store::Engine(copy)
+                Store::Engine(copy, *compress)
             }
         }
     }
@@ -68,6 +69,9 @@ impl Store {
 
 /// What is damaged most often of a log: so much before its end.
 const END_BYTES: usize = 1 << 10;
+
+/// The bytes at the start of a row in which a bit is flipped.
+const START_BYTES: usize = 32;
 
 /// The engine's file.
 const FILE: &str = "data.mdb";
@@ -81,42 +85,55 @@ fn folder() -> TempDir {
 
 /// The disk of a member.
 pub(super) struct Disk {
-    /// The file system of the log.
+    /// The file system of the WAL and of the databases from the leader.
     pub(super) fs: MemFs,
     /// That of the checkpoints of the index.
     pub(super) index: MemFs,
     /// The store: one commit is there as a whole or not at all.
     pub(super) store: Store,
-    /// Databases of other members that arrived as snapshots, by their index, until installed.
-    pub(super) received: BTreeMap<u64, Bytes>,
     /// The last snapshot of a leader that took the place of the store: the log may have nothing before it.
     pub(super) replaced: u64,
 }
 
 impl Disk {
-    pub(super) fn new(real: bool) -> Disk {
-        Disk {
-            fs: MemFs::new(),
-            index: MemFs::new(),
-            store: Store::new(real),
-            received: BTreeMap::new(),
-            replaced: 0,
+    /// An empty disk with a backend in memory.
+    pub(super) fn in_memory() -> Disk {
+        let store = Store::Memory(MemBackend::new());
+        Disk { fs: MemFs::new(), index: MemFs::new(), store, replaced: 0 }
+    }
+
+    /// An empty disk with the backend of a run.
+    pub(super) fn new(tuning: &Tuning) -> Disk {
+        match tuning.lmdb {
+            true => Disk { store: Store::Engine(folder(), tuning.compress), ..Disk::in_memory() },
+            false => Disk::in_memory(),
         }
     }
 
     /// What a power loss leaves or, without a seed, the end of a process.
     pub(super) fn after_crash(self, seed: Option<u64>) -> Disk {
-        let Disk { fs, index, store, received, replaced } = self;
-        let [fs, index] =
-            [fs, index].map(|fs| seed.map_or_else(|| fs.clone(), |seed| fs.crash_clone(seed)));
-        Disk { fs, index, store: store.after_crash(), received, replaced }
+        match seed {
+            Some(seed) => self.fork(seed),
+            None => Disk { store: self.store.after_crash(), ..self },
+        }
     }
 
     /// Copies what a power loss would leave.
     pub(super) fn fork(&self, seed: u64) -> Disk {
         let index = self.index.crash_clone(seed);
         let (fs, store) = (self.fs.crash_clone(seed), self.store.after_crash());
-        Disk { fs, index, store, received: self.received.clone(), replaced: self.replaced }
+        Disk { fs, index, store, replaced: self.replaced }
+    }
+
+    /// Returns whether a database from the leader is on the disk.
+    pub(super) fn has_received(&self) -> bool {
+        self.fs.list(&snap_dir()).unwrap_or_default().iter().any(|name| name.ends_with(".snap.db"))
+    }
+
+    /// Removes the databases from the leader that the backend has reached.
+    pub(super) fn remove_covered(&self, applied: RaftIndex) {
+        received::remove_covered(&self.fs, &snap_dir(), applied, |path| self.fs.remove(&path))
+            .expect("memory does not fail");
     }
 
     /// Turns one bit of the log's files over; false when there is none.
@@ -146,13 +163,14 @@ impl Disk {
     /// Turns one bit of a stored value over, in the engine's file; false when there is none.
     pub(super) fn damage_store(&self, seed: u64) -> bool {
         let mut rng = StdRng::seed_from_u64(seed);
-        let Store::Engine(dir) = &self.store else { return false };
+        let Store::Engine(dir, _) = &self.store else { return false };
         let Ok(backend) = self.store.open() else { return false };
         let mut values: Vec<Vec<u8>> = Vec::new();
         {
             let view = backend.read().expect("a store that was written can be read");
             let scanned = view.scan(Bucket::Key, b"", &mut |_, value| {
-                values.push(value.to_vec());
+                // A compressed or split value has only its start in one place.
+                values.push(value[..value.len().min(START_BYTES)].to_vec());
                 ControlFlow::Continue(())
             });
             scanned.expect("a store that was written can be read");
@@ -177,35 +195,14 @@ impl Disk {
     }
 }
 
-/// The database of a view, as it is sent to a member.
-pub(super) fn image_of(view: &dyn ReadTx) -> Bytes {
-    write(Image::plan(view))
-}
-
 /// Makes the image of a store as a backup has it.
-pub(super) fn image_with_v2(view: &dyn ReadTx) -> Bytes {
-    write(Image::plan_with_v2(view))
-}
-
-fn write(image: Result<Image<'_>, Error>) -> Bytes {
+pub(super) fn image_with_v2(view: &dyn ReadTx) -> Result<Bytes, Error> {
     let mut file = Vec::new();
-    let image = image.expect("a store that was written can be read");
-    let written = image.write(&mut |chunk| {
+    Image::plan_with_v2(view)?.write(&mut |chunk| {
         file.extend_from_slice(&chunk);
         Ok(())
-    });
-    written.expect("a store that was written can be read");
-    file.into()
-}
-
-/// Gives `take` the rows of a database.
-pub(super) fn with_import<T>(
-    database: &Bytes,
-    take: impl FnOnce(&mut dyn Iterator<Item = Result<Op, Error>>) -> Result<T, Error>,
-) -> Result<T, String> {
-    let db = bbolt::Db::open(&database[..]).map_err(|error| error.to_string())?;
-    let mut ops = image::import(&db);
-    take(&mut ops).map_err(|error| error.to_string())
+    })?;
+    Ok(file.into())
 }
 
 /// A backend whose next commit can be made to fail.

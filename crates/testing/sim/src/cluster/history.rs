@@ -13,7 +13,7 @@ use backend::{Bucket, Op};
 pub(super) use model::Who;
 use mvcc::RangeAnswer;
 
-use super::client::Claim;
+use super::{client::Claim, swarm::Swarm};
 
 /// What a client asks for.
 pub(super) enum Asked {
@@ -73,7 +73,7 @@ pub(super) struct Operation {
 struct Committed {
     entry: Entry,
     /// What it did to the store.
-    ops: u64,
+    ops: u32,
     /// When the first member applied it.
     at_us: u64,
 }
@@ -93,14 +93,16 @@ pub(super) struct History {
     pub(super) jumps: Vec<(u64, u64, u64)>,
     /// Whether clocks drift.
     drift: bool,
+    /// Whether members have a quota.
+    has_quota: bool,
     /// What must hold where an operation was answered.
     claims: BTreeMap<usize, Vec<Claim>>,
 }
 
 impl History {
-    /// An empty one, of a run in which clocks drift or not.
-    pub(super) fn new(drift: bool) -> History {
-        History { drift, ..History::default() }
+    /// Creates an empty history for a run.
+    pub(super) fn new(swarm: &Swarm) -> History {
+        History { drift: swarm.drift, has_quota: swarm.quota_bytes.is_some(), ..History::default() }
     }
 
     pub(super) fn begin(&mut self, asked: Asked, who: Who, began_us: u64) -> usize {
@@ -214,13 +216,11 @@ impl History {
     }
 }
 
-/// A hash (FNV-1a) of changes to the store.
-fn hash_ops(ops: &[Op]) -> u64 {
-    let mut hash = 0xcbf2_9ce4_8422_2325_u64;
+/// A checksum of changes to the store.
+fn hash_ops(ops: &[Op]) -> u32 {
+    let mut hash = 0;
     let mut add = |bytes: &[u8]| {
-        for byte in (bytes.len() as u32).to_be_bytes().iter().chain(bytes) {
-            hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-        }
+        hash = crc32c::crc32c_append(hash ^ bytes.len() as u32, bytes);
     };
     // Members cut their v2 stores at different times; they are no part of what must be equal.
     for op in ops.iter().filter(|op| op.bucket() != Bucket::V2) {

@@ -8,38 +8,32 @@ use api::{
     raftpb::{Entry, Message},
 };
 use apply::Shared;
-use backend::{Backend, Defragmented, Op, ReadTx, schema};
+use backend::{Backend, Op, ReadTx};
 use bytes::Bytes;
 use lease::LeaseAction;
 use member_core::{
     apply::RequestResult,
     consensus::{Consensus, Ticked},
     store::Parts,
-    wal_writer::{Keep, WalError},
+    wal_writer::WalError,
 };
-use mutants::{Mutant, is_on};
 use raft_node::Input;
 use vfs::fault::{Fault, Operation};
 
 use super::{
     disk::Disk,
+    tuning::Tuning,
     workers::{Commit, News, Workers},
 };
 
-/// Small segments, so that cutting and purging happen all the time, also between a snapshot and the end.
-pub(super) const SEGMENT_BYTES: u64 = 1 << 10;
 /// So many syncs a snapshot of the leader takes, with the ready after it.
 const SYNCS_MAX: u64 = 5;
-/// Bytes that a step of a defragmentation copies for each revision that one of a compaction removes.
-const COPIED_BYTES: usize = 128;
-/// Files of the log kept on disk behind the last snapshot.
-pub(super) const KEEP: Keep = Keep { segments: 1, snapshots: 1 };
 
-/// A message on its way, with the database that a `MsgSnap` carries beside it.
+/// A message on its way, with the chunks of the database that a `MsgSnap` carries beside it.
 #[derive(Clone)]
 pub(super) struct Letter {
     pub(super) message: Message,
-    pub(super) database: Option<Bytes>,
+    pub(super) database: Option<Vec<Bytes>>,
 }
 
 /// Something that has happened in a member and concerns others.
@@ -76,10 +70,14 @@ pub(super) enum Happened {
     SteppedDown,
     /// The leader transfers leadership to this member, because of its priority.
     Yielding(MemberId),
-    /// A defragmented copy became the store.
-    Swapped,
     /// The member has started from a checkpoint of its index.
     Resumed,
+    /// A snapshot could not be sent, because the backend could not be read.
+    Unreadable(String),
+    /// A write has exceeded the quota.
+    OverQuota,
+    /// Something is counted in the report.
+    Counted(&'static str),
     /// This member was removed.
     RemovedSelf,
 }
@@ -123,13 +121,8 @@ pub(super) struct Identity {
     pub(super) cluster: ClusterId,
     /// The founding members, with the contexts of their entries; empty for one that joins.
     pub(super) founders: Vec<(MemberId, Bytes)>,
-    pub(super) pre_vote: bool,
-    /// A log snapshot is recorded after so many entries.
-    pub(super) snapshot_count: u64,
-    /// How long the log in memory stays whole for a member that was sent the store.
-    pub(super) install_ms: u64,
-    /// Revisions that watchers are given at a time.
-    pub(super) watch_batch: usize,
+    pub(super) tuning: Tuning,
+    pub(super) quota_bytes: Option<u64>,
 }
 
 /// A member that runs.
@@ -140,8 +133,6 @@ pub(super) struct Live {
     pub(super) inputs: Vec<Input>,
     /// Whether that has more to do before it takes them in.
     pub(super) is_busy: bool,
-    /// Whether a defragmentation is under way.
-    pub(super) defragments: bool,
     pub(super) checkpointer: mvcc::Checkpointer,
 }
 
@@ -151,10 +142,6 @@ pub(super) fn wal_dir() -> PathBuf {
 
 pub(super) fn snap_dir() -> PathBuf {
     PathBuf::from("/member/snap")
-}
-
-pub(super) fn wal_options() -> wal::Options {
-    wal::Options { segment_bytes: SEGMENT_BYTES, sync: true, zero_fill: false }
 }
 
 impl Live {
@@ -238,12 +225,10 @@ impl Live {
         }
     }
 
-    /// A message of another member. A store that comes with it is kept before it is acted upon.
+    /// Takes a message from another member. A database that comes with it is stored first.
     pub(super) fn receive(&mut self, letter: Letter, now_ms: u64) -> Result<(), Died> {
-        if let Some(database) = letter.database {
-            let metadata = letter.message.snapshot.as_ref().and_then(|s| s.metadata.as_ref());
-            let index = metadata.map_or(0, |metadata| metadata.index);
-            self.workers.env.disk.received.insert(index, database);
+        if !self.workers.env.admit(&letter)? {
+            return Ok(());
         }
         self.handle(Input::Message(letter.message), now_ms)
     }
@@ -271,45 +256,14 @@ impl Live {
     /// The state machine does one piece of work.
     pub(super) fn apply(&mut self, now_ms: u64) -> Result<(), Died> {
         self.workers.env.now_ms = now_ms;
-        self.workers.apply();
+        self.workers.apply()?;
         self.settle(now_ms)
-    }
-
-    /// Takes a step of a compaction, a checkpoint and a defragmentation, if they are under way, and commits
-    /// the window.
-    pub(super) fn flush(&mut self, compaction_batch: usize, now_ms: u64) -> Result<(), Died> {
-        let step = self.workers.env.parts().compact(compaction_batch)?;
-        for _ in 0..compaction_batch % 4 {
-            let stepped = self.checkpointer.step(self.workers.env.shared.store(), u64::MAX);
-            stepped.map_err(|error| Died(error.to_string()))?;
-        }
-        // Stores here are too small for the server's threshold: every compaction counts as enough.
-        self.defragments |= step.is_some_and(|step| step.finished.is_some());
-        if self.defragments {
-            let step = self.workers.env.backend.defragment(compaction_batch * COPIED_BYTES)?;
-            self.defragments = step != Defragmented::Done;
-            if step == Defragmented::Swapped {
-                self.workers.env.happened.push(Happened::Swapped);
-            }
-        }
-        self.flush_store(now_ms)
     }
 
     /// Commits the window.
     pub(super) fn flush_store(&mut self, now_ms: u64) -> Result<(), Died> {
         self.workers.env.flush()?;
         self.settle(now_ms)
-    }
-
-    /// A client asks for a defragmentation: the window is committed out of turn, and a copy begins.
-    pub(super) fn defragment(&mut self, now_ms: u64) -> Result<(), Died> {
-        if is_on(Mutant::DefragIndex) {
-            let (index, term) = self.workers.apply.at();
-            let index: Vec<Op> = schema::meta::put_consistent(index, term).into_iter().collect();
-            return Ok(self.workers.env.backend.commit(&index)?);
-        }
-        self.defragments = true;
-        self.flush_store(now_ms)
     }
 
     /// What the lessor wants done.

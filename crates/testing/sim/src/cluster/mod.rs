@@ -16,7 +16,9 @@ mod older;
 mod pilots;
 mod readers;
 mod snapshots;
+mod storage;
 mod swarm;
+mod tuning;
 mod watcher;
 mod watching;
 mod workers;
@@ -24,6 +26,7 @@ mod world;
 
 pub use self::{
     swarm::Swarm,
+    tuning::Tuning,
     world::{Report, run::run},
 };
 

@@ -1,66 +1,100 @@
-//! Snapshots of a member: the store as it is sent to another member, and one that has arrived.
+//! Sends, receives and installs snapshots with `member_core::transfer`, at the same points as the server.
 
-use api::raftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
-use backend::{ReadTx, schema};
+use std::{io, sync::Arc};
+
+use api::{
+    ids::{MemberId, RaftIndex},
+    raftpb::Message,
+};
+use backend::{Op, image};
 use bytes::Bytes;
-use member_core::apply::At;
-use mutants::{Mutant, is_on};
+use member_core::{
+    apply::At,
+    transfer::{
+        self, Outgoing,
+        received::{self, Receiver, received_path},
+    },
+};
+use raft_node::Input;
+use vfs::Fs;
 
 use super::{
-    disk::{image_of, with_import},
-    member::{Died, Letter, view},
+    member::{Died, Happened, Letter, snap_dir},
     workers::{Environment, News, Workers},
 };
 
 impl Environment {
-    /// A `MsgSnap` leaves with the store as it is now. When that cannot be committed the member stops,
-    /// as the server does: nobody would ever tell raft what became of the message.
-    pub(super) fn letter(&mut self, mut message: Message) -> Result<Letter, Died> {
-        if message.r#type != MessageType::MsgSnap as i32 {
-            return Ok(Letter { message, database: None });
+    /// Prepares a message for the network. A `MsgSnap` takes the backend with it. If that cannot be read,
+    /// the transfer fails and there is no letter.
+    pub(super) fn letter(&mut self, mut message: Message) -> Result<Option<Letter>, Died> {
+        if received::announced(&message).is_none() {
+            return Ok(Some(Letter { message, database: None }));
         }
-        let backend = self.backend.clone();
-        let early = is_on(Mutant::SnapshotOfTwoViews).then(|| self.metadata_of(&*view(&*backend)));
-        self.flush()?;
-        let view = view(&*backend);
-        let metadata = early.unwrap_or_else(|| self.metadata_of(&*view));
-        let database = Some(image_of(&*view));
-        message.snapshot = Some(Snapshot { data: Bytes::new(), metadata });
-        Ok(Letter { message, database })
+        let (backend, mut flushed) = (self.backend.clone(), Ok(()));
+        let outgoing = Outgoing::open(&*backend, self.identity.cluster, || flushed = self.flush());
+        flushed?;
+        let chunks = outgoing.and_then(|outgoing| {
+            message.snapshot = Some(outgoing.snapshot().clone());
+            let mut chunks = Vec::new();
+            let mut add = |chunk| {
+                chunks.push(chunk);
+                Ok(())
+            };
+            outgoing.image(&mut |_| {})?.write(&mut add).map_err(io::Error::other)?;
+            Ok(chunks)
+        });
+        match chunks {
+            Ok(chunks) => return Ok(Some(Letter { message, database: Some(chunks) })),
+            Err(error) => self.happened.push(Happened::Unreadable(error.to_string())),
+        }
+        let to = MemberId(message.to);
+        self.news.push(News::Input(Input::SnapshotStatus { to, delivered: false }));
+        Ok(None)
     }
 
-    /// Index, term and members as a view has them.
-    fn metadata_of(&self, view: &dyn ReadTx) -> Option<SnapshotMetadata> {
-        let (index, term) = schema::read_consistent(view).expect("written by this member")?;
-        let members = membership::Membership::load(view, self.identity.cluster, 1)
-            .expect("written by this member");
-        let conf_state = Some(ConfState {
-            voters: members.voters().map(|member| member.id.0).collect(),
-            learners: members.learners().map(|member| member.id.0).collect(),
-            ..ConfState::default()
-        });
-        Some(SnapshotMetadata { conf_state, index: index.0, term: term.0 })
+    /// Stores the database of a letter, and returns whether Raft may see its message. A planned failure of
+    /// the disk only ends the transfer.
+    pub(super) fn admit(&mut self, letter: &Letter) -> Result<bool, Died> {
+        if let (Some(index), Some(chunks)) =
+            (received::announced(&letter.message), &letter.database)
+        {
+            match self.store_database(index, chunks) {
+                Ok(()) => {}
+                Err(error) if error.raw_os_error().is_some() => {
+                    self.happened.push(Happened::Counted("snapshots that the disk did not take"));
+                    return Ok(false);
+                }
+                Err(error) => return Err(Died(format!("a snapshot is rejected: {error}"))),
+            }
+        }
+        Ok(received::missing(&self.disk.fs, &snap_dir(), &letter.message).is_none())
+    }
+
+    fn store_database(&self, index: RaftIndex, chunks: &[Bytes]) -> io::Result<()> {
+        let fs: Arc<dyn Fs> = Arc::new(self.faults.clone());
+        let mut receiver = Receiver::create(&fs, &snap_dir(), index)?;
+        chunks.iter().try_for_each(|chunk| receiver.write(chunk))?;
+        receiver.finish()
     }
 }
 
 impl Workers {
-    /// Replaces the store, in place, by a received one.
-    pub(super) fn install(&mut self, at: At) {
-        let index = at.0.0;
+    /// Replaces the backend with a received database. `data` is that of the snapshot's message.
+    pub(super) fn install(&mut self, at: At, data: &[u8]) -> Result<(), Died> {
+        let failed =
+            |error: &dyn std::fmt::Display| Died(format!("a snapshot is not installed: {error}"));
         let env = &mut self.env;
-        let received = env.disk.received.get(&index);
-        let received =
-            received.expect("a database is kept before its message is acted upon").clone();
-        match is_on(Mutant::SecondSnapshotLost) {
-            true => env.disk.received.clear(),
-            false => env.disk.received.retain(|kept, _| *kept > index),
-        }
-        let replaced = with_import(&received, |rows| env.parts().install(at, rows, Vec::new()));
-        let replaced = replaced.expect("a database of another member is sound");
-        env.disk.replaced = index;
+        let db = received::open(&env.disk.fs, &received_path(&snap_dir(), at.0));
+        let db = db.map_err(|error| failed(&error))?;
+        let v2: Vec<Op> = transfer::v2_rows(data).map_err(|error| failed(&error))?;
+        let replaced = env.parts().install(at, image::import(&db), v2)?;
+        env.waiters.opened(env.shared.store());
+        env.disk.remove_covered(at.0);
+        env.disk.replaced = at.0.0;
+        env.measure()?;
         env.news.push(News::Flushed(at));
         let backend = env.backend.clone();
         let restored = self.apply.restore(at, &*backend, env, || replaced.attachments);
-        restored.expect("a database of another member is sound");
+        restored.map_err(|error| failed(&error))
     }
 }

@@ -3,6 +3,9 @@
 
 use rand::{Rng, rngs::StdRng};
 
+use super::tuning::Tuning;
+use crate::shape::Shape;
+
 /// The mix of one run.
 #[derive(Clone, Debug)]
 pub struct Swarm {
@@ -57,18 +60,18 @@ pub struct Swarm {
     pub lockers: usize,
     /// Whether users, roles and permissions change.
     pub auth: bool,
-    /// Whether stores are the real engine.
-    pub real: bool,
-    /// Entries between snapshots of the log, and kept behind one for slow followers.
-    pub snapshot_count: u64,
-    /// How long the log in memory stays whole for a member that was sent the store.
-    pub install_ms: u64,
     /// Of 1000 votes, so many are followed by a loss of power.
     pub vote_crashes: u32,
-    /// Revisions that watchers are given at a time.
-    pub watch_batch: usize,
-    /// Whether elections ask first.
-    pub pre_vote: bool,
+    /// Of 1000 times that an idle state machine gets work, it stalls first so many times.
+    pub apply_stalls: u32,
+    /// The interval at which the operator compacts, in milliseconds.
+    pub compaction_ms: Option<u64>,
+    /// The backend quota in bytes.
+    pub quota_bytes: Option<u64>,
+    /// The keys, values and names.
+    pub shape: Shape,
+    /// The tuning constants of the members.
+    pub tuning: Tuning,
 }
 
 /// A kind of fault.
@@ -114,8 +117,10 @@ impl Swarm {
         };
         let slowest = [300, 2_000, 20_000, 150_000][rng.random_range(0..4)];
         let slowest_sync = [200, 2_000, 20_000][rng.random_range(0..3)];
-        let members = [1, 3, 3, 3, 3, 5, 5][rng.random_range(0..7)];
+        let members = [1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5][rng.random_range(0..15)];
         let auth = rng.random_bool(0.3);
+        let shape = Shape::draw(rng, auth);
+        let bytes = shape.bytes() as u64;
         Swarm {
             members,
             clients: rng.random_range(1..8),
@@ -135,7 +140,7 @@ impl Swarm {
             clock_jump_ms: maybe(rng, 0.2, 2_000, 15_000),
             drift: rng.random_bool(0.3),
             transfer_ms: maybe(rng, 0.4, 500, 8_000),
-            membership_ms: maybe(rng, 0.4, 2_000, 8_000),
+            membership_ms: maybe(rng, 0.12, 300, 1_500).or_else(|| maybe(rng, 0.3, 2_000, 8_000)),
             defragmentation_ms: maybe(rng, 0.3, 1_000, 10_000),
             stop_ms: maybe(rng, 0.3, 1_000, 8_000),
             slow_disk: rng
@@ -145,12 +150,14 @@ impl Swarm {
             older: members == 3 && auth && rng.random_bool(0.3),
             lockers: if rng.random_bool(0.4) { rng.random_range(2..5) } else { 0 },
             auth,
-            real: rng.random_bool(0.1),
-            snapshot_count: [8, 15, 60][rng.random_range(0..3)],
-            install_ms: [0, 500, 5_000][rng.random_range(0..3)],
             vote_crashes: if rng.random_bool(0.2) { rng.random_range(0..500) } else { 0 },
-            watch_batch: [2, 5, 50][rng.random_range(0..3)],
-            pre_vote: rng.random_bool(0.8),
+            apply_stalls: if rng.random_bool(0.3) { rng.random_range(0..500) } else { 0 },
+            compaction_ms: maybe(rng, 0.2, 200, 3_000),
+            // An empty backend counts as two pages.
+            quota_bytes: maybe(rng, 0.15, bytes / 4, bytes * 3 / 2)
+                .map(|bytes| bytes + 2 * thresholds::PAGE_BYTES as u64),
+            shape,
+            tuning: Tuning::draw(rng),
         }
     }
 

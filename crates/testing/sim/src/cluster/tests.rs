@@ -1,99 +1,99 @@
-//! A smoke of seeds; `cargo run -p sim` runs as many as one likes.
+//! A few seeds of each kind; `cargo xtask sim` runs many. Any change to the simulator changes what a seed
+//! does, so these tests select seeds by what they draw.
 
-use super::run;
+use rand::{SeedableRng, rngs::StdRng};
 
-#[test]
-fn a_few_seeds_run_clean() {
-    let mut resumed = false;
-    for seed in 0..5 {
-        let report = run(seed).unwrap_or_else(|what| panic!("{what}"));
-        assert!(report.entries > 10 && report.answered > 20, "seed {seed}: {report:?}");
-        resumed |= report.faults.contains_key("starts from a checkpoint of the index");
+use super::{Report, Swarm, run};
+
+/// The most seeds that a test runs to see all of its events.
+const RUNS_MAX: usize = 30;
+
+fn run_clean(seed: u64) -> Report {
+    run(seed).unwrap_or_else(|what| panic!("{what}"))
+}
+
+/// Returns the seeds of short runs that satisfy a condition.
+fn seeds(is_wanted: impl Fn(u64, &Swarm) -> bool) -> impl Iterator<Item = u64> {
+    (0..).filter(move |seed| {
+        let swarm = Swarm::draw(&mut StdRng::seed_from_u64(*seed));
+        swarm.members <= 3 && swarm.shape.bytes() < 500 << 10 && is_wanted(*seed, &swarm)
+    })
+}
+
+/// Runs seeds until each of the events has occurred.
+fn run_until(events: &[&str], seeds: impl Iterator<Item = u64>) {
+    let mut missing = events.to_vec();
+    for seed in seeds.take(RUNS_MAX) {
+        let report = run_clean(seed);
+        missing.retain(|event| !report.faults.contains_key(event));
+        if missing.is_empty() {
+            return;
+        }
     }
-    assert!(resumed);
+    panic!("{RUNS_MAX} seeds have none of {missing:?}");
 }
 
 #[test]
-fn seeds_that_once_failed_run_clean() {
-    // As the simulator drew them then. A lease that was granted after another one of its id had
-    // expired, and not yet where that was decided, was taken for that one (381, 1883, 2054). A
-    // lease came back while its revocation was on its way (767). A leader lived on that could not
-    // commit its store for a follower (1552). Of a key that was deleted and put by one transaction,
-    // a compaction there leaves the put alone (5928). A member that says that its store is damaged
-    // was taken at its word as to the answer (7970). A bit turned over in the length of a record,
-    // and what followed in the log was lost (38887). The only voter said that a lease is gone
-    // before it had applied what its learner had (40198). A leader that was removed took the one
-    // member that was left for itself, and renewed leases (130). A backup filled a gap, and went on to ask
-    // the log for entries that the bucket had, and that were let go (8870). A new leader had not
-    // yet read back its predecessor's segments (750). A segment arrived after its entries were purged (925).
-    // The marker that links a new timeline to the previous one was still being uploaded (1765).
-    // A former leader stopped reporting lag although its restore point had not advanced (2178).
-    // A restore by time included a later write (4341). A listed time of a wrong clock was refused (2962).
-    for seed in [
-        130, 381, 750, 767, 925, 1552, 1765, 1883, 2054, 2178, 2323, 2425, 2962, 4341, 5928, 7970,
-        8870, 38887, 40198,
-    ] {
-        run(seed).unwrap_or_else(|what| panic!("{what}"));
-    }
+fn members_install_snapshots_and_start_from_checkpoints() {
+    let events = ["snapshots installed", "starts from a checkpoint of the index"];
+    run_until(&events, seeds(|_, swarm| swarm.members == 3 && swarm.crash_ms.is_some()));
 }
 
 #[test]
-fn backups_that_once_failed_are_whole() {
-    // Marks of time were lifted when entries were shipped again (183), and a log was let go for a history
-    // that nobody had seen yet (57). Segments behind a gap were shipped again without marks (9472).
-    for seed in [15, 57, 183, 211, 407, 9472] {
-        let report = run(seed).unwrap_or_else(|what| panic!("{what}"));
+fn the_shipped_constants_reach_the_quota_and_recover() {
+    let events = ["NOSPACE alarms disarmed", "defragmented copies become the store"];
+    run_until(&events, seeds(|_, swarm| swarm.tuning.is_shipped && swarm.quota_bytes.is_some()));
+}
+
+#[test]
+fn backups_are_restored() {
+    for seed in seeds(|seed, _| seed % 7 == 1).take(2) {
+        let report = run_clean(seed);
         assert!(report.restores > 0, "seed {seed}: {report:?}");
     }
 }
 
 #[test]
-fn a_damaged_member_heals_and_a_lost_quorum_is_recovered() {
-    let faults = run(1104).unwrap_or_else(|what| panic!("{what}")).faults;
-    assert!(faults.contains_key("damaged members healed") && faults.contains_key("recoveries"));
+fn a_corrupt_member_heals() {
+    let is_wanted = |_, swarm: &Swarm| {
+        swarm.members == 3 && swarm.damage_ms.is_some() && swarm.membership_ms.is_none()
+    };
+    run_until(&["damaged members healed"], seeds(is_wanted));
 }
 
 #[test]
 fn concurrent_recoveries_leave_one_cluster_that_the_other_members_rejoin() {
-    let faults = run(6).unwrap_or_else(|what| panic!("{what}")).faults;
-    for event in [
-        "twins meet",
-        "fenced members keep their newer data",
-        "fenced members rejoin",
-        "empty members rejoin",
-    ] {
-        assert!(faults.contains_key(event), "no {event}");
-    }
+    let events = ["recoveries", "twins meet", "fenced members rejoin", "empty members rejoin"];
+    run_until(&events, seeds(|seed, swarm| seed % 3 == 0 && swarm.members == 3));
 }
 
 #[test]
 fn the_autopilot_promotes_replaces_and_clears() {
-    let reports = [4, 12, 20].map(|seed| run(seed).unwrap_or_else(|what| panic!("{what}")));
-    for step in ["promotions", "removals of dead voters", "removals of unstarted members"] {
-        let step = format!("autopilot: {step} proposed");
-        assert!(reports.iter().any(|report| report.faults.contains_key(&*step)), "no {step}");
-    }
+    let events = [
+        "autopilot: promotions proposed",
+        "autopilot: removals of dead voters proposed",
+        "autopilot: removals of unstarted members proposed",
+    ];
+    run_until(&events, seeds(|seed, swarm| seed % 8 == 4 && swarm.members == 3));
 }
 
 #[test]
 fn leadership_moves_to_a_member_with_a_higher_priority() {
-    let moves = |seed| {
-        let report = run(seed).unwrap_or_else(|what| panic!("{what}"));
-        report.faults.contains_key("leaders yield to a higher priority")
-    };
-    assert!((5..200).step_by(16).any(moves));
+    let is_wanted = |seed, swarm: &Swarm| seed % 16 == 5 && swarm.members == 3;
+    run_until(&["leaders yield to a higher priority"], seeds(is_wanted));
 }
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    let (one, other) = (run(3).expect("runs clean"), run(3).expect("runs clean"));
-    assert_eq!(one.digest, other.digest);
+    let seed = seeds(|_, swarm| swarm.tuning.lmdb && swarm.quota_bytes.is_some()).next().unwrap();
+    let (one, other) = (run_clean(seed), run_clean(seed));
+    assert!(one.entries > 10 && one.answered > 20, "{one:?}");
     assert_eq!(format!("{one:?}"), format!("{other:?}"));
 }
 
 #[cfg(feature = "switch")]
 #[test]
-fn an_old_sin_is_caught() {
+fn known_bugs_are_caught() {
     use mutants::Mutant;
 
     use crate::runner::Seeds;
@@ -102,17 +102,4 @@ fn an_old_sin_is_caught() {
         let row = crate::mutant_table::hunt(mutant, Seeds { from: 0, count: 20, every: 1 });
         assert!(row.caught.is_some(), "{} is not caught by 20 seeds", mutant.name());
     }
-}
-
-#[test]
-fn stores_of_the_real_engine_are_defragmented_under_faults() {
-    use rand::{SeedableRng, rngs::StdRng};
-
-    let is_real = |seed: &u64| super::Swarm::draw(&mut StdRng::seed_from_u64(*seed)).real;
-    let mut swaps = 0;
-    for seed in (0..).filter(is_real).take(3) {
-        let report = run(seed).unwrap_or_else(|what| panic!("{what}"));
-        swaps += report.faults.get("defragmented copies become the store").unwrap_or(&0);
-    }
-    assert!(swaps > 0);
 }

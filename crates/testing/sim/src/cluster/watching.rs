@@ -38,8 +38,7 @@ fn history(store: &Store) -> StoreHistory<'_> {
 }
 
 impl Watching {
-    pub(super) fn new(revision: i64, max_revisions: usize) -> Watching {
-        let budget = Budget { max_watchers: 2, max_revisions, max_bytes: 40 * max_revisions };
+    pub(super) fn new(revision: i64, budget: Budget) -> Watching {
         Watching { hub: WatchHub::new(revision, budget), queues: Queues::default() }
     }
 

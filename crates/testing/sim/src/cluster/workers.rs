@@ -12,7 +12,8 @@ use api::{
     raftpb::{Entry, Snapshot},
 };
 use apply::{Applied, Context, Effect, Payload, RequestKind, Shared};
-use backend::{Op, Window};
+use backend::{Backend, Op, Window};
+use bytes::Bytes;
 use member_core::{
     apply::{Applier, ApplyHooks, At, RequestResult},
     consensus::{self, Job},
@@ -26,6 +27,7 @@ use vfs::fault::FaultFs;
 use super::{
     disk::{Disk, Failing},
     member::{Died, Happened, Identity},
+    storage::Waiters,
     watching::Watching,
 };
 
@@ -54,6 +56,9 @@ pub(super) struct Environment {
     pub(super) backend: Arc<Failing>,
     pub(super) window: Window,
     pub(super) watching: Watching,
+    pub(super) waiters: Waiters,
+    /// The size that the quota counts, as of the last flush.
+    pub(super) counted_bytes: u64,
     /// The IDs of the requests whose clients wait at this member.
     pub(super) waiting: BTreeSet<u64>,
     pub(super) term: Term,
@@ -82,6 +87,7 @@ pub(super) enum Commit {
     /// A snapshot from the leader that ends at `at`. It is `ready` once the WAL has recorded it.
     Restore {
         at: At,
+        data: Bytes,
         ready: bool,
     },
 }
@@ -89,7 +95,7 @@ pub(super) enum Commit {
 impl ApplyHooks for Environment {
     fn context(&mut self, payload: &Payload) -> Context {
         let has_waiter = self.waiting.contains(&payload.request_id());
-        Context { now_ms: self.now_ms, has_waiter, size_in_use: 0, unix_ns: 0 }
+        Context { now_ms: self.now_ms, has_waiter, size_in_use: self.counted_bytes, unix_ns: 0 }
     }
 
     fn observe(&mut self, entry: &Entry, _: Option<RequestKind>, applied: &Applied) {
@@ -112,7 +118,13 @@ impl ApplyHooks for Environment {
                 }
                 self.happened.push(Happened::FirstCommit);
             }
-            Effect::Compact { revision, .. } => self.happened.push(Happened::Compacted(revision)),
+            Effect::Compact { revision, physical } => {
+                if physical {
+                    self.waiters.wait(revision, false);
+                }
+                self.happened.push(Happened::Compacted(revision));
+            }
+            Effect::RaiseNoSpace => self.happened.push(Happened::OverQuota),
             Effect::RemovedSelf => self.happened.push(Happened::RemovedSelf),
             _ => {}
         }
@@ -152,7 +164,7 @@ impl consensus::JobRunner for Workers {
             self.write(|ready| persisted = ready)?;
             self.env.news.push(News::Input(Input::Persisted { ready: persisted }));
             while !self.commits.is_empty() {
-                self.apply();
+                self.apply()?;
             }
         }
         Ok(())
@@ -172,19 +184,23 @@ impl consensus::JobRunner for Workers {
             Job::Apply(entries) => {
                 self.commits.push_back(Commit::Entries(entries));
                 if self.inline {
-                    self.apply();
+                    self.apply()?;
                 }
             }
             Job::Restore(snapshot) => {
                 let metadata = snapshot.metadata.clone().unwrap_or_default();
                 let at = (RaftIndex(metadata.index), Term(metadata.term));
-                self.commits.push_back(Commit::Restore { at, ready: false });
+                self.commits.push_back(Commit::Restore {
+                    at,
+                    data: snapshot.data.clone(),
+                    ready: false,
+                });
                 self.submit_to_wal(WalJob::Restore(snapshot, ()))?;
             }
             Job::Send(messages) => {
                 let mut letters = Vec::with_capacity(messages.len());
                 for message in messages {
-                    letters.push(self.env.letter(message)?);
+                    letters.extend(self.env.letter(message)?);
                 }
                 self.env.happened.push(Happened::Send(letters));
             }
@@ -225,16 +241,15 @@ impl Workers {
         while let Some(done) = self.wal.step(&mut jobs)? {
             match done {
                 WalStep::Persisted { ready, .. } => persisted(ready),
+                WalStep::Released(index, _) => self.env.disk.remove_covered(index),
                 WalStep::Restored(index, ..) => {
                     for commit in &mut self.commits {
-                        if let Commit::Restore { at, ready } = commit {
+                        if let Commit::Restore { at, ready, .. } = commit {
                             *ready |= at.0 == index;
                         }
                     }
                 }
-                WalStep::SnapshotFileWritten
-                | WalStep::SnapshotRecorded
-                | WalStep::Released(..) => {}
+                WalStep::SnapshotFileWritten | WalStep::SnapshotRecorded => {}
             }
         }
         Ok(())
@@ -244,24 +259,21 @@ impl Workers {
     pub(super) fn finish(&mut self) -> Result<(), Died> {
         self.write(|_| ())?;
         while !matches!(self.commits.front(), None | Some(Commit::Restore { ready: false, .. })) {
-            self.apply();
+            self.apply()?;
         }
         self.env.flush()
     }
 
     /// Runs the next job of the state machine.
-    pub(super) fn apply(&mut self) {
-        match self.commits.front() {
-            None | Some(Commit::Restore { ready: false, .. }) => {}
-            Some(Commit::Restore { .. }) => {
-                let Some(Commit::Restore { at, .. }) = self.commits.pop_front() else { return };
-                self.install(at);
-            }
-            Some(Commit::Entries(_)) => {
-                let Some(Commit::Entries(entries)) = self.commits.pop_front() else { return };
-                self.apply.run(&entries, &mut self.env);
-            }
+    pub(super) fn apply(&mut self) -> Result<(), Died> {
+        let is_ready =
+            |commit: &mut Commit| !matches!(commit, Commit::Restore { ready: false, .. });
+        match self.commits.pop_front_if(is_ready) {
+            None => {}
+            Some(Commit::Restore { at, data, .. }) => self.install(at, &data)?,
+            Some(Commit::Entries(entries)) => self.apply.run(&entries, &mut self.env),
         }
+        Ok(())
     }
 }
 
@@ -284,6 +296,14 @@ impl Environment {
     pub(super) fn flush(&mut self) -> Result<(), Died> {
         let flushed = self.parts().flush()?;
         self.news.extend(flushed.map(|flushed| News::Flushed((flushed.index, flushed.term))));
+        self.measure()
+    }
+
+    /// Measures the backend, if there is a quota.
+    pub(super) fn measure(&mut self) -> Result<(), Died> {
+        if self.identity.quota_bytes.is_some() {
+            self.counted_bytes = self.backend.size()?.counted();
+        }
         Ok(())
     }
 }

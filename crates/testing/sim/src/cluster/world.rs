@@ -9,6 +9,7 @@ mod faults;
 mod healing;
 mod lockers;
 mod network;
+mod operator;
 mod priority;
 mod reads;
 mod recovery;
@@ -19,7 +20,10 @@ mod watchers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::backup::{Backup, Errand, Incident};
+use self::{
+    backup::{Backup, Errand, Incident},
+    operator::Operator,
+};
 use ::backup::shipper::Answer;
 use api::{
     etcdserverpb::InternalRaftRequest,
@@ -79,6 +83,8 @@ pub(super) enum Event {
     SnapshotStatus { from: u64, to: u64, delivered: bool },
     Client(usize),
     Look,
+    Operator,
+    Probe { member: u64 },
     GiveUp { client: usize, operation: usize },
     Again { member: u64, operation: usize, request: Box<InternalRaftRequest>, who: Who },
     Reads { member: u64, life: u64 },
@@ -105,6 +111,8 @@ pub(super) struct Slot {
     pub(super) life: u64,
     /// It stands still until then.
     pub(super) paused_until_us: u64,
+    /// Its state machine starts no work until then.
+    pub(super) stalled_until_us: u64,
     pub(super) writing: bool,
     pub(super) applying: bool,
     /// Its monotonic clock is ahead of the world's by so much.
@@ -153,6 +161,7 @@ pub(crate) struct World {
     /// Clients ask for nothing more.
     quiet: bool,
     backup: Option<Backup>,
+    operator: Operator,
     report: Report,
 }
 

@@ -10,13 +10,7 @@ use api::{
     ids::{ClusterId, MemberId, RaftIndex},
     raftpb::{HardState, Snapshot, SnapshotMetadata},
 };
-use backend::{
-    Backend, Bucket,
-    engine::{DbSum, Share},
-    image,
-    mem::MemBackend,
-    schema::meta,
-};
+use backend::{Backend, Bucket, DbSum, engine::Share, image, mem::MemBackend, schema::meta};
 use membership::Membership;
 use vfs::os::OsFs;
 use wal::Wal;
@@ -80,10 +74,10 @@ impl Received {
     /// Gives the file the name under which a start finds it.
     pub(super) fn place(&self, snap_dir: &Path) -> Result<()> {
         let place = snap_dir.join(format!("{:016x}.snap.db", self.index));
-        let moved = DbSum::of(&self.path).and_then(|sum| {
-            DbSum::forget(&place)?;
+        let moved = DbSum::of(&OsFs, &self.path).and_then(|sum| {
+            DbSum::forget(&OsFs, &place)?;
             fs::rename(&self.path, &place)?;
-            sum.save(&place)
+            sum.save(&OsFs, &place)
         });
         moved.with_context(|| format!("save the snapshot as {}", place.display()))?;
         sync_dir(snap_dir).map_err(|why| anyhow!("{why}"))

@@ -16,6 +16,7 @@
 use std::{borrow::Cow, ops::Bound};
 
 use heed::{Database, Env, MdbError, PutFlags, RoTxn, RwTxn, WithoutTls, types::Bytes};
+use mutants::{Mutant, is_on};
 
 use super::{DataFile, LmdbRead, format, long::SHORT_BYTES_MAX};
 use crate::{
@@ -137,7 +138,9 @@ fn pieces_of<'t>(
     let (first, last) = (place(bucket, key, 0), place(bucket, key, u32::MAX));
     let range = pieces.range(txn, &between(&first, &last))?;
     let length = first.len();
-    Ok(range.filter(move |entry| !matches!(entry, Ok((place, _)) if place.len() != length)))
+    let is_foreign =
+        move |place: &[u8]| place.len() != length && !is_on(Mutant::PiecesOfLongerKeys);
+    Ok(range.filter(move |entry| !matches!(entry, Ok((place, _)) if is_foreign(place))))
 }
 
 /// Puts a row behind the last one; `false` when its key is not above that.

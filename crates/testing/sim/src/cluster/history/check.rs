@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{etcdserverpb::InternalRaftRequest, raftpb::EntryType};
+use api::{error::Error, etcdserverpb::InternalRaftRequest, raftpb::EntryType};
 use model::Model;
 use prost::Message;
 
@@ -108,7 +108,12 @@ impl History {
         let Told::Changed(got) = told else {
             return Err(format!("request {id} was refused and yet applied"));
         };
-        if !crate::machine::same_answer(&expected, got) {
+        // A write that exceeds the quota of the responding member takes effect, as in etcd.
+        let is_over_quota = self.has_quota
+            && expected.is_ok()
+            && model::needs_space(&request)
+            && got.as_ref().as_ref().is_err_and(|error| error.is(Error::NoSpace));
+        if !is_over_quota && !crate::machine::same_answer(&expected, got) {
             return Err(format!("answer to entry {index}: expected {expected:?}, got {got:?}"));
         }
         Ok(())

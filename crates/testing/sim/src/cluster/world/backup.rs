@@ -326,7 +326,7 @@ impl Live {
             first: RaftIndex(first.unwrap_or(0)),
             applied,
             revision: env.shared.store().revision(),
-            log_bytes: segments.len() as u64 * crate::cluster::member::SEGMENT_BYTES,
+            log_bytes: segments.len() as u64 * env.identity.tuning.wal.segment_bytes,
         }
     }
 
@@ -338,6 +338,6 @@ impl Live {
         let at = schema::read_consistent(&*view).expect("written by this member");
         let (index, term) = at.unwrap_or_default();
         let revision = self.workers.env.shared.store().revision();
-        Ok((Base { index, term, revision, time_ms }, image_with_v2(&*view)))
+        Ok((Base { index, term, revision, time_ms }, image_with_v2(&*view)?))
     }
 }

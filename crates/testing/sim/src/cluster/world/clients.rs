@@ -32,10 +32,7 @@ impl World {
         if self.clients[client].waits.is_some() || self.quiet {
             return Ok(());
         }
-        let members = self.members();
-        let is_open = |id: &u64| self.faulty || members.contains(id);
-        let running = self.slots.iter().filter(|(id, slot)| slot.live.is_some() && is_open(id));
-        let running: Vec<u64> = running.map(|(id, _)| *id).collect();
+        let running = self.reachable();
         if running.is_empty() {
             self.after(100_000, Event::Client(client));
             return Ok(());
@@ -44,6 +41,32 @@ impl World {
         if self.clients[client].locker.is_some() {
             return self.locker_acts(client, member);
         }
+        self.ask_anything(client, member, &running)
+    }
+
+    /// The members that clients use. During the faults, these include former and future members.
+    fn reachable(&self) -> Vec<u64> {
+        let members = self.members();
+        let is_open = |id: &u64| self.faulty || members.contains(id);
+        let running = self.slots.iter().filter(|(id, slot)| slot.live.is_some() && is_open(id));
+        running.map(|(id, _)| *id).collect()
+    }
+
+    fn free_probe(&self) -> Option<usize> {
+        let is_free = |client: &Client| client.is_probe && client.waits.is_none();
+        self.clients.iter().position(is_free).filter(|_| !self.quiet)
+    }
+
+    /// Sends a request to a member that has just applied a change of members.
+    pub(super) fn probe(&mut self, member: u64) -> Result<(), String> {
+        let running = self.reachable();
+        match self.free_probe().filter(|_| running.contains(&member)) {
+            Some(client) => self.ask_anything(client, member, &running),
+            None => Ok(()),
+        }
+    }
+
+    fn ask_anything(&mut self, client: usize, member: u64, running: &[u64]) -> Result<(), String> {
         self.log_in(client, member);
         let revision =
             self.slots[&member].live.as_ref().map_or(1, |live| live.shared().store().revision());
@@ -53,11 +76,11 @@ impl World {
             let request = self.random_change(revision);
             self.ask_change(client, member, request, who).map(|_| ())
         } else if kind < 75 {
-            let request = requests::range(&mut self.rng, revision);
+            let request = requests::range(&mut self.rng, &self.swarm.shape, revision);
             let operation = self.begin(client, Asked::Read(request), who);
             self.pass(member, Waits::Read(operation))
         } else if kind < 85 {
-            let request = requests::range(&mut self.rng, revision);
+            let request = requests::range(&mut self.rng, &self.swarm.shape, revision);
             let operation = self.begin(client, Asked::LocalRead(request), who);
             self.answer_read(member, operation)
         } else {
@@ -80,13 +103,10 @@ impl World {
 
     /// Somebody has waited for the moment at which this member serves reads.
     pub(super) fn read_at_once(&mut self, member: u64) -> Result<(), String> {
-        let is_free = |client: &Client| client.waits.is_none() && client.locker.is_none();
-        let Some(client) = self.clients.iter().position(is_free).filter(|_| !self.quiet) else {
-            return Ok(());
-        };
+        let Some(client) = self.free_probe() else { return Ok(()) };
         let revision =
             self.slots[&member].live.as_ref().map_or(1, |l| l.shared().store().revision());
-        let request = requests::range(&mut self.rng, revision);
+        let request = requests::range(&mut self.rng, &self.swarm.shape, revision);
         let who = self.clients[client].who.clone();
         let operation = self.begin(client, Asked::Read(request), who);
         self.pass(member, Waits::Read(operation))
@@ -112,15 +132,15 @@ impl World {
         }
         let Some(live) = &self.slots[&member].live else { return };
         let revision = live.shared().auth().revision();
-        let (user, revision) = requests::sender(&mut self.rng, revision);
+        let (user, revision) = requests::sender(&mut self.rng, &self.swarm.shape, revision);
         self.clients[client].who = Who { user, revision };
     }
 
     fn random_change(&mut self, revision: i64) -> InternalRaftRequest {
         if self.swarm.auth && self.rng.random_bool(0.15) {
-            return requests::auth_change(&mut self.rng);
+            return requests::auth_change(&mut self.rng, &self.swarm.shape);
         }
-        let mut request = requests::request(&mut self.rng, revision, 0);
+        let mut request = requests::request(&mut self.rng, &self.swarm.shape, revision, 0);
         if let Some(grant) = &mut request.lease_grant
             && (TTL_MAX..1_000).contains(&grant.ttl)
         {
@@ -186,14 +206,8 @@ impl World {
                 continue;
             }
             let Some(live) = &mut self.slot(member).live else { return Ok(()) };
-            let shared = live.shared();
-            let root = {
-                let auth = shared.auth();
-                if auth.is_enabled() { auth.root() } else { auth::Identity::nobody() }
-            };
-            let (username, auth_revision) = (root.user, root.revision);
             let request = InternalRaftRequest {
-                header: Some(RequestHeader { id, username, auth_revision }),
+                header: Some(live.root_header(id)),
                 lease_revoke: Some(LeaseRevokeRequest { id: lease }),
                 ..InternalRaftRequest::default()
             };
@@ -244,7 +258,7 @@ impl World {
     }
 
     fn next(&mut self, client: usize) {
-        if self.clients[client].locker.is_some() {
+        if self.clients[client].locker.is_some() || self.clients[client].is_probe {
             return;
         }
         let pause = self.rng.random_range(1_000..200_000);

@@ -140,7 +140,7 @@ impl World {
         }
         self.crash(victim, false)?;
         let (kind, seed) = (self.rng.random_range(0..5), self.rng.random());
-        let real = self.swarm.real;
+        let real = self.swarm.tuning.lmdb;
         let slot = self.slot(victim);
         let Some(disk) = &slot.disk else { return Ok(()) };
         let (kind, done) = match kind {
@@ -314,7 +314,7 @@ impl World {
     }
 
     /// Adds a learner, promotes one or removes a member, as an operator with care would: while all
-    /// voters run, and never the last ones.
+    /// voters run, and never the last one.
     fn change_members(&mut self) -> Result<(), String> {
         let Some(leader) = self.leader().filter(|_| !self.is_replacing()) else { return Ok(()) };
         let Some(live) = &self.slots[&leader].live else { return Ok(()) };
@@ -323,6 +323,7 @@ impl World {
         let voters: Vec<u64> = membership.voters().map(|member| member.id.0).collect();
         let learner = membership.learners().map(|member| member.id.0).next();
         drop(membership);
+        let status = live.consensus.node().status();
         let all_run = voters.iter().all(|id| self.slots.get(id).is_some_and(|s| s.live.is_some()));
         if !all_run {
             return Ok(());
@@ -333,7 +334,7 @@ impl World {
                 (ConfChangeType::ConfChangeAddNode, id, context)
             }
             Some(id) => (ConfChangeType::ConfChangeRemoveNode, id, Vec::new()),
-            None if voters.len() > 3 || (voters.len() == 3 && self.rng.random_bool(0.3)) => {
+            None if voters.len() > 3 || (voters.len() > 1 && self.rng.random_bool(0.4)) => {
                 let id = voters[self.rng.random_range(0..voters.len())];
                 (ConfChangeType::ConfChangeRemoveNode, id, Vec::new())
             }
@@ -346,6 +347,13 @@ impl World {
             }
         };
         self.count("changes of members");
+        if self.rng.random_bool(0.5) {
+            // Members then act on different memberships for a while.
+            self.count("state machines that stall at a change of members");
+            let any = voters.get(self.rng.random_range(0..voters.len().max(1))).copied();
+            let victim = any.filter(|_| self.rng.random_bool(0.5)).unwrap_or(leader);
+            self.slot(victim).stalled_until_us = self.now_us + self.rng.random_range(0..1_000_000);
+        }
         self.members_changed_us = self.now_us;
         self.next_id += 1;
         let change = ConfChange {
@@ -354,6 +362,13 @@ impl World {
             node_id: member,
             context: context.into(),
         };
+        if kind == ConfChangeType::ConfChangeRemoveNode && learner.is_none() && voters.len() == 2 {
+            self.count("removals that leave one member");
+            self.operator.halved.push(member);
+            // An outdated decision could remove the last voter.
+            let (term, members_at) = (status.term, status.members_at);
+            return self.feed(leader, Input::ChangeAsLeader { change, term, members_at });
+        }
         self.feed(leader, Input::ProposeConfChange { ticket: change.id, change })
     }
 

@@ -26,7 +26,8 @@ use super::{Slot, World, restore::same_keys};
 use crate::cluster::{
     CLUSTER,
     disk::{Disk, Store, image_with_v2},
-    member::{Died, Identity, Live, snap_dir, view, wal_dir, wal_options},
+    member::{Died, Identity, Live, snap_dir, view, wal_dir},
+    tuning::Tuning,
 };
 
 /// One seed of so many has recoveries.
@@ -76,7 +77,7 @@ impl World {
 
     /// Carries out a plan, and returns the standing of the new member after it has led and lost power.
     fn recover_from(&self, plan: &Plan, old: &Disk, seed: u64) -> Result<Standing, String> {
-        let (log, disk) = refound_copy(&plan.order, old)?;
+        let (log, disk) = refound_copy(&plan.order, old, &self.swarm.tuning)?;
         let Store::Memory(copy) = &disk.store else { unreachable!("the copy is in memory") };
         self.check_loss(plan, &log, copy.fork())
             .map_err(|what| format!("more is lost than the plan said: {what}; {plan:?}"))?;
@@ -114,15 +115,21 @@ impl World {
 }
 
 /// Carries out an order on a copy of a disk. Returns the old Raft log and the new disk.
-pub(super) fn refound_copy(order: &Order, old: &Disk) -> Result<(Log, Disk), String> {
+pub(super) fn refound_copy(
+    order: &Order,
+    old: &Disk,
+    tuning: &Tuning,
+) -> Result<(Log, Disk), String> {
     let log = Log::read(&old.fs, &wal_dir()).map_err(failed)?;
-    let (image, copy) = (image_with_v2(&*view(&*old.store.open()?)), MemBackend::new());
+    let (image, copy) =
+        (image_with_v2(&*view(&*old.store.open()?)).map_err(failed)?, MemBackend::new());
     ::backup::replay::fill(&copy, &bbolt::Db::open(&image[..]).map_err(failed)?).map_err(failed)?;
-    let disk = Disk { store: Store::Memory(copy.clone()), ..Disk::new(false) };
+    let disk = Disk { store: Store::Memory(copy.clone()), ..Disk::in_memory() };
     disk.fs.create_dir_all(&snap_dir()).map_err(failed)?;
     disk.fs.sync_dir(Path::new("/")).map_err(failed)?;
     let fs = Arc::new(disk.fs.clone());
-    let new = NewLog { fs, wal_dir: &wal_dir(), snap_dir: &snap_dir(), options: wal_options() };
+    let new =
+        NewLog { fs, wal_dir: &wal_dir(), snap_dir: &snap_dir(), options: tuning.wal.clone() };
     refound(order, &log, Arc::new(copy), new).map_err(failed)?;
     Ok((log, disk))
 }
@@ -133,7 +140,7 @@ fn remains(slot: &Slot, seed: u64) -> Result<Option<(Standing, Disk)>, String> {
     let Some(mut disk) = slot.disk.as_ref().or(running).map(|disk| disk.fork(seed)) else {
         return Ok(None);
     };
-    if !disk.received.is_empty() && !slot.damaged {
+    if disk.has_received() && !slot.damaged {
         // The operator is told to start it once.
         disk = Live::start(slot.identity.clone(), disk, seed).map_err(failed)?.crash(None);
     }

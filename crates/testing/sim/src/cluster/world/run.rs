@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::ids::{MemberId, RaftIndex};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
-use super::{Event, Report, Slot, World, backup::Backup, member_of};
+use super::{Event, Report, Slot, World, backup::Backup, member_of, operator::Operator};
 use crate::cluster::{
     CLUSTER,
     client::{Client, LOCK_LEASES},
@@ -15,6 +15,7 @@ use crate::cluster::{
     older,
     readers::Readers,
     swarm::Swarm,
+    tuning::Steps,
 };
 
 /// After the last fault the cluster may take so long to be well again.
@@ -25,37 +26,54 @@ const QUIET_US: u64 = 10_000_000;
 const TOLD_US: u64 = 3_000_000;
 /// Everything that waits is in the store after so many flushes.
 const FLUSHES_MAX: usize = 10_000;
+/// The number of clients that act when a member changes its view of the cluster.
+const PROBES: usize = 3;
+/// A failure message is cut to this length, because it may quote large values.
+const FAILURE_CHARS_MAX: usize = 6_000;
 
 /// Runs one seed. An error tells what went wrong; the same seed shows it again.
 pub fn run(seed: u64) -> Result<Report, String> {
     let mut rng = StdRng::seed_from_u64(seed);
     let swarm = Swarm::draw(&mut rng);
-    let told = |what: String| format!("seed {seed}: {what}\n{swarm:?}");
+    let told = |what: String| format!("seed {seed}: {what:.FAILURE_CHARS_MAX$}\n{swarm:?}");
     let mut world = World::new(rng, swarm.clone());
     world.backup = Backup::draw(seed);
+    if swarm.tuning.lmdb {
+        world.count(if swarm.tuning.is_shipped {
+            "seeds on LMDB with the shipped constants"
+        } else {
+            "seeds on LMDB with drawn constants"
+        });
+    }
     world.plan_incidents();
     world.draw_autopilot(seed);
     world.draw_priorities(seed);
     world.work().map_err(told)?;
     world.try_recoveries(seed).map_err(told)?;
-    world.recover().map_err(told)?;
+    if let Err(what) = world.recover() {
+        if !world.is_stranded() {
+            return Err(told(what));
+        }
+        world.count("clusters of two that lose their quorum by a removal");
+        world.history.check().map_err(told)?;
+        return Ok(world.into_report(0));
+    }
     world.check_backup_health().map_err(told)?;
     world.catch_up().map_err(told)?;
     let (model, positions) = world.history.check().map_err(told)?;
     world.check_backup(&model, &positions).map_err(told)?;
     let events = world.check_watchers(model.keys()).map_err(told)?;
-    let (operations, answered) = world.history.counts();
-    let mut report = world.report;
-    report.kinds = world.history.kinds();
-    report.simulated_us = world.now_us;
-    report.operations = operations;
-    report.answered = answered;
-    report.events = events;
-    report.entries = world.history.committed();
-    Ok(report)
+    Ok(world.into_report(events))
 }
 
 impl World {
+    fn into_report(self, events: u64) -> Report {
+        let (operations, answered) = self.history.counts();
+        let (kinds, entries) = (self.history.kinds(), self.history.committed());
+        let simulated_us = self.now_us;
+        Report { simulated_us, operations, answered, events, entries, kinds, ..self.report }
+    }
+
     fn new(rng: StdRng, swarm: Swarm) -> World {
         let mut world = World {
             rng,
@@ -66,7 +84,7 @@ impl World {
             cut: BTreeSet::new(),
             clients: Vec::new(),
             watchers: Vec::new(),
-            history: History::new(swarm.drift),
+            history: History::new(&swarm),
             next_id: if swarm.older { older::NEXT_ID } else { 1 },
             next_lease: LOCK_LEASES,
             last_expired: 0,
@@ -79,6 +97,7 @@ impl World {
             priorities: None,
             quiet: false,
             backup: None,
+            operator: Operator::default(),
             report: Report::default(),
             swarm,
         };
@@ -98,6 +117,8 @@ impl World {
             world.clients.push(Client::locker());
             world.after(10_000, Event::Client(client));
         }
+        world.clients.extend((0..PROBES).map(|_| Client { is_probe: true, ..Client::default() }));
+        world.after(0, Event::Operator);
         world.add_watchers();
         world.plan_faults();
         world
@@ -108,12 +129,10 @@ impl World {
             member: MemberId(id),
             cluster: CLUSTER,
             founders,
-            pre_vote: self.swarm.pre_vote,
-            snapshot_count: self.swarm.snapshot_count,
-            install_ms: self.swarm.install_ms,
-            watch_batch: self.swarm.watch_batch,
+            tuning: self.swarm.tuning.clone(),
+            quota_bytes: self.swarm.quota_bytes,
         };
-        let disk = Disk::new(self.swarm.real);
+        let disk = Disk::new(&self.swarm.tuning);
         if self.swarm.older && id <= self.swarm.members {
             older::write_log(id, &disk).expect("memory can be written");
         }
@@ -124,6 +143,7 @@ impl World {
             live: None,
             life: 0,
             paused_until_us: 0,
+            stalled_until_us: 0,
             writing: false,
             applying: false,
             clock_ahead_ms: self.rng.random_range(0..100_000),
@@ -234,7 +254,13 @@ impl World {
                     if flushes > FLUSHES_MAX {
                         return Err(format!("the store of member {id} is never even with its log"));
                     }
-                    live.flush(1000, now_ms).map_err(|died| format!("member {id}: {}", died.0))?;
+                    live.flush(Steps::LARGE, now_ms)
+                        .map_err(|died| format!("member {id}: {}", died.0))?;
+                }
+                if let Some(awaited) = live.workers.env.waiters.oldest() {
+                    return Err(format!(
+                        "a request still waits for compaction {awaited} at the end"
+                    ));
                 }
                 hashes.insert(id, live.hash());
             }

@@ -3,7 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use ::backup::shipper::Event as Told;
-use api::ids::MemberId;
+use api::{ids::MemberId, raftpb::EntryType};
 use member_core::reads::Reads;
 use raft_node::Input;
 use rand::Rng;
@@ -22,6 +22,8 @@ const FLUSH_US: u64 = 100_000;
 const LEASES_US: u64 = 500_000;
 /// So much longer takes a save of a term that power forestalls: others hear of it first.
 const UNSAVED_US: u64 = 400_000;
+/// The longest stall of a state machine.
+const STALL_US_MAX: u64 = 400_000;
 
 impl World {
     /// The next event.
@@ -51,8 +53,9 @@ impl World {
             Event::Flush { member, life } => {
                 if self.lives(member, life) {
                     self.after(FLUSH_US, Event::Flush { member, life });
-                    let (batch, now_ms) = (self.rng.random_range(1..30), self.clock(member));
-                    self.attempt(member, |live| live.flush(batch, now_ms))?;
+                    let (steps, now_ms) =
+                        (self.swarm.tuning.steps(&mut self.rng), self.clock(member));
+                    self.attempt(member, |live| live.flush(steps, now_ms))?;
                     self.compare_hashes(member)?;
                 }
             }
@@ -88,6 +91,8 @@ impl World {
             }
             Event::Replace { member } => self.replace(member)?,
             Event::Client(client) => self.client_acts(client)?,
+            Event::Operator => self.operator_acts()?,
+            Event::Probe { member } => self.probe(member)?,
             Event::Look => self.look()?,
             Event::GiveUp { client, operation } => self.client_gives_up(client, operation),
             Event::Fault(kind) => self.fault(kind)?,
@@ -239,6 +244,9 @@ impl World {
         if slot.damaged {
             return Ok(());
         }
+        if self.swarm.tuning.lmdb {
+            live.check_size().map_err(|died| format!("member {member}: {}", died.0))?;
+        }
         let (index, hash) = (live.applied().0, live.hash());
         let known = *self.hashes.entry(index).or_insert(hash);
         self.report.hashes += 1;
@@ -258,6 +266,8 @@ impl World {
         // One or the other: both together would outlast the run.
         sync_us *= slow_disk.map_or(if slow { 100 } else { 1 }, |(_, times)| times);
         let mut apply_us = self.rng.random_range(1..500);
+        let stalls = self.faulty && self.rng.random_range(0..1000) < self.swarm.apply_stalls;
+        let stall_us = self.rng.random_range(1..STALL_US_MAX);
         let install_us = self.rng.random_range(1..3_000_000);
         let slot = self.slot(member);
         let Some(live) = &slot.live else { return };
@@ -268,6 +278,10 @@ impl World {
         let apply = live.must_apply() && !slot.applying;
         slot.writing |= write;
         slot.applying |= apply;
+        // A backlog is applied without further stalls, so that it cannot grow without limit.
+        if stalls && live.workers.commits.len() == 1 {
+            apply_us = stall_us;
+        }
         if live.must_install() && self.faulty {
             apply_us = install_us;
         }
@@ -282,7 +296,8 @@ impl World {
             self.after(sync_us, Event::Written { member, life });
         }
         if apply {
-            self.after(apply_us, Event::Apply { member, life });
+            let stalled_us = self.slots[&member].stalled_until_us.saturating_sub(self.now_us);
+            self.after(apply_us.max(stalled_us), Event::Apply { member, life });
         }
     }
 
@@ -321,6 +336,9 @@ impl World {
             }
             Happened::Applied(entry, ops) => {
                 self.mix(entry.index);
+                if entry.r#type == EntryType::EntryConfChange as i32 {
+                    self.after(0, Event::Probe { member });
+                }
                 self.history.applied(member, entry, &ops, self.now_us)?;
             }
             Happened::Appended(entries) => self.record_append(member, &entries)?,
@@ -355,7 +373,14 @@ impl World {
             Happened::Yielding(to) => self.check_yield(member, to.0)?,
             Happened::SteppedDown => self.count("leaders with a stuck disk step down"),
             Happened::Resumed => self.count("starts from a checkpoint of the index"),
-            Happened::Swapped => self.count("defragmented copies become the store"),
+            Happened::Counted(what) => self.count(what),
+            Happened::OverQuota => self.raise_no_space(member)?,
+            Happened::Unreadable(_) if self.slots[&member].damaged => {
+                self.count("snapshots of a corrupt backend that are not sent");
+            }
+            Happened::Unreadable(why) => {
+                return Err(format!("member {member} cannot read its intact backend: {why}"));
+            }
             Happened::RemovedSelf => self.after(1_000_000, Event::Stop { member }),
         }
         Ok(())

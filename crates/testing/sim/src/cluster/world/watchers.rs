@@ -33,7 +33,7 @@ const TURN_US: u64 = 20_000;
 impl World {
     pub(super) fn add_watchers(&mut self) {
         for _ in 0..self.rng.random_range(0..5) {
-            let read = requests::range(&mut self.rng, 1);
+            let read = requests::range(&mut self.rng, &self.swarm.shape, 1);
             // Often in the future.
             let latest = if self.rng.random() { 20 } else { 300 };
             let first = self.rng.random_range(1..latest);

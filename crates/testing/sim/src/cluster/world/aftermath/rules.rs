@@ -173,7 +173,7 @@ impl Aftermath {
             }
             return Ok(());
         }
-        let (log, new) = refound_copy(&order, &disk)?;
+        let (log, new) = refound_copy(&order, &disk, &self.hosts[host].identity.tuning)?;
         let before = self.logs[&order.cluster].iter().take(log.first as usize).cloned();
         let kept = before.chain(log.entries.into_iter().map(|entry| entry.data));
         self.logs.insert(order.new_cluster, kept.chain([Bytes::new()]).collect());
@@ -236,7 +236,7 @@ impl Aftermath {
                 } else {
                     "fenced members rejoin"
                 });
-                own.become_member(target.by, heir, Disk::new(false));
+                own.become_member(target.by, heir, Disk::in_memory());
                 (own.origin, own.standby.members) = (target.recoveries.clone(), members);
             }
             Some(answer) => self.hosts[host].has_refused = answer == Answer::Gone,

@@ -1,0 +1,79 @@
+//! Transfers the backend to a follower that needs entries which the leader has discarded.
+//!
+//! Raft's message only says that the follower needs a snapshot. The leader flushes its window, opens one
+//! read transaction, and derives both the database and a new message from it, so that the index, the term
+//! and the members belong together. The message's data is the v2 store as JSON, from which members of
+//! etcd up to 3.6 also read the membership.
+//!
+//! The follower stores the database in a file ([`received`]) before Raft sees the message.
+
+pub mod received;
+
+use std::io;
+
+use api::{
+    ids::ClusterId,
+    raftpb::{Snapshot, SnapshotMetadata},
+};
+use backend::{Backend, Op, ReadTx, image::Image, schema};
+use membership::Membership;
+use mutants::{Mutant, is_on};
+
+/// The state of the backend that is being sent.
+pub struct Outgoing<'b> {
+    view: Box<dyn ReadTx + 'b>,
+    snapshot: Snapshot,
+}
+
+impl<'b> Outgoing<'b> {
+    /// Calls `flush` to commit the window, and opens the resulting state. After an error here or later,
+    /// Raft must be told that the transfer has failed.
+    pub fn open(
+        backend: &'b dyn Backend,
+        cluster: ClusterId,
+        flush: impl FnOnce(),
+    ) -> io::Result<Outgoing<'b>> {
+        let read = || backend.read().map_err(io::Error::other);
+        let early = is_on(Mutant::SnapshotOfTwoViews).then(|| describe(&*read()?, cluster));
+        flush();
+        let view = read()?;
+        let snapshot = early.unwrap_or_else(|| describe(&*view, cluster))?;
+        Ok(Outgoing { view, snapshot })
+    }
+
+    /// Returns the snapshot that replaces the one in Raft's message.
+    pub fn snapshot(&self) -> &Snapshot {
+        &self.snapshot
+    }
+
+    /// Plans the database. `pause` is called between pieces of the work, with the bytes that were read.
+    pub fn image(&self, pause: &mut dyn FnMut(usize)) -> io::Result<Image<'_>> {
+        Image::plan_in_pieces(&*self.view, pause).map_err(io::Error::other)
+    }
+
+    /// Returns the read transaction, which keeps freed pages from being reused.
+    pub fn view(&self) -> &dyn ReadTx {
+        &*self.view
+    }
+}
+
+fn describe(view: &dyn ReadTx, cluster: ClusterId) -> io::Result<Snapshot> {
+    let (index, term) =
+        schema::read_consistent(view).map_err(io::Error::other)?.unwrap_or_default();
+    let membership = Membership::load(view, cluster, usize::MAX).map_err(io::Error::other)?;
+    let conf_state = Some(membership.conf_state());
+    let metadata = SnapshotMetadata { conf_state, index: index.0, term: term.0 };
+    let v2 = v2store::Store::load(view).map_err(io::Error::other)?;
+    let data = v2.save(&membership.to_v2_node()).into();
+    Ok(Snapshot { data, metadata: Some(metadata) })
+}
+
+/// Returns the rows of the v2 store in a snapshot's data, or why the data is not a v2 store. Members of
+/// etcd from 3.6 on may send no v2 store, and those of 3.8 send no data at all.
+pub fn v2_rows(data: &[u8]) -> Result<Vec<Op>, String> {
+    let mut ops = Vec::new();
+    if !data.is_empty() {
+        v2store::Store::recover(data).map_err(|error| error.to_string())?.take_ops(&mut ops);
+    }
+    Ok(ops)
+}

@@ -1,0 +1,132 @@
+//! The background work on a member's backend: compactions, index checkpoints and defragmentations. It also
+//! checks the requests that wait for that work, and the size that the quota counts.
+
+use std::ops::ControlFlow;
+
+use backend::{Backend, Bucket, Defragmented, Op, Size, image::Image, schema::meta};
+use mutants::{Mutant, is_on};
+use mvcc::Store;
+
+use super::{
+    member::{Died, Happened, Live, view},
+    tuning::Steps,
+};
+
+/// The size of bbolt's header for a row.
+const ELEMENT_BYTES: usize = 16;
+
+/// The requests that wait for compactions, as in the server: physical compactions and defragmentations.
+#[derive(Default)]
+pub(super) struct Waiters {
+    /// The last compaction that was reported as finished.
+    finished: i64,
+    /// The compaction that each request waits for, and whether the request is a defragmentation.
+    waiting: Vec<(i64, bool)>,
+    /// Whether a defragmentation is running.
+    defragments: bool,
+}
+
+impl Waiters {
+    /// Takes the position of a key space that was just opened or replaced.
+    pub(super) fn opened(&mut self, store: &Store) {
+        if store.compacting().is_none() {
+            self.finish(store.compact_revision());
+        }
+    }
+
+    pub(super) fn wait(&mut self, revision: i64, is_defragmentation: bool) {
+        self.waiting.push((revision, is_defragmentation));
+        self.finish(self.finished);
+    }
+
+    fn finish(&mut self, revision: i64) {
+        self.finished = self.finished.max(revision);
+        let released = self.waiting.extract_if(.., |(awaited, _)| *awaited <= self.finished);
+        self.defragments |=
+            released.filter(|(_, is_defragmentation)| *is_defragmentation).count() > 0;
+    }
+
+    /// Returns the oldest compaction that a request waits for.
+    pub(super) fn oldest(&self) -> Option<i64> {
+        self.waiting.iter().map(|(awaited, _)| *awaited).min()
+    }
+}
+
+impl Live {
+    /// Takes the steps of the background work that is under way, and commits the window.
+    pub(super) fn flush(&mut self, steps: Steps, now_ms: u64) -> Result<(), Died> {
+        let env = &mut self.workers.env;
+        let finished = |backend: &dyn Backend| meta::read_finished_compact(&*backend.read()?);
+        let step = env.parts().compact(steps.compaction_batch)?;
+        let before =
+            step.filter(|step| step.must_flush).map(|_| finished(&*env.backend)).transpose()?;
+        for _ in 0..steps.checkpoint_steps {
+            let stepped = self.checkpointer.step(env.shared.store(), u64::MAX);
+            stepped.map_err(|error| Died(error.to_string()))?;
+        }
+        if env.waiters.defragments {
+            let step = env.backend.defragment(steps.defragment_bytes)?;
+            env.waiters.defragments = step != Defragmented::Done;
+            if step == Defragmented::Swapped {
+                env.happened.push(Happened::Counted("defragmented copies become the store"));
+            }
+        }
+        self.flush_store(now_ms)?;
+        let env = &mut self.workers.env;
+        let reported = step.and_then(|step| step.finished);
+        if before.is_none() && reported.is_none() {
+            return Ok(());
+        }
+        let durable = finished(&*env.backend)?;
+        if reported > durable {
+            return Err(Died(format!(
+                "compaction {reported:?} is reported before it has finished"
+            )));
+        }
+        if let Some(revision) = reported {
+            env.waiters.finish(revision);
+            // No backend here reaches the threshold of an automatic defragmentation.
+            env.waiters.defragments |= revision % 3 == 0;
+        }
+        match env.waiters.oldest() {
+            Some(awaited) if before != Some(durable) && Some(awaited) <= durable => Err(Died(
+                format!("a request still waits for compaction {awaited}, which has finished"),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Requests a defragmentation. It commits the window, and starts after the compactions before it.
+    pub(super) fn defragment(&mut self, now_ms: u64) -> Result<(), Died> {
+        if is_on(Mutant::DefragIndex) {
+            let (index, term) = self.workers.apply.at();
+            let index: [Op; 2] = meta::put_consistent(index, term);
+            return Ok(self.workers.env.backend.commit(&index)?);
+        }
+        let env = &mut self.workers.env;
+        env.waiters.wait(env.shared.store().compact_revision(), true);
+        self.flush_store(now_ms)
+    }
+
+    /// Checks that LMDB's running count equals the size of the rows, and that the quota counts no more than
+    /// etcd's file would take. The documented exception is a file whose pages are mostly empty.
+    pub(super) fn check_size(&self) -> Result<(), Died> {
+        let backend = &*self.workers.env.backend;
+        let (size, view) = (backend.size()?, view(backend));
+        let mut rows = 0;
+        for bucket in Bucket::ALL.into_iter().filter(|it| it.is_of_etcd() || *it == Bucket::V2) {
+            view.scan(bucket, b"", &mut |key, value| {
+                rows += (ELEMENT_BYTES + key.len() + value.len()) as u64;
+                ControlFlow::Continue(())
+            })?;
+        }
+        let file = Image::plan_with_v2(&*view)?.bytes();
+        let counted = size.counted();
+        if size.logical == rows && counted <= file.max(size.in_use.div_ceil(Size::EXPANSION_MAX)) {
+            return Ok(());
+        }
+        Err(Died(format!(
+            "the quota counts {counted} bytes of {size:?}, but the rows have {rows} and etcd's file {file}"
+        )))
+    }
+}
