@@ -143,23 +143,26 @@ fn completions_are_scripts_of_their_shell() {
 
 #[test]
 fn flags_stand_anywhere() {
+    let dir = tempfile::tempdir().unwrap();
+    let data_dir = dir.path().join("d").display().to_string();
     // Each gets as far as the file, which is not there.
     for line in [
-        "--data-dir /tmp/d snapshot restore /no/f",
-        "snapshot --data-dir /tmp/d restore /no/f",
-        "snapshot restore --data-dir=/tmp/d /no/f",
-        "snapshot restore /no/f --data-dir /tmp/d",
-        "--skip-hash-check snapshot restore /no/f",
-        "snapshot --skip-hash-check restore /no/f",
-        "--name m --skip-hash-check=true snapshot restore /no/f --initial-cluster m=http://localhost:2380",
-        "-data-dir /tmp/d snapshot restore /no/f",
-        "--data_dir /tmp/d snapshot restore /no/f",
+        "--data-dir DIR snapshot restore /no/f",
+        "snapshot --data-dir DIR restore /no/f",
+        "snapshot restore --data-dir=DIR /no/f",
+        "snapshot restore /no/f --data-dir DIR",
+        "--skip-hash-check snapshot restore /no/f --data-dir DIR",
+        "snapshot --skip-hash-check restore /no/f --data-dir DIR",
+        "--name m --skip-hash-check=true snapshot restore /no/f --data-dir DIR --initial-cluster m=http://localhost:2380",
+        "-data-dir DIR snapshot restore /no/f",
+        "--data_dir DIR snapshot restore /no/f",
         "--rev 2 hashkv /no/f",
         "hashkv /no/f --rev 2",
         "-w json snapshot status /no/f",
         "snapshot -w json status /no/f --timeout 1s",
         "bbolt keys -f hex /no/f key",
     ] {
+        let line = line.replace("DIR", &data_dir);
         let words: Vec<&str> = line.split(' ').collect();
         let told = match run(&words) {
             Err(Ended::Failed(failure)) => failure.to_string(),
