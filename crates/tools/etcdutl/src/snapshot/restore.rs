@@ -302,16 +302,24 @@ fn plan<'d, S: Source>(
     Copy::plan(db, edits)
 }
 
-/// The newest main revision of the key bucket, every entry of which is looked into.
+/// Returns the revision that a member would have with this database, and validates every key on the way.
+/// The last row can be older: a recovery bumps the revision through the compaction mark alone.
 fn latest_revision<S: Source>(db: &Db<S>) -> Result<i64, Failure> {
-    let mut latest = 0;
+    let mut latest = 1;
+    if let Some(meta) = db.bucket(Bucket::Meta.name().as_bytes()).map_err(Failure::error)? {
+        for mark in ["scheduledCompactRev", "finishedCompactRev"] {
+            let value = meta.get(mark.as_bytes()).map_err(Failure::error)?;
+            let revision = value.and_then(|value| schema::key::decode(&value));
+            latest = latest.max(revision.map_or(0, |(revision, _)| revision.main));
+        }
+    }
     let name = Bucket::Key.name().as_bytes();
     let Some(bucket) = db.bucket(name).map_err(Failure::error)? else { return Ok(latest) };
     let mut cursor = bucket.cursor();
     while let Some(entry) = cursor.next().map_err(Failure::error)? {
         let value = bytes::Bytes::copy_from_slice(entry.value);
         let (revision, _, _) = key_value(entry.key, &value).map_err(Failure::error)?;
-        latest = revision.main;
+        latest = latest.max(revision.main);
     }
     Ok(latest)
 }

@@ -90,6 +90,25 @@ fn a_restored_database_has_the_content_of_one_that_etcd_restored() {
 }
 
 #[test]
+fn a_bump_starts_from_the_current_revision_even_if_no_row_has_it() {
+    use backend::{image::Image, schema::meta};
+    for (mark, current) in [(None, 1), (Some(1_000_000_002), 1_000_000_002)] {
+        let store = backend::mem::MemBackend::new();
+        store.commit(&Vec::from_iter(mark.map(meta::put_scheduled_compact))).unwrap();
+        let (view, mut file) = (store.read().unwrap(), Vec::new());
+        let mut append = |chunk: bytes::Bytes| {
+            file.extend_from_slice(&chunk);
+            Ok(())
+        };
+        Image::plan(&*view).unwrap().write(&mut append).unwrap();
+        let dir = given(&file);
+        let unchecked = Restore { skip_hash_check: true, ..config(dir.path()) };
+        restore(&Restore { bump_revision: 1000, mark_compacted: true, ..unchecked }).unwrap();
+        assert_eq!(sum(&dir.path().join("data/member/snap/db")).1, current + 1000);
+    }
+}
+
+#[test]
 fn the_log_of_a_restored_member_begins_with_its_cluster() {
     let dir = given(ETCD_3_5);
     restore(&config(dir.path())).unwrap();
