@@ -1,30 +1,23 @@
-//! `doctor`: queries every member, and reports what is wrong and what to do (docs/operate/doctor.md).
-//!
-//! `query` and `compare` talk to the members and fill in [`Visits`]. The other modules are pure: they
-//! turn the responses into findings.
+//! `doctor`: prints what the `doctor` crate finds wrong with a cluster (docs/operate/doctor.md).
 
-mod backup;
-mod certificates;
-mod cluster;
-mod compare;
-mod data;
-mod finding;
-mod member;
-mod query;
-mod remedy;
-mod storage;
-mod verdict;
-mod visits;
-
+use client::config::Credentials;
+use doctor::{Access, Commands, Finding, shell_word};
 use go_flags::{
     Command, Group, Invocation,
     exit::{Failure, Outcome},
-    flag::{Flag, Kind},
+    flag::{Flag, Flags, Kind},
 };
 use tracing::subscriber::{NoSubscriber, set_default};
 
-use self::{finding::Finding, query::Querier, remedy::Commands, visits::Visits};
-use crate::{printer::Records, session::Session};
+use crate::{
+    global::{self, Spec},
+    printer::{Record, Records, Value},
+    session::Session,
+};
+
+/// The flags that etcdctl needs to connect, apart from the endpoints and credentials.
+const CONNECTION_FLAGS: [&str; 6] =
+    ["cacert", "cert", "key", "insecure-skip-tls-verify", "insecure-transport", "dial-timeout"];
 
 /// `doctor`.
 pub(crate) static COMMAND: Command =
@@ -50,13 +43,14 @@ fn run(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     // Failed calls become findings, which the client's log messages would bury.
     let _quiet = (!session.flags().bool("debug")).then(|| set_default(NoSubscriber::new()));
-    let mut querier = Querier::new(&session);
-    let mut visits = querier.visit_all(Commands::new(invocation.flags(), &session))?;
-    if cluster::several(&visits).is_none() {
-        visits.comparison = compare::run(&querier, &visits, !session.flags().bool("skip-hashes"))?;
-    }
-    let findings = diagnose(&visits);
-    let records: Vec<_> = findings.iter().map(Finding::record).collect();
+    let config = |endpoint: &str| {
+        Spec { endpoints: vec![endpoint.to_owned()], ..session.spec().clone() }.config()
+    };
+    let access = Access { runtime: session.runtime(), timeout: session.timeout(), config: &config };
+    let hashes = !session.flags().bool("skip-hashes");
+    let visits = doctor::examine(access, commands(invocation.flags(), &session), hashes)?;
+    let findings = doctor::diagnose(&visits);
+    let records: Vec<_> = findings.iter().map(record).collect();
     let text: String = findings.iter().map(Finding::line).collect();
     Records::Told(&records, &text).print(session.format())?;
     match findings.first().map_or(0, |worst| worst.level.exit_code()) {
@@ -65,21 +59,37 @@ fn run(invocation: &Invocation) -> Outcome {
     }
 }
 
-/// Returns the findings, most severe first. There is always at least one.
-fn diagnose(visits: &Visits) -> Vec<Finding> {
-    if let Some(only) = cluster::unknown(visits).or_else(|| cluster::several(visits)) {
-        return vec![only];
+/// Describes how the commands in remedies reach the cluster. `given` are the flags on the command line,
+/// without those from the environment.
+fn commands(given: &Flags, session: &Session) -> Commands {
+    let (all, spec) = (session.flags(), session.spec());
+    let set = CONNECTION_FLAGS.into_iter().filter(|name| all.changed(name));
+    let mut flags: Vec<_> = set.map(|name| (name, shell_word(&all.shown(name)))).collect();
+    match &spec.credentials {
+        // The command prompts for the password.
+        Some(Credentials::Password { name, .. }) => flags.push(("user", shell_word(name))),
+        Some(Credentials::Token(_)) => flags.push(("auth-jwt-token", "\"$TOKEN\"".to_owned())),
+        None => {}
     }
-    let mut findings = data::findings(visits);
-    findings.extend(cluster::findings(visits));
-    findings.extend(member::findings(visits));
-    findings.extend(storage::findings(visits));
-    findings.extend(certificates::findings(visits));
-    findings.extend(backup::findings(visits));
-    verdict::conclude(visits, &mut findings);
-    findings.sort_by_key(|finding| finding.level);
-    findings
+    let names = global::FLAGS.iter().map(|flag| flag.name());
+    let inherited = names.filter(|it| all.changed(it) && !given.changed(it));
+    Commands {
+        endpoints: spec.endpoints.clone(),
+        has_implicit_endpoints: !given.changed("endpoints") && !given.changed("discovery-srv"),
+        flags,
+        from_environment: inherited.map(|name| (name, global::variable(name))).collect(),
+    }
 }
 
-#[cfg(test)]
-mod tests;
+/// Returns a finding for the structured output formats.
+fn record(finding: &Finding) -> Record {
+    let columns = [
+        ("level", finding.level.word()),
+        ("code", finding.code.to_owned()),
+        ("member_id", finding.member.map(|id| format!("{id:x}")).unwrap_or_default()),
+        ("problem", finding.problem.clone()),
+        ("remedy", finding.remedy.clone()),
+    ];
+    let columns = columns.map(|(name, text)| (name, Value::Text(text))).into();
+    Record { columns, details: Vec::new() }
+}

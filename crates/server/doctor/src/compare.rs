@@ -93,7 +93,7 @@ pub(super) fn run(querier: &Querier, visits: &Visits, hashes: bool) -> Result<Co
     settle(first, |mark, revision, is_confirmation| {
         let calls = members.iter().map(|&visit| {
             let (client, visit) = (querier.client(visit), visit.clone());
-            let (revision, limit) = (hashes.then_some(revision), querier.session.timeout());
+            let (revision, limit) = (hashes.then_some(revision), querier.access.timeout);
             let endpoint = visit.endpoint.clone();
             (endpoint, async move {
                 if is_confirmation {

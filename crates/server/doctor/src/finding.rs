@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use go_flags::exit::Code;
 
-use crate::printer::{Record, Value};
-
 /// The code of the verdict on a cluster in which no problem was found, although not everything was checked.
 pub(super) const PARTLY_CHECKED: &str = "partly-checked";
 
 /// The severity of a finding, in the order in which findings are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Level {
+pub enum Level {
     /// No member could be queried.
     Unknown,
     /// Requests fail or data is corrupt, now or within days.
@@ -26,7 +24,7 @@ pub(super) enum Level {
 
 impl Level {
     /// Returns the exit code. The codes of findings differ from etcdctl's own, such as 1 for a bad flag.
-    pub(super) fn exit_code(self) -> u8 {
+    pub fn exit_code(self) -> u8 {
         match self {
             Level::Unknown => Code::BadConnection as u8,
             Level::Critical => 20,
@@ -40,20 +38,25 @@ impl Level {
         Finding { level: self, code, member: None, problem, remedy: remedy.to_owned() }
     }
 
-    fn word(self) -> String {
+    /// Returns the name of the level, as it is printed.
+    pub fn word(self) -> String {
         format!("{self:?}").to_lowercase()
     }
 }
 
 /// A problem and its remedy.
 #[derive(Clone, Debug)]
-pub(super) struct Finding {
-    pub(super) level: Level,
+pub struct Finding {
+    /// How severe it is.
+    pub level: Level,
     /// The name that scripts rely on.
-    pub(super) code: &'static str,
-    member: Option<u64>,
-    problem: String,
-    remedy: String,
+    pub code: &'static str,
+    /// The member that it is about.
+    pub member: Option<u64>,
+    /// What is wrong.
+    pub problem: String,
+    /// What to do. Commands are in backticks.
+    pub remedy: String,
 }
 
 impl Finding {
@@ -63,22 +66,9 @@ impl Finding {
     }
 
     /// Formats the finding as one line.
-    pub(super) fn line(&self) -> String {
+    pub fn line(&self) -> String {
         let qualifier = if self.code == PARTLY_CHECKED { " as far as checked" } else { "" };
         format!("{}{qualifier}: {}; {}.\n", self.level.word(), self.problem, self.remedy)
-    }
-
-    /// Returns the finding for the structured output formats.
-    pub(super) fn record(&self) -> Record {
-        let columns = [
-            ("level", self.level.word()),
-            ("code", self.code.to_owned()),
-            ("member_id", self.member.map(|id| format!("{id:x}")).unwrap_or_default()),
-            ("problem", self.problem.clone()),
-            ("remedy", self.remedy.clone()),
-        ];
-        let columns = columns.map(|(name, text)| (name, Value::Text(text))).into();
-        Record { columns, details: Vec::new() }
     }
 }
 

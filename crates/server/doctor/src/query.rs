@@ -22,6 +22,7 @@ use client::{
 use go_flags::exit::Failure;
 use tokio::{
     net::{TcpStream, UnixStream},
+    runtime::Runtime,
     time::{Instant, timeout, timeout_at},
 };
 
@@ -30,7 +31,6 @@ use super::{
     remedy::Commands,
     visits::{Miss, Visit, Visits, cause},
 };
-use crate::{global::Spec, session::Session};
 
 /// How long the doctor waits before it reports what it is waiting for, and between further reports.
 const FIRST_REPORT: Duration = Duration::from_secs(1);
@@ -38,20 +38,30 @@ const NEXT_REPORT: Duration = Duration::from_secs(5);
 /// How long an endpoint that has timed out may take to accept a plain connection.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How the doctor reaches the members.
+pub struct Access<'a> {
+    /// Runs the calls.
+    pub runtime: &'a Runtime,
+    /// The time limit for one call.
+    pub timeout: Duration,
+    /// Returns the settings of a client for one endpoint.
+    pub config: &'a dyn Fn(&str) -> Result<Config, Failure>,
+}
+
 /// The connections to the members.
 pub(super) struct Querier<'a> {
-    pub(super) session: &'a Session,
+    pub(super) access: Access<'a>,
     clients: BTreeMap<String, Client>,
 }
 
 impl Querier<'_> {
-    pub(super) fn new(session: &Session) -> Querier<'_> {
-        Querier { session, clients: BTreeMap::new() }
+    pub(super) fn new(access: Access<'_>) -> Querier<'_> {
+        Querier { access, clients: BTreeMap::new() }
     }
 
     /// Returns the client through which a member was visited. Its calls have the command's timeout.
     pub(super) fn client(&self, visit: &Visit) -> Client {
-        self.clients[&visit.endpoint].with_timeout(self.session.timeout())
+        self.clients[&visit.endpoint].with_timeout(self.access.timeout)
     }
 
     /// Visits all members.
@@ -74,8 +84,8 @@ impl Querier<'_> {
     fn round(&mut self, visits: &mut Visits, endpoints: &[String]) -> Result<(), Failure> {
         let mut calls = Vec::new();
         for endpoint in endpoints {
-            let spec = Spec { endpoints: vec![endpoint.clone()], ..self.session.spec().clone() };
-            let call = connect_and_visit(endpoint.clone(), spec.config()?, self.session.timeout());
+            let config = (self.access.config)(endpoint)?;
+            let call = connect_and_visit(endpoint.clone(), config, self.access.timeout);
             calls.push((endpoint.clone(), call));
         }
         for outcome in self.wait_for("a response", calls)? {
@@ -105,7 +115,7 @@ impl Querier<'_> {
         };
         let calls = visits.answered.iter().filter(is_outdated).map(|old| {
             let (endpoint, client) = (old.endpoint.clone(), self.client(old));
-            let limit = self.session.timeout();
+            let limit = self.access.timeout;
             (endpoint.clone(), async move { visit(endpoint, &client, limit).await })
         });
         for fresh in self.wait_for("a response", calls.collect())?.into_iter().flatten() {
@@ -123,9 +133,9 @@ impl Querier<'_> {
         what: &str,
         calls: Vec<(String, impl Future<Output = T> + Send + 'static)>,
     ) -> Result<Vec<T>, Failure> {
-        let spawn = |(endpoint, call)| (endpoint, self.session.runtime().spawn(call));
+        let spawn = |(endpoint, call)| (endpoint, self.access.runtime.spawn(call));
         let mut tasks: Vec<_> = calls.into_iter().map(spawn).collect();
-        self.session.run(async {
+        self.access.runtime.block_on(async {
             let (mut results, mut report_at) = (Vec::new(), Instant::now() + FIRST_REPORT);
             while let Some((_, task)) = tasks.get_mut(results.len()) {
                 if let Ok(result) = timeout_at(report_at, task).await {
@@ -174,7 +184,8 @@ async fn accepts_connections(endpoint: &str) -> bool {
     timeout(PROBE_TIMEOUT, connect).await == Ok(true)
 }
 
-async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result<Visit, Error> {
+/// Queries the member behind `client`. Each call has the time limit `limit`.
+pub async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result<Visit, Error> {
     let mut visit = describe(&endpoint, client, limit).await?;
     // A read would block one of the member's threads on its stalled disk.
     if visit.status.is_learner || visit.error_with("has not answered for").is_some() {

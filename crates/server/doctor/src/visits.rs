@@ -14,43 +14,47 @@ use super::{
 
 /// The responses of one member.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Visit {
-    pub(super) endpoint: String,
-    pub(super) id: u64,
-    pub(super) cluster: u64,
-    pub(super) status: StatusResponse,
+pub struct Visit {
+    /// The client URL at which it was visited.
+    pub endpoint: String,
+    /// Its member ID.
+    pub id: u64,
+    /// Its cluster ID.
+    pub cluster: u64,
+    /// Its response to `Status`.
+    pub status: StatusResponse,
     /// For a member that runs etcd, only `members` is set.
-    pub(super) told: InspectResponse,
+    pub told: InspectResponse,
     /// Whether a linearizable read passed through consensus. Always false for a learner.
-    pub(super) serves: bool,
+    pub serves: bool,
     /// The lower and upper bound of how far its clock is ahead of ours, in milliseconds.
-    pub(super) clock_ahead_ms: Option<(i64, i64)>,
+    pub clock_ahead_ms: Option<(i64, i64)>,
 }
 
 impl Visit {
     /// Returns whether the member responded to `Inspect`, which etcd does not have.
-    pub(super) fn is_inspected(&self) -> bool {
+    pub fn is_inspected(&self) -> bool {
         self.clock_ahead_ms.is_some()
     }
 
     /// Returns the member's current revision.
-    pub(super) fn revision(&self) -> i64 {
+    pub fn revision(&self) -> i64 {
         self.status.header.unwrap_or_default().revision
     }
 
     /// Returns the error in the member's status that contains these words.
-    pub(super) fn error_with(&self, words: &str) -> Option<&String> {
+    pub fn error_with(&self, words: &str) -> Option<&String> {
         self.status.errors.iter().find(|error| error.contains(words))
     }
 
     /// Returns whether a disk write is stalled: for 5 s, or for less if reads already fail.
-    pub(super) fn is_stalled(&self) -> bool {
+    pub fn is_stalled(&self) -> bool {
         let fails = !self.serves && !self.status.is_learner;
         self.error_with("has not answered for").is_some() || fails && self.told.stalled_ms >= 2_000
     }
 
     /// Returns whether both visits reached the same server process.
-    pub(super) fn is_same_process(&self, other: &Visit) -> bool {
+    pub fn is_same_process(&self, other: &Visit) -> bool {
         let instance = |visit: &Visit| visit.told.setup.as_ref().map(|setup| setup.instance);
         let published = |visit: &Visit| {
             let own = visit.told.members.iter().find(|member| member.id == visit.id);
@@ -65,7 +69,7 @@ impl Visit {
 
     /// Returns an etcdutl command for the member's data directory, in backticks. Returns `None` if the
     /// member has not disclosed that directory.
-    pub(super) fn etcdutl(&self, arguments: &str, flags: &str) -> Option<String> {
+    pub fn etcdutl(&self, arguments: &str, flags: &str) -> Option<String> {
         let MemberSetup { data_dir, wal_dir, .. } =
             self.told.setup.as_ref().filter(|setup| !setup.data_dir.is_empty())?;
         let mut dirs = format!("--data-dir={}", shell_word(data_dir));
@@ -78,16 +82,18 @@ impl Visit {
 
 /// An endpoint that did not respond.
 #[derive(Debug)]
-pub(super) struct Miss {
-    pub(super) endpoint: String,
-    pub(super) error: Error,
+pub struct Miss {
+    /// The client URL.
+    pub endpoint: String,
+    /// Why the visit failed.
+    pub error: Error,
     /// Whether it accepts connections and then stays silent, which means that a process exists.
-    pub(super) is_unresponsive: bool,
+    pub is_unresponsive: bool,
 }
 
 /// Why the data of a member was not compared.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Skipped {
+pub enum Skipped {
     /// `--skip-hashes` was given.
     OnRequest,
     /// Hashes require the root role.
@@ -100,86 +106,90 @@ pub(super) enum Skipped {
 
 /// The result of comparing the members' data.
 #[derive(Debug, Default)]
-pub(super) struct Comparison {
+pub struct Comparison {
     /// If the data differs: the sets of members with equal data, each with a description of that data.
-    pub(super) groups: Vec<(Vec<u64>, String)>,
+    pub groups: Vec<(Vec<u64>, String)>,
     /// The revision at which the hashes of two or more members were equal.
-    pub(super) equal_at: Option<i64>,
-    pub(super) skipped: Vec<(u64, Skipped)>,
+    pub equal_at: Option<i64>,
+    /// The members that were left out.
+    pub skipped: Vec<(u64, Skipped)>,
 }
 
 /// The responses of all members.
 #[derive(Debug, Default)]
-pub(super) struct Visits {
+pub struct Visits {
     /// One for each process that responded, in descending order of applied index.
-    pub(super) answered: Vec<Visit>,
-    pub(super) failed: Vec<Miss>,
+    pub answered: Vec<Visit>,
+    /// The endpoints that did not respond.
+    pub failed: Vec<Miss>,
     /// Each endpoint that responded, with the ID of its member.
-    pub(super) reached: Vec<(String, u64)>,
-    pub(super) comparison: Comparison,
-    pub(super) commands: Commands,
+    pub reached: Vec<(String, u64)>,
+    /// How the members' data compares.
+    pub comparison: Comparison,
+    /// Builds the commands in remedies.
+    pub commands: Commands,
 }
 
 impl Visits {
     /// Returns the responses of a member.
-    pub(super) fn of(&self, id: u64) -> Option<&Visit> {
+    pub fn of(&self, id: u64) -> Option<&Visit> {
         self.answered.iter().find(|visit| visit.id == id)
     }
 
     /// Returns the responses of the current members, which excludes removed ones.
-    pub(super) fn of_members(&self) -> impl Iterator<Item = &Visit> + Clone {
+    pub fn of_members(&self) -> impl Iterator<Item = &Visit> + Clone {
         self.answered.iter().filter(|visit| self.member(visit.id).is_some())
     }
 
     /// Returns the members, as the most up-to-date one lists them.
-    pub(super) fn members(&self) -> &[Member] {
+    pub fn members(&self) -> &[Member] {
         let mut lists = self.answered.iter().map(|visit| &visit.told.members[..]);
         lists.find(|list| !list.is_empty()).unwrap_or_default()
     }
 
     /// Returns a current member.
-    pub(super) fn member(&self, id: u64) -> Option<&Member> {
+    pub fn member(&self, id: u64) -> Option<&Member> {
         self.members().iter().find(|member| member.id == id)
     }
 
     /// Returns the voting members.
-    pub(super) fn voters(&self) -> impl Iterator<Item = &Member> {
+    pub fn voters(&self) -> impl Iterator<Item = &Member> {
         self.members().iter().filter(|member| !member.is_learner)
     }
 
     /// Returns the number of voting members in a quorum.
-    pub(super) fn quorum(&self) -> usize {
+    pub fn quorum(&self) -> usize {
         self.voters().count() / 2 + 1
     }
 
     /// Returns whether any member served a linearizable read.
-    pub(super) fn serves(&self) -> bool {
+    pub fn serves(&self) -> bool {
         self.of_members().any(|visit| visit.serves)
     }
 
     /// Returns the responses of the leader with the highest term.
-    pub(super) fn leader(&self) -> Option<&Visit> {
+    pub fn leader(&self) -> Option<&Visit> {
         let leaders = self.of_members().filter(|visit| visit.status.leader == visit.id);
         leaders.max_by_key(|visit| visit.status.raft_term)
     }
 
     /// Returns the leader's replication status for a member.
-    pub(super) fn replication(&self, id: u64) -> Option<&Replication> {
+    pub fn replication(&self, id: u64) -> Option<&Replication> {
         self.leader()?.told.replication.iter().find(|replication| replication.id == id)
     }
 
     /// Returns why a member's client URL failed.
-    pub(super) fn miss(&self, member: &Member) -> Option<&Miss> {
+    pub fn miss(&self, member: &Member) -> Option<&Miss> {
         self.failed.iter().find(|miss| member.client_urls.contains(&miss.endpoint))
     }
 
     /// Returns whether a member rejected the login because it is a learner, which proves that it runs.
-    pub(super) fn rejects_logins(&self, member: &Member) -> bool {
+    pub fn rejects_logins(&self, member: &Member) -> bool {
         self.miss(member).is_some_and(|miss| miss.error.is(Etcd::NotSupportedForLearner))
     }
 
     /// Returns a member's name and ID, for use in a sentence.
-    pub(super) fn name(&self, id: u64) -> String {
+    pub fn name(&self, id: u64) -> String {
         let mut known = self.answered.iter().flat_map(|visit| &visit.told.members);
         match known.find(|member| member.id == id && !member.name.is_empty()) {
             Some(member) => format!("{} ({id:x})", member.name),
@@ -188,12 +198,12 @@ impl Visits {
     }
 
     /// Returns the names and IDs of several members.
-    pub(super) fn names(&self, ids: impl IntoIterator<Item = u64>) -> String {
+    pub fn names(&self, ids: impl IntoIterator<Item = u64>) -> String {
         list(ids.into_iter().map(|id| self.name(id)))
     }
 
     /// Returns the names of the members that have an alarm, if any has. This needs no quorum.
-    pub(super) fn alarmed(&self, alarm: &str) -> Option<String> {
+    pub fn alarmed(&self, alarm: &str) -> Option<String> {
         let name = |text: &String| {
             let mut words = text.split_whitespace();
             let id = words.find_map(|word| word.strip_prefix("memberID:")?.parse().ok());
@@ -204,7 +214,7 @@ impl Visits {
     }
 
     /// Returns the endpoints of the members that serve requests and that `keep` accepts.
-    pub(super) fn serving(&self, keep: impl Fn(&Visit) -> bool) -> Vec<String> {
+    pub fn serving(&self, keep: impl Fn(&Visit) -> bool) -> Vec<String> {
         let serving = self.of_members().filter(|visit| visit.serves && keep(visit));
         let mut endpoints: Vec<_> = serving.map(|visit| visit.endpoint.clone()).collect();
         endpoints.sort();
@@ -223,30 +233,30 @@ impl Visits {
     }
 
     /// Returns a complete etcdctl command, in backticks.
-    pub(super) fn etcdctl(&self, arguments: &str) -> String {
+    pub fn etcdctl(&self, arguments: &str) -> String {
         self.commands.etcdctl(arguments, &self.endpoints(None), &[])
     }
 
     /// Returns a complete etcdctl command whose duration depends on the size of the backend.
-    pub(super) fn slow_etcdctl(&self, arguments: &str) -> String {
+    pub fn slow_etcdctl(&self, arguments: &str) -> String {
         self.commands.etcdctl(arguments, &self.endpoints(None), &[LONG_TIMEOUT])
     }
 
     /// Returns the command that removes a member, through the other members.
-    pub(super) fn removal(&self, id: u64) -> String {
+    pub fn removal(&self, id: u64) -> String {
         self.commands.etcdctl(&format!("member remove {id:x}"), &self.endpoints(Some(id)), &[])
     }
 
     /// Returns the command that promotes a learner. It goes to the leader, because a follower does not
     /// forward the identity in a client certificate.
-    pub(super) fn promotion(&self, id: u64) -> String {
+    pub fn promotion(&self, id: u64) -> String {
         let leader = self.leader().map(|leader| vec![leader.endpoint.clone()]);
         let endpoints = leader.unwrap_or_else(|| self.endpoints(None));
         self.commands.etcdctl(&format!("member promote {id:x}"), &endpoints, &[])
     }
 
     /// Returns the steps that replace a member's data with that of the members at `sources`.
-    pub(super) fn rebuild(&self, visit: &Visit, sources: &[String]) -> String {
+    pub fn rebuild(&self, visit: &Visit, sources: &[String]) -> String {
         let name = self.name(visit.id);
         match visit.etcdutl("rebuild", &self.commands.rebuild_flags(sources)) {
             Some(command) => format!("stop {name}, run {command} on its host, and start it again"),
@@ -263,7 +273,7 @@ impl Visits {
 pub(super) const AS_ROOT: &str = "run the doctor as a user with the root role to get the command";
 
 /// Describes why a call failed.
-pub(super) fn cause(error: &Error) -> String {
+pub fn cause(error: &Error) -> String {
     match error {
         Error::DeadlineExceeded { connecting: Some(why) } => {
             let why = why.rsplit("Error while dialing: ").next().unwrap_or(why);

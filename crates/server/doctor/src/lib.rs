@@ -1,0 +1,57 @@
+//! Finds out what is wrong with a cluster and what to do, for `etcdctl doctor` and the web console
+//! (docs/operate/doctor.md).
+//!
+//! `query` and `compare` talk to the members and fill in [`Visits`]. The other modules are pure: they
+//! turn the responses into findings.
+
+mod backup;
+mod certificates;
+mod cluster;
+mod compare;
+mod data;
+mod finding;
+mod member;
+mod query;
+mod remedy;
+mod storage;
+mod verdict;
+mod visits;
+
+use go_flags::exit::Failure;
+
+use query::Querier;
+
+pub use finding::{Finding, Level};
+pub use query::{Access, visit};
+pub use remedy::{Commands, shell_word};
+pub use visits::{Comparison, Miss, Skipped, Visit, Visits, cause};
+
+/// Visits every member, and compares their revisions and, if `hashes` is set, their data. It blocks,
+/// and reports on standard error what it is waiting for.
+pub fn examine(access: Access, commands: Commands, hashes: bool) -> Result<Visits, Failure> {
+    let mut querier = Querier::new(access);
+    let mut visits = querier.visit_all(commands)?;
+    if cluster::several(&visits).is_none() {
+        visits.comparison = compare::run(&querier, &visits, hashes)?;
+    }
+    Ok(visits)
+}
+
+/// Returns the findings, most severe first. There is always at least one.
+pub fn diagnose(visits: &Visits) -> Vec<Finding> {
+    if let Some(only) = cluster::unknown(visits).or_else(|| cluster::several(visits)) {
+        return vec![only];
+    }
+    let mut findings = data::findings(visits);
+    findings.extend(cluster::findings(visits));
+    findings.extend(member::findings(visits));
+    findings.extend(storage::findings(visits));
+    findings.extend(certificates::findings(visits));
+    findings.extend(backup::findings(visits));
+    verdict::conclude(visits, &mut findings);
+    findings.sort_by_key(|finding| finding.level);
+    findings
+}
+
+#[cfg(test)]
+mod tests;
