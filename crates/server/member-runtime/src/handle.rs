@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use crate::{
     auth::Authenticator,
     backup::view::Backup,
+    calls::Clients,
     inbox::Inbox,
     leases::waiting::Waiting,
     limits::Limits,
@@ -54,6 +55,7 @@ pub(crate) struct Inner {
     pub(crate) forwards: Arc<Waiting>,
     pub(crate) watch: Arc<Inbox<WatchCommand>>,
     pub(crate) oversight: Arc<Oversight>,
+    pub(crate) clients: Arc<Clients>,
     pub(crate) lists: Arc<RangeReaders>,
     pub(crate) auth: Arc<Authenticator>,
     pub(crate) watch_backlog: Backlog,
@@ -162,6 +164,11 @@ impl Handle {
     /// Returns the lease renewals that wait to be forwarded to the leader.
     pub(crate) fn forwards(&self) -> &Arc<Waiting> {
         &self.inner.forwards
+    }
+
+    /// Returns the registry of connected clients.
+    pub fn clients(&self) -> &Arc<Clients> {
+        &self.inner.clients
     }
 
     /// Returns the threads and the memory budget for large range reads.

@@ -8,6 +8,7 @@
 
 pub mod auth;
 pub mod backup;
+pub mod calls;
 pub mod clock;
 pub mod damaged;
 pub mod describe;

@@ -25,13 +25,13 @@ use prometheus::IntGauge;
 use prost::{Message, encoding::message};
 
 use crate::{
+    calls::{self, Asked},
     clock,
     failure::Failure,
     inbox::Inbox,
     member_status::MemberStatus,
     observers::Observers,
     request_id::RequestIds,
-    slow,
     threads::NodeEvent,
     waiters::{Ended, Wait, Waiters},
 };
@@ -253,7 +253,7 @@ impl Proposer {
         let data = Bytes::from(data.ok_or(Error::RequestTooLarge)?);
         // The request counts as pending from before the push until its future finishes or is cancelled.
         let pending = Pending::new(&self.observers.metrics().proposals_pending, kind);
-        slow::asks(|| slow::Asked::Proposal(data.clone()));
+        calls::note(|call| call.asks(Asked::Proposal(data.clone())));
         diagnostics::trace::event("Send raft proposal");
         Ok(Sent { pending: Some(pending), ..self.send_entry(id, data, as_leader_of)? })
     }

@@ -271,6 +271,7 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
         peers: Arc::new(peers),
         snap_dir: options.snap_dir.clone(),
         fs: options.fs.clone(),
+        clients: Arc::default(),
         lists: Arc::new(RangeReaders::start().context("failed to start the reader threads")?),
         backup: Arc::default(),
     }))

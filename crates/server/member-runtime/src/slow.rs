@@ -5,109 +5,19 @@
 //! A call is described only once it turns out to be slow: until then its request is
 //! held by reference.
 
-use std::{
-    cell::RefCell,
-    net::SocketAddr,
-    time::{Duration, Instant, SystemTime},
-};
+use std::time::{Duration, SystemTime};
 
 use api::etcdserverpb::{
-    DeleteRangeRequest, InternalRaftRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    DeleteRangeRequest, InternalRaftRequest, PutRequest, RequestOp, TxnRequest,
 };
-use bytes::Bytes;
 use config::GoDuration;
 use prometheus::IntCounter;
 use prost::Message;
 
-use crate::describe;
-
-/// The ends of the connection that a request came over; unknown for one that the gateway makes, and
-/// for unix sockets.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Ends {
-    /// The client.
-    pub remote: Option<SocketAddr>,
-    /// This member.
-    pub local: Option<SocketAddr>,
-}
-
-/// The request of a call.
-pub enum Asked {
-    /// An encoded raft request.
-    Proposal(Bytes),
-    /// A range.
-    Range(RangeRequest),
-    /// A transaction that only reads.
-    Reads(TxnRequest),
-}
-
-/// A summary of a call's response.
-pub struct Answered {
-    /// The keys read, or deleted.
-    pub count: i64,
-    /// Bytes of the message.
-    pub bytes: usize,
-    /// Which branch a transaction took.
-    pub succeeded: bool,
-}
-
-/// The record of a call under way.
-struct Call {
-    began: Instant,
-    limit: Duration,
-    asked: RefCell<Option<Asked>>,
-    answered: RefCell<Option<Answered>>,
-}
-
-impl Call {
-    /// Whether the call will be logged, as far as it has come.
-    fn is_worth_a_line(&self) -> bool {
-        self.began.elapsed() > self.limit || tracing::enabled!(tracing::Level::DEBUG)
-    }
-}
-
-tokio::task_local! {
-    static CALL: Call;
-}
-
-/// Notes what the call under way asks.
-pub fn asks(asked: impl FnOnce() -> Asked) {
-    let _no_call = CALL.try_with(|call| *call.asked.borrow_mut() = Some(asked()));
-}
-
-/// Notes what it answers, if it is slow.
-pub fn answers(answered: impl FnOnce() -> Answered) {
-    let _no_call = CALL.try_with(|call| {
-        if call.is_worth_a_line() {
-            *call.answered.borrow_mut() = Some(answered());
-        }
-    });
-}
-
-/// Runs a unary call, and logs it if it takes longer than `limit`.
-pub async fn watched<T>(
-    limit: Duration,
-    path: &str,
-    ends: Ends,
-    work: impl Future<Output = T>,
-) -> T {
-    let call = Call {
-        began: Instant::now(),
-        limit,
-        asked: RefCell::default(),
-        answered: RefCell::default(),
-    };
-    let watched = async {
-        let done = work.await;
-        CALL.with(|call| {
-            if call.is_worth_a_line() {
-                log_call(call, path, ends);
-            }
-        });
-        done
-    };
-    CALL.scope(call, watched).await
-}
+use crate::{
+    calls::{Answered, Asked, Record},
+    describe,
+};
 
 /// Numbers and text of a request.
 struct Figures {
@@ -116,16 +26,19 @@ struct Figures {
     content: String,
 }
 
-fn log_call(call: &Call, path: &str, ends: Ends) {
-    let took = call.began.elapsed();
-    let answered = call.answered.borrow();
-    let asked = call.asked.borrow();
-    let figures = asked.as_ref().and_then(|asked| figures(asked, answered.as_ref()));
+/// Logs a finished unary call if it took longer than `limit`, or if every call is logged.
+pub fn log_call(call: &Record, limit: Duration) {
+    let took = call.elapsed();
+    if took <= limit && !tracing::enabled!(tracing::Level::DEBUG) {
+        return;
+    }
+    let (path, ends, answered) = (call.method(), call.connection().ends(), call.answered());
+    let figures = call.asked().and_then(|asked| figures(asked, answered.as_ref()));
     let counted = figures.is_some();
     let Figures { count, bytes, content } =
         figures.unwrap_or(Figures { count: -1, bytes: -1, content: String::new() });
     let (answers, answer_bytes) = match answered.as_ref() {
-        Some(answered) if counted => (answered.count, answered.bytes as i64),
+        Some(answered) if counted => (answered.count, call.cost().bytes_out as i64),
         None if counted => (0, 0),
         _ => (-1, -1),
     };
@@ -216,6 +129,8 @@ pub fn warn_of_apply(
 
 #[cfg(test)]
 mod tests {
+    use api::etcdserverpb::RangeRequest;
+
     use super::*;
 
     fn proposal(request: InternalRaftRequest) -> Asked {
@@ -261,7 +176,7 @@ mod tests {
             })),
         };
         let txn = TxnRequest { failure: vec![op.clone(), op], ..TxnRequest::default() };
-        let answered = |succeeded| Answered { count: 0, bytes: 9, succeeded };
+        let answered = |succeeded| Answered { count: 0, succeeded, revision: 9 };
         let of = transaction(&txn, Some(&answered(false))).unwrap();
         assert_eq!((of.count, of.bytes), (2, 10));
         let of = transaction(&txn, Some(&answered(true))).unwrap();

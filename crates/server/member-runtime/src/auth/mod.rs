@@ -34,6 +34,7 @@ use tokio::{
 pub use caller::{Caller, CommonName};
 
 use crate::{
+    calls,
     failure::Failure,
     member_status::MemberStatus,
     proposal::{Outcome, Proposal, Proposer},
@@ -86,13 +87,16 @@ impl Authenticator {
             if who.is_none() {
                 tracing::warn!("token-fingerprint" = fingerprint(token), "invalid auth token");
             }
-            return Ok(Some(who.ok_or(Error::InvalidAuthToken)?));
+            let who = who.ok_or(Error::InvalidAuthToken)?;
+            calls::note(|call| call.identified(&who.user));
+            return Ok(Some(who));
         }
         if !self.trusts_certificates {
             return Ok(None);
         }
         let revision = self.status.shared().auth().revision();
         let named = caller.common_name();
+        calls::note(|call| call.identified(named.unwrap_or_default()));
         Ok(named.map(|name| Identity { user: name.to_string(), revision }))
     }
 

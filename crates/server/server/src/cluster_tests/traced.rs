@@ -8,7 +8,7 @@ use prost::Message;
 use tonic::body::Body;
 
 use super::*;
-use member_runtime::slow::Ends;
+use member_runtime::calls::{Clients, Ends};
 
 use crate::http::grpc::Grpc;
 
@@ -22,7 +22,9 @@ async fn call(grpc: &Grpc, path: &str, message: &impl Message, traceparent: Opti
     }
     let request = request.body(Body::new(Full::new(framed.into()))).unwrap();
     let local = Some("127.0.0.1:2379".parse().unwrap());
-    let response = grpc.call(request, Ends { remote: None, local }).await;
+    let connection =
+        std::sync::Arc::new(Clients::default()).connect(Ends { remote: None, local }, None);
+    let response = grpc.call(request, &connection).await;
     response.into_body().collect().await.unwrap();
 }
 

@@ -10,8 +10,12 @@ use tonic::{Request, Response, Status};
 use super::{
     grpc::{Grpc, Serving},
     pieces::{Outgoing, Pieces},
+    recorded,
 };
-use member_runtime::{lists::Reservation, slow::Ends};
+use member_runtime::{
+    calls::{Connection, Record},
+    lists::Reservation,
+};
 
 use crate::services::KvService;
 
@@ -34,12 +38,14 @@ impl Grpc {
     pub(super) fn unary<Q, A: Outgoing + Send + 'static>(
         self: &Arc<Self>,
         path: &'static str,
-        ends: Ends,
+        connection: &Arc<Connection>,
         request: Request<Q>,
         bytes: usize,
         service: Service<Q, A>,
     ) -> impl Future<Output = Answer> + Send + use<Q, A> {
-        let run = self.run(path, ends, request, headers, &mut |request, call| {
+        let mut record = Record::new(connection.clone(), path.into(), false);
+        record.transferred(bytes as u64, 0);
+        let run = self.run(path, record, request, headers, &mut |request, call| {
             if let Some(call) = call {
                 self.observers.metrics().grpc.received(call, bytes);
             }
@@ -47,18 +53,21 @@ impl Grpc {
         });
         let grpc = self.clone();
         async move {
-            let (served, mut call) = run.await;
+            let (served, mut call, mut record) = run.await;
             let answer = encoded(served);
+            let outcome = match &answer {
+                Answer::Message(framed, _) => Ok(framed.len() - PREFIX_BYTES),
+                Answer::Long(pieces, _) => Ok(pieces.length()),
+                Answer::Failure(status) => Err(status),
+            };
             if let Some(call) = &mut call {
-                let metrics = &grpc.observers.metrics().grpc;
-                match &answer {
-                    Answer::Message(framed, _) => {
-                        metrics.answered(call, framed.len() - PREFIX_BYTES);
-                    }
-                    Answer::Long(pieces, _) => metrics.answered(call, pieces.length()),
-                    Answer::Failure(status) => call.failed(status),
+                match outcome {
+                    Ok(bytes) => grpc.observers.metrics().grpc.answered(call, bytes),
+                    Err(status) => call.failed(status),
                 }
             }
+            record.transferred(0, outcome.unwrap_or(0) as u64);
+            recorded::finish(record, outcome.err(), grpc.slow_request());
             answer
         }
     }

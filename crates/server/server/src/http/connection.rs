@@ -10,7 +10,7 @@ use tls::{Acceptor, PeerIdentity};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::{access::Encrypted, router::Router, settings::HttpSettings};
-use member_runtime::{auth::CommonName, handle::Handle, slow::Ends};
+use member_runtime::{auth::CommonName, calls::Ends, handle::Handle};
 
 use crate::{
     listen::{Bound, Surface},
@@ -137,7 +137,7 @@ async fn serve_connection(
     settings: Settings,
 ) {
     let remote = socket.remote_address();
-    router.ends = Ends { remote, local: socket.local_address() };
+    let ends = Ends { remote, local: socket.local_address() };
     let accepted = tokio::select! {
         accepted = tokio::time::timeout(SILENCE, acceptor.accept(socket)) => accepted,
         () = router.ports.status.progress().wait_stopping() => return,
@@ -147,6 +147,7 @@ async fn serve_connection(
         Ok(Err(error)) => return log_refusal("client", remote, &error),
         Err(_) => return,
     };
+    router.connect(ends, identity.common_name());
     let mut known = Extensions::new();
     if let Some(name) = common_name(&identity) {
         known.insert(name);

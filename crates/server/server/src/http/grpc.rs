@@ -1,9 +1,11 @@
 //! Dispatches gRPC calls by service name, and makes the checks that precede every call.
 
 use std::{
+    borrow::Cow,
     future::{Future, ready},
     pin::Pin,
     sync::Arc,
+    time::Duration,
 };
 
 use api::{
@@ -24,14 +26,14 @@ use http_server::grpc::{ENCODING, deadline, split_path, translate, unknown_servi
 use tonic::{Status, body::Body, codec::CompressionEncoding};
 use tower_service::Service;
 
-use super::leader_bound::LeaderBound;
+use super::{leader_bound::LeaderBound, recorded};
 use member_runtime::{
+    calls::{self, Connection, Record},
     failure::Failure,
     handle::Handle,
     member_status::MemberStatus,
     metrics::Call,
     observers::Observers,
-    slow::{self, Ends},
 };
 
 use crate::services::{self, Health};
@@ -114,18 +116,26 @@ impl Grpc {
         }
     }
 
-    /// Serves one call through tonic. `ends` holds the addresses of its connection.
-    pub(crate) async fn call(&self, mut request: Request<Body>, ends: Ends) -> Response<Body> {
+    /// Serves one call through tonic.
+    pub(crate) async fn call(
+        &self,
+        mut request: Request<Body>,
+        connection: &Arc<Connection>,
+    ) -> Response<Body> {
         answer_in_kind(request.headers_mut());
         let path = request.uri().path().to_owned();
         let encoding = request.headers().get(ENCODING).cloned();
         let bound = STREAMS.contains(&path.as_str()) && asks_for_leader(request.headers());
         let (metrics, path) = (&self.observers.metrics().grpc, path.as_str());
+        let record = Record::new(connection.clone(), method_name(path), STREAMS.contains(&path));
+        let received = recorded::Received::default();
+        let request = request.map(|body| received.follow(body));
         let mut work = |request, call: Option<&Call>| -> Serving<'_, _> {
             let request = metrics.requests(call, request);
             Box::pin(async move { Ok(self.dispatch(path, request).await) })
         };
-        let (served, call) = self.run(path, ends, request, Request::headers, &mut work).await;
+        let (served, call, record) =
+            self.run(path, record, request, Request::headers, &mut work).await;
         let response = match served {
             Ok(mut response) => {
                 translate(path, encoding.as_ref(), self.receive_max, &mut response);
@@ -134,28 +144,28 @@ impl Grpc {
             }
             Err(status) => status.into_http(),
         };
-        metrics.responses(call, response)
+        metrics.responses(call, recorded::respond(record, received, self.slow_request(), response))
     }
 
     /// Runs a call in etcd's order: it counts the call, starts its span, admits or rejects it, and runs
-    /// `work` under the client's deadline. Slow unary calls are logged.
+    /// `work` under the client's deadline. The service adds to `record`.
     ///
     /// The checks run synchronously, so the returned future contains only the work and no copy of the
     /// request.
     pub(super) fn run<'a, Q, A: Send + 'a>(
         &self,
         path: &'a str,
-        ends: Ends,
+        record: Record,
         request: Q,
         headers: fn(&Q) -> &HeaderMap,
         work: &mut dyn FnMut(Q, Option<&Call>) -> Serving<'a, A>,
-    ) -> impl Future<Output = (Result<A, Status>, Option<Call>)> + Send + use<'a, Q, A> {
+    ) -> impl Future<Output = (Result<A, Status>, Option<Call>, Record)> + Send + use<'a, Q, A>
+    {
         let metrics = &self.observers.metrics().grpc;
-        let slow = self.status.limits().slow_request;
         let mut call = metrics.start(path);
         let span = call.as_mut().and_then(|call| {
             let span = self.observers.tracer().call(path, headers(&request))?;
-            call.begin_span(span, ends.local)
+            call.begin_span(span, record.connection().ends().local)
         });
         let timeout = deadline(headers(&request));
         let serving: Serving<'a, A> = match self.admit(path, headers(&request)) {
@@ -173,13 +183,15 @@ impl Grpc {
             }
         };
         async move {
-            let served = if STREAMS.contains(&path) {
-                diagnostics::trace::within(span, serving).await
-            } else {
-                diagnostics::trace::within(span, slow::watched(slow, path, ends, serving)).await
-            };
-            (served, call)
+            let serving = diagnostics::trace::within(span, serving);
+            let (served, record) = calls::within(record, serving).await;
+            (served, call, record)
         }
+    }
+
+    /// Returns the duration above which a unary call is logged.
+    pub(super) fn slow_request(&self) -> Duration {
+        self.status.limits().slow_request
     }
 
     /// Returns the size of the largest message that is accepted.
@@ -222,6 +234,12 @@ impl Grpc {
             Err(never) => match never {},
         }
     }
+}
+
+/// Returns the name under which a call to `path` is recorded. [`Record::end`] renames a method that
+/// does not exist.
+fn method_name(path: &str) -> Cow<'static, str> {
+    protojson::method(path).map_or_else(|| path.to_owned().into(), |method| method.path.into())
 }
 
 /// Compresses a response only if the request was compressed, regardless of the encodings that the

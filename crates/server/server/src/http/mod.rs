@@ -12,6 +12,7 @@ mod health;
 mod leader_bound;
 mod pieces;
 pub(crate) mod plain;
+mod recorded;
 mod router;
 pub(crate) mod settings;
 mod unary;

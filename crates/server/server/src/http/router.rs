@@ -5,12 +5,14 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header, request::Parts};
 use http_server::{
     Application, Call, Incoming, Next,
     grpc::{is_call, not_grpc, not_post},
 };
-use tonic::body::Body;
+use hyper::body::Body as _;
+use tonic::{Status, body::Body};
 
 use super::{
     access::Access,
@@ -20,7 +22,10 @@ use super::{
     plain, unary,
 };
 use member_runtime::{
-    handle::Handle, member_status::MemberStatus, slow::Ends, store_handle::StoreHandle,
+    calls::{self, Clients, Connection, Ends, Record},
+    handle::Handle,
+    member_status::MemberStatus,
+    store_handle::StoreHandle,
 };
 
 use crate::listen::Surface;
@@ -28,6 +33,7 @@ use crate::listen::Surface;
 /// The ports that the router and the plain HTTP handlers use.
 pub(super) struct Paths {
     pub(super) status: Arc<MemberStatus>,
+    clients: Arc<Clients>,
     pages: plain::Pages,
     store: StoreHandle,
 }
@@ -36,6 +42,7 @@ impl From<&Handle> for Paths {
     fn from(handle: &Handle) -> Paths {
         Paths {
             status: handle.status().clone(),
+            clients: handle.clients().clone(),
             pages: plain::Pages::from(handle),
             store: handle.store().clone(),
         }
@@ -51,18 +58,48 @@ pub(super) struct Router {
     pub(super) gateway: Option<Gateway>,
     pub(super) v2: Option<v2http::V2>,
     pub(super) access: Arc<Access>,
-    /// The addresses of the connection that this router serves.
-    pub(super) ends: Ends,
+    /// The connection that this router serves.
+    pub(super) connection: Arc<Connection>,
 }
 
 impl Router {
     /// Creates the router of one listener.
     pub(super) fn new(surface: Surface, handle: &Handle, access: Access) -> Router {
         let grpc = Arc::new(Grpc::new(handle));
-        let gateway = access.gateway.then(|| Gateway::new(handle.status().clone(), grpc.clone()));
+        let connection = handle.clients().connect(Ends::default(), None);
+        let gateway = || Gateway::new(handle.status().clone(), grpc.clone(), connection.clone());
+        let gateway = access.gateway.then(gateway);
         let v2 = access.v2.then(|| v2http::V2::new(handle.into(), access.cert_auth));
-        let (access, ends) = (Arc::new(access), Ends::default());
-        Router { surface, ports: Arc::new(handle.into()), grpc, gateway, v2, access, ends }
+        let access = Arc::new(access);
+        Router { surface, ports: Arc::new(handle.into()), grpc, gateway, v2, access, connection }
+    }
+
+    /// Makes this copy of a listener's router serve one connection.
+    pub(super) fn connect(&mut self, ends: Ends, certificate: Option<&str>) {
+        self.connection = self.ports.clients.connect(ends, certificate);
+        if let Some(gateway) = &mut self.gateway {
+            gateway.connection = self.connection.clone();
+        }
+    }
+
+    /// Serves and records a request of the v2 API.
+    async fn serve_v2(&self, v2: &v2http::V2, request: Request<Incoming>) -> Response<Body> {
+        let method = match *request.method() {
+            Method::GET | Method::HEAD => "/v2/GET",
+            Method::PUT => "/v2/PUT",
+            Method::POST => "/v2/POST",
+            Method::DELETE => "/v2/DELETE",
+            _ => "unknown",
+        };
+        let waits = request.uri().query().is_some_and(|query| query.contains("wait=true"));
+        let mut record = Record::new(self.connection.clone(), method.into(), waits);
+        record.touches(&Bytes::copy_from_slice(request.uri().path().as_bytes()));
+        let bytes_in = request.body().size_hint().lower();
+        let (response, mut record) = calls::within(record, v2.route(request)).await;
+        record.transferred(bytes_in, response.body().size_hint().lower());
+        let failed = response.status().is_client_error() || response.status().is_server_error();
+        record.end(failed.then(|| Status::unknown(response.status().to_string())).as_ref());
+        response
     }
 
     /// Serves a client request that is not gRPC.
@@ -99,7 +136,7 @@ impl Router {
         };
         let path = request.uri().path();
         if let Some(v2) = self.v2.as_ref().filter(|_| path.starts_with("/v2/")) {
-            return v2.route(request).await;
+            return self.serve_v2(v2, request).await;
         }
         match &self.gateway {
             Some(gateway) if path.starts_with("/v3/") => gateway.route(request).await,
@@ -128,7 +165,7 @@ impl Application for Router {
                 not_post(request.method())
             }
             Surface::Client | Surface::Grpc if is_grpc => {
-                self.grpc.call(request.map(Body::new), self.ends).await
+                self.grpc.call(request.map(Body::new), &self.connection).await
             }
             Surface::Grpc => not_grpc(kind),
             Surface::Metrics => plain::route(&self.ports.pages, self.surface, request).await,

@@ -94,12 +94,11 @@ where
         return Next::Route(Box::new(call));
     };
     let (head, mut respond) = call.accept();
-    let (grpc, ends, path) = (router.grpc.clone(), router.ends, method.path());
     let metadata = MetadataMap::from_headers(head.headers);
     let request = Request::from_parts(metadata, head.extensions, message);
     // A write always has to wait, but a read may complete on its first poll.
     let at_once = method == Method::Range;
-    let work = grpc.unary(path, ends, request, bytes, service);
+    let work = router.grpc.unary(method.path(), &router.connection, request, bytes, service);
     let answered = Box::pin(tokio::task::unconstrained(async move {
         let mut work = pin!(work);
         let wanted = poll_fn(|cx| match work.as_mut().poll(cx) {

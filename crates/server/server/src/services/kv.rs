@@ -9,12 +9,14 @@ use api::{
     error::Error,
     etcdserverpb::{
         CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse,
-        InternalRaftRequest, PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest,
-        TxnResponse, kv_server::Kv, response_op::Response as OpResponse,
+        InternalRaftRequest, PutRequest, PutResponse, RangeRequest, RangeResponse, ResponseHeader,
+        TxnRequest, TxnResponse, kv_server::Kv, request_op::Request as OpRequest,
+        response_op::Response as OpResponse,
     },
     range::KeyRange,
 };
 use apply::{Response as Applied, quota, txn, validate};
+use bytes::Bytes;
 use mvcc::RangeQuery;
 use prost::Message as _;
 use tonic::{Request, Response, Status};
@@ -22,6 +24,7 @@ use tonic::{Request, Response, Status};
 use self::range_stream::RangeStream;
 use member_runtime::{
     auth::{Authenticator, Caller},
+    calls::{self, Answered, Asked},
     describe,
     failure::Failure,
     handle::Handle,
@@ -30,7 +33,7 @@ use member_runtime::{
     observers::Observers,
     proposal::Proposal,
     reader::Reader,
-    slow::{self, Answered, Asked},
+    slow,
     store_handle::StoreHandle,
 };
 
@@ -75,7 +78,10 @@ impl KvService {
         }
         self.observers.metrics().ranges.inc();
         validate::check_range(&request).map_err(Failure::from)?;
-        slow::asks(|| Asked::Range(request.clone()));
+        calls::note(|call| {
+            call.touches(&request.key);
+            call.asks(Asked::Range(request.clone()));
+        });
         let span = diagnostics::trace::child("range", || diagnostics::trace::range(&request));
         let answer = diagnostics::trace::within(span, read(self, &caller, &request, began)).await;
         let error = answer.as_ref().err().map(|failure| failure.message());
@@ -93,11 +99,7 @@ impl KvService {
             },
         );
         let (answer, share) = answer?;
-        slow::answers(|| Answered {
-            count: answer.count,
-            bytes: answer.encoded_len(),
-            succeeded: true,
-        });
+        note_response(answer.count, true, answer.header);
         let mut response = Response::new(answer);
         if let Some(share) = share {
             response.extensions_mut().insert(Arc::new(share));
@@ -111,6 +113,7 @@ impl KvService {
         request: Request<PutRequest>,
     ) -> Result<Response<PutResponse>, Status> {
         let (caller, request) = Caller::split(request);
+        calls::note(|call| call.touches(&request.key));
         self.store.check_quota(quota::put_cost(&request)).await?;
         validate::check_put(&request).map_err(Failure::from)?;
         let span = diagnostics::trace::child("put", || diagnostics::trace::key_only(&request.key));
@@ -118,11 +121,7 @@ impl KvService {
         match diagnostics::trace::within(span, proposal).await? {
             Applied::Put(mut response) => {
                 self.status.complete_header(&mut response.header);
-                slow::answers(|| Answered {
-                    count: 0,
-                    bytes: response.encoded_len(),
-                    succeeded: true,
-                });
+                note_response(0, true, response.header);
                 Ok(Response::new(response))
             }
             other => unreachable!("a put was answered by {other:?}"),
@@ -135,6 +134,7 @@ impl KvService {
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let (caller, request) = Caller::split(request);
+        calls::note(|call| call.touches(&request.key));
         validate::check_delete_range(&request).map_err(Failure::from)?;
         let span =
             diagnostics::trace::child("delete_range", || diagnostics::trace::deletion(&request));
@@ -142,11 +142,7 @@ impl KvService {
         match diagnostics::trace::within(span, proposal).await? {
             Applied::DeleteRange(mut response) => {
                 self.status.complete_header(&mut response.header);
-                slow::answers(|| Answered {
-                    count: response.deleted,
-                    bytes: response.encoded_len(),
-                    succeeded: true,
-                });
+                note_response(response.deleted, true, response.header);
                 Ok(Response::new(response))
             }
             other => unreachable!("a delete was answered by {other:?}"),
@@ -159,6 +155,9 @@ impl KvService {
         request: Request<TxnRequest>,
     ) -> Result<Response<TxnResponse>, Status> {
         let (caller, request) = Caller::split(request);
+        if let Some(key) = first_key(&request) {
+            calls::note(|call| call.touches(key));
+        }
         self.store.check_quota(quota::txn_cost(&request)).await?;
         validate::check_txn(&request, self.status.limits().txn_ops_max).map_err(Failure::from)?;
         let read_only = txn::is_read_only(&request);
@@ -167,7 +166,7 @@ impl KvService {
         });
         let mut response = if read_only {
             let began = Instant::now();
-            slow::asks(|| Asked::Reads(request.clone()));
+            calls::note(|call| call.asks(Asked::Reads(request.clone())));
             let asked = request.clone();
             let read =
                 diagnostics::trace::within(span, read_only_txn(self, &caller, request)).await;
@@ -189,11 +188,7 @@ impl KvService {
             }
         };
         self.status.complete_header(&mut response.header);
-        slow::answers(|| Answered {
-            count: 0,
-            bytes: response.encoded_len(),
-            succeeded: response.succeeded,
-        });
+        note_response(0, response.succeeded, response.header);
         Ok(Response::new(response))
     }
 }
@@ -214,6 +209,7 @@ impl Kv for KvService {
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeStream>, Status> {
         let (caller, request) = Caller::split(request);
+        calls::note(|call| call.touches(&request.key));
         self.observers.metrics().ranges.inc();
         validate::check_range(&request).map_err(Failure::from)?;
         validate::check_range_stream(&request).map_err(Failure::from)?;
@@ -277,6 +273,24 @@ impl Kv for KvService {
             other => unreachable!("a compaction was answered by {other:?}"),
         }
     }
+}
+
+/// Adds a response to the record of its call.
+fn note_response(count: i64, succeeded: bool, header: Option<ResponseHeader>) {
+    let revision = header.map_or(0, |header| header.revision);
+    calls::note(|call| call.answers(Answered { count, succeeded, revision }));
+}
+
+/// Returns the first key that a transaction's operations name, or otherwise the first that it compares.
+fn first_key(txn: &TxnRequest) -> Option<&Bytes> {
+    let mut ops = txn.success.iter().chain(&txn.failure);
+    let named = ops.find_map(|op| match op.request.as_ref()? {
+        OpRequest::RequestRange(range) => Some(&range.key),
+        OpRequest::RequestPut(put) => Some(&put.key),
+        OpRequest::RequestDeleteRange(delete) => Some(&delete.key),
+        OpRequest::RequestTxn(inner) => first_key(inner),
+    });
+    named.or_else(|| txn.compare.first().map(|compare| &compare.key))
 }
 
 /// Waits for a read index if the range is linearizable, checks the caller's permissions, and reads the

@@ -22,7 +22,7 @@ use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};
 
 use super::grpc::Grpc;
-use member_runtime::{member_status::MemberStatus, slow::Ends};
+use member_runtime::{calls::Connection, member_status::MemberStatus};
 use messages::{Answers, Feeding};
 
 /// How much longer JSON may be than the message that it says: base64 whose every character is
@@ -34,11 +34,17 @@ const JSON_FACTOR: usize = 8;
 pub(super) struct Gateway {
     status: Arc<MemberStatus>,
     grpc: Arc<Grpc>,
+    /// The connection whose requests it serves.
+    pub(super) connection: Arc<Connection>,
 }
 
 impl Gateway {
-    pub(super) fn new(status: Arc<MemberStatus>, grpc: Arc<Grpc>) -> Gateway {
-        Gateway { status, grpc }
+    pub(super) fn new(
+        status: Arc<MemberStatus>,
+        grpc: Arc<Grpc>,
+        connection: Arc<Connection>,
+    ) -> Gateway {
+        Gateway { status, grpc, connection }
     }
 
     /// Answers a request of the network, which may ask for a WebSocket.
@@ -79,7 +85,7 @@ impl Gateway {
         };
         let mut call = Request::post(method.path).body(body).expect("paths are URIs");
         *call.headers_mut() = metadata;
-        let mut answers = Answers::new(self.grpc.call(call, Ends::default()).await);
+        let mut answers = Answers::new(self.grpc.call(call, &self.connection).await);
         if method.server_streams {
             return Ok(self.lines(method, answers, feeding).await);
         }
