@@ -48,6 +48,15 @@ impl RawKeyValue {
     pub fn decode(&self) -> Result<KeyValue, DecodeError> {
         KeyValue::decode(self.0.clone())
     }
+
+    /// Returns the key without decoding the rest. It is empty unless it is the first field, where etcd
+    /// and oxetcd put it.
+    pub fn leading_key(&self) -> &[u8] {
+        let [0x0a, rest @ ..] = &self.0[..] else { return &[] };
+        let mut rest = rest;
+        let length = prost::decode_length_delimiter(&mut rest).unwrap_or(0);
+        rest.get(..length).unwrap_or_default()
+    }
 }
 
 impl std::fmt::Debug for RawKeyValue {

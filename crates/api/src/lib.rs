@@ -9,6 +9,7 @@ pub mod error;
 pub mod event;
 pub mod ids;
 pub mod kv;
+pub mod prefix;
 pub mod range;
 #[cfg(any(feature = "client", feature = "server"))]
 pub mod stubs;

@@ -30,6 +30,15 @@ impl KeyRange {
         }
     }
 
+    /// Returns the `range_end` with which a request names this range.
+    pub fn end(&self) -> Bytes {
+        match self {
+            KeyRange::Single(_) => Bytes::new(),
+            KeyRange::Span(_, end) => end.clone(),
+            KeyRange::From(_) => Bytes::from_static(&[0]),
+        }
+    }
+
     /// Whether `key` lies in the range.
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {

@@ -8,7 +8,9 @@ use api::{
     etcdserverpb::*,
     oxetcdpb::{
         BackupStatusRequest, BackupStatusResponse, InspectRequest, InspectResponse,
-        MakeBaseRequest, MakeBaseResponse, SetAutopilotRequest, SetAutopilotResponse,
+        MakeBaseRequest, MakeBaseResponse, QuotasRequest, QuotasResponse, SetAutopilotRequest,
+        SetAutopilotResponse, SetQuotaRequest, TopRequest, TopResponse, WatchersRequest,
+        WatchersResponse, WritersRequest, WritersResponse,
     },
 };
 
@@ -137,6 +139,31 @@ impl Client {
         request: SetAutopilotRequest,
     ) -> Result<SetAutopilotResponse, Error> {
         self.unary("/oxetcdpb.Operations/SetAutopilot", Policy::Once, request).await
+    }
+
+    /// Returns the recent load, the sizes by prefix and the slow requests of the member that responds.
+    pub async fn top(&self) -> Result<TopResponse, Error> {
+        self.unary("/oxetcdpb.Usage/Top", Policy::Repeatable, TopRequest {}).await
+    }
+
+    /// Lists the watchers of the member that responds.
+    pub async fn watchers(&self, request: WatchersRequest) -> Result<WatchersResponse, Error> {
+        self.unary("/oxetcdpb.Usage/Watchers", Policy::Repeatable, request).await
+    }
+
+    /// Returns the clients that created revisions through the member that responds.
+    pub async fn writers(&self, request: WritersRequest) -> Result<WritersResponse, Error> {
+        self.unary("/oxetcdpb.Usage/Writers", Policy::Repeatable, request).await
+    }
+
+    /// Lists the prefix quotas of the member that responds, and how full they are.
+    pub async fn quotas(&self) -> Result<QuotasResponse, Error> {
+        self.unary("/oxetcdpb.Usage/Quotas", Policy::Repeatable, QuotasRequest {}).await
+    }
+
+    /// Sets or removes a prefix quota for the whole cluster.
+    pub async fn set_quota(&self, request: SetQuotaRequest) -> Result<QuotasResponse, Error> {
+        self.unary("/oxetcdpb.Usage/SetQuota", Policy::Once, request).await
     }
 
     /// Returns the status of the continuous backup of the member that responds.

@@ -2074,6 +2074,9 @@ pub struct InternalRaftRequest {
     /// Not a field of etcd, which passes it over. It comes beside an `alarm` that only lists.
     #[prost(message, optional, tag = "20300")]
     pub set_autopilot: ::core::option::Option<super::oxetcdpb::SetAutopilotRequest>,
+    /// The same applies to this field.
+    #[prost(message, optional, tag = "20301")]
+    pub set_quota: ::core::option::Option<super::oxetcdpb::SetQuotaRequest>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EmptyResponse {}

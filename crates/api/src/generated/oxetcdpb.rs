@@ -460,6 +460,254 @@ pub struct InspectResponse {
     /// Everything that is wrong with the backup, most serious first.
     #[prost(message, repeated, tag = "40")]
     pub backup_problems: ::prost::alloc::vec::Vec<BackupProblem>,
+    /// The prefix quotas that are at least 80 % full, fullest first. Only administrators receive this
+    /// field and the next three.
+    #[prost(message, repeated, tag = "50")]
+    pub full_quotas: ::prost::alloc::vec::Vec<QuotaUse>,
+    /// The largest prefix, if sizes are known.
+    #[prost(message, optional, tag = "51")]
+    pub largest_prefix: ::core::option::Option<PrefixSize>,
+    /// The client that caused most of the recent cost, if requests were slow at the same time.
+    #[prost(message, optional, tag = "52")]
+    pub busy_client: ::core::option::Option<BusyClient>,
+    /// Why the audit log cannot be written; empty if it can.
+    #[prost(string, tag = "53")]
+    pub audit_error: ::prost::alloc::string::String,
+}
+/// What one client, prefix or method caused within the window of a TopResponse.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Load {
+    /// The client's identity, the prefix or the method. Clients choose the first two, so escape it.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub name: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub requests: u64,
+    /// The bytes of requests and responses, including watch events.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// The estimated work, in microseconds.
+    #[prost(uint64, tag = "4")]
+    pub cost: u64,
+    #[prost(uint64, tag = "5")]
+    pub errors: u64,
+    /// The watchers that exist now.
+    #[prost(uint64, tag = "6")]
+    pub watchers: u64,
+    /// For a client, the existing leases that it was granted by this member. For a prefix, the leases
+    /// of the cluster whose first key is under it.
+    #[prost(uint64, tag = "7")]
+    pub leases: u64,
+}
+/// The size of the keys under a prefix. The prefixes of one response do not overlap: a key counts
+/// only for the longest one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrefixSize {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub prefix: ::prost::bytes::Bytes,
+    /// The bytes of all versions that have not been compacted.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub versions: u64,
+    /// The change of `bytes` during `Sizes.growth_ms`.
+    #[prost(int64, tag = "4")]
+    pub growth: i64,
+    /// Set for the one row that sums up the prefixes which are not listed.
+    #[prost(bool, tag = "5")]
+    pub others: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Sizes {
+    /// Largest first.
+    #[prost(message, repeated, tag = "1")]
+    pub prefixes: ::prost::alloc::vec::Vec<PrefixSize>,
+    /// The period that `growth` covers; 0 until there is an earlier sample.
+    #[prost(uint64, tag = "2")]
+    pub growth_ms: u64,
+    /// Whether the member is still counting, so that the sizes may be too small.
+    #[prost(bool, tag = "3")]
+    pub counting: bool,
+}
+/// A limit on the size of a prefix, or of each prefix that matches a pattern.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Quota {
+    /// A prefix, in which a path segment `*` matches any segment.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub pattern: ::prost::bytes::Bytes,
+    /// 0 means no limit.
+    #[prost(uint64, tag = "2")]
+    pub limit: u64,
+}
+/// The quotas that were set at run time, as the backend stores them.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QuotaSettings {
+    #[prost(message, repeated, tag = "1")]
+    pub quotas: ::prost::alloc::vec::Vec<Quota>,
+}
+/// How much of a quota one prefix uses.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotaUse {
+    #[prost(message, optional, tag = "1")]
+    pub quota: ::core::option::Option<Quota>,
+    /// The prefix that is measured. It equals the pattern if that has no `*`, if nothing matches it
+    /// yet, and for the prefixes that share one limit because there are too many of them.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub prefix: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// Whether the quota was set at run time rather than by a flag.
+    #[prost(bool, tag = "4")]
+    pub run_time: bool,
+    /// Whether the member is still counting, so that `bytes` may be too small.
+    #[prost(bool, tag = "5")]
+    pub counting: bool,
+    /// Whether this member has rejected a write under the prefix within the last minute.
+    #[prost(bool, tag = "6")]
+    pub rejecting: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SlowRequest {
+    /// When it finished.
+    #[prost(uint64, tag = "1")]
+    pub unix_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub took_us: u64,
+    #[prost(string, tag = "3")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub method: ::prost::alloc::string::String,
+    /// The first key of the request, shortened to 256 bytes.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "6")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "7")]
+    pub cost: u64,
+    /// The gRPC status code.
+    #[prost(int32, tag = "8")]
+    pub code: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BusyClient {
+    #[prost(message, optional, tag = "1")]
+    pub load: ::core::option::Option<Load>,
+    /// The cost of all clients, and the slow requests of all clients, within the window.
+    #[prost(uint64, tag = "2")]
+    pub total_cost: u64,
+    #[prost(uint64, tag = "3")]
+    pub slow_requests: u64,
+    #[prost(uint64, tag = "4")]
+    pub window_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
+    /// The member's clock.
+    #[prost(uint64, tag = "2")]
+    pub unix_ms: u64,
+    /// The period that the loads cover, which ends now. Divide by it to get rates.
+    #[prost(uint64, tag = "3")]
+    pub window_ms: u64,
+    #[prost(message, optional, tag = "4")]
+    pub total: ::core::option::Option<Load>,
+    #[prost(message, repeated, tag = "5")]
+    pub clients: ::prost::alloc::vec::Vec<Load>,
+    #[prost(message, repeated, tag = "6")]
+    pub prefixes: ::prost::alloc::vec::Vec<Load>,
+    #[prost(message, repeated, tag = "7")]
+    pub methods: ::prost::alloc::vec::Vec<Load>,
+    #[prost(message, optional, tag = "8")]
+    pub sizes: ::core::option::Option<Sizes>,
+    /// Fullest first.
+    #[prost(message, repeated, tag = "9")]
+    pub quotas: ::prost::alloc::vec::Vec<QuotaUse>,
+    /// Newest first.
+    #[prost(message, repeated, tag = "10")]
+    pub slow: ::prost::alloc::vec::Vec<SlowRequest>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchersRequest {
+    /// The most watchers to return; 0 means 1,000.
+    #[prost(uint32, tag = "1")]
+    pub limit: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatcherStatus {
+    #[prost(string, tag = "1")]
+    pub client: ::prost::alloc::string::String,
+    /// Numbers the streams of this member.
+    #[prost(uint64, tag = "2")]
+    pub stream: u64,
+    #[prost(int64, tag = "3")]
+    pub watch_id: i64,
+    /// Both are shortened to 256 bytes.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub range_end: ::prost::bytes::Bytes,
+    /// The revisions that the member has yet to examine for this watcher; 0 if it is up to date.
+    #[prost(uint64, tag = "6")]
+    pub revisions_behind: u64,
+    /// The bytes of events that wait to be sent on its stream.
+    #[prost(uint64, tag = "7")]
+    pub stream_backlog_bytes: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WatchersResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
+    /// Those that are furthest behind come first.
+    #[prost(message, repeated, tag = "2")]
+    pub watchers: ::prost::alloc::vec::Vec<WatcherStatus>,
+    #[prost(uint64, tag = "3")]
+    pub total: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WritersRequest {
+    /// At most 1,000.
+    #[prost(int64, repeated, tag = "1")]
+    pub revisions: ::prost::alloc::vec::Vec<i64>,
+}
+/// The request that created a revision.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Writer {
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    #[prost(string, tag = "2")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub method: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub unix_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WritersResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
+    /// Only the revisions that this member served, and still remembers.
+    #[prost(message, repeated, tag = "2")]
+    pub writers: ::prost::alloc::vec::Vec<Writer>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotasRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetQuotaRequest {
+    #[prost(message, optional, tag = "1")]
+    pub quota: ::core::option::Option<Quota>,
+    /// Removes the run-time quota with this pattern, so that the members' flags apply again.
+    #[prost(bool, tag = "2")]
+    pub remove: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QuotasResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
+    /// The quotas in effect on the member that responds, fullest first.
+    #[prost(message, repeated, tag = "2")]
+    pub quotas: ::prost::alloc::vec::Vec<QuotaUse>,
 }
 /// Calls of `oxetcdpb.Backup`.
 #[cfg(feature = "client")]
@@ -579,6 +827,117 @@ pub mod operations_server {
                         service,
                         |service, request| async move {
                             service.set_autopilot(request).await
+                        },
+                    )
+                }
+                _ => call.unimplemented(),
+            }
+        }
+    }
+}
+/// Calls of `oxetcdpb.Usage`.
+#[cfg(feature = "client")]
+pub mod usage_client {
+    use crate::stubs::client::*;
+    #[derive(Clone, Copy, Debug)]
+    pub struct UsageCalls;
+    pub type UsageClient<T> = Client<T, UsageCalls>;
+    impl<T: Transport> UsageClient<T> {
+        pub async fn top(
+            &mut self,
+            request: impl IntoRequest<super::TopRequest>,
+        ) -> Answer<super::TopResponse> {
+            self.unary("/oxetcdpb.Usage/Top", request).await
+        }
+        pub async fn watchers(
+            &mut self,
+            request: impl IntoRequest<super::WatchersRequest>,
+        ) -> Answer<super::WatchersResponse> {
+            self.unary("/oxetcdpb.Usage/Watchers", request).await
+        }
+        pub async fn writers(
+            &mut self,
+            request: impl IntoRequest<super::WritersRequest>,
+        ) -> Answer<super::WritersResponse> {
+            self.unary("/oxetcdpb.Usage/Writers", request).await
+        }
+        pub async fn quotas(
+            &mut self,
+            request: impl IntoRequest<super::QuotasRequest>,
+        ) -> Answer<super::QuotasResponse> {
+            self.unary("/oxetcdpb.Usage/Quotas", request).await
+        }
+        pub async fn set_quota(
+            &mut self,
+            request: impl IntoRequest<super::SetQuotaRequest>,
+        ) -> Answer<super::QuotasResponse> {
+            self.unary("/oxetcdpb.Usage/SetQuota", request).await
+        }
+    }
+}
+/// Methods of `oxetcdpb.Usage`.
+#[cfg(feature = "server")]
+pub mod usage_server {
+    use crate::stubs::server::*;
+    #[async_trait]
+    pub trait Usage: Send + Sync + 'static {
+        async fn top(
+            &self,
+            request: Request<super::TopRequest>,
+        ) -> Answer<super::TopResponse>;
+        async fn watchers(
+            &self,
+            request: Request<super::WatchersRequest>,
+        ) -> Answer<super::WatchersResponse>;
+        async fn writers(
+            &self,
+            request: Request<super::WritersRequest>,
+        ) -> Answer<super::WritersResponse>;
+        async fn quotas(
+            &self,
+            request: Request<super::QuotasRequest>,
+        ) -> Answer<super::QuotasResponse>;
+        async fn set_quota(
+            &self,
+            request: Request<super::SetQuotaRequest>,
+        ) -> Answer<super::QuotasResponse>;
+    }
+    #[derive(Clone, Copy, Debug)]
+    pub struct UsageMethods;
+    pub type UsageServer<T> = Server<T, UsageMethods>;
+    impl<T: Usage> Methods<T> for UsageMethods {
+        const SERVICE: &'static str = "oxetcdpb.Usage";
+        fn answer<B: Incoming>(service: Arc<T>, call: Call<B>) -> Answering {
+            match call.path() {
+                "/oxetcdpb.Usage/Top" => {
+                    call.unary(
+                        service,
+                        |service, request| async move { service.top(request).await },
+                    )
+                }
+                "/oxetcdpb.Usage/Watchers" => {
+                    call.unary(
+                        service,
+                        |service, request| async move { service.watchers(request).await },
+                    )
+                }
+                "/oxetcdpb.Usage/Writers" => {
+                    call.unary(
+                        service,
+                        |service, request| async move { service.writers(request).await },
+                    )
+                }
+                "/oxetcdpb.Usage/Quotas" => {
+                    call.unary(
+                        service,
+                        |service, request| async move { service.quotas(request).await },
+                    )
+                }
+                "/oxetcdpb.Usage/SetQuota" => {
+                    call.unary(
+                        service,
+                        |service, request| async move {
+                            service.set_quota(request).await
                         },
                     )
                 }

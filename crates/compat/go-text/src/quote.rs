@@ -1,6 +1,6 @@
 //! `%q`: text in double quotes with Go's escapes, both ways.
 
-use std::fmt::Write;
+use std::{borrow::Cow, fmt::Write};
 
 /// `bytes` in double quotes; what is no UTF-8 becomes `\xNN`.
 pub fn quote(bytes: impl AsRef<[u8]>) -> String {
@@ -15,6 +15,19 @@ pub fn quote(bytes: impl AsRef<[u8]>) -> String {
     }
     out.push('"');
     out
+}
+
+/// Returns `bytes` as printable text: like [`quote`], but without the surrounding quotes and without
+/// escaping quotes. Different bytes give different texts.
+pub fn escape(bytes: &[u8]) -> Cow<'_, str> {
+    let is_plain = bytes.iter().all(|byte| (b' '..=b'~').contains(byte) && *byte != b'\\');
+    match std::str::from_utf8(bytes) {
+        Ok(text) if is_plain => text.into(),
+        _ => {
+            let quoted = quote(bytes);
+            quoted[1..quoted.len() - 1].replace("\\\"", "\"").into()
+        }
+    }
 }
 
 /// A list of texts as `%q` writes a slice: `["a" "b"]`.
@@ -75,7 +88,7 @@ pub fn unquote(literal: &str) -> Option<Vec<u8>> {
     while let Some(c) = chars.next() {
         match c {
             '"' | '\n' => return None,
-            '\\' => escape(&mut chars, &mut out)?,
+            '\\' => unescape(&mut chars, &mut out)?,
             c => out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
         }
     }
@@ -91,7 +104,7 @@ pub fn unquote_lines(literal: &str) -> Option<Vec<u8>> {
 }
 
 /// What follows a backslash.
-fn escape(chars: &mut std::str::Chars<'_>, out: &mut Vec<u8>) -> Option<()> {
+fn unescape(chars: &mut std::str::Chars<'_>, out: &mut Vec<u8>) -> Option<()> {
     let c = chars.next()?;
     let simple = match c {
         'a' => 0x07,
@@ -129,6 +142,13 @@ fn digits(chars: &mut std::str::Chars<'_>, count: usize, radix: u32) -> Option<u
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn escaped_text_has_no_control_characters() {
+        assert_eq!(escape(b"/a/\"b\""), "/a/\"b\"");
+        assert_eq!(escape(b"\x1b[2J\n\xff\\\"\\"), r#"\x1b[2J\n\xff\\"\\"#);
+        assert_eq!(escape("é\u{9b}\u{202e}".as_bytes()), r"é\u009b\u202e");
+    }
 
     #[test]
     fn as_go_quotes() {

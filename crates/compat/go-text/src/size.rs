@@ -19,9 +19,44 @@ pub fn bytes(size: u64) -> String {
     }
 }
 
+/// Parses a number of bytes with an optional unit: `4096`, `1.5GB`, `512MiB`, or `512Mi` as in Kubernetes.
+pub fn parse(text: &str) -> Result<u64, String> {
+    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
+    let (number, unit) = text.split_at(digits);
+    let unit = unit.trim_start().to_ascii_lowercase();
+    let unit = unit.strip_suffix('b').unwrap_or(&unit);
+    let (letter, base) = match unit.strip_suffix('i') {
+        Some(letter) if !letter.is_empty() => (letter, 1024_u64),
+        _ => (unit, 1000),
+    };
+    let power = ["", "k", "m", "g", "t"].iter().position(|known| *known == letter);
+    let size =
+        power.map(|power| base.pow(power as u32)).and_then(|scale| match number.parse::<u64>() {
+            Ok(whole) => whole.checked_mul(scale),
+            Err(_) => {
+                let size = number.parse::<f64>().ok()? * scale as f64;
+                (1.0..u64::MAX as f64).contains(&size).then_some(size as u64)
+            }
+        });
+    let expected = "expected bytes or a unit such as 512MiB or 2GB";
+    size.ok_or_else(|| format!("{} is not a valid size: {expected}", crate::quote::quote(text)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sizes_have_decimal_or_binary_units() {
+        let valid =
+            [("0", 0), ("7B", 7), ("2 kB", 2000), ("512MiB", 512 << 20), ("1.5Gi", 3 << 29)];
+        for (text, size) in valid {
+            assert_eq!(parse(text), Ok(size));
+        }
+        for text in ["", "MiB", "-1", "1iB", "1XB", "0.1", "1e3", "1..2", "99999999999TB"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn two_digits_at_least() {

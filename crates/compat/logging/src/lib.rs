@@ -36,6 +36,7 @@ pub use layer::{LOGGER_PREFIX, LogLayer};
 pub use logger::Logger;
 pub use notice::{Notice, Severity, Value};
 pub use queue::{PATIENCE, lines_lost};
+pub use rotate::Rotating;
 pub use settings::LogConfig;
 
 /// Checks a value of `--log-rotation-config-json`. The error is etcd's.

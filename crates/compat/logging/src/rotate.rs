@@ -26,7 +26,7 @@ const GZ: &str = ".gz";
 const MODE: u32 = 0o600;
 
 /// The log file, and where its predecessors are.
-pub(crate) struct Rotating {
+pub struct Rotating {
     names: Arc<Names>,
     options: Options,
     bytes_max: u64,
@@ -87,6 +87,17 @@ fn is_stamp(text: &str) -> bool {
 }
 
 impl Rotating {
+    /// Opens a file that rotates according to `json`, which has the format of
+    /// `--log-rotation-config-json`. A new file is readable only by its owner. A link, pipe or device,
+    /// such as `/dev/stdout`, is never rotated.
+    pub fn with_settings(path: &Path, json: &str) -> io::Result<Rotating> {
+        let mut options = Options::parse(json).map_err(io::Error::other)?;
+        if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
+            options.megabytes = u64::MAX;
+        }
+        Rotating::open(path, options)
+    }
+
     /// Opens the file, or begins a new one where it is full already.
     pub(crate) fn open(path: &Path, options: Options) -> io::Result<Rotating> {
         let names = Names::new(path);
@@ -107,7 +118,7 @@ impl Rotating {
 
     /// Writes some lines, into a new file where they do not fit into this one; returns how many bytes
     /// it took.
-    pub(crate) fn write(&mut self, lines: &[u8]) -> (usize, io::Result<()>) {
+    pub fn write(&mut self, lines: &[u8]) -> (usize, io::Result<()>) {
         let length = lines.len() as u64;
         if self.bytes > 0 && self.bytes.saturating_add(length) > self.bytes_max {
             // Where there can be no other file, this one goes on.
@@ -122,6 +133,10 @@ impl Rotating {
         let path = &self.names.path;
         let before = fs::metadata(path)?;
         let old = self.names.old(SystemTime::now(), self.options.local_time);
+        // A second rotation within a millisecond would overwrite the first.
+        if old.exists() {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
         fs::rename(path, &old)?;
         let mode = before.mode() & 0o7777;
         let options = OpenOptions::new().append(true).create(true).mode(mode).clone();
