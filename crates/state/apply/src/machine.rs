@@ -260,6 +260,9 @@ impl StateMachine {
         } else if let Some(set) = request.set_autopilot.take() {
             shared.membership_mut().set_autopilot(set, &mut out.ops);
             Ok(Response::Empty)
+        } else if let Some(set) = &request.set_quota {
+            shared.membership_mut().set_quota(set, &mut out.ops);
+            Ok(Response::Empty)
         } else if let Some(alarm) = &request.alarm {
             alarm::alarm(shared, alarm, out)
         } else if let Some(answer) = auth::auth(shared, &request, at, out) {

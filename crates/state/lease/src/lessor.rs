@@ -348,6 +348,11 @@ impl Lessor {
         Some(self.leases.get(&id)?.keys.iter().cloned().collect())
     }
 
+    /// Iterates over the leases from `from` on in the order of IDs, each with its first key.
+    pub fn first_keys(&self, from: LeaseId) -> impl Iterator<Item = (LeaseId, Option<&Bytes>)> {
+        self.leases.range(from..).map(|(id, lease)| (*id, lease.keys.first()))
+    }
+
     /// All leases: on the primary the one that expires first comes first, elsewhere by id.
     pub fn leases(&self) -> Vec<LeaseId> {
         if !self.is_primary() {

@@ -5,13 +5,14 @@ pub(super) mod change;
 mod history;
 pub(super) mod initial;
 pub(super) mod load;
+mod quotas;
 pub(super) mod v2store;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
     ids::{ClusterId, MemberId},
-    oxetcdpb::AutopilotSettings,
+    oxetcdpb::{AutopilotSettings, Quota},
     raftpb::ConfState,
 };
 use backend::{Op, schema};
@@ -48,6 +49,7 @@ pub struct Membership {
     version: Option<Version>,
     downgrade: Downgrade,
     autopilot: AutopilotSettings,
+    quotas: std::sync::Arc<[Quota]>,
 }
 
 impl Membership {

@@ -22,6 +22,7 @@ mod query;
 mod raw;
 mod recent;
 mod runs;
+mod sizes;
 mod store;
 mod threads;
 
@@ -31,8 +32,9 @@ pub use error::ReadError;
 pub use index::KeyMeta;
 pub use query::{RangeAnswer, RangeQuery, SortOrder, SortTarget};
 pub use recent::RecentLimits;
+pub use sizes::{Listing, Size, Sizes};
 pub use store::{
     CheckpointStep, Checkpointer, Compaction, CompactionStep, Deleted, HashKv, Opened, Replaced,
-    Stats, Store, WriteTxn, revision_of,
+    SizeStep, Stats, Store, WriteTxn, revision_of,
 };
 pub use threads::Threads;

@@ -204,6 +204,14 @@ impl WatchHub {
         }
     }
 
+    /// Iterates over all watchers. Each comes with the last revision that was examined for it.
+    pub fn watchers(&self) -> impl Iterator<Item = (WatcherKey, &WatcherSpec, i64)> {
+        self.watchers.iter().flatten().map(|watcher| {
+            let synced = if watcher.state == State::Synced { self.revision } else { 0 };
+            (watcher.key, &watcher.spec, synced.max(watcher.cursor.saturating_sub(1)))
+        })
+    }
+
     fn watcher(&self, slot: Slot) -> &Watcher {
         self.watchers[slot.0 as usize].as_ref().expect("watch hub: a slot in use holds a watcher")
     }

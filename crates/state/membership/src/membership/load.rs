@@ -49,6 +49,11 @@ impl Membership {
             let settings = prost::Message::decode(encoded);
             loaded.autopilot = settings.map_err(|error| corrupt("autopilot record", &error))?;
         }
+        if let Some(encoded) = schema::cluster::read_quotas(tx)? {
+            let settings: Result<api::oxetcdpb::QuotaSettings, _> = prost::Message::decode(encoded);
+            loaded.quotas =
+                settings.map_err(|error| corrupt("quota record", &error))?.quotas.into();
+        }
         Ok(loaded)
     }
 }

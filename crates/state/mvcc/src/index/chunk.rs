@@ -95,7 +95,8 @@ impl<'a> Entry<'a> {
         buffer
     }
 
-    pub(super) fn key(&self) -> Vec<u8> {
+    /// Returns a copy of the key.
+    pub(crate) fn key(&self) -> Vec<u8> {
         let mut key = Vec::new();
         self.key_in(&mut key);
         key

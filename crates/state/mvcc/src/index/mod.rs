@@ -109,6 +109,13 @@ impl Index {
         Some(self.chunks[position.chunk].entry(position.slot))
     }
 
+    /// Returns whether the index has the version of `key` at `revision`.
+    pub(crate) fn has(&self, key: &[u8], revision: Revision) -> bool {
+        let oldest = self.get(key).and_then(|entry| entry.versions().next());
+        // Compactions remove the oldest versions of a key.
+        oldest.is_some_and(|oldest| oldest.revision() <= revision)
+    }
+
     /// Records a put. Returns what the key was before, and what it is now.
     pub(crate) fn put(
         &mut self,
@@ -167,7 +174,7 @@ impl Index {
         &mut self,
         from: &[u8],
         main: i64,
-        mut removed: impl FnMut(Version),
+        mut removed: impl FnMut(&Entry<'_>, Version),
     ) -> Option<Bytes> {
         let begin = self.seek(from).chunk;
         let end = (begin + COMPACT_CHUNKS).min(self.chunks.len());
@@ -183,7 +190,7 @@ impl Index {
                     return 0;
                 }
                 let count = entry.compacted_at(main);
-                entry.versions().take(count).for_each(&mut removed);
+                entry.versions().take(count).for_each(|version| removed(entry, version));
                 self.removed += count as u64;
                 count
             });

@@ -136,7 +136,7 @@ fn agrees_with_a_plain_map() {
             oldest = main - random.below(1000) as i64;
             let mut from = Some(Bytes::new());
             while let Some(key) = from {
-                from = index.compact(&key, oldest, |_| {});
+                from = index.compact(&key, oldest, |_, _| {});
             }
         }
         check(&index, &model, &mut random, oldest, main);
@@ -216,7 +216,7 @@ fn ascending_keys_leave_full_chunks() {
 fn change(index: &mut Index, model: &mut Model, random: &mut Random, main: i64, oldest: i64) {
     let (key, revision) = (key(random.below(5000)), Revision { main, sub: 0 });
     match random.below(100) {
-        0 => drop(index.compact(&key, oldest, |_| {})),
+        0 => drop(index.compact(&key, oldest, |_, _| {})),
         1..40 => {
             if index.delete(&key, revision).is_some() {
                 model.entry(key).or_default().push((main, false));
@@ -301,7 +301,7 @@ fn only_chunks_that_are_read_are_copied_and_once() {
     let chunks = index.chunks.len();
     let mut from = Some(Bytes::new());
     while let Some(key) = from {
-        from = index.compact(&key, 9_001, |_| {});
+        from = index.compact(&key, 9_001, |_, _| {});
     }
     assert!(index.chunks.len() < chunks);
     assert_eq!(copied(), 0);
@@ -361,7 +361,7 @@ fn long_keys_get_small_chunks_when_put_merged_and_loaded() {
         index.put(&key(number), Revision { main: number + 2, sub: 0 }, 0);
     }
     index.delete(&key(0), Revision { main: 62, sub: 0 });
-    index.compact(b"", 63, drop);
+    index.compact(b"", 63, |_, _| {});
     for index in [&index, &load(&index).0] {
         assert!(index.chunks.iter().all(|chunk| chunk.len() <= 3));
         assert!(index.get(&key(0)).is_none() && (1..60).all(|at| index.get(&key(at)).is_some()));

@@ -24,6 +24,7 @@ use parking_lot::{Mutex, RwLockWriteGuard};
 use super::{
     Store,
     hash::{HashKv, Hasher, Kept, REMEMBERED_MAX},
+    sizes::Stored,
 };
 use crate::{
     ReadError,
@@ -257,8 +258,9 @@ impl Store {
                 Err(error) => return Err(error),
             },
             Phase::Index(from, removed) => {
+                let _sizing = self.sizing.lock();
                 self.pruned.store(revision, Ordering::Release);
-                match self.compact_index(from, revision, batch_limit, removed) {
+                match self.compact_index(from, revision, batch_limit, removed)? {
                     Some(next) => {
                         *from = next;
                         Turn::Again
@@ -331,25 +333,28 @@ impl Store {
         main: i64,
         limit: usize,
         removed: &mut Runs<Removed>,
-    ) -> Option<Bytes> {
+    ) -> Result<Option<Bytes>, Error> {
         let enough = removed.len().saturating_add(limit);
         let mut next = Bytes::copy_from_slice(from);
+        let (is_sized, mut sized) = (self.sizes.lock().is_tracked(), Vec::new());
         for _ in 0..LOCKS_MAX {
             let mut index = self.index.write();
-            let after = index.compact(&next, main, |version| {
-                removed.push(Removed {
-                    main: version.main,
-                    sub: version.sub,
-                    deleted: version.deleted,
-                });
+            let after = index.compact(&next, main, |entry, version| {
+                let deleted = version.deleted;
+                removed.push(Removed { main: version.main, sub: version.sub, deleted });
+                if is_sized {
+                    sized.push(Stored { key: entry.key(), revision: version.revision(), deleted });
+                }
             });
             // A waiting put or range gets the lock before this loop takes it again.
             RwLockWriteGuard::unlock_fair(index);
-            next = after?;
+            self.subtract_sizes(&std::mem::take(&mut sized))?;
+            let Some(after) = after else { return Ok(None) };
+            next = after;
             if removed.len() >= enough {
                 break;
             }
         }
-        Some(next)
+        Ok(Some(next))
     }
 }

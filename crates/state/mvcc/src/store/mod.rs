@@ -8,6 +8,7 @@ mod newest;
 mod read;
 mod replace;
 mod restore;
+mod sizes;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -27,6 +28,7 @@ use crate::{
     checkpoint::{Origin, seal::Seal},
     index::Index,
     recent::Recent,
+    sizes::Sizes,
 };
 
 pub use checkpointer::{CheckpointStep, Checkpointer};
@@ -34,6 +36,7 @@ pub use compact::{Compaction, CompactionStep};
 pub use hash::HashKv;
 pub use newest::revision_of;
 pub use replace::Replaced;
+pub use sizes::SizeStep;
 pub use write::{Deleted, WriteTxn};
 
 /// About how many keys of the index are shared with a reader at a time.
@@ -63,6 +66,9 @@ pub struct Store {
     notes_removals: AtomicBool,
     /// The revision of the last compaction that has begun to remove from the index; -1 for none.
     pruned: AtomicI64,
+    sizes: Mutex<Sizes>,
+    /// Held while versions are counted for `sizes`, removed from the index, or replaced.
+    sizing: Mutex<()>,
 }
 
 /// A store as it was found.

@@ -129,6 +129,7 @@ impl Store {
         let _writer = self.writer.try_lock().expect("the store has one writer at a time");
         let _whole = self.generations.whole.lock();
         let mut job = self.compaction.lock_job();
+        let _sizing = self.sizing.lock();
         let mut tap = Tap {
             ops,
             store: self,
@@ -157,6 +158,7 @@ impl Store {
             }
         }
         self.current.store(current, Ordering::Release);
+        self.sizes.lock().replaced(current);
         *job = None;
         self.pruned.store(-1, Ordering::Release);
         self.compaction.begin_anew(unfinished_compaction);

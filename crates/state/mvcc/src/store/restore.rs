@@ -79,6 +79,8 @@ impl Store {
             opened_from,
             notes_removals: opened_from.is_some().into(),
             pruned: (-1).into(),
+            sizes: Mutex::default(),
+            sizing: Mutex::new(()),
         };
         let attachments = attached.into_iter().map(|(lease, key)| (LeaseId(lease), key)).collect();
         Ok(Opened { store, attachments, unfinished_compaction })

@@ -17,7 +17,6 @@ use backend::{
 };
 use bytes::Bytes;
 use parking_lot::MutexGuard;
-use std::sync::atomic::Ordering;
 
 use super::{PIECE_KEYS, Store, read::View};
 use crate::{
@@ -160,7 +159,7 @@ impl WriteTxn<'_> {
         let events = std::mem::take(&mut self.events);
         let changes = Changes { revision: self.main, events: events.into() };
         self.store.recent.write().push(changes.clone());
-        self.store.current.store(self.main, Ordering::Release);
+        self.store.publish(self.main, &changes.events);
         Some(changes)
     }
 

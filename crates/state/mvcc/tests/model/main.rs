@@ -7,6 +7,7 @@ mod checkpoints;
 #[path = "../common/mod.rs"]
 mod common;
 mod naive;
+mod sizes;
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Bucket `cluster`: the cluster's version, the downgrade under way, the autopilot's settings, and
-//! the record of recoveries.
+//! Bucket `cluster`: the cluster's version, the downgrade under way, the autopilot's settings, the
+//! prefix quotas, and the record of recoveries.
 
 use bytes::Bytes;
 
@@ -9,6 +9,7 @@ use crate::{Bucket, Error, Op, ReadTx, to_bytes};
 const VERSION: &str = "clusterVersion";
 const DOWNGRADE: &str = "downgrade";
 const AUTOPILOT: &str = "oxetcdAutopilot";
+const QUOTAS: &str = "oxetcdQuotas";
 const RECOVERIES: &str = "oxetcdRecoveries";
 
 /// Records the cluster version, such as `3.7.0`.
@@ -42,6 +43,19 @@ pub fn set_autopilot(encoded: Bytes) -> Op {
 /// The settings of the autopilot, as they were recorded.
 pub fn read_autopilot(tx: &dyn ReadTx) -> Result<Option<Bytes>, Error> {
     Ok(tx.get(Bucket::Cluster, AUTOPILOT.as_bytes())?.map(to_bytes))
+}
+
+/// Records the prefix quotas that were set at run time. Without any there is no row, as in etcd.
+pub fn set_quotas(encoded: Bytes) -> Op {
+    match encoded.is_empty() {
+        true => Op::Delete { bucket: Bucket::Cluster, key: QUOTAS.into() },
+        false => put(Bucket::Cluster, QUOTAS, encoded),
+    }
+}
+
+/// Returns the prefix quotas, as they were recorded.
+pub fn read_quotas(tx: &dyn ReadTx) -> Result<Option<Bytes>, Error> {
+    Ok(tx.get(Bucket::Cluster, QUOTAS.as_bytes())?.map(to_bytes))
 }
 
 /// Records the recoveries that led to this cluster, as JSON.

@@ -1,0 +1,204 @@
+//! Keeps [`Sizes`] equal to the versions in the key index.
+//!
+//! The index does not know the sizes of values, so the background count and compactions read them from
+//! the backend. A version counts while it is in the index. The two exclude each other with
+//! `Store::sizing`, so that a version is never counted after its removal was passed over.
+
+use std::{
+    ops::{ControlFlow, Deref},
+    sync::atomic::Ordering,
+};
+
+use api::{
+    event::{Event, EventKind},
+    ids::Revision,
+};
+use backend::{
+    Bucket, Error, ReadTx,
+    schema::{
+        key::{self, RevisionKey},
+        revision,
+    },
+};
+use bytes::Bytes;
+use prost::encoding::encoded_len_varint;
+
+use super::Store;
+use crate::sizes::{Change, Sizes};
+
+/// The size of bbolt's header for each row, which the backend quota counts too.
+const ELEMENT_BYTES: usize = 16;
+/// A step of the count ends once it has read this many bytes.
+const STEP_BYTES_MAX: usize = 2 << 20;
+
+/// What a step of the background count did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SizeStep {
+    /// The count needs more steps.
+    Advanced,
+    /// Nothing, because the backend does not have all revisions that are to be counted yet.
+    Blocked,
+    /// No count is in progress any more.
+    Done,
+}
+
+/// A version of a key.
+pub(super) struct Stored {
+    pub(super) key: Vec<u8>,
+    pub(super) revision: Revision,
+    pub(super) deleted: bool,
+}
+
+impl Stored {
+    /// Reads the size of its row. Returns `None` if the row is corrupt or missing.
+    fn size(&self, tx: &dyn ReadTx) -> Result<Option<u64>, Error> {
+        let stored = RevisionKey::new(self.revision, self.deleted);
+        match tx.get(Bucket::Key, &stored) {
+            Ok(value) => Ok(value.map(|value| (ELEMENT_BYTES + stored.len() + value.len()) as u64)),
+            Err(error) if error.is_damage() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Returns the size of the row that stores an event.
+fn size_of_event(event: &Event) -> u64 {
+    let row = match (event.kind, event.key.len()) {
+        (EventKind::Put, _) => key::KEY_BYTES + event.kv.0.len(),
+        (EventKind::Delete, 0) => key::TOMBSTONE_BYTES,
+        (EventKind::Delete, key) => key::TOMBSTONE_BYTES + 1 + encoded_len_varint(key as u64) + key,
+    };
+    (ELEMENT_BYTES + row) as u64
+}
+
+impl Store {
+    /// Returns the sizes by prefix. Writes wait while the result is held.
+    pub fn sizes(&self) -> impl Deref<Target = Sizes> {
+        self.sizes.lock()
+    }
+
+    /// Tracks sizes from now on, for all keys and for each of `patterns` ([`api::prefix`]). The groups of
+    /// keys and each pattern with a wildcard use about `table_bytes` of memory at most. The versions that
+    /// exist already are counted by [`Store::count_sizes`].
+    pub fn track_sizes(&self, patterns: impl IntoIterator<Item = Bytes>, table_bytes: usize) {
+        let patterns = patterns.into_iter().collect();
+        let mut sizes = self.sizes.lock();
+        sizes.track(patterns, table_bytes, self.revision());
+    }
+
+    /// Starts a new count if prefixes that did not fit in memory deserve to be listed individually.
+    /// Returns whether it did.
+    pub fn refine_sizes(&self) -> bool {
+        let mut sizes = self.sizes.lock();
+        let is_coarse = sizes.is_coarse();
+        if is_coarse {
+            sizes.recount(self.revision());
+        }
+        is_coarse
+    }
+
+    /// Counts up to `batch` versions. It reads from the disk, so the apply thread must not call it.
+    pub fn count_sizes(&self, batch: usize) -> Result<SizeStep, Error> {
+        let _sizing = self.sizing.lock();
+        let position =
+            self.sizes.lock().counting.as_ref().map(|it| (it.number, it.through, it.cursor));
+        let Some((number, through, cursor)) = position else { return Ok(SizeStep::Done) };
+        if !self.recent.read().is_committed(through) {
+            return Ok(SizeStep::Blocked);
+        }
+        let tx = self.backend.read()?;
+        let (versions, mut next) = read_versions(&*tx, cursor, through, batch.max(1))?;
+        let (mut counted, mut bytes) = (Vec::new(), 0);
+        let pruned = self.pruned.load(Ordering::Acquire);
+        for version in versions {
+            if bytes >= STEP_BYTES_MAX as u64 {
+                next = Some(version.revision);
+                break;
+            }
+            if version.revision.main > pruned
+                || self.index.read().has(&version.key, version.revision)
+            {
+                let size = version.size(&*tx)?.unwrap_or(0);
+                bytes += size;
+                counted.push((version.key, size));
+            }
+        }
+        drop(tx);
+        let mut sizes = self.sizes.lock();
+        let Some(ledger) = sizes.counting.as_mut().filter(|ledger| ledger.number == number) else {
+            return Ok(SizeStep::Advanced);
+        };
+        for (key, size) in counted {
+            ledger.change(&key, Change::Add(size));
+        }
+        let Some(next) = next else {
+            sizes.finish();
+            return Ok(SizeStep::Done);
+        };
+        ledger.cursor = next;
+        Ok(SizeStep::Advanced)
+    }
+
+    /// Adds the events of a transaction to the sizes and makes its revision the current one. One lock
+    /// covers both, so that a new ledger counts each revision exactly once.
+    pub(super) fn publish(&self, revision: i64, events: &[Event]) {
+        let mut sizes = self.sizes.lock();
+        if sizes.is_tracked() {
+            for event in events {
+                sizes.change(&event.key, event.revision, Change::Add(size_of_event(event)));
+            }
+        }
+        self.current.store(revision, Ordering::Release);
+    }
+
+    /// Subtracts versions that a compaction has removed from the index, but not from the backend yet.
+    pub(super) fn subtract_sizes(&self, versions: &[Stored]) -> Result<(), Error> {
+        if versions.is_empty() {
+            return Ok(());
+        }
+        let tx = self.backend.read()?;
+        let read: Result<Vec<_>, _> = versions.iter().map(|version| version.size(&*tx)).collect();
+        let read = read?;
+        drop(tx);
+        let mut sizes = self.sizes.lock();
+        for (version, size) in versions.iter().zip(&read) {
+            sizes.change(&version.key, version.revision, Change::Remove(size.unwrap_or(0)));
+        }
+        if read.contains(&None) {
+            sizes.recount(self.revision());
+        }
+        Ok(())
+    }
+}
+
+/// Reads up to `limit` versions from `from` to the main revision `through`. Also returns the revision of
+/// the next one, if there is one.
+fn read_versions(
+    tx: &dyn ReadTx,
+    from: Revision,
+    through: i64,
+    limit: usize,
+) -> Result<(Vec<Stored>, Option<Revision>), Error> {
+    let (mut versions, mut next, mut bytes, mut intact) = (Vec::new(), None, 0, true);
+    tx.scan(Bucket::Revision, &RevisionKey::new(from, false), &mut |stored, value| {
+        let Some(((revision, deleted), record)) = key::decode(stored).zip(revision::decode(value))
+        else {
+            intact = false;
+            return ControlFlow::Break(());
+        };
+        if revision.main > through {
+            return ControlFlow::Break(());
+        }
+        if versions.len() == limit || bytes >= STEP_BYTES_MAX {
+            next = Some(revision);
+            return ControlFlow::Break(());
+        }
+        bytes += record.key.len();
+        versions.push(Stored { key: record.key.to_vec(), revision, deleted });
+        ControlFlow::Continue(())
+    })?;
+    let what = "invalid revision or revision record";
+    intact
+        .then_some((versions, next))
+        .ok_or(Error::Corrupt { bucket: Bucket::Revision.name(), what })
+}
