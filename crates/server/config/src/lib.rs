@@ -24,6 +24,7 @@ mod settings;
 mod similar;
 mod systemd;
 mod urls;
+mod usage;
 mod validate;
 
 pub use bootstrap::{Retention, same_addresses};
@@ -35,7 +36,7 @@ pub use host::default_host;
 pub use parse::{Exit, Parsed, parse, start};
 pub use reference::flags_page;
 pub use settings::{
-    Config, DEFAULT_NAME, DEFAULT_QUOTA_BYTES, DiscoveryConfig, LogConfig,
+    AuditConfig, Config, DEFAULT_NAME, DEFAULT_QUOTA_BYTES, DiscoveryConfig, LogConfig,
     MAX_SUGGESTED_QUOTA_BYTES, TlsConfig, TracingConfig,
 };
 pub use systemd::{notify_supervisor, watchdog_limit};

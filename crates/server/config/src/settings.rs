@@ -10,7 +10,7 @@ use go_text::duration::GoDuration;
 
 pub use logging::LogConfig;
 
-pub use self::sections::{DiscoveryConfig, TlsConfig, TracingConfig};
+pub use self::sections::{AuditConfig, DiscoveryConfig, TlsConfig, TracingConfig};
 use crate::Url;
 use crate::gates::FeatureGates;
 use crate::urls::UrlList;
@@ -85,6 +85,8 @@ settings! {
     copy memory_mlock: bool = false;
     /// `--quota-backend-bytes` as given; [`Config::quota_bytes`] is its meaning.
     copy quota_backend_bytes: i64 = 0;
+    /// `--quota-prefixes` as given; see [`Config::prefix_quotas`].
+    keep quota_prefixes: Vec<String> = Vec::new();
     /// `--backend-bbolt-freelist-type`.
     lend backend_freelist_type: String = String::new();
     /// `--backend-batch-interval` as given.
@@ -175,6 +177,8 @@ settings! {
     lend metrics: String = "basic".into();
     /// Everything about the log.
     lend log: LogConfig = LogConfig::default();
+    /// The `--audit-log-*` flags.
+    lend audit: AuditConfig = AuditConfig::default();
     /// `--warning-unary-request-duration`: a slower request is logged.
     copy warning_unary_request_duration: GoDuration = GoDuration::from_millis(300);
     /// `--warning-apply-duration`: a slower apply is logged.

@@ -6,6 +6,8 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
+mod accounting;
+pub mod audit;
 pub mod auth;
 pub mod backup;
 pub mod calls;
@@ -39,6 +41,7 @@ pub mod setup;
 pub mod slow;
 pub mod store_handle;
 pub mod threads;
+pub mod usage;
 pub mod v2;
 pub mod v2_stats;
 pub mod versions;

@@ -13,6 +13,7 @@ mod process;
 mod reference;
 pub mod sent;
 pub mod series;
+mod usage;
 mod v2;
 
 use std::{collections::BTreeSet, time::Instant};

@@ -1,4 +1,4 @@
-//! The port for metrics, trace spans and the statistics of the v2 API.
+//! The port for metrics, trace spans, usage, the audit log and the statistics of the v2 API.
 
 use std::time::Duration;
 
@@ -6,13 +6,15 @@ use config::Config;
 use diagnostics::trace::Tracer;
 use prometheus::IntCounter;
 
-use crate::{metrics::Metrics, v2_stats::V2Stats};
+use crate::{audit::Audit, metrics::Metrics, usage::Usage, v2_stats::V2Stats};
 
-/// The instrumentation of one member. It never affects the response to a request.
+/// The instrumentation of one member. Only prefix quotas and the audit log can reject a request.
 pub struct Observers {
     metrics: Metrics,
     tracer: Tracer,
     v2_stats: V2Stats,
+    usage: Usage,
+    audit: Audit,
     slow_apply: Duration,
 }
 
@@ -23,6 +25,8 @@ impl Observers {
             metrics: Metrics::new(config),
             tracer: Tracer::start(config.tracing()),
             v2_stats: V2Stats::new(name, config.enable_v2()),
+            usage: Usage::new(config),
+            audit: Audit::default(),
             slow_apply,
         }
     }
@@ -35,6 +39,16 @@ impl Observers {
     /// Returns the tracer, which creates the spans of calls.
     pub fn tracer(&self) -> &Tracer {
         &self.tracer
+    }
+
+    /// Returns the accounting of clients and prefixes.
+    pub fn usage(&self) -> &Usage {
+        &self.usage
+    }
+
+    /// Returns the audit log.
+    pub fn audit(&self) -> &Audit {
+        &self.audit
     }
 
     /// Returns the statistics of the v2 API.

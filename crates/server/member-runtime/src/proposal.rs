@@ -240,6 +240,11 @@ impl Proposer {
         }
     }
 
+    /// Returns the port for metrics and the audit log.
+    pub(crate) fn observers(&self) -> &Observers {
+        &self.observers
+    }
+
     /// Encodes and counts a request, and passes it to the node thread.
     fn send(
         &self,
@@ -247,6 +252,7 @@ impl Proposer {
         proposal: Proposal,
         as_leader_of: Option<Term>,
     ) -> Result<Sent<'_>, Failure> {
+        self.observers.proposing(self.status.shared(), &proposal)?;
         let (id, kind) = (self.next_id(), proposal.kind());
         let header = RequestHeader { id, username: who.user, auth_revision: who.revision };
         let data = proposal.encode(header, self.status.limits().request_bytes_max);
@@ -284,7 +290,7 @@ impl Proposer {
         match ended {
             Ended::Answered(outcome) => {
                 diagnostics::trace::event("Receive raft result");
-                outcome
+                outcome.inspect(|response| self.observers.applied(response))
             }
             Ended::Dropped => Err(Error::Stopped.into()),
             Ended::Expired => {

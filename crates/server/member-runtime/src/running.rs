@@ -234,6 +234,9 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
     let Options { name, config, limits, .. } = options;
     let status = Arc::new(MemberStatus::new(*member, *cluster, progress, shared, limits.clone()));
     let observers = Arc::new(Observers::start(name, config, limits.slow_apply));
+    observers.audit().open(name, config)?;
+    let clients = Arc::new(crate::calls::Clients::default());
+    clients.set_consumer(observers.clone());
     let window = Arc::new(backend::Window::new());
     let node_inbox = Arc::new(Inbox::new(limits.node_inbox_max));
     let proposer = Arc::new(Proposer::new(
@@ -271,7 +274,7 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
         peers: Arc::new(peers),
         snap_dir: options.snap_dir.clone(),
         fs: options.fs.clone(),
-        clients: Arc::default(),
+        clients,
         lists: Arc::new(RangeReaders::start().context("failed to start the reader threads")?),
         backup: Arc::default(),
     }))

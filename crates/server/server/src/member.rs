@@ -165,6 +165,8 @@ impl Member {
         let files = export::Files::new(settings.fs.clone(), snap_dir, settings.wal_dir.clone());
         departure::export_if_due(&handle, &files, lowered.await.ok().flatten());
         handle.observers().tracer().close().await;
+        let observers = handle.observers().clone();
+        let _cancelled = executor::blocking(move || observers.audit().close()).await;
     }
 }
 

@@ -53,6 +53,7 @@ pub(crate) fn spawn(
     tasks.spawn(until_stop(handle.clone(), autopilot::run(handle.clone())));
     tasks.spawn(until_stop(handle.clone(), certificates::watch(handle.clone(), security.clone())));
     tasks.spawn(until_stop(handle.clone(), sync_times::watch(handle.clone())));
+    tasks.spawn(until_stop(handle.clone(), member_runtime::usage::run(handle.clone())));
     tasks.spawn(until_stop(handle.clone(), contradictions::warn(handle.clone())));
     tasks.spawn(monitor::watch_cluster(handle.clone(), settings.version_check));
     tasks.spawn(monitor::watch_storage(handle.clone(), settings.version_check));

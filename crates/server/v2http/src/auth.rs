@@ -188,6 +188,7 @@ impl V2 {
             tracing::warn!("user-name" = %name, "incorrect password");
             return None;
         }
+        member_runtime::calls::note(|call| call.identified(name));
         Some(user)
     }
 

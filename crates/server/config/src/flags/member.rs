@@ -46,6 +46,11 @@ pub(super) const MEMBER: &[Flag] = rows! { Group::Member;
     "quota-backend-bytes", Kind::Int("int64", |c| &mut c.quota_backend_bytes), AS_IN_ETCD,
     "Backend size in bytes above which the member raises the NOSPACE alarm and the cluster \
      rejects writes that add data. 0 means 2 GiB; a negative value disables the quota.";
+    "quota-prefixes", Kind::Words(|c| &mut c.quota_prefixes), Status::Extension,
+    "Comma-separated size limits for key prefixes, including history, such as \
+     /registry/events/=512MiB. A path segment that is an asterisk gives each matching prefix its \
+     own limit. Puts under a full prefix are rejected, and no alarm is raised. Set it on every \
+     member. Quotas set with etcdctl quota take precedence.";
     "backend-bbolt-freelist-type", Kind::Text(|c| &mut c.backend_freelist_type),
     Status::Harmless("The backend is not bbolt."),
     "Type of bbolt's freelist: array or map.";

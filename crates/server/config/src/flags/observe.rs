@@ -37,6 +37,26 @@ pub(super) const LOGGING: &[Flag] = rows! { Group::Logging;
     "warning-unary-request-duration", Kind::Duration(|c| &mut c.warning_unary_request_duration),
     AS_IN_ETCD,
     "Log a warning when a unary (non-streaming) request takes longer than this.";
+    "audit-log-path", Kind::Text(|c| &mut c.audit.path), Status::Extension,
+    "File to which a line of JSON is appended for each audited request, with the client, method, \
+     keys, revision and outcome, but never values, passwords or tokens. Empty disables the audit log.";
+    "audit-log-methods", Kind::Words(|c| &mut c.audit.methods), Status::Extension,
+    "Comma-separated requests to audit: writes (including logins and snapshots), reads, all, or \
+     method names such as DeleteRange.";
+    "audit-log-prefixes", Kind::Words(|c| &mut c.audit.prefixes), Status::Extension,
+    "Comma-separated key prefixes to audit. Empty means all keys. Requests without keys are not \
+     affected.";
+    "audit-log-exclude-prefixes", Kind::Words(|c| &mut c.audit.exclude_prefixes), Status::Extension,
+    "Comma-separated key prefixes not to audit.";
+    "audit-log-clients", Kind::Words(|c| &mut c.audit.clients), Status::Extension,
+    "Comma-separated clients to audit, each as user:NAME, cert:NAME or addr:IP. Empty means all.";
+    "audit-log-exclude-clients", Kind::Words(|c| &mut c.audit.exclude_clients), Status::Extension,
+    "Comma-separated clients not to audit.";
+    "audit-log-rotation-config-json", Kind::Text(|c| &mut c.audit.rotation_json), Status::Extension,
+    "Rotation settings of the audit log, in the format of --log-rotation-config-json.";
+    "audit-log-on-failure", Kind::Text(|c| &mut c.audit.on_failure), Status::Extension,
+    "What happens while the audit log cannot be written: drop (serve requests, and drop records \
+     beyond a queue of 16 MiB) or reject (reject calls of the audited methods).";
 };
 
 pub(super) const TRACING: &[Flag] = rows! { Group::Tracing;

@@ -72,6 +72,42 @@ pub struct TlsConfig {
     pub skip_client_san_verification: bool,
 }
 
+/// The `--audit-log-*` flags.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AuditConfig {
+    /// The file; empty if there is no audit log.
+    pub path: String,
+    /// Method names, or the classes `writes`, `reads` and `all`.
+    pub methods: Vec<String>,
+    /// If not empty, only keys under these prefixes are audited.
+    pub prefixes: Vec<String>,
+    /// Keys under these prefixes are not audited.
+    pub exclude_prefixes: Vec<String>,
+    /// If not empty, only these clients are audited.
+    pub clients: Vec<String>,
+    /// These clients are not audited.
+    pub exclude_clients: Vec<String>,
+    /// When the file is rotated, in the format of `--log-rotation-config-json`.
+    pub rotation_json: String,
+    /// `drop` or `reject`.
+    pub on_failure: String,
+}
+
+impl Default for AuditConfig {
+    fn default() -> AuditConfig {
+        AuditConfig {
+            path: String::new(),
+            methods: vec!["writes".into()],
+            prefixes: Vec::new(),
+            exclude_prefixes: Vec::new(),
+            clients: Vec::new(),
+            exclude_clients: Vec::new(),
+            rotation_json: r#"{"maxsize": 100, "maxbackups": 10}"#.into(),
+            on_failure: "drop".into(),
+        }
+    }
+}
+
 /// The `--distributed-tracing-*` flags.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TracingConfig {

@@ -202,6 +202,10 @@ impl Authenticator {
         &self,
         request: AuthenticateRequest,
     ) -> Result<AuthenticateResponse, Failure> {
+        // A name that does not exist may be a password that was typed into the wrong field.
+        if self.status.shared().auth().user(&request.name).is_some() {
+            self.proposer.observers().audit().note(|details| details.name("user", &request.name));
+        }
         {
             let _turn = self.login_turn().await?;
             self.reader.linearizable().await?;

@@ -5,6 +5,7 @@
 //! client has cancelled the call, the record is dropped and the member's [`Consumer`] receives it.
 
 mod clients;
+mod details;
 
 use std::{
     borrow::Cow,
@@ -18,7 +19,10 @@ use api::etcdserverpb::{RangeRequest, TxnRequest};
 use bytes::Bytes;
 use tonic::{Code, Status};
 
-pub use self::clients::{Client, Clients, Connection, Ends};
+pub use self::{
+    clients::{Client, Clients, Connection, Ends},
+    details::{Details, KeyUse},
+};
 
 /// Receives the records of all calls. Its methods run on the threads that serve connections, so they
 /// must not block, and they must not call [`note`].
@@ -83,6 +87,7 @@ pub struct Record {
     cost: Cost,
     code: Code,
     error: Option<Box<str>>,
+    details: Option<Box<Details>>,
 }
 
 impl Record {
@@ -100,6 +105,7 @@ impl Record {
             cost: Cost::default(),
             code: Code::Cancelled,
             error: None,
+            details: None,
         }
     }
 
@@ -158,6 +164,16 @@ impl Record {
     /// Returns the message that the client received with a failure.
     pub fn error(&self) -> Option<&str> {
         self.error.as_deref()
+    }
+
+    /// Returns what was noted for the audit log.
+    pub fn details(&self) -> Option<&Details> {
+        self.details.as_deref()
+    }
+
+    /// Returns the details, to add to them. Use `Audit::note`, which does nothing without an audit log.
+    pub(crate) fn details_mut(&mut self) -> &mut Details {
+        self.details.get_or_insert_default()
     }
 
     /// Attributes the call to an authenticated user.
@@ -220,6 +236,12 @@ impl Drop for Record {
             consumer.finished(self);
         }
     }
+}
+
+/// Returns a method's path without its package, such as `KV/Put`.
+pub fn short_method(path: &str) -> &str {
+    let dot = path.bytes().position(|byte| byte == b'.');
+    dot.map_or_else(|| path.trim_start_matches('/'), |dot| &path[dot + 1..])
 }
 
 tokio::task_local! {

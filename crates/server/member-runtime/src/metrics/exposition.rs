@@ -6,7 +6,7 @@ use api::ids::MemberId;
 use parking_lot::Mutex;
 use prometheus::{Encoder, TextEncoder, proto::MetricFamily};
 
-use super::{Metrics, named, network, oversight, process};
+use super::{Metrics, named, network, oversight, process, usage};
 use crate::{
     handle::Handle, member_status::MemberStatus, observers::Observers, oversight::Oversight,
     store_handle::StoreHandle,
@@ -47,6 +47,9 @@ pub fn text(ports: &Exposition) -> Vec<u8> {
     let mut text = Vec::new();
     let mut families = metrics.registry.gather();
     families.extend(of_oversight(ports));
+    let (accounts, audit) = (ports.observers.usage(), ports.observers.audit().stats());
+    let quotas = accounts.quotas(ports.status.shared());
+    families.extend(usage::gather(&quotas, accounts.rejections(), audit));
     TextEncoder::new().encode(&families, &mut text).expect("a vector grows");
     text.extend_from_slice(of_network(ports).as_bytes());
     text.extend_from_slice(process::text(ports.store.tasks()).as_bytes());

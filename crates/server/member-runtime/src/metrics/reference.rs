@@ -13,7 +13,7 @@ use prometheus::core::Collector;
 use rafthttp::stats::Stats;
 use serde_json::Value;
 
-use super::{Metrics, network, oversight, process};
+use super::{Metrics, network, oversight, process, usage};
 use crate::oversight::Findings;
 
 const INTRODUCTION: &str = "\
@@ -80,6 +80,7 @@ fn catalog() -> Catalog {
     config.set("backup-url", "file:///backup").unwrap();
     Metrics::new(&config);
     oversight::gather(&Findings::default(), false, |_| false);
+    usage::gather(&[], 0, Some(Default::default()));
     let mut catalog = REGISTERED.take();
 
     // These metrics are rendered directly as text.

@@ -6,6 +6,7 @@ use api::{
     event::Changes,
     ids::{MemberId, RaftIndex, Term},
     raftpb,
+    range::KeyRange,
 };
 use bytes::Bytes;
 use raft_node::PeerProgress;
@@ -138,6 +139,18 @@ pub enum WatchCommand {
     Progress(StreamId, oneshot::Sender<()>),
     /// A stream that was full has capacity again.
     Room(StreamId),
+    /// A task asks for a list of all watchers.
+    Survey(oneshot::Sender<Vec<Surveyed>>),
     /// Stop the thread.
     Stop,
+}
+
+/// A watcher at one moment.
+pub struct Surveyed {
+    pub(crate) key: WatcherKey,
+    pub(crate) range: KeyRange,
+    /// The revisions that have not been examined for it yet.
+    pub(crate) behind: u64,
+    /// The bytes of events in the queue of its stream.
+    pub(crate) backlog_bytes: usize,
 }

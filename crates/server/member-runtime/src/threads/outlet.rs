@@ -42,6 +42,11 @@ impl Outlet {
         self.queue.send(Item::Reply(Box::new(response))).await.is_ok()
     }
 
+    /// Returns the bytes of the events that wait.
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
     /// Resolves when the client is gone.
     pub async fn closed(&self) {
         self.queue.closed().await;

@@ -16,7 +16,7 @@ use watch::{
     hub::{Budget, WatchHub},
 };
 
-use super::{WatchCommand, outlet::Outlet};
+use super::{WatchCommand, events::Surveyed, outlet::Outlet};
 use crate::{fatal::fatal, handle::Handle};
 
 /// The outlets of all streams, as the hub's sink.
@@ -139,8 +139,19 @@ impl WatchLoop<'_> {
                 let _gone = done.send(());
             }
             WatchCommand::Room(stream) => self.hub.stream_has_room(stream),
+            WatchCommand::Survey(reply) => drop(reply.send(self.survey())),
             WatchCommand::Stop => unreachable!("handled by the loop"),
         }
+    }
+
+    fn survey(&self) -> Vec<Surveyed> {
+        let watchers = self.hub.watchers().map(|(key, spec, examined)| Surveyed {
+            key,
+            range: spec.range.clone(),
+            behind: self.hub.revision().saturating_sub(examined).try_into().unwrap_or(0),
+            backlog_bytes: self.outlets.0.get(&key.stream).map_or(0, |it| it.queued_bytes()),
+        });
+        watchers.collect()
     }
 
     /// Sets the next progress notification of a stream: the interval and up to a tenth of it more,

@@ -17,7 +17,9 @@ use api::{
     },
     health::health_server::HealthServer,
     ids::MemberId,
-    oxetcdpb::{backup_server::BackupServer, operations_server::OperationsServer},
+    oxetcdpb::{
+        backup_server::BackupServer, operations_server::OperationsServer, usage_server::UsageServer,
+    },
     v3electionpb::election_server::ElectionServer,
     v3lockpb::lock_server::LockServer,
 };
@@ -47,8 +49,8 @@ const STREAMS: &[&str] = &[
     "/v3electionpb.Election/Observe",
     "/grpc.health.v1.Health/Watch",
 ];
-/// The only method that is served before the member has joined a quorum, because it reports why it has
-/// not.
+/// This method is served before the member has joined a quorum, because it reports why it has not. So is
+/// the Usage service.
 pub(super) const INSPECT: &str = "/oxetcdpb.Operations/Inspect";
 /// The methods that a learner serves. The KV service further limits ranges to serializable ones.
 const OF_LEARNERS: &[&str] = &[
@@ -56,6 +58,10 @@ const OF_LEARNERS: &[&str] = &[
     "/etcdserverpb.Maintenance/Snapshot",
     "/etcdserverpb.KV/Range",
     "/oxetcdpb.Backup/Status",
+    "/oxetcdpb.Usage/Top",
+    "/oxetcdpb.Usage/Watchers",
+    "/oxetcdpb.Usage/Writers",
+    "/oxetcdpb.Usage/Quotas",
     INSPECT,
 ];
 
@@ -76,6 +82,7 @@ pub(crate) struct Grpc {
     health: HealthServer<Health>,
     backup: BackupServer<services::BackupService>,
     operations: OperationsServer<services::OperationsService>,
+    usage: UsageServer<services::UsageService>,
     pub(super) keys: Arc<services::KvService>,
     receive_max: usize,
     status: Arc<MemberStatus>,
@@ -109,6 +116,7 @@ impl Grpc {
             health: server!(HealthServer, Health(handle.status().clone()), limit),
             backup: server!(BackupServer, handle.into(), limit),
             operations: server!(OperationsServer, handle.into(), limit),
+            usage: server!(UsageServer, handle.into(), limit),
             keys: Arc::new(handle.into()),
             receive_max: limit,
             status: handle.status().clone(),
@@ -169,7 +177,7 @@ impl Grpc {
         });
         let timeout = deadline(headers(&request));
         let serving: Serving<'a, A> = match self.admit(path, headers(&request)) {
-            Err(refusal) => Box::pin(ready(Err(Failure::from(refusal).into()))),
+            Err(refusal) => Box::pin(ready(Err(refusal.into()))),
             Ok(version) => {
                 metrics.admitted(call.as_ref(), version);
                 let serving = work(request, call.as_ref());
@@ -201,15 +209,16 @@ impl Grpc {
 
     /// Checks a call before it reaches its service, in etcd's order. Returns the API version that the
     /// client reports.
-    fn admit<'a>(&self, path: &str, headers: &'a HeaderMap) -> Result<&'a str, Error> {
+    fn admit<'a>(&self, path: &str, headers: &'a HeaderMap) -> Result<&'a str, Failure> {
         if self.status.is_learner() && !OF_LEARNERS.contains(&path) {
-            return Err(Error::NotSupportedForLearner);
+            return Err(Error::NotSupportedForLearner.into());
         }
         let version = headers.get("client-api-version").map_or(&b""[..], HeaderValue::as_bytes);
         let version = std::str::from_utf8(version).map_err(|_| Error::InvalidClientApiVersion)?;
         if asks_for_leader(headers) && self.status.progress().leader() == MemberId(0) {
-            return Err(Error::NoLeader);
+            return Err(Error::NoLeader.into());
         }
+        self.observers.audit().admit(path)?;
         Ok(version)
     }
 
@@ -226,6 +235,7 @@ impl Grpc {
             "v3electionpb.Election" => self.election.clone().call(request).await,
             "oxetcdpb.Backup" => self.backup.clone().call(request).await,
             "oxetcdpb.Operations" => self.operations.clone().call(request).await,
+            "oxetcdpb.Usage" => self.usage.clone().call(request).await,
             "grpc.health.v1.Health" => self.health.clone().call(request).await,
             _ => Ok(unknown_service(path)),
         };

@@ -91,6 +91,11 @@ impl Router {
             Method::DELETE => "/v2/DELETE",
             _ => "unknown",
         };
+        if let Err(refusal) = self.grpc.observers.audit().admit(method) {
+            let mut response = Response::new(Body::new(format!("{}\n", refusal.message())));
+            *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
+            return response;
+        }
         let waits = request.uri().query().is_some_and(|query| query.contains("wait=true"));
         let mut record = Record::new(self.connection.clone(), method.into(), waits);
         record.touches(&Bytes::copy_from_slice(request.uri().path().as_bytes()));
@@ -152,6 +157,7 @@ impl Application for Router {
         if self.surface != Surface::Metrics
             && !self.ports.status.progress().is_ready()
             && request.uri().path() != INSPECT
+            && !request.uri().path().starts_with("/oxetcdpb.Usage/")
         {
             tokio::select! {
                 () = self.ports.status.progress().wait_ready() => {}

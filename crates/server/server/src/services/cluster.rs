@@ -18,6 +18,7 @@ use member_runtime::{
     handle::Handle,
     member_status::MemberStatus,
     members::{self, Members},
+    observers::Observers,
     reader::Reader,
 };
 
@@ -28,6 +29,7 @@ pub(crate) struct ClusterService {
     auth: Arc<Authenticator>,
     members: Members,
     reader: Arc<Reader>,
+    observers: Arc<Observers>,
 }
 
 impl From<&Handle> for ClusterService {
@@ -37,7 +39,15 @@ impl From<&Handle> for ClusterService {
             auth: handle.auth().clone(),
             members: Members::from(handle),
             reader: handle.reader().clone(),
+            observers: handle.observers().clone(),
         }
+    }
+}
+
+impl ClusterService {
+    /// Notes the member that the current call changes, for the audit log.
+    fn targets(&self, id: MemberId) {
+        self.observers.audit().note(|details| details.name("target_member", id));
     }
 }
 
@@ -49,6 +59,7 @@ impl Cluster for ClusterService {
     ) -> Result<Response<MemberAddResponse>, Status> {
         let (caller, request) = Caller::split(request);
         let new = members::new_member(&request.peer_urls, request.is_learner)?;
+        self.targets(new.id);
         self.auth.require_admin(&caller).await?;
         let members = members::add(&self.members, &new).await?;
         Ok(Response::new(MemberAddResponse {
@@ -63,6 +74,7 @@ impl Cluster for ClusterService {
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
         let (caller, request) = Caller::split(request);
+        self.targets(MemberId(request.id));
         self.auth.require_admin(&caller).await?;
         let id = MemberId(request.id);
         let members = members::remove(&self.members, id).await?;
@@ -75,6 +87,7 @@ impl Cluster for ClusterService {
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
         let (caller, request) = Caller::split(request);
+        self.targets(MemberId(request.id));
         self.auth.require_admin(&caller).await?;
         let members =
             members::update(&self.members, MemberId(request.id), request.peer_urls).await?;
@@ -105,6 +118,7 @@ impl Cluster for ClusterService {
     ) -> Result<Response<MemberPromoteResponse>, Status> {
         let token = token(request.metadata());
         let (caller, request) = Caller::split(request);
+        self.targets(MemberId(request.id));
         self.auth.require_admin(&caller).await?;
         let id = MemberId(request.id);
         let members = members::promote(&self.members, id, token.as_ref()).await?;

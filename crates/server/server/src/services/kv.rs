@@ -209,7 +209,10 @@ impl Kv for KvService {
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeStream>, Status> {
         let (caller, request) = Caller::split(request);
-        calls::note(|call| call.touches(&request.key));
+        calls::note(|call| {
+            call.touches(&request.key);
+            call.asks(Asked::Range(request.clone()));
+        });
         self.observers.metrics().ranges.inc();
         validate::check_range(&request).map_err(Failure::from)?;
         validate::check_range_stream(&request).map_err(Failure::from)?;

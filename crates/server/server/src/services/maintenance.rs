@@ -158,6 +158,7 @@ impl Maintenance for MaintenanceService {
         let (caller, request) = Caller::split(request);
         self.auth.require_admin(&caller).await?;
         let target = MemberId(request.target_id);
+        self.observers.audit().note(|details| details.name("target_member", target));
         if self.status.progress().leader() != self.status.member() {
             return Err(Failure::from(Error::NotLeader).into());
         }

@@ -12,6 +12,7 @@ mod maintenance;
 mod operations;
 mod session;
 mod snapshot;
+mod usage;
 mod watch;
 
 pub(crate) use auth::AuthService;
@@ -23,4 +24,5 @@ pub(crate) use lease::LeaseService;
 pub(crate) use maintenance::MaintenanceService;
 pub(crate) use operations::OperationsService;
 pub(crate) use session::Sessions;
+pub(crate) use usage::UsageService;
 pub(crate) use watch::WatchService;

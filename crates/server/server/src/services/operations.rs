@@ -22,6 +22,7 @@ use member_runtime::{
     oversight::Oversight,
     room::{defrag, stalls},
     store_handle::StoreHandle,
+    usage::Reports,
 };
 use tonic::{Request, Response, Status};
 
@@ -35,6 +36,7 @@ pub(crate) struct OperationsService {
     backup: Arc<OnceLock<view::Backup>>,
     oversight: Arc<Oversight>,
     store: StoreHandle,
+    reports: Reports,
 }
 
 impl From<&Handle> for OperationsService {
@@ -45,7 +47,50 @@ impl From<&Handle> for OperationsService {
             backup: handle.backup_slot().clone(),
             oversight: handle.oversight().clone(),
             store: handle.store().clone(),
+            reports: handle.into(),
         }
+    }
+}
+
+impl OperationsService {
+    /// Describes the member, without a hash. Only an administrator receives everything.
+    pub(crate) async fn describe(&self, is_admin: bool) -> Result<InspectResponse, Status> {
+        let store = self.store.clone();
+        let measure = move || Ok((maintenance::status_in_memory(&store), defrag::gain(&store)));
+        let (status, defrag_frees_bytes) = maintenance::blocking(measure).await?;
+        let is_ready = self.status.progress().is_ready();
+        let findings = self.oversight.findings();
+        let members = self.status.shared().membership().clone();
+        let learners = members.learners().map(|learner| learner.id);
+        let replacements =
+            learners.filter(|id| repair::healing::awaited_vote(&members, *id).is_some());
+        let backup = self.backup.get().map(|backup| backup.status()).unwrap_or_default();
+        let mut response = InspectResponse {
+            status: Some(status),
+            members: members.members().map(membership::Member::to_proto).collect(),
+            replication: if self.status.leads() { findings.replication } else { Vec::new() },
+            autopilot: Some(self.oversight.policy(&members).to_proto()),
+            certificates: if is_admin { findings.certificates } else { Vec::new() },
+            damage: self.store.damaged().reason().unwrap_or_default(),
+            room_bytes: Some(self.status.progress().db_room()),
+            sync_ms: findings.sync_ms,
+            unix_ms: unix_ms(),
+            setup: Some(self.oversight.setup().to_proto(is_ready.then_some(&members), is_admin)),
+            stalled_ms: stalls::longest(&self.store).as_millis() as u64,
+            compact_revision: self.status.shared().store().compact_revision(),
+            defrag_frees_bytes,
+            expected: findings.expected,
+            repair: findings.repair.into_iter().collect(),
+            twins: findings.twins,
+            replacements: replacements.map(|id| id.0).collect(),
+            backup_failures: backup.failures_in_a_row,
+            backup_problems: super::backup::problems(&backup),
+            ..InspectResponse::default()
+        };
+        if is_admin {
+            self.reports.inspect(&mut response).await;
+        }
+        Ok(response)
     }
 }
 
@@ -64,38 +109,7 @@ impl Operations for OperationsService {
             admin?;
             hash = Some(maintenance::hash_kv(&self.store, revision).await?);
         }
-        let store = self.store.clone();
-        let measure = move || Ok((maintenance::status_in_memory(&store), defrag::gain(&store)));
-        let (status, defrag_frees_bytes) = maintenance::blocking(measure).await?;
-        let is_ready = self.status.progress().is_ready();
-        let findings = self.oversight.findings();
-        let members = self.status.shared().membership().clone();
-        let learners = members.learners().map(|learner| learner.id);
-        let replacements =
-            learners.filter(|id| repair::healing::awaited_vote(&members, *id).is_some());
-        let backup = self.backup.get().map(|backup| backup.status()).unwrap_or_default();
-        Ok(Response::new(InspectResponse {
-            status: Some(status),
-            members: members.members().map(membership::Member::to_proto).collect(),
-            replication: if self.status.leads() { findings.replication } else { Vec::new() },
-            autopilot: Some(self.oversight.policy(&members).to_proto()),
-            certificates: if is_admin { findings.certificates } else { Vec::new() },
-            damage: self.store.damaged().reason().unwrap_or_default(),
-            room_bytes: Some(self.status.progress().db_room()),
-            sync_ms: findings.sync_ms,
-            unix_ms: unix_ms(),
-            setup: Some(self.oversight.setup().to_proto(is_ready.then_some(&members), is_admin)),
-            stalled_ms: stalls::longest(&self.store).as_millis() as u64,
-            compact_revision: self.status.shared().store().compact_revision(),
-            defrag_frees_bytes,
-            hash,
-            expected: findings.expected,
-            repair: findings.repair.into_iter().collect(),
-            twins: findings.twins,
-            replacements: replacements.map(|id| id.0).collect(),
-            backup_failures: backup.failures_in_a_row,
-            backup_problems: super::backup::problems(&backup),
-        }))
+        Ok(Response::new(InspectResponse { hash, ..self.describe(is_admin).await? }))
     }
 
     async fn set_autopilot(

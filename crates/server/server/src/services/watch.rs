@@ -43,6 +43,7 @@ use member_runtime::{
         WatchCommand,
         outlet::{Item, Outlet},
     },
+    usage::WatchStream,
 };
 
 /// Serves `Watch`.
@@ -86,7 +87,8 @@ impl Watch for WatchService {
         let (end, ended) = oneshot::channel();
         self.watch.push_always(WatchCommand::Open(stream, outlet.clone()));
         let (caller, requests) = Caller::split(request);
-        let input = Input { caller, requests };
+        let account = WatchStream::new(self.observers.clone(), stream);
+        let input = Input { caller, requests, account };
         let work = serve(self.clone(), stream, input, outlet.clone(), end);
         executor::spawn(diagnostics::trace::within(diagnostics::trace::current(), work));
         Ok(Response::new(Responses {
@@ -105,6 +107,7 @@ impl Watch for WatchService {
 struct Input {
     caller: Caller,
     requests: Streaming<WatchRequest>,
+    account: WatchStream,
 }
 
 /// Serves a stream until the client is gone or the member stops.
@@ -131,7 +134,7 @@ async fn serve_requests(
     input: Input,
     outlet: &Outlet,
 ) -> Status {
-    let Input { caller, mut requests } = input;
+    let Input { caller, mut requests, account } = input;
     let mut state = StreamState::new();
     let mut spans = Spans::default();
     let mut rights = Rights::new(ports);
@@ -164,9 +167,13 @@ async fn serve_requests(
                 let user = known_as.unwrap_or_default();
                 let revision = ports.status.shared().store().revision();
                 let permit = |range: &KeyRange| {
-                    let who = who.map_err(known)?.unwrap_or_default();
-                    let judged = ports.status.shared().auth().check_read(&who, range);
-                    judged.map_err(|refusal| known(refusal.into()))
+                    let judged = who.and_then(|who| {
+                        let auth = ports.status.shared().auth();
+                        Ok(auth.check_read(&who.unwrap_or_default(), range)?)
+                    });
+                    let judged = judged.map_err(known);
+                    account.watches(&user, range, judged.err());
+                    judged
                 };
                 for action in state.handle(request, revision, permit) {
                     spans.follow(&action, &span);
@@ -266,6 +273,7 @@ impl Responses {
 
     /// Turns a delivery into responses; the first is returned, the rest waits in `fragments`.
     fn unpack(&mut self, delivery: Delivery) -> WatchResponse {
+        self.ports.observers.usage().delivered(&delivery);
         let fragmented = matches!(delivery, Delivery::Events { fragment: true, .. });
         let metrics = self.ports.observers.metrics();
         let _timed = match &delivery {

@@ -1,0 +1,189 @@
+//! Decides which calls are audited.
+
+use api::range::{KeyRange, prefix_end};
+use config::AuditConfig;
+use go_text::quote::quote;
+
+use crate::calls::KeyUse;
+
+/// The methods that change nothing and copy no snapshot. Every other method is a write, so that a new
+/// one is audited unless it is added here.
+const READS: &[&str] = &[
+    "Range",
+    "RangeStream",
+    "Watch",
+    "LeaseKeepAlive",
+    "LeaseTimeToLive",
+    "LeaseLeases",
+    "MemberList",
+    "Status",
+    "Hash",
+    "HashKV",
+    "AuthStatus",
+    "UserGet",
+    "UserList",
+    "RoleGet",
+    "RoleList",
+    "Leader",
+    "Observe",
+    "Check",
+    "Inspect",
+    "Top",
+    "Watchers",
+    "Writers",
+    "Quotas",
+    "GET",
+    "unknown",
+];
+/// The writes that are not methods of etcd's services.
+const OTHER_WRITES: &[&str] = &["MakeBase", "SetAutopilot", "SetQuota", "PUT", "POST", "DELETE"];
+const SERVICES: &[&str] = &[
+    "etcdserverpb.KV",
+    "etcdserverpb.Lease",
+    "etcdserverpb.Cluster",
+    "etcdserverpb.Maintenance",
+    "etcdserverpb.Auth",
+    "v3electionpb.Election",
+    "v3lockpb.Lock",
+];
+
+/// Returns the last segment of a method's path, such as `Put`.
+pub(super) fn name_of(path: &str) -> &str {
+    path.rsplit_once('/').map_or(path, |(_, name)| name)
+}
+
+/// The filters of the flags.
+#[derive(Debug, Default)]
+pub(super) struct Filter {
+    writes: bool,
+    reads: bool,
+    methods: Vec<String>,
+    prefixes: Vec<String>,
+    exclude_prefixes: Vec<String>,
+    clients: Vec<String>,
+    exclude_clients: Vec<String>,
+}
+
+impl Filter {
+    /// Reads the flags. The error names a method that does not exist.
+    pub(super) fn new(config: &AuditConfig) -> Result<Filter, String> {
+        let list = |words: &[String]| words.iter().filter(|it| !it.is_empty()).cloned().collect();
+        let mut methods: Vec<String> = list(&config.methods);
+        let has = |class| methods.iter().any(|word| word == class || word == "all");
+        let (writes, reads) = (has("writes"), has("reads"));
+        if methods.is_empty() {
+            return Err("--audit-log-methods is empty, so nothing would be audited".to_owned());
+        }
+        methods.retain(|word| !["writes", "reads", "all"].contains(&word.as_str()));
+        let exists = |name: &str| {
+            let is_in = |service| protojson::method(&format!("/{service}/{name}")).is_some();
+            READS.contains(&name) || OTHER_WRITES.contains(&name) || SERVICES.iter().any(is_in)
+        };
+        if let Some(name) = methods.iter().find(|name| !exists(name)) {
+            return Err(format!(
+                "invalid --audit-log-methods {}: expected writes, reads, all, or the name of a \
+                 method, such as Put",
+                quote(name)
+            ));
+        }
+        Ok(Filter {
+            writes,
+            reads,
+            methods,
+            prefixes: list(&config.prefixes),
+            exclude_prefixes: list(&config.exclude_prefixes),
+            clients: list(&config.clients),
+            exclude_clients: list(&config.exclude_clients),
+        })
+    }
+
+    /// Returns whether a method is audited. `is_read` marks a call that is known to change nothing.
+    pub(super) fn has_method(&self, path: &str, is_read: bool) -> bool {
+        let name = name_of(path);
+        let by_class = if is_read || READS.contains(&name) { self.reads } else { self.writes };
+        by_class || self.methods.iter().any(|method| method == name)
+    }
+
+    /// Returns whether a client is audited.
+    pub(super) fn has_client(&self, client: &str) -> bool {
+        let is_in = |names: &[String]| names.iter().any(|name| name == client);
+        (self.clients.is_empty() || is_in(&self.clients)) && !is_in(&self.exclude_clients)
+    }
+
+    /// Returns whether a call that uses these keys is audited. One that uses no keys always is.
+    pub(super) fn has_keys(&self, keys: &[KeyUse]) -> bool {
+        let is_audited = |used: &KeyUse| {
+            let range = KeyRange::new(used.key.clone(), used.range_end.clone());
+            let overlaps =
+                |it: &String| used.key.starts_with(it.as_bytes()) || range.contains(it.as_bytes());
+            let is_within = |it: &String| {
+                used.key.starts_with(it.as_bytes())
+                    && match &range {
+                        KeyRange::Single(_) => true,
+                        KeyRange::Span(_, end) => *end <= prefix_end(it.as_bytes()),
+                        KeyRange::From(_) => false,
+                    }
+            };
+            used.op == "permission"
+                || (self.prefixes.is_empty() || self.prefixes.iter().any(overlaps))
+                    && !self.exclude_prefixes.iter().any(is_within)
+        };
+        let is_unfiltered = self.prefixes.is_empty() && self.exclude_prefixes.is_empty();
+        is_unfiltered || keys.is_empty() || keys.iter().any(is_audited)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::audit::subjects::key_use;
+
+    fn words(text: &str) -> Vec<String> {
+        text.split(',').map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn methods_are_selected_by_class_and_name() {
+        let of = |text| Filter::new(&AuditConfig { methods: words(text), ..Default::default() });
+        let filter = of("writes,Range").unwrap();
+        for (path, is_read, audited) in [
+            ("/etcdserverpb.KV/Put", false, true),
+            ("/etcdserverpb.KV/Txn", true, false),
+            ("/etcdserverpb.KV/Range", true, true),
+            ("/etcdserverpb.Maintenance/Snapshot", false, true),
+            ("/etcdserverpb.Lease/LeaseKeepAlive", false, false),
+            ("/v2/DELETE", false, true),
+        ] {
+            assert_eq!(filter.has_method(path, is_read), audited, "{path}");
+        }
+        assert!(of("UserAdd,Campaign,SetQuota").is_ok());
+        assert!(of("put").unwrap_err().contains("\"put\""));
+        assert!(of("").is_err());
+    }
+
+    #[test]
+    fn a_range_is_audited_if_any_part_of_it_is() {
+        let config = AuditConfig {
+            prefixes: words("/r/"),
+            exclude_prefixes: words("/r/leases/"),
+            exclude_clients: words("user:bot"),
+            ..Default::default()
+        };
+        let filter = Filter::new(&config).unwrap();
+        for (key, end, audited) in [
+            ("/r/pods/a", "", true),
+            ("/s", "", false),
+            ("/", "0", true),
+            ("/a", "\0", true),
+            ("/a", "/r/", false),
+            ("/r/leases/a", "", false),
+            ("/r/leases/", "/r/leases0", false),
+            ("/r/leases/", "/r/z", true),
+        ] {
+            let keys = [key_use("delete", &key.into(), &end.into())];
+            assert_eq!(filter.has_keys(&keys), audited, "{key} {end}");
+        }
+        assert!(filter.has_keys(&[]));
+        assert!(filter.has_client("user:alice") && !filter.has_client("user:bot"));
+    }
+}

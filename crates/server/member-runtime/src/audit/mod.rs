@@ -1,0 +1,265 @@
+//! The audit log: a line of JSON for each selected call, with who made it, its keys and its outcome
+//! (docs/operate/isolation.md).
+//!
+//! No request is ever formatted as a whole. A line is built from [`Details`], which cannot hold a value,
+//! a password or a token, and from error texts that are constants.
+
+mod filter;
+mod line;
+pub(crate) mod subjects;
+mod writer;
+
+use std::{
+    borrow::Cow,
+    cell::RefCell,
+    path::Path,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use anyhow::Context as _;
+use api::{error::Error, range::KeyRange};
+use bytes::Bytes;
+use config::Config;
+use tonic::Code;
+
+use self::{filter::Filter, line::Line, subjects::key_use, writer::Queue};
+use crate::{
+    calls::{self, Asked, Connection, Details, Record, short_method},
+    failure::Failure,
+};
+
+/// How long a member that stops waits for the last records to be written.
+const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
+/// The methods that are never rejected, because they show what is wrong.
+const DIAGNOSTIC: &[&str] = &["Inspect", "Status", "Check"];
+const WATCH: &str = "/etcdserverpb.Watch/Watch";
+/// The error of an audited call that cannot be recorded.
+const UNAVAILABLE_TEXT: &str =
+    "oxetcd: the request was rejected because the audit log cannot be written";
+const UNAVAILABLE: Failure =
+    Failure::new(api::error::Code::Unavailable, Cow::Borrowed(UNAVAILABLE_TEXT));
+
+/// Something that a client did outside of the API, such as revealing a secret in the console.
+#[derive(Clone, Copy, Debug)]
+pub struct Event<'a> {
+    /// The client's identity.
+    pub client: &'a str,
+    /// What it did.
+    pub method: &'a str,
+    /// The key that it read.
+    pub key: &'a [u8],
+    /// The revision that it read.
+    pub revision: i64,
+}
+
+/// The counters of the audit log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Stats {
+    pub(crate) written: u64,
+    pub(crate) dropped: u64,
+    pub(crate) rejected: u64,
+    pub(crate) is_failing: bool,
+}
+
+/// The audit log of a member. It does nothing unless it has been opened.
+#[derive(Default)]
+pub struct Audit(OnceLock<Log>);
+
+struct Log {
+    member: String,
+    filter: Filter,
+    queue: Arc<Queue>,
+    rejects: bool,
+    rejected: AtomicU64,
+}
+
+impl Audit {
+    /// Opens the file and starts its thread, if the flags ask for an audit log.
+    pub(crate) fn open(&self, member: &str, config: &Config) -> anyhow::Result<()> {
+        let config = config.audit();
+        if config.path.is_empty() {
+            return Ok(());
+        }
+        let filter = Filter::new(config).map_err(anyhow::Error::msg)?;
+        let mut file =
+            logging::Rotating::with_settings(Path::new(&config.path), &config.rotation_json)
+                .with_context(|| format!("failed to open the audit log {}", config.path))?;
+        let queue = Arc::new(Queue::default());
+        let (own, name) = (queue.clone(), member.to_owned());
+        let gap_line = move |dropped| {
+            let mut line = String::new();
+            line::begin(&mut line, &name);
+            format!("{line},\"method\":\"Audit/Dropped\",\"dropped\":{dropped}}}\n")
+        };
+        executor::spawn_thread("audit", move || own.run(|lines| file.write(lines), gap_line))
+            .context("failed to start the thread of the audit log")?;
+        let (member, rejects) = (member.to_owned(), config.on_failure == "reject");
+        let log = Log { member, filter, queue, rejects, rejected: AtomicU64::new(0) };
+        assert!(self.0.set(log).is_ok(), "a member opens its audit log once");
+        Ok(())
+    }
+
+    /// Writes the queued records. It blocks, for two seconds at most.
+    pub fn close(&self) {
+        let bytes = self.0.get().map_or(0, |log| log.queue.close(CLOSE_PATIENCE));
+        if bytes > 0 {
+            tracing::error!(bytes, "lost audit records that could not be written before shutdown");
+        }
+    }
+
+    /// Adds to the details of the current call, if there is an audit log.
+    pub fn note(&self, add: impl FnOnce(&mut Details)) {
+        if self.0.get().is_some() {
+            calls::note(|call| add(call.details_mut()));
+        }
+    }
+
+    /// Rejects a call to an audited method while the log cannot be written, if that is the policy.
+    pub fn admit(&self, path: &str) -> Result<(), Failure> {
+        match self.0.get() {
+            Some(log) if log.must_reject(path) => log.reject(),
+            _ => Ok(()),
+        }
+    }
+
+    /// Records an event regardless of the filters. After an error, the event must not take place.
+    pub fn record(&self, event: Event<'_>) -> Result<(), Failure> {
+        let Some(log) = self.0.get() else { return Ok(()) };
+        if log.rejects && log.queue.is_failing() {
+            return log.reject();
+        }
+        log.push(&Line {
+            client: event.client,
+            remote: None,
+            method: event.method,
+            keys: &[key_use("get", &Bytes::copy_from_slice(event.key), &Bytes::new())],
+            details: &Details::default(),
+            revision: event.revision,
+            code: Code::Ok,
+            error: None,
+            took: Duration::ZERO,
+        });
+        Ok(())
+    }
+
+    /// Returns why the log cannot be written, if it cannot.
+    pub fn error(&self) -> Option<String> {
+        self.0.get()?.queue.error()
+    }
+
+    /// Returns the counters, if there is an audit log.
+    pub(crate) fn stats(&self) -> Option<Stats> {
+        self.0.get().map(|log| Stats {
+            written: log.queue.written.load(Ordering::Relaxed),
+            dropped: log.queue.dropped.load(Ordering::Relaxed),
+            rejected: log.rejected.load(Ordering::Relaxed),
+            is_failing: log.queue.is_failing(),
+        })
+    }
+
+    /// Records the creation of a watcher, or the reason why it was denied.
+    pub(crate) fn watcher(
+        &self,
+        (connection, client): (&Connection, &str),
+        range: &KeyRange,
+        denied: Option<Error>,
+    ) {
+        let Some(log) = self.0.get() else { return };
+        let keys = [key_use("watch", range.start(), &range.end())];
+        let filter = &log.filter;
+        if filter.has_method(WATCH, true) && filter.has_client(client) && filter.has_keys(&keys) {
+            log.push(&Line {
+                client,
+                remote: connection.ends().remote,
+                method: short_method(WATCH),
+                keys: &keys,
+                details: &Details::default(),
+                revision: 0,
+                code: denied.map_or(Code::Ok, |error| Code::from(error.code() as i32)),
+                error: denied.map(Error::message),
+                took: Duration::ZERO,
+            });
+        }
+    }
+
+    /// Records a finished call, if the filters select it.
+    pub(crate) fn finished(&self, call: &Record) {
+        let Some(log) = self.0.get() else { return };
+        let empty = Details::default();
+        let details = call.details().unwrap_or(&empty);
+        let is_read = details.is_read
+            || details.keys.is_empty() && matches!(call.asked(), Some(Asked::Reads(_)));
+        // Calls that were rejected for want of a log are only counted, so that they cannot fill the queue.
+        if call.method() == WATCH
+            || !log.filter.has_method(call.method(), is_read)
+            || !log.filter.has_client(call.client().name())
+            || call.error() == Some(UNAVAILABLE_TEXT)
+        {
+            return;
+        }
+        let mut keys = Cow::Borrowed(&details.keys[..]);
+        if keys.is_empty() {
+            keys = subjects::of_read(call.asked()).into();
+        }
+        // A request of the v2 API, or one that was rejected before it was examined.
+        if let Some(key) = call.key().filter(|_| keys.is_empty()) {
+            keys = vec![key_use("request", &Bytes::copy_from_slice(key), &Bytes::new())].into();
+        }
+        if !log.filter.has_keys(&keys) {
+            return;
+        }
+        let known = |text| Error::ALL.iter().map(|it| it.message()).find(|known| *known == text);
+        let read_at = call.answered().map_or(0, |answered| answered.revision);
+        log.push(&Line {
+            client: call.client().name(),
+            remote: call.connection().ends().remote,
+            method: short_method(call.method()),
+            keys: &keys,
+            details,
+            revision: if details.revision == 0 { read_at } else { details.revision },
+            code: call.code(),
+            error: call.error().and_then(known),
+            took: call.elapsed(),
+        });
+    }
+}
+
+impl Log {
+    fn must_reject(&self, path: &str) -> bool {
+        self.rejects
+            && self.queue.is_failing()
+            && self.filter.has_method(path, false)
+            && !DIAGNOSTIC.contains(&filter::name_of(path))
+    }
+
+    fn reject(&self) -> Result<(), Failure> {
+        self.rejected.fetch_add(1, Ordering::Relaxed);
+        Err(UNAVAILABLE)
+    }
+
+    fn push(&self, line: &Line<'_>) {
+        thread_local! {
+            static TEXT: RefCell<String> = const { RefCell::new(String::new()) };
+        }
+        // Under the policy to reject, the records of admitted calls are never dropped. Diagnostic calls
+        // and new watchers on open streams are not held back, so they could grow the queue without bound.
+        let name = filter::name_of(line.method);
+        let may_drop = !self.rejects || name == "Watch" || DIAGNOSTIC.contains(&name);
+        TEXT.with_borrow_mut(|text| {
+            line.write(text, &self.member);
+            self.queue.push(text, may_drop);
+            text.clear();
+            text.shrink_to(4096);
+        });
+    }
+}
+
+impl Drop for Log {
+    fn drop(&mut self) {
+        self.queue.close(Duration::ZERO);
+    }
+}

@@ -1,0 +1,90 @@
+//! Picks the keys and names out of requests. Only what is listed here can reach the audit log.
+
+use api::etcdserverpb::{
+    InternalRaftRequest, TxnRequest, alarm_request::AlarmAction, request_op::Request,
+};
+use bytes::Bytes;
+
+use crate::calls::{Asked, Details, KeyUse};
+
+/// Returns a use of keys outside of a transaction's branches.
+pub(crate) fn key_use(op: &'static str, key: &Bytes, range_end: &Bytes) -> KeyUse {
+    KeyUse { op, key: key.clone(), range_end: range_end.clone(), branch: None }
+}
+
+/// Adds the keys of a transaction, which is in `branch` of the outermost one.
+pub(crate) fn of_txn(txn: &TxnRequest, branch: Option<bool>, keys: &mut Vec<KeyUse>) {
+    let compared = txn.compare.iter().map(|it| key_use("compare", &it.key, &it.range_end));
+    keys.extend(compared.map(|it| KeyUse { branch, ..it }));
+    for (ops, own) in [(&txn.success, true), (&txn.failure, false)] {
+        let branch = branch.or(Some(own));
+        for request in ops.iter().filter_map(|op| op.request.as_ref()) {
+            let used = match request {
+                Request::RequestRange(it) => key_use("get", &it.key, &it.range_end),
+                Request::RequestPut(it) => key_use("put", &it.key, &Bytes::new()),
+                Request::RequestDeleteRange(it) => key_use("delete", &it.key, &it.range_end),
+                Request::RequestTxn(inner) => {
+                    of_txn(inner, branch, keys);
+                    continue;
+                }
+            };
+            keys.push(KeyUse { branch, ..used });
+        }
+    }
+}
+
+/// Returns the keys of a request that was served without a proposal.
+pub(super) fn of_read(asked: Option<&Asked>) -> Vec<KeyUse> {
+    let mut keys = Vec::new();
+    match asked {
+        Some(Asked::Range(range)) => keys.push(key_use("get", &range.key, &range.range_end)),
+        Some(Asked::Reads(txn)) => of_txn(txn, None, &mut keys),
+        Some(Asked::Proposal(_)) | None => {}
+    }
+    keys
+}
+
+/// Adds what a request names that is not a put, a deletion or a transaction.
+pub(crate) fn of_other(request: &InternalRaftRequest, details: &mut Details) {
+    macro_rules! names {
+        ($($request:ident: $($field:ident as $label:literal),+;)*) => {$(
+            if let Some(it) = &request.$request {
+                $(details.name($label, &it.$field);)+
+            }
+        )*};
+    }
+    names! {
+        compaction: revision as "compact_revision";
+        auth_user_add: name as "user";
+        auth_user_delete: name as "user";
+        auth_user_get: name as "user";
+        auth_user_change_password: name as "user";
+        auth_user_grant_role: user as "user", role as "role";
+        auth_user_revoke_role: name as "user", role as "role";
+        auth_role_add: name as "role";
+        auth_role_delete: role as "role";
+        auth_role_get: role as "role";
+        auth_role_grant_permission: name as "role";
+        auth_role_revoke_permission: role as "role";
+    }
+    let granted = request.lease_grant.as_ref().map(|it| it.id);
+    if let Some(id) = granted.or(request.lease_revoke.as_ref().map(|it| it.id)) {
+        details.name("lease", format!("{id:x}"));
+    }
+    if let Some(it) = request.auth_role_grant_permission.as_ref().and_then(|it| it.perm.as_ref()) {
+        details.name("permission", it.perm_type().as_str_name());
+        details.keys.push(key_use("permission", &it.key, &it.range_end));
+    }
+    if let Some(it) = &request.auth_role_revoke_permission {
+        details.keys.push(key_use("permission", &it.key, &it.range_end));
+    }
+    if let Some(set) = &request.set_quota {
+        let quota = set.quota.clone().unwrap_or_default();
+        details.name("prefix", String::from_utf8_lossy(&quota.pattern));
+        details.name("limit", if set.remove { "removed".into() } else { quota.limit.to_string() });
+    } else if let Some(alarm) = request.alarm.as_ref().filter(|_| request.set_autopilot.is_none()) {
+        details.is_read = alarm.action() == AlarmAction::Get;
+        details.name("action", alarm.action().as_str_name());
+        details.name("alarm", alarm.alarm().as_str_name());
+    }
+}

@@ -1,0 +1,196 @@
+//! The queue of audit records, and the thread that writes them.
+//!
+//! Calls never wait for the file. Records that cannot be written stay queued and are retried. What
+//! happens then depends on the policy: either new records are dropped once the queue is full, or the
+//! caller asks [`Queue::is_failing`] and admits no further calls.
+
+use std::{
+    io,
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    time::Duration,
+};
+
+use parking_lot::{Condvar, Mutex};
+
+/// The bytes of records that may wait.
+const QUEUE_BYTES_MAX: usize = 16 << 20;
+/// About the most bytes in one write, so that files rotate close to their configured size.
+const WRITE_BYTES: usize = 256 << 10;
+/// The time for which records gather before they are written, and the pause after a failure.
+const GATHER: Duration = Duration::from_millis(20);
+const RETRY: Duration = Duration::from_millis(250);
+
+#[derive(Default)]
+struct State {
+    lines: Vec<u8>,
+    /// The bytes that the thread has taken and not written yet.
+    taken: usize,
+    /// The records that were dropped since the last note about that.
+    gap: u64,
+    error: Option<String>,
+    closed: bool,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Queue {
+    state: Mutex<State>,
+    changed: Condvar,
+    failing: AtomicBool,
+    pub(super) written: AtomicU64,
+    pub(super) dropped: AtomicU64,
+}
+
+impl Queue {
+    /// Queues a line. If the queue is full, it is dropped if `may_drop` is set.
+    pub(super) fn push(&self, line: &str, may_drop: bool) {
+        let mut state = self.state.lock();
+        if state.lines.len() + state.taken >= QUEUE_BYTES_MAX {
+            self.failing.store(true, Ordering::Relaxed);
+            if may_drop {
+                state.gap += 1;
+                self.dropped.fetch_add(1, Ordering::Relaxed);
+                return;
+            }
+        }
+        if state.lines.is_empty() {
+            self.changed.notify_all();
+        }
+        state.lines.extend_from_slice(line.as_bytes());
+    }
+
+    /// Returns whether the last write failed or the queue is full.
+    pub(super) fn is_failing(&self) -> bool {
+        self.failing.load(Ordering::Relaxed)
+    }
+
+    /// Returns the reason why it is failing.
+    pub(super) fn error(&self) -> Option<String> {
+        let slow = || "records arrive faster than the file accepts them".to_owned();
+        self.is_failing().then(|| self.state.lock().error.clone().unwrap_or_else(slow))
+    }
+
+    /// Makes the thread exit once it has written the queue, and waits up to `patience` for the writing.
+    /// Returns the bytes that are left.
+    pub(super) fn close(&self, patience: Duration) -> usize {
+        let mut state = self.state.lock();
+        state.closed = true;
+        self.changed.notify_all();
+        self.changed.wait_while_for(&mut state, |it| it.lines.len() + it.taken > 0, patience);
+        state.lines.len() + state.taken
+    }
+
+    /// Writes records until the queue is closed. `write` returns how many bytes it took, and `gap_line`
+    /// formats the note about dropped records.
+    pub(super) fn run(
+        &self,
+        mut write: impl FnMut(&[u8]) -> (usize, io::Result<()>),
+        gap_line: impl Fn(u64) -> String,
+    ) {
+        let mut lines = Vec::new();
+        loop {
+            let mut state = self.state.lock();
+            if lines.is_empty() {
+                let is_idle = |it: &mut State| it.lines.is_empty() && it.gap == 0;
+                self.changed.wait_while(&mut state, |it| is_idle(it) && !it.closed);
+                if is_idle(&mut state) {
+                    return;
+                }
+                self.changed.wait_while_for(&mut state, |it| !it.closed, GATHER);
+                lines.shrink_to(WRITE_BYTES);
+                std::mem::swap(&mut lines, &mut state.lines);
+                if state.gap > 0 {
+                    lines.extend_from_slice(gap_line(std::mem::take(&mut state.gap)).as_bytes());
+                }
+                state.taken = lines.len();
+            }
+            drop(state);
+            let error = self.write_lines(&mut lines, &mut write).err().map(|it| it.to_string());
+            let mut state = self.state.lock();
+            state.taken = lines.len();
+            let is_full = state.lines.len() + state.taken >= QUEUE_BYTES_MAX;
+            self.failing.store(error.is_some() || is_full, Ordering::Relaxed);
+            self.changed.notify_all();
+            match (std::mem::replace(&mut state.error, error), &state.error) {
+                (None, Some(error)) => tracing::error!(error, "failed to write the audit log"),
+                (Some(_), None) => tracing::info!("the audit log is being written again"),
+                _ => {}
+            }
+            if state.error.is_some() {
+                if state.closed {
+                    return;
+                }
+                self.changed.wait_while_for(&mut state, |it| !it.closed, RETRY);
+            }
+        }
+    }
+
+    /// Writes `lines`, and leaves in it those that were not written completely.
+    fn write_lines(
+        &self,
+        lines: &mut Vec<u8>,
+        write: &mut impl FnMut(&[u8]) -> (usize, io::Result<()>),
+    ) -> io::Result<()> {
+        let (mut done, mut result) = (0, Ok(()));
+        while done < lines.len() && result.is_ok() {
+            let rest = &lines[done..];
+            let end = rest.iter().skip(WRITE_BYTES).position(|byte| *byte == b'\n');
+            let taken;
+            (taken, result) = write(&rest[..end.map_or(rest.len(), |end| WRITE_BYTES + end + 1)]);
+            let whole =
+                rest[..taken].iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+            let records = rest[..whole].iter().filter(|byte| **byte == b'\n').count();
+            self.written.fetch_add(records as u64, Ordering::Relaxed);
+            done += whole;
+        }
+        lines.drain(..done);
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::Arc, thread, time::Instant};
+
+    use super::*;
+
+    fn wait_until(condition: impl Fn() -> bool) {
+        let began = Instant::now();
+        while !condition() {
+            assert!(began.elapsed() < Duration::from_secs(120), "the condition never held");
+            thread::sleep(Duration::from_millis(5));
+        }
+    }
+
+    /// Pushes 20 lines of 1 MiB while the file fails, and returns the file after it has recovered.
+    fn after_a_failure(may_drop: bool) -> (String, u64) {
+        let (queue, file) = (Arc::new(Queue::default()), Arc::new(Mutex::new(None::<Vec<u8>>)));
+        let (own, target) = (queue.clone(), file.clone());
+        let write = move |lines: &[u8]| match &mut *target.lock() {
+            None => (3, Err(io::ErrorKind::StorageFull.into())),
+            Some(file) => {
+                file.extend_from_slice(&lines[lines.len().saturating_sub(6)..]);
+                (lines.len(), Ok(()))
+            }
+        };
+        let thread = thread::spawn(move || own.run(write, |gap| format!("gap {gap}\n")));
+        for number in 0..20 {
+            queue.push(&format!("{}{number:05}\n", " ".repeat(1 << 20)), may_drop);
+            wait_until(|| queue.is_failing());
+        }
+        assert!(queue.error().unwrap().contains("storage"));
+        *file.lock() = Some(Vec::new());
+        wait_until(|| !queue.is_failing());
+        assert_eq!(queue.close(Duration::from_secs(120)), 0);
+        thread.join().unwrap();
+        let text = String::from_utf8(file.lock().take().unwrap()).unwrap();
+        (text, queue.dropped.load(Ordering::Relaxed))
+    }
+
+    #[test]
+    fn records_are_kept_through_a_failure_and_dropped_ones_are_noted() {
+        let lines = |count| (0..count).map(|number| format!("{number:05}\n")).collect::<String>();
+        assert_eq!(after_a_failure(false), (lines(20), 0));
+        assert_eq!(after_a_failure(true), (lines(16) + "gap 4\n", 4));
+    }
+}

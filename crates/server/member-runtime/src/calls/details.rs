@@ -1,0 +1,42 @@
+//! What a call names and what came of it, for the audit log. It has no field for a value, a password or
+//! a token.
+
+use bytes::Bytes;
+
+/// One use of a key or a range of keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyUse {
+    /// `put`, `delete`, `get`, `compare`, `watch`, `permission`, or `request` if that is unknown.
+    pub op: &'static str,
+    /// The key, or the start of the range.
+    pub key: Bytes,
+    /// The end of the range, as in requests.
+    pub range_end: Bytes,
+    /// Whether it is in the success branch of a transaction; `None` if it is in neither branch.
+    pub branch: Option<bool>,
+}
+
+/// See the module.
+#[derive(Clone, Debug, Default)]
+pub struct Details {
+    /// The keys of the proposed requests.
+    pub keys: Vec<KeyUse>,
+    /// Other things that the call names, such as a user or a lease, each with its JSON field.
+    pub names: Vec<(&'static str, String)>,
+    /// The revision after the proposal was applied; 0 if there is none.
+    pub revision: i64,
+    /// Whether a proposed transaction took its success branch.
+    pub succeeded: Option<bool>,
+    /// The number of keys that the proposals deleted.
+    pub deleted: i64,
+    /// Whether the request changes nothing although its method can.
+    pub is_read: bool,
+}
+
+impl Details {
+    /// Sets a name.
+    pub fn name(&mut self, field: &'static str, name: impl ToString) {
+        self.names.retain(|(other, _)| *other != field);
+        self.names.push((field, name.to_string()));
+    }
+}

@@ -1,0 +1,169 @@
+//! Quotas by prefix: which are in effect, and whether a write fits.
+//!
+//! A member checks a write before it proposes it, against its own sizes. Applying an entry never looks
+//! at quotas, so members with different flags, and members that run etcd, stay equal.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use api::{
+    etcdserverpb::{PutRequest, RequestOp, request_op::Request},
+    oxetcdpb::{Quota, QuotaUse},
+    prefix,
+};
+use bytes::Bytes;
+use mvcc::Sizes;
+
+/// The use of a quota at which it is reported.
+const WARNING_PERCENT: u128 = 80;
+/// The most prefixes that are listed for a pattern with a wildcard.
+const LISTED_MAX: usize = 200;
+/// About how much a version takes in addition to its key and value.
+const VERSION_BYTES: u64 = 48;
+
+/// Returns the percentage of its quota that a prefix uses; 0 if it has no limit.
+pub(super) fn percent(used: &QuotaUse) -> u128 {
+    let limit = used.quota.as_ref().map_or(0, |quota| quota.limit);
+    (u128::from(used.bytes) * 100).checked_div(limit.into()).unwrap_or(0)
+}
+
+/// Returns whether an operator should know about a prefix.
+pub(super) fn is_nearly_full(used: &QuotaUse) -> bool {
+    used.rejecting || percent(used) >= WARNING_PERCENT
+}
+
+/// The quotas in effect: those of the flags, overridden by those that were set at run time.
+#[derive(Debug)]
+pub(super) struct Rules {
+    /// The run-time quotas from which these rules were made.
+    pub(super) run_time: Arc<[Quota]>,
+    literals: BTreeMap<Bytes, u64>,
+    /// The lengths of `literals`.
+    lengths: BTreeSet<usize>,
+    wildcards: BTreeMap<Bytes, u64>,
+}
+
+impl Rules {
+    pub(super) fn new(flags: &[Quota], run_time: Arc<[Quota]>) -> Rules {
+        let all = flags.iter().chain(&*run_time).map(|it| (it.pattern.clone(), it.limit));
+        let (wildcards, literals): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            all.partition(|(pattern, _)| prefix::has_wildcard(pattern));
+        Rules { run_time, lengths: literals.keys().map(Bytes::len).collect(), literals, wildcards }
+    }
+
+    pub(super) fn patterns(&self) -> impl Iterator<Item = Bytes> {
+        self.literals.keys().chain(self.wildcards.keys()).cloned()
+    }
+
+    /// Returns the pattern, prefix and limit of each quota that limits a key. A prefix that has a quota of
+    /// its own is exempt from the wildcards that match exactly that prefix.
+    fn limiting<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = (&'a [u8], &'a [u8], u64)> {
+        let prefixes = self.lengths.range(..=key.len()).map(move |length| &key[..*length]);
+        let literals = prefixes.filter_map(|it| Some((it, it, *self.literals.get(it)?)));
+        let wildcards = self.wildcards.iter().filter_map(move |(pattern, limit)| {
+            let prefix = prefix::matched(pattern, key)?;
+            (!self.literals.contains_key(prefix)).then_some((&pattern[..], prefix, *limit))
+        });
+        literals.chain(wildcards).filter(|(.., limit)| *limit > 0)
+    }
+
+    /// Returns a prefix whose quota these puts would exceed together. `size` returns the size of a prefix
+    /// that a pattern matches.
+    pub(super) fn exceeded<'a>(
+        &'a self,
+        puts: &[&'a PutRequest],
+        size: impl Fn(&[u8], &[u8]) -> u64,
+    ) -> Option<&'a [u8]> {
+        let mut sizes = BTreeMap::new();
+        for put in puts {
+            for (pattern, prefix, limit) in self.limiting(&put.key) {
+                let size = sizes.entry((pattern, prefix)).or_insert_with(|| size(pattern, prefix));
+                *size += VERSION_BYTES + (put.key.len() + put.value.len()) as u64;
+                if *size > limit {
+                    return Some(prefix);
+                }
+            }
+        }
+        None
+    }
+
+    /// Lists how full the quotas are, fullest first.
+    pub(super) fn uses(&self, sizes: &Sizes) -> Vec<QuotaUse> {
+        let row = |pattern: &Bytes, limit, prefix: Bytes, bytes| QuotaUse {
+            quota: Some(Quota { pattern: pattern.clone(), limit }),
+            prefix,
+            bytes,
+            run_time: self.run_time.binary_search_by(|it| it.pattern.cmp(pattern)).is_ok(),
+            counting: !sizes.is_complete(Some(pattern)),
+            rejecting: false,
+        };
+        let literals = self.literals.iter();
+        let mut uses: Vec<_> = literals
+            .map(|(it, limit)| row(it, *limit, it.clone(), sizes.of(it, it).bytes))
+            .collect();
+        for (pattern, limit) in &self.wildcards {
+            let mut listing = sizes.matches(pattern, LISTED_MAX + self.literals.len());
+            listing.rows.retain(|(prefix, _)| !self.literals.contains_key(prefix));
+            listing.rows.truncate(LISTED_MAX);
+            if listing.rows.is_empty() || listing.others.versions > 0 {
+                listing.rows.push((pattern.clone(), listing.others));
+            }
+            let rows = listing.rows.into_iter();
+            uses.extend(rows.map(|(prefix, size)| row(pattern, *limit, prefix, size.bytes)));
+        }
+        uses.sort_by_key(|used| Reverse((percent(used), used.bytes)));
+        uses
+    }
+}
+
+/// Adds the puts in a branch of a transaction, including both branches of nested ones.
+pub(super) fn collect_puts<'a>(ops: &'a [RequestOp], puts: &mut Vec<&'a PutRequest>) {
+    for op in ops {
+        match &op.request {
+            Some(Request::RequestPut(put)) => puts.push(put),
+            Some(Request::RequestTxn(txn)) => {
+                collect_puts(&txn.success, puts);
+                collect_puts(&txn.failure, puts);
+            }
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn quotas(list: &[(&'static str, u64)]) -> Vec<Quota> {
+        list.iter()
+            .map(|(pattern, limit)| Quota { pattern: (*pattern).into(), limit: *limit })
+            .collect()
+    }
+
+    /// Returns the prefix that rejects puts of 100 bytes when every prefix holds 1,000 bytes.
+    fn exceeded(rules: &Rules, keys: &[&'static str]) -> Option<String> {
+        let put = |key: &&'static str| PutRequest {
+            key: (*key).into(),
+            value: vec![0; 100 - VERSION_BYTES as usize - key.len()].into(),
+            ..PutRequest::default()
+        };
+        let puts: Vec<_> = keys.iter().map(put).collect();
+        let prefix = rules.exceeded(&puts.iter().collect::<Vec<_>>(), |_, _| 1000)?;
+        Some(String::from_utf8_lossy(prefix).into_owned())
+    }
+
+    #[test]
+    fn nested_quotas_all_apply_and_a_named_prefix_overrides_its_wildcard() {
+        let flags = quotas(&[("/t/*/", 1100), ("/t/small/", 5000), ("/t/big/logs/", 1050)]);
+        let run_time = quotas(&[("/t/big/", 9000), ("/t/free/", 0), ("/t/small/", 1099)]);
+        let rules = Rules::new(&flags, run_time.into());
+        assert_eq!(exceeded(&rules, &["/t/a/1", "/t/b/1", "/other", "/other"]), None);
+        assert_eq!(exceeded(&rules, &["/t/a/1", "/t/a/2"]).unwrap(), "/t/a/");
+        assert_eq!(exceeded(&rules, &["/t/big/1", "/t/big/2", "/t/free/1", "/t/free/2"]), None);
+        assert_eq!(exceeded(&rules, &["/t/big/logs/1"]).unwrap(), "/t/big/logs/");
+        assert_eq!(exceeded(&rules, &["/t/small/1"]).unwrap(), "/t/small/");
+    }
+}

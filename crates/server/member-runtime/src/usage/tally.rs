@@ -1,0 +1,253 @@
+//! What the request path records about clients, and the check of prefix quotas.
+
+use std::{
+    collections::{BTreeMap, HashMap, VecDeque},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use api::{
+    error::Error,
+    etcdserverpb::{PutRequest, TxnRequest},
+    ids::LeaseId,
+    oxetcdpb::{Quota, QuotaUse, SlowRequest},
+    prefix,
+};
+use apply::Shared;
+use bytes::Bytes;
+use config::Config;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::Notify;
+use tonic::Code;
+use watch::delivery::StreamId;
+
+use super::{
+    meter::Meter,
+    quotas::{self, Rules},
+    sketch::Counts,
+};
+use crate::{
+    calls::{Cost, Record, short_method},
+    clock::{Clock, unix_ms},
+};
+
+/// The memory for the sizes of all prefixes, and for those of each pattern with a wildcard.
+const TABLE_BYTES: usize = 4 << 20;
+/// How many slow requests, writers and rejected prefixes are remembered.
+const SLOW_MAX: usize = 64;
+const WRITERS_MAX: usize = 65_536;
+const REJECTED_MAX: usize = 1024;
+/// For how long a prefix counts as rejecting writes.
+const REJECTING_MS: u64 = 60_000;
+/// The length to which keys in reports are cut.
+const KEY_BYTES_MAX: usize = 256;
+/// The methods that wait for other clients, so that their duration is not a latency.
+const WAITING: [&str; 2] = ["Lock/Lock", "Election/Campaign"];
+
+/// Returns a copy of a key for a report.
+pub(super) fn shortened_key(key: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(&key[..key.len().min(KEY_BYTES_MAX)])
+}
+
+/// The request that created a revision.
+pub(super) struct Written {
+    pub(super) revision: i64,
+    pub(super) unix_ms: u64,
+    pub(super) client: Arc<str>,
+    pub(super) method: &'static str,
+}
+
+/// The sizes of the largest prefixes at one time.
+pub(super) struct Sample {
+    pub(super) at_ms: u64,
+    pub(super) sizes: HashMap<Bytes, u64>,
+    /// An upper bound of the size of a prefix that is not in `sizes`.
+    pub(super) floor: u64,
+}
+
+/// The accounting of one member.
+pub struct Usage {
+    pub(super) clock: Clock,
+    pub(super) meter: Meter,
+    slow_limit: Duration,
+    pub(super) slow: Mutex<VecDeque<SlowRequest>>,
+    pub(super) writers: Mutex<VecDeque<Written>>,
+    /// The clients that were granted leases here. The monitor removes leases that no longer exist.
+    pub(super) grants: Mutex<BTreeMap<LeaseId, Arc<str>>>,
+    /// The client of each watch stream.
+    pub(super) streams: Mutex<HashMap<StreamId, Arc<str>>>,
+    /// Oldest first.
+    pub(super) samples: Mutex<VecDeque<Sample>>,
+    /// Wakes the monitor when sizes have to be counted.
+    pub(super) wake: Notify,
+    flags: Vec<Quota>,
+    rules: RwLock<Option<Arc<Rules>>>,
+    /// When a write under each prefix was last rejected.
+    rejected: Mutex<HashMap<Bytes, u64>>,
+    rejections: AtomicU64,
+}
+
+impl Usage {
+    pub(crate) fn new(config: &Config) -> Usage {
+        Usage {
+            clock: Clock::start(),
+            meter: Meter::default(),
+            slow_limit: config.warning_unary_request_duration().to_std(),
+            slow: Mutex::default(),
+            writers: Mutex::default(),
+            grants: Mutex::default(),
+            streams: Mutex::default(),
+            samples: Mutex::default(),
+            wake: Notify::new(),
+            flags: config.prefix_quotas().expect("the flags have been validated"),
+            rules: RwLock::default(),
+            rejected: Mutex::default(),
+            rejections: AtomicU64::new(0),
+        }
+    }
+
+    /// Counts a finished call.
+    pub(crate) fn finished(&self, call: &Record) {
+        let (cost, method) = (call.cost(), short_method(call.method()));
+        let bytes = cost.bytes_in + cost.bytes_out;
+        let has_failed =
+            call.code() != Code::Ok && !(call.is_stream() && call.code() == Code::Cancelled);
+        self.count(
+            call,
+            Counts { requests: 1, bytes, cost: cost.micros(), errors: has_failed.into() },
+        );
+        let took = call.elapsed();
+        if took > self.slow_limit && !call.is_stream() && !WAITING.contains(&method) {
+            let request = SlowRequest {
+                unix_ms: unix_ms(),
+                took_us: took.as_micros() as u64,
+                client: call.client().name().chars().take(KEY_BYTES_MAX).collect(),
+                method: method.chars().take(KEY_BYTES_MAX).collect(),
+                key: shortened_key(call.key().unwrap_or_default()),
+                bytes,
+                cost: cost.micros(),
+                code: call.code() as i32,
+            };
+            let mut slow = self.slow.lock();
+            slow.truncate(SLOW_MAX - 1);
+            slow.push_front(request);
+        }
+    }
+
+    /// Counts the messages of an open stream.
+    pub(crate) fn streamed(&self, call: &Record, bytes_in: u64, bytes_out: u64) {
+        if bytes_in + bytes_out > 0 {
+            let cost = Cost { bytes_in, bytes_out, ..Cost::default() }.micros();
+            self.count(call, Counts { bytes: bytes_in + bytes_out, cost, ..Counts::default() });
+        }
+    }
+
+    fn count(&self, call: &Record, counts: Counts) {
+        let who = (call.client().name(), short_method(call.method()));
+        self.meter.add(self.clock.now_ms(), Some(who), call.key().map(prefix::group), counts);
+    }
+
+    /// Remembers that a client created a revision.
+    pub(crate) fn wrote(&self, client: &Arc<str>, method: &'static str, revision: i64) {
+        let written = Written { revision, unix_ms: unix_ms(), client: client.clone(), method };
+        let mut writers = self.writers.lock();
+        if writers.len() == WRITERS_MAX {
+            writers.pop_front();
+        }
+        writers.push_back(written);
+    }
+
+    /// Remembers that a client was granted a lease.
+    pub(crate) fn granted(&self, client: &Arc<str>, lease: LeaseId) {
+        self.grants.lock().insert(lease, client.clone());
+    }
+
+    /// Rejects a put that would exceed the quota of a prefix.
+    pub(crate) fn check_put(&self, shared: &Shared, put: &PutRequest) -> Result<(), Error> {
+        if self.has_quotas(shared) { self.check(shared, &[put]) } else { Ok(()) }
+    }
+
+    /// Rejects a transaction if the puts in either branch would exceed the quota of a prefix.
+    pub(crate) fn check_txn(&self, shared: &Shared, txn: &TxnRequest) -> Result<(), Error> {
+        if !self.has_quotas(shared) {
+            return Ok(());
+        }
+        [&txn.success, &txn.failure].into_iter().try_for_each(|ops| {
+            let mut puts = Vec::new();
+            quotas::collect_puts(ops, &mut puts);
+            if puts.is_empty() { Ok(()) } else { self.check(shared, &puts) }
+        })
+    }
+
+    fn has_quotas(&self, shared: &Shared) -> bool {
+        !self.flags.is_empty() || !shared.membership().quotas().is_empty()
+    }
+
+    fn check(&self, shared: &Shared, puts: &[&PutRequest]) -> Result<(), Error> {
+        let rules = self.rules(shared);
+        let size = |pattern: &[u8], prefix: &[u8]| shared.store().sizes().of(pattern, prefix).bytes;
+        let Some(prefix) = rules.exceeded(puts, size) else { return Ok(()) };
+        self.rejections.fetch_add(1, Ordering::Relaxed);
+        let (mut rejected, now_ms) = (self.rejected.lock(), self.clock.now_ms());
+        if let Some(at_ms) = rejected.get_mut(prefix) {
+            *at_ms = now_ms;
+        } else if rejected.len() < REJECTED_MAX {
+            rejected.insert(shortened_key(prefix), now_ms);
+        }
+        Err(Error::NoSpace)
+    }
+
+    /// Returns the quotas in effect. If they have changed, the store is told to track their prefixes.
+    fn rules(&self, shared: &Shared) -> Arc<Rules> {
+        let membership = shared.membership();
+        let current = |rules: &Option<Arc<Rules>>| {
+            rules.as_ref().filter(|it| Arc::ptr_eq(&it.run_time, membership.quotas())).cloned()
+        };
+        if let Some(rules) = current(&self.rules.read()) {
+            return rules;
+        }
+        let mut cached = self.rules.write();
+        let rules = Arc::new(Rules::new(&self.flags, membership.quotas().clone()));
+        let is_tracked = shared.store().sizes().is_tracked();
+        if is_tracked || rules.patterns().next().is_some() {
+            self.track(shared, &rules);
+        }
+        // A limit may have been raised.
+        self.rejected.lock().clear();
+        cached.insert(rules).clone()
+    }
+
+    fn track(&self, shared: &Shared, rules: &Rules) {
+        shared.store().track_sizes(rules.patterns(), TABLE_BYTES);
+        self.wake.notify_one();
+    }
+
+    /// Makes the store track sizes, which it otherwise does only if there are quotas.
+    pub(super) fn want_sizes(&self, shared: &Shared) {
+        self.rules(shared);
+        // The lock keeps a concurrent change of the rules from being overwritten.
+        if let Some(rules) = &*self.rules.read()
+            && !shared.store().sizes().is_tracked()
+        {
+            self.track(shared, rules);
+        }
+    }
+
+    /// Lists how full the quotas are, fullest first.
+    pub(crate) fn quotas(&self, shared: &Shared) -> Vec<QuotaUse> {
+        let rules = self.rules(shared);
+        let mut uses = rules.uses(&shared.store().sizes());
+        let (mut rejected, now_ms) = (self.rejected.lock(), self.clock.now_ms());
+        rejected.retain(|_, at_ms| now_ms < *at_ms + REJECTING_MS);
+        uses.iter_mut().for_each(|used| used.rejecting = rejected.contains_key(&used.prefix));
+        uses
+    }
+
+    /// Returns how many writes prefix quotas have rejected.
+    pub(crate) fn rejections(&self) -> u64 {
+        self.rejections.load(Ordering::Relaxed)
+    }
+}
