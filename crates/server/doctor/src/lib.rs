@@ -14,6 +14,7 @@ mod member;
 mod query;
 mod remedy;
 mod storage;
+mod usage;
 mod verdict;
 mod visits;
 
@@ -46,6 +47,7 @@ pub fn diagnose(visits: &Visits) -> Vec<Finding> {
     findings.extend(cluster::findings(visits));
     findings.extend(member::findings(visits));
     findings.extend(storage::findings(visits));
+    findings.extend(usage::findings(visits));
     findings.extend(certificates::findings(visits));
     findings.extend(backup::findings(visits));
     verdict::conclude(visits, &mut findings);

@@ -1,6 +1,6 @@
 //! Findings about disks and the backend quota.
 
-use go_text::size::bytes;
+use go_text::{quote::escape, size::bytes};
 
 use super::{
     finding::{
@@ -56,14 +56,24 @@ fn reduce_data(visits: &Visits) -> String {
     }
 }
 
+/// Returns a clause that names the largest prefix, if a member knows it.
+fn largest_prefix(visits: &Visits) -> String {
+    let known = visits.of_members().find_map(|visit| visit.told.largest_prefix.as_ref());
+    known.filter(|size| !size.prefix.is_empty()).map_or(String::new(), |size| {
+        format!(", and the largest prefix is {} with {}", escape(&size.prefix), bytes(size.bytes))
+    })
+}
+
 fn defragmentation(visits: &Visits, endpoints: &[String]) -> String {
     visits.commands.etcdctl("defrag", endpoints, &[LONG_TIMEOUT])
 }
 
 fn no_space_alarm(visits: &Visits) -> Option<Finding> {
     let names = visits.alarmed("alarm:NOSPACE")?;
-    let problem =
-        format!("puts are rejected because {names} reached the backend quota (alarm NOSPACE)");
+    let largest = largest_prefix(visits);
+    let problem = format!(
+        "puts are rejected because {names} reached the backend quota (alarm NOSPACE){largest}"
+    );
     // Only etcd counts free pages against the quota.
     let etcd = visits.serving(|visit| !visit.is_inspected());
     let defragmentation = (!etcd.is_empty()).then(|| defragmentation(visits, &etcd));
@@ -112,7 +122,8 @@ fn quota(visits: &Visits, visit: &Visit) -> Option<Finding> {
         return None;
     }
     let (name, quota) = (visits.name(visit.id), bytes(status.db_size_quota.unsigned_abs()));
-    let problem = format!("the backend of {name} uses {percent}% of its {quota} quota");
+    let largest = largest_prefix(visits);
+    let problem = format!("the backend of {name} uses {percent}% of its {quota} quota{largest}");
     // Only etcd counts free pages against the quota.
     let is_fragmented = status.db_size_in_use < status.db_size_quota / 100 * QUOTA_PERCENT;
     let step = match is_fragmented && !visit.is_inspected() {

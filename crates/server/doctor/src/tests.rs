@@ -189,3 +189,38 @@ fn words_from_members_are_quoted_for_the_shell() {
     assert_eq!(shell_word("it's $HOME"), r"'it'\''s $HOME'");
     assert_eq!(shell_word(""), "''");
 }
+
+#[test]
+fn the_client_or_prefix_that_causes_trouble_is_named() {
+    use api::oxetcdpb::{BusyClient, Load, PrefixSize, Quota, QuotaUse};
+    let used = |rejecting| QuotaUse {
+        quota: Some(Quota { pattern: "/t/*/".into(), limit: 1000 }),
+        prefix: "/t/\x1b/".into(),
+        bytes: 900,
+        rejecting,
+        ..QuotaUse::default()
+    };
+    check("prefix-near", 10, |all| all[0].told.full_quotas.push(used(false)));
+    let text = check("prefix-full", 10, |all| {
+        all.iter_mut().for_each(|visit| visit.told.full_quotas.push(used(visit.id == 2)));
+    });
+    assert!(
+        text.contains(r"puts under /t/\x1b/ are rejected by its 1.0 kB quota, which is 90%"),
+        "{text}"
+    );
+    let busy = |cost, slow_requests| {
+        let load = Some(Load { name: "user:ci".into(), cost, ..Load::default() });
+        Some(BusyClient { load, total_cost: cost / 9 * 10, slow_requests, window_ms: 10_000 })
+    };
+    let text = check("busy-client", 10, |all| all[1].told.busy_client = busy(9_000_000, 20));
+    assert!(text.contains("the client user:ci caused 90% of its load"), "{text}");
+    check("healthy", 0, |all| all[1].told.busy_client = busy(9_000_000, 1));
+    check("healthy", 0, |all| all[1].told.busy_client = busy(90_000, 20));
+    let text = check("quota-near", 10, |all| {
+        (all[1].status.db_size, all[1].status.db_size_quota) = (8, 10);
+        let largest = PrefixSize { prefix: "/e/".into(), bytes: 7, ..PrefixSize::default() };
+        all[1].told.largest_prefix = Some(largest);
+    });
+    assert!(text.contains("the largest prefix is /e/ with 7 B"), "{text}");
+    check("audit-fails", 10, |all| all[2].told.audit_error = "No space left on device".into());
+}

@@ -25,9 +25,11 @@ pub(crate) mod move_leader;
 pub(crate) mod options;
 mod peer_urls;
 pub(crate) mod put;
+pub(crate) mod quota;
 mod replication;
 pub(crate) mod role;
 pub(crate) mod snapshot;
+pub(crate) mod top;
 pub(crate) mod txn;
 pub(crate) mod user;
 pub(crate) mod version;
@@ -78,6 +80,8 @@ pub(crate) static ROOT: Command = Command::parent(
         &backup::COMMAND,
         &doctor::COMMAND,
         &autopilot::COMMAND,
+        &top::COMMAND,
+        &quota::COMMAND,
     ],
 )
 .persistent(global::FLAGS)

@@ -1,0 +1,92 @@
+//! Findings that name a client or a prefix, and those about the audit log.
+
+use std::collections::BTreeMap;
+
+use api::oxetcdpb::QuotaUse;
+use go_text::{quote::escape, size::bytes};
+
+use super::{
+    finding::{Finding, Level::Warning, seconds},
+    remedy::shell_word,
+    storage,
+    visits::{Visit, Visits},
+};
+
+/// The most prefixes that get a finding each.
+const PREFIXES_MAX: usize = 5;
+/// A client is blamed if it causes half of the cost and at least this many microseconds of work per
+/// millisecond, while at least so many requests are slow.
+const BUSY_COST_PER_MS: u64 = 250;
+const SLOW_REQUESTS_MIN: u64 = 5;
+
+/// Returns the findings of all members.
+pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
+    let mut findings = quotas(visits);
+    for visit in visits.of_members() {
+        let found = [busy_client, audit].into_iter().filter_map(|it| it(visits, visit));
+        findings.extend(found.map(|finding| finding.about(visit.id)));
+    }
+    findings
+}
+
+fn quotas(visits: &Visits) -> Vec<Finding> {
+    let limit = |used: &QuotaUse| used.quota.as_ref().map_or(0, |quota| quota.limit);
+    let percent = |used: &QuotaUse| used.bytes.saturating_mul(100) / limit(used).max(1);
+    let severity = |used: &QuotaUse| (used.rejecting, percent(used));
+    let mut all: Vec<_> = visits.of_members().flat_map(|visit| &visit.told.full_quotas).collect();
+    all.sort_by_key(|used| severity(used));
+    let worst: BTreeMap<_, _> = all.into_iter().map(|used| (&used.prefix, used)).collect();
+    let mut worst: Vec<_> = worst.into_values().collect();
+    worst.sort_by_key(|used| std::cmp::Reverse(severity(used)));
+    let finding = |used: &QuotaUse| {
+        let (prefix, quota, percent) = (escape(&used.prefix), bytes(limit(used)), percent(used));
+        let raise = format!("quota set {} {}", shell_word(&prefix), limit(used).saturating_mul(2));
+        let compaction =
+            storage::compaction(visits).map(|it| format!(", or run {it} to discard old revisions"));
+        let remedy = format!(
+            "run {} to see who writes there, and then delete keys and compact, or run {} to double \
+             the quota{}",
+            visits.etcdctl("top"),
+            visits.etcdctl(&raise),
+            compaction.unwrap_or_default()
+        );
+        if used.rejecting || percent >= 100 {
+            let problem = format!(
+                "puts under {prefix} are rejected by its {quota} quota, which is {percent}% full"
+            );
+            return Warning.of("prefix-full", problem, &remedy);
+        }
+        Warning.of(
+            "prefix-near",
+            format!("the prefix {prefix} uses {percent}% of its {quota} quota"),
+            &remedy,
+        )
+    };
+    worst.into_iter().take(PREFIXES_MAX).map(finding).collect()
+}
+
+fn busy_client(visits: &Visits, visit: &Visit) -> Option<Finding> {
+    let busy = visit.told.busy_client.as_ref()?;
+    let load = busy.load.as_ref()?;
+    let percent = load.cost.saturating_mul(100) / busy.total_cost.max(1);
+    let is_heavy = load.cost / busy.window_ms.max(1) >= BUSY_COST_PER_MS;
+    if percent < 50 || !is_heavy || busy.slow_requests < SLOW_REQUESTS_MIN {
+        return None;
+    }
+    let problem = format!(
+        "requests to {} are slow, and the client {} caused {percent}% of its load in the last {}",
+        visits.name(visit.id),
+        escape(&load.name),
+        seconds(busy.window_ms)
+    );
+    let remedy = format!("run {} to see its methods and prefixes", visits.etcdctl("top"));
+    Some(Warning.of("busy-client", problem, &remedy))
+}
+
+fn audit(visits: &Visits, visit: &Visit) -> Option<Finding> {
+    let error = Some(&visit.told.audit_error).filter(|error| !error.is_empty())?;
+    let problem = format!("{} cannot write its audit log: {error}", visits.name(visit.id));
+    let remedy = "free or repair the disk of --audit-log-path; until then the member drops records \
+                  or rejects requests, as --audit-log-on-failure specifies";
+    Some(Warning.of("audit-fails", problem, remedy))
+}

@@ -1,0 +1,98 @@
+//! `quota`: lists and changes the size limits of key prefixes (docs/operate/isolation.md).
+
+use api::oxetcdpb::{Quota, QuotaUse, SetQuotaRequest};
+use go_flags::{
+    Command, Group, Invocation,
+    exit::{Failure, Outcome},
+};
+use go_text::size::{self, bytes};
+use top::QuotaRow;
+
+use super::replication::failure;
+use crate::{
+    printer::{Record, Records, Value},
+    session::Session,
+};
+
+/// `quota`.
+pub(crate) static COMMAND: Command = Command::parent(
+    "quota <subcommand>",
+    "Manages the size limits of key prefixes: `etcdctl quota --help` lists subcommands",
+    &[
+        &Command::new("list", "Lists the prefix quotas and how full they are", list),
+        &Command::new(
+            "set <prefix> <size>",
+            "Limits a prefix for the whole cluster, overriding the members' flags; 0 means no limit",
+            set,
+        ),
+        &Command::new(
+            "remove <prefix>",
+            "Removes a quota made with set, so that the members' flags apply again",
+            remove,
+        ),
+    ],
+)
+.long(
+    "Manages prefix quotas. Puts under a prefix that has reached its limit are rejected; deletes \
+     and other\nprefixes are not affected. Sizes include history, so only a compaction frees \
+     space. In a prefix such\nas '/tenants/*/', the asterisk gives each matching prefix its own \
+     limit. A size has a unit, as in 512MiB.",
+)
+.group(Group::Own);
+
+fn list(invocation: &Invocation) -> Outcome {
+    if !invocation.args().is_empty() {
+        return Err(Failure::bad_args("quota list does not accept arguments"));
+    }
+    let session = Session::open(invocation)?;
+    let response = session.run(session.timed_client()?.quotas());
+    let response = response.map_err(|error| failure("the endpoint", &error))?;
+    print(&session, &response.quotas, "No prefix has a quota.\n")
+}
+
+fn set(invocation: &Invocation) -> Outcome {
+    let [pattern, limit] = invocation.args() else {
+        return Err(Failure::bad_args("quota set requires a prefix and a size, such as 512MiB"));
+    };
+    let limit = size::parse(&String::from_utf8_lossy(limit)).map_err(Failure::bad_args)?;
+    change(invocation, Quota { pattern: pattern.clone().into(), limit }, false)
+}
+
+fn remove(invocation: &Invocation) -> Outcome {
+    let [pattern] = invocation.args() else {
+        return Err(Failure::bad_args("quota remove requires a prefix"));
+    };
+    change(invocation, Quota { pattern: pattern.clone().into(), limit: 0 }, true)
+}
+
+/// Sends a change, and prints the quota that is in effect for its pattern afterwards.
+fn change(invocation: &Invocation, quota: Quota, remove: bool) -> Outcome {
+    let session = Session::open(invocation)?;
+    let request = SetQuotaRequest { quota: Some(quota.clone()), remove };
+    let response = session.run(session.timed_client()?.set_quota(request));
+    let mut uses = response.map_err(|error| failure("the endpoint", &error))?.quotas;
+    uses.retain(|used| used.quota.as_ref().is_some_and(|it| it.pattern == quota.pattern));
+    print(&session, &uses, &format!("Removed the quota of {}.\n", top::text(&quota.pattern)))
+}
+
+fn print(session: &Session, uses: &[QuotaUse], if_none: &str) -> Outcome {
+    let (mut records, mut text) = (Vec::new(), String::new());
+    for row in uses.iter().map(QuotaRow::from) {
+        let (state, source) = (row.state(), if row.run_time { "etcdctl" } else { "flag" });
+        let of = row.percent().map(|percent| format!(" of {} ({percent}%)", bytes(row.limit)));
+        let by =
+            if row.pattern == row.prefix { String::new() } else { format!(" for {}", row.pattern) };
+        let (prefix, size, of) = (&row.prefix, bytes(row.bytes), of.unwrap_or_default());
+        text += &format!("{prefix} uses {size}{of}: {state}, set by {source}{by}\n");
+        let columns = vec![
+            ("prefix", Value::Text(row.prefix)),
+            ("bytes", Value::Bytes(row.bytes)),
+            ("limit", Value::Bytes(row.limit)),
+            ("state", Value::Text(state.to_owned())),
+            ("pattern", Value::Text(row.pattern)),
+            ("source", Value::Text(source.to_owned())),
+        ];
+        records.push(Record { columns, details: Vec::new() });
+    }
+    Records::Told(&records, if text.is_empty() { if_none } else { &text }).print(session.format())
+}

@@ -1,0 +1,134 @@
+//! `top`: shows which clients, prefixes and methods load the cluster, and what fills it
+//! (docs/operate/isolation.md).
+
+mod screen;
+
+use std::io::{IsTerminal, Write, stdout};
+
+use go_flags::{
+    Command, Group, Invocation,
+    exit::{Code, Failure, Outcome},
+    flag::{Flag, Kind},
+    format::Format,
+};
+use top::{Gatherer, Order, Report};
+use tracing::subscriber::{NoSubscriber, set_default};
+
+use crate::session::Session;
+
+/// `top`.
+pub(crate) static COMMAND: Command = Command::new(
+    "top",
+    "Shows the busiest clients, prefixes and methods, and the largest prefixes",
+    run,
+)
+.long(
+    "Shows the load of the last 10 to 15 seconds on all members, the sizes and quotas of \
+             prefixes, and\nrecent slow requests. In a terminal it refreshes until it is \
+             interrupted; otherwise it prints one\nreport. With authentication enabled, it \
+             requires the root role.",
+)
+.flags(&[
+    Flag::new("sort-by", Kind::Text, "rank by cost, requests, bytes, watchers or leases")
+        .default("cost")
+        .hints(&["cost", "requests", "bytes", "watchers", "leases"]),
+    Flag::new(
+        "limit",
+        Kind::Uint,
+        "rows in each list; 0 means 10, or as many as fit in the terminal",
+    ),
+    Flag::new("interval", Kind::Duration, "time between reports").default("2s"),
+    Flag::new("count", Kind::Uint, "number of reports to print; 0 means no limit"),
+])
+.group(Group::Own);
+
+const LIMIT_DEFAULT: usize = 10;
+/// Moves the cursor to the top left corner and clears the screen.
+const CLEAR: &str = "\x1b[H\x1b[J";
+
+fn run(invocation: &Invocation) -> Outcome {
+    if !invocation.args().is_empty() {
+        return Err(Failure::bad_args("top does not accept arguments"));
+    }
+    let flags = invocation.flags();
+    let order = order(flags.text("sort-by"))?;
+    if flags.duration("interval").is_zero() {
+        return Err(Failure::bad_args("--interval must be positive"));
+    }
+    let session = Session::open(invocation)?;
+    let is_json = match session.format() {
+        Format::Json => true,
+        Format::Simple | Format::Table => false,
+        Format::Fields => return Err(Format::unsupported("fields")),
+        Format::Protobuf => return Err(Format::unsupported("protobuf")),
+    };
+    // Members that fail are listed in the report, which the client's log messages would garble.
+    let _quiet = (!session.flags().bool("debug")).then(|| set_default(NoSubscriber::new()));
+    let is_terminal = !is_json && stdout().is_terminal();
+    let count = if is_terminal || flags.changed("count") { flags.uint("count") } else { 1 };
+    let is_live = is_terminal && count != 1;
+    let limit = usize::try_from(flags.uint("limit")).ok().filter(|limit| *limit > 0);
+    let spec = session.spec();
+    let mut gatherer = Gatherer::new(spec.config()?, spec.endpoints.clone(), session.timeout());
+    for number in 1.. {
+        let samples = session.run(gatherer.gather());
+        let report = |limit| top::merge(&samples, order, limit);
+        let whole = report(limit.unwrap_or(LIMIT_DEFAULT));
+        if number == 1 {
+            require_a_member(&whole)?;
+        }
+        let text = match terminal_size().filter(|_| is_live) {
+            _ if is_json => serde_json::to_string(&whole).map_err(Failure::error)? + "\n",
+            Some(size) => CLEAR.to_owned() + &screen::fitted(report, limit, size),
+            None => screen::render(&whole, usize::MAX) + if count == 1 { "" } else { "\n" },
+        };
+        let mut out = stdout().lock();
+        out.write_all(text.as_bytes())?;
+        out.flush()?;
+        if number == count {
+            break;
+        }
+        session.run(async { tokio::time::sleep(flags.duration("interval")).await });
+    }
+    Ok(())
+}
+
+fn order(name: &str) -> Result<Order, Failure> {
+    Ok(match name {
+        "cost" => Order::Cost,
+        "requests" => Order::Requests,
+        "bytes" => Order::Bytes,
+        "watchers" => Order::Watchers,
+        "leases" => Order::Leases,
+        _ => {
+            return Err(Failure::bad_args(format!(
+                "invalid --sort-by {name:?}: expected cost, requests, bytes, watchers or leases"
+            )));
+        }
+    })
+}
+
+/// Fails with each member's reason if none has reported.
+fn require_a_member(report: &Report) -> Outcome {
+    let has = |state| report.members.iter().any(|member| member.state == state);
+    if has("ok") {
+        return Ok(());
+    }
+    let reasons = report.members.iter().map(|it| format!("{}: {}", it.endpoint, it.error));
+    let hint = if has("denied") { "; top requires a user with the root role" } else { "" };
+    let reasons = reasons.collect::<Vec<_>>().join("; ");
+    let message = format!("no member reported its usage ({reasons}){hint}");
+    Err(match has("denied") || has("not-supported") {
+        true => Failure::error(message),
+        false => Failure::new(Code::BadConnection, message),
+    })
+}
+
+/// Returns the columns and rows of the terminal.
+fn terminal_size() -> Option<(usize, usize)> {
+    let mut size = libc::winsize { ws_row: 0, ws_col: 0, ws_xpixel: 0, ws_ypixel: 0 };
+    // SAFETY: this request writes one `winsize`, and the pointer is valid for the call.
+    let result = unsafe { libc::ioctl(libc::STDOUT_FILENO, libc::TIOCGWINSZ, &raw mut size) };
+    (result == 0 && size.ws_col > 0 && size.ws_row > 0)
+        .then(|| (size.ws_col.into(), size.ws_row.into()))
+}
