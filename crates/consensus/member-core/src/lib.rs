@@ -11,6 +11,7 @@ pub mod autopilot;
 pub mod consensus;
 pub mod defrag;
 mod disk;
+pub mod fair;
 pub mod history;
 pub mod lookout;
 pub mod order;

@@ -7,6 +7,9 @@ use tonic::body::Body;
 
 use crate::{body::Incoming, h2::call::Call};
 
+/// A part of an application's memory budget, which is returned when this is dropped.
+pub type Held = Box<dyn Send + Sync>;
+
 /// Responds to the requests of connections. Each connection has its own clone.
 pub trait Application: Clone + Send + Sync + Unpin + 'static {
     /// A unary gRPC method that [`Application::answer`] serves.
@@ -24,6 +27,17 @@ pub trait Application: Clone + Send + Sync + Unpin + 'static {
 
     /// Serves a call on the fast path, once its message has arrived.
     fn answer(&self, method: Self::Method, call: Call) -> Next;
+
+    /// Reserves memory for a fast-path message that is still arriving. If that is refused, the call is
+    /// passed to [`Application::answer`] at once, marked by [`Call::is_refused`].
+    fn hold_message(&self, _bytes: usize) -> Option<Held> {
+        Some(Box::new(()))
+    }
+
+    /// Counts the memory of a write buffer that waits for the socket.
+    fn hold_buffer(&self, _bytes: usize) -> Held {
+        Box::new(())
+    }
 
     /// Resolves when the server shuts down. Requests in flight are finished, and then connections
     /// close.

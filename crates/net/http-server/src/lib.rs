@@ -22,7 +22,7 @@ pub mod reply;
 mod testing;
 
 pub use self::h2::{call::Call, client::connect, exchange::has_room};
-pub use application::{Application, Next};
+pub use application::{Application, Held, Next};
 pub use authority::INVALID_AUTHORITY;
 pub use body::Incoming;
 pub use connection::{Broken, Settings, Versions, serve};

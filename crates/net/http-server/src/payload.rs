@@ -24,6 +24,34 @@ pub enum Payload {
     },
 }
 
+/// Returns `data` in a form that keeps `guard` alive until the last of its bytes is dropped, which is
+/// when they have been written to the connection.
+pub fn keeping(data: Bytes, guard: impl Send + 'static) -> Bytes {
+    struct Owner<G> {
+        data: Bytes,
+        _guard: G,
+    }
+    impl<G> AsRef<[u8]> for Owner<G> {
+        fn as_ref(&self) -> &[u8] {
+            &self.data
+        }
+    }
+    Bytes::from_owner(Owner { data, _guard: guard })
+}
+
+impl Payload {
+    /// Keeps `guard` alive until the payload has been written or dropped.
+    pub fn keep(&mut self, guard: impl Send + 'static) {
+        let last = match self {
+            Payload::Whole(bytes) => Some(bytes),
+            Payload::Parts { parts, .. } => parts.back_mut(),
+        };
+        if let Some(last) = last {
+            *last = keeping(std::mem::take(last), guard);
+        }
+    }
+}
+
 impl From<Bytes> for Payload {
     fn from(bytes: Bytes) -> Payload {
         Payload::Whole(bytes)

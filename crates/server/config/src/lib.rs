@@ -17,6 +17,7 @@ mod flags;
 mod gates;
 mod help;
 mod host;
+mod isolation;
 pub mod meant;
 mod parse;
 mod reference;

@@ -141,6 +141,12 @@ settings! {
     copy autopilot: bool = false;
     /// `--autopilot-dead-after`.
     copy autopilot_dead_after: GoDuration = GoDuration::from_secs(5 * 60);
+    /// `--fair-queuing`.
+    copy fair_queuing: bool = true;
+    /// `--client-weights`, as `CLIENT=WEIGHT`.
+    keep client_weights: Vec<String> = Vec::new();
+    /// `--client-memory-bytes`, or 0 for a share of the available memory.
+    copy client_memory_bytes: u64 = 0;
     /// `--leader-priority`.
     copy leader_priority: i64 = 0;
     /// `--autopilot-start-within`.

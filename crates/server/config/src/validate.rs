@@ -60,6 +60,7 @@ pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), St
             return Err(format!("--{name} must not be negative (set to {time})"));
         }
     }
+    crate::isolation::check(config)?;
     check_backup(config, notices)?;
     if config.name == DEFAULT_NAME {
         let text = "it isn't recommended to use default name, please set a value for --name. \

@@ -36,6 +36,20 @@ impl Failure {
         Failure { code, message, known: None }
     }
 
+    /// Returns whether a response was refused because of its size.
+    pub fn is_too_large(&self) -> bool {
+        self.code == Code::ResourceExhausted && self.known.is_none()
+    }
+
+    /// Adapts the failure to read a response to a write that has already been applied.
+    pub fn after_write(self) -> Failure {
+        if !self.is_too_large() {
+            return self;
+        }
+        let text = format!("{}; any writes of this request have been applied", self.message);
+        Failure::new(self.code, text.into())
+    }
+
     /// Returns the exact text that the client receives.
     pub fn message(&self) -> &str {
         &self.message

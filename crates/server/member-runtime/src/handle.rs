@@ -166,12 +166,12 @@ impl Handle {
         &self.inner.forwards
     }
 
-    /// Returns the registry of connected clients.
+    /// Returns the connected clients, with their queues and their memory budget.
     pub fn clients(&self) -> &Arc<Clients> {
         &self.inner.clients
     }
 
-    /// Returns the threads and the memory budget for large range reads.
+    /// Returns the threads for long range reads.
     pub fn lists(&self) -> &Arc<RangeReaders> {
         &self.inner.lists
     }

@@ -9,6 +9,7 @@
 mod accounting;
 pub mod audit;
 pub mod auth;
+mod available;
 pub mod backup;
 pub mod calls;
 pub mod clock;

@@ -17,8 +17,10 @@ pub const LOGINS_AT_ONCE_MAX: usize = 64;
 /// many before them.
 pub(crate) const PASSWORDS_KEPT_MAX: usize = 32_768;
 
-/// Bytes of long answers on their way to clients that take them, from which on no further one is begun.
-pub const LONG_ANSWERS_BYTES: usize = 16 << 20;
+/// The keys that an entry may visit, and the bytes that it may read, only for its response. Longer reads
+/// leave the apply thread.
+pub(crate) const APPLY_READ_KEYS: usize = 1024;
+pub(crate) const APPLY_READ_BYTES: usize = 64 << 10;
 
 /// Bytes of the body of a request of the v2 API, as Go's forms have it.
 pub const V2_BODY_BYTES_MAX: usize = 10 << 20;
@@ -68,6 +70,12 @@ pub struct Limits {
     pub batch_linger: Duration,
     /// New entries at once from which on a member without others saves and applies on several threads.
     pub one_thread_entries_max: usize,
+    /// The memory budget of all clients (`--client-memory-bytes`).
+    pub client_memory_bytes: usize,
+    /// Bytes of applied entries that stay in memory for followers that lag.
+    pub raft_log_bytes_max: usize,
+    /// Unflushed bytes of the window at which large writes of clients wait.
+    pub window_bytes_wait: usize,
     /// Unflushed bytes of the window before proposals are refused.
     pub window_bytes_max: usize,
     /// Unflushed bytes of the window that make the storage thread commit at once.
@@ -120,6 +128,7 @@ impl Limits {
         let election_timeout = Duration::from_millis(config.election_timeout_ms());
         // A gRPC message has a length of 32 bits. The bound also keeps sums of sizes from overflowing.
         let request_bytes_max = config.max_request_bytes().min(u32::MAX.into()) as usize;
+        let memory = crate::available::memory_bytes();
         Limits {
             quota: apply::Quota::new(config.quota_backend_bytes()),
             quota_bytes: match config.quota_backend_bytes() {
@@ -143,6 +152,12 @@ impl Limits {
             // With 300 clients, whose batches are smaller, one thread measured no slower than several. With more,
             // only several keep `apply_gap_max`: one thread has applied whatever is committed.
             one_thread_entries_max: 200,
+            client_memory_bytes: match config.client_memory_bytes() {
+                0 => memory / 4,
+                bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
+            },
+            raft_log_bytes_max: (memory / 16).min(256 << 20),
+            window_bytes_wait: (memory / 16).clamp(32 << 20, 224 << 20),
             window_bytes_max: 256 << 20,
             window_bytes_flush: 16 << 20,
             window_ops_flush: usize::try_from(config.backend_commit_ops()).unwrap_or(10_000),

@@ -6,6 +6,7 @@ pub mod exposition;
 mod gauges;
 mod grpc;
 mod histogram_cache;
+pub(crate) mod isolation;
 mod network;
 mod oversight;
 mod process;
@@ -78,6 +79,7 @@ pub struct Metrics {
     pub autopilot: series::Autopilot,
     /// Calls of gRPC.
     pub grpc: GrpcMetrics,
+    pub(crate) isolation: isolation::Isolation,
     pub(crate) leases: Leases,
     pub(crate) compactions: Compactions,
     /// Timings of the responses that watch streams send.
@@ -190,6 +192,7 @@ impl Metrics {
         let r = Registry::new();
         Metrics {
             grpc: GrpcMetrics::new(&r, config.metrics() == "extensive"),
+            isolation: isolation::Isolation::new(&r),
             leases: Leases::new(&r),
             compactions: Compactions::new(&r),
             sends: Sends::new(&r),

@@ -4,6 +4,7 @@
 //! request and is expensive to move, so the frequent kinds are encoded directly from a [`Proposal`].
 
 mod raft_control;
+pub(crate) mod turns;
 
 use std::{
     sync::Arc,
@@ -25,7 +26,7 @@ use prometheus::IntGauge;
 use prost::{Message, encoding::message};
 
 use crate::{
-    calls::{self, Asked},
+    calls::{self, Asked, Clients},
     clock,
     failure::Failure,
     inbox::Inbox,
@@ -152,13 +153,16 @@ pub struct Proposer {
     window: Arc<Window>,
 }
 
-/// Periodically fails the requests that have timed out. Never returns.
-pub async fn expire_waits(proposer: Arc<Proposer>) {
+/// Periodically fails the requests that have timed out, and closes connections that have stalled with
+/// memory that others need. Never returns.
+pub async fn expire_waits(proposer: Arc<Proposer>, clients: Arc<Clients>) {
     let mut ticks = tokio::time::interval(EXPIRY);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        proposer.waiters.expire(proposer.status.clock().now_ms());
+        let now_ms = proposer.status.clock().now_ms();
+        proposer.waiters.expire(now_ms);
+        clients.sweep(now_ms);
     }
 }
 
@@ -290,7 +294,7 @@ impl Proposer {
         match ended {
             Ended::Answered(outcome) => {
                 diagnostics::trace::event("Receive raft result");
-                outcome.inspect(|response| self.observers.applied(response))
+                outcome.inspect(|response| self.observers.applied(response.written()))
             }
             Ended::Dropped => Err(Error::Stopped.into()),
             Ended::Expired => {

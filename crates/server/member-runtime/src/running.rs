@@ -26,10 +26,12 @@ use tokio::sync::Semaphore;
 use wal::Wal;
 
 use crate::{
-    auth, backup, damaged,
+    auth, backup,
+    calls::Clients,
+    damaged,
     handle::{Handle, Inner},
     inbox::Inbox,
-    limits::Limits,
+    limits::{APPLY_READ_BYTES, APPLY_READ_KEYS, Limits},
     lists::RangeReaders,
     member_status::MemberStatus,
     observers::Observers,
@@ -146,7 +148,8 @@ impl Threads {
         }
         start_network(handle, options, &parts.remotes, &parts.founders);
         storage_loop::refresh_size(handle.store());
-        let Parts { member, machine, wal, recovered, members, .. } = parts;
+        let Parts { member, mut machine, wal, recovered, members, .. } = parts;
+        machine.defer_reads_above(APPLY_READ_KEYS, APPLY_READ_BYTES);
         let at = (recovered.applied, Term(recovered.hard_state.term));
         let cuts = Cuts::new(recovered.snapshot.0, options.limits.snapshot_count);
         let storage = Arc::new(Inbox::new(usize::MAX));
@@ -235,7 +238,8 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
     let status = Arc::new(MemberStatus::new(*member, *cluster, progress, shared, limits.clone()));
     let observers = Arc::new(Observers::start(name, config, limits.slow_apply));
     observers.audit().open(name, config)?;
-    let clients = Arc::new(crate::calls::Clients::default());
+    let metrics = observers.metrics().isolation.clone();
+    let clients = Arc::new(Clients::new(config, limits, RangeReaders::threads(), metrics));
     clients.set_consumer(observers.clone());
     let window = Arc::new(backend::Window::new());
     let node_inbox = Arc::new(Inbox::new(limits.node_inbox_max));
@@ -275,7 +279,10 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
         snap_dir: options.snap_dir.clone(),
         fs: options.fs.clone(),
         clients,
-        lists: Arc::new(RangeReaders::start().context("failed to start the reader threads")?),
+        lists: Arc::new(
+            RangeReaders::start(limits.request_timeout)
+                .context("failed to start the reader threads")?,
+        ),
         backup: Arc::default(),
     }))
 }
@@ -354,6 +361,7 @@ fn node_loop(
     let config = raft_node::Config {
         election_tick: election_ticks(options),
         pre_vote: options.pre_vote,
+        max_log_bytes: options.limits.raft_log_bytes_max as u64,
         waiting_timeout_ms: options.limits.request_timeout.as_millis() as u64,
         ..raft_node::Config::new(member, rand::rng().random())
     };

@@ -10,8 +10,13 @@ use tokio::time::{MissedTickBehavior, interval};
 use v2store::{Code, Event};
 
 use crate::{
-    clock, failure::Failure, handle::Handle, member_status::MemberStatus, observers::Observers,
-    proposal::Proposer, store_handle::StoreHandle,
+    clock,
+    failure::Failure,
+    handle::Handle,
+    member_status::MemberStatus,
+    observers::Observers,
+    proposal::{Proposer, turns::Demand},
+    store_handle::StoreHandle,
 };
 
 /// The port that reads and changes the keys of the v2 API.
@@ -75,7 +80,10 @@ impl V2Keys {
         let grows = matches!(&request.method[..], b"PUT" | b"POST");
         let cost = if grows { request.path.len() + request.val.len() } else { 0 };
         self.store.check_quota(cost as u64).await?;
-        match self.through_raft(request).await? {
+        let turn = self.proposer.take_turn(Demand::of_bytes(cost)).await?;
+        let outcome = self.through_raft(request).await;
+        self.proposer.end_turn(turn, outcome.is_ok());
+        match outcome? {
             Response::V2(answer) => answer.map_err(V2Failure::Store),
             other => panic!("a request of the v2 API is answered with an event: {other:?}"),
         }

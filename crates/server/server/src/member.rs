@@ -114,7 +114,10 @@ impl Member {
             )));
         }
         // Requests still time out during shutdown, so this task outlives the others.
-        let expiring = member_runtime::proposal::expire_waits(handle.proposer().clone());
+        let expiring = member_runtime::proposal::expire_waits(
+            handle.proposer().clone(),
+            handle.clients().clone(),
+        );
         let expiring = handle.tasks().spawn(executor::guard_task(expiring));
         let mut tasks = tokio::task::JoinSet::new();
         for bound in listeners.clients {

@@ -14,13 +14,14 @@ use mvcc::ReadError;
 
 /// The store as it is before a transaction.
 pub(crate) trait Before {
-    /// The keys of a range, as far as comparing with `target` needs them: revisions and version
-    /// always, lease and value when they are the target; perhaps without the key itself.
-    fn keys(
+    /// Returns whether every key of a range passes `test`, and stops at the first that fails. `test`
+    /// always sees the revisions and the version, and sees the lease or the value if that is `target`.
+    fn all_keys(
         &self,
         range: &KeyRange,
         target: Option<CompareTarget>,
-    ) -> Result<Vec<KeyValue>, ReadError>;
+        test: &mut dyn FnMut(&KeyValue) -> bool,
+    ) -> Result<bool, ReadError>;
 
     /// Whether a range of the transaction may read this revision.
     fn check_revision(&self, revision: i64) -> Result<(), ReadError>;
@@ -41,15 +42,19 @@ pub(crate) fn all_hold(compares: &[Compare], before: &dyn Before) -> Result<bool
 
 /// A guard holds for a range when it holds for each key in it. A missing key compares as zeros, but
 /// has no value to compare.
-fn holds(compare: &Compare, before: &dyn Before) -> Result<bool, ReadError> {
+pub(crate) fn holds(compare: &Compare, before: &dyn Before) -> Result<bool, ReadError> {
     let range = KeyRange::new(compare.key.clone(), compare.range_end.clone());
     let target = CompareTarget::try_from(compare.target).ok();
-    let keys = before.keys(&range, target)?;
-    if keys.is_empty() {
+    let mut is_empty = true;
+    let all = before.all_keys(&range, target, &mut |key| {
+        is_empty = false;
+        matches(compare, target, key)
+    })?;
+    if is_empty {
         let absent = KeyValue::default();
         return Ok(target != Some(CompareTarget::Value) && matches(compare, target, &absent));
     }
-    Ok(keys.iter().all(|key| matches(compare, target, key)))
+    Ok(all)
 }
 
 /// Compares one key. A target union of another kind than the target counts as zero or empty; an

@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 
 use crate::{
     ApplyError, Response, Shared,
+    deferred::Reads,
     outcome::{Effects, header},
 };
 
@@ -38,6 +39,7 @@ pub(crate) fn range(shared: &Shared, request: &RangeRequest) -> Result<Response,
 pub(crate) fn put(
     shared: &Shared,
     request: &PutRequest,
+    mut reads: Reads,
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
     check_lease(shared.lessor(), request)?;
@@ -45,21 +47,22 @@ pub(crate) fn put(
     if needs_previous(request) && txn.key_meta(&request.key).is_none() {
         return Err(Error::KeyNotFound.into());
     }
-    let response = put_in(&mut txn, shared.lessor(), request);
+    let response = put_in(&mut txn, shared.lessor(), request, &mut reads);
     out.changes = txn.end();
-    Ok(Response::Put(response?))
+    Ok(reads.respond(shared.store(), Response::Put(response?)))
 }
 
 /// Deletes keys.
 pub(crate) fn delete_range(
     shared: &Shared,
     request: &DeleteRangeRequest,
+    mut reads: Reads,
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let mut txn = shared.store().write(&mut out.ops);
-    let response = delete_in(&mut txn, shared.lessor(), request);
+    let response = delete_in(&mut txn, shared.lessor(), request, &mut reads);
     out.changes = txn.end();
-    Ok(Response::DeleteRange(response?))
+    Ok(reads.respond(shared.store(), Response::DeleteRange(response?)))
 }
 
 /// Returns whether a put keeps the previous value or lease, in which case the key must exist.
@@ -85,9 +88,11 @@ pub(crate) fn put_in(
     txn: &mut WriteTxn<'_>,
     lessor: &Mutex<::lease::Lessor>,
     request: &PutRequest,
+    reads: &mut Reads,
 ) -> Result<PutResponse, ReadError> {
-    let looks_back = needs_previous(request) || request.prev_kv;
-    let before = if looks_back { txn.key_meta(&request.key) } else { None };
+    let previous = request.prev_kv.then(|| RangeQuery::new(KeyRange::Single(request.key.clone())));
+    let previous = reads.next(txn, previous);
+    let before = if needs_previous(request) { txn.key_meta(&request.key) } else { None };
     assert!(
         before.is_some() || !needs_previous(request),
         "apply: a put that keeps what was before is checked before the first write"
@@ -102,9 +107,7 @@ pub(crate) fn put_in(
     };
     let replaced = txn.put(request.key.clone(), value, lease);
     move_lease(lessor, &request.key, replaced.map_or(NO_LEASE, |meta| meta.lease), lease);
-    let shown = before.filter(|_| request.prev_kv);
-    let prev_kv = shown.map(|meta| stored(txn, meta.modified)).transpose()?;
-    Ok(PutResponse { header: header(txn.revision()), prev_kv })
+    Ok(PutResponse { header: header(txn.revision()), prev_kv: previous?.kvs.pop() })
 }
 
 /// Deletes keys within a transaction. They are deleted even if reading their values for the response
@@ -113,18 +116,15 @@ pub(crate) fn delete_in(
     txn: &mut WriteTxn<'_>,
     lessor: &Mutex<::lease::Lessor>,
     request: &DeleteRangeRequest,
+    reads: &mut Reads,
 ) -> Result<DeleteRangeResponse, ReadError> {
     let range = KeyRange::new(request.key.clone(), request.range_end.clone());
+    let previous = reads.next(txn, request.prev_kv.then(|| RangeQuery::new(range.clone())));
     let deleted = txn.delete_range(&range);
     for gone in &deleted {
         move_lease(lessor, &gone.key, gone.meta.lease, NO_LEASE);
     }
-    let prev_kvs = match request.prev_kv {
-        true => {
-            deleted.iter().map(|gone| stored(txn, gone.meta.modified)).collect::<Result<_, _>>()?
-        }
-        false => Vec::new(),
-    };
+    let prev_kvs = previous?.kvs;
     let deleted = deleted.len() as i64;
     Ok(DeleteRangeResponse { header: header(txn.revision()), deleted, prev_kvs })
 }
@@ -153,7 +153,7 @@ fn move_lease(lessor: &Mutex<::lease::Lessor>, key: &[u8], from: LeaseId, to: Le
     }
 }
 
-/// Reads the key-value at a revision from the key index, for a response.
+/// Reads the key-value at a revision from the key index.
 fn stored(txn: &WriteTxn<'_>, revision: Revision) -> Result<RawKeyValue, ReadError> {
     let what = "the backend has no value for a revision in the key index";
     let missing = || backend::Error::Corrupt { bucket: backend::Bucket::Key.name(), what };

@@ -22,6 +22,7 @@ mod cluster;
 mod compact;
 mod compare;
 mod conf_change;
+mod deferred;
 mod kv;
 mod lease;
 mod machine;
@@ -37,7 +38,7 @@ pub mod validate;
 
 pub use alarm::Alarms;
 pub use machine::{Config, Context, OpenError, StateMachine};
-pub use outcome::{Applied, ApplyError, Effect, Response};
+pub use outcome::{Applied, ApplyError, Effect, Response, Unfinished};
 pub use payload::{Payload, PayloadError, RequestKind};
 pub use permit::Permit;
 pub use quota::Quota;

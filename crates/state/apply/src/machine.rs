@@ -13,10 +13,13 @@ use api::{
     raftpb::Entry,
 };
 use backend::{Backend, schema};
+use mvcc::Meter;
 
 use crate::{
     Alarms, Applied, ApplyError, Effect, Payload, Permit, Response, Shared, alarm, auth, cluster,
-    compact, conf_change, kv, lease,
+    compact, conf_change,
+    deferred::Reads,
+    kv, lease,
     outcome::Effects,
     quota::{self, Quota},
     txn, v2,
@@ -98,6 +101,8 @@ pub struct StateMachine {
     applied: RaftIndex,
     /// Whether the initial auth revision has been written. If not, it is written with the next entry.
     auth_revision_saved: bool,
+    /// The allowance of each entry for the reads in its response.
+    reads: Meter,
 }
 
 impl StateMachine {
@@ -125,8 +130,15 @@ impl StateMachine {
             quota,
             applied: consistent.0,
             auth_revision_saved: false,
+            reads: Meter::up_to(usize::MAX),
         };
         Ok((machine, consistent))
+    }
+
+    /// Limits the keys that an entry visits and the bytes that it reads only for its response. An entry
+    /// that needs more returns [`Response::Unfinished`]. This never changes what is written.
+    pub fn defer_reads_above(&mut self, keys: usize, bytes: usize) {
+        self.reads = Meter::trial(keys, bytes);
     }
 
     /// Returns the handles through which other threads read the state.
@@ -232,6 +244,7 @@ impl StateMachine {
         out: &mut Effects,
     ) -> Result<Response, ApplyError> {
         let shared = &self.shared;
+        let reads = || Reads::new(self.reads.clone());
         if let Some(set) = &request.cluster_version_set {
             Ok(cluster::set_version(shared, set, out))
         } else if let Some(set) = request.cluster_member_attr_set.take() {
@@ -244,11 +257,11 @@ impl StateMachine {
             // A range changes nothing, so it is read only if a client waits for it.
             if context.has_waiter { kv::range(shared, range) } else { Ok(Response::Empty) }
         } else if let Some(put) = &request.put {
-            kv::put(shared, put, out)
+            kv::put(shared, put, reads(), out)
         } else if let Some(delete) = &request.delete_range {
-            kv::delete_range(shared, delete, out)
+            kv::delete_range(shared, delete, reads(), out)
         } else if let Some(txn) = &request.txn {
-            txn::write(shared, txn, context.has_waiter, out)
+            txn::write(shared, txn, context.has_waiter, reads(), out)
         } else if let Some(compaction) = &request.compaction {
             compact::compact(shared, compaction, out)
         } else if let Some(grant) = &request.lease_grant {

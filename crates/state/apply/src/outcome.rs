@@ -11,7 +11,7 @@ use api::{
 };
 use backend::Op;
 use membership::{Member, Version};
-use mvcc::ReadError;
+use mvcc::{Pin, RangeQuery, ReadError};
 
 /// Everything that results from applying one entry.
 #[derive(Debug)]
@@ -62,6 +62,19 @@ pub enum Response {
     Members(Vec<Member>),
     /// The result of a request of the v2 API.
     V2(Result<Arc<v2store::Event>, v2store::Error>),
+    /// The response to a put, a deletion or a transaction that still lacks long reads. It occurs only
+    /// after [`StateMachine::defer_reads_above`](crate::StateMachine::defer_reads_above).
+    Unfinished(Box<Unfinished>),
+}
+
+/// A response and the reads that complete it. `deferred.rs` has its methods.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Unfinished {
+    pub(crate) response: Response,
+    pub(crate) places: Vec<usize>,
+    pub(crate) queries: Vec<RangeQuery>,
+    /// Keeps the revisions of the queries readable.
+    pub(crate) pin: Option<Arc<Pin>>,
 }
 
 /// A side effect that the member runs after an entry.

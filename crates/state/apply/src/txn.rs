@@ -15,7 +15,7 @@ use api::{
 };
 use mvcc::ReadError;
 
-pub use read_only::read_only;
+pub use read_only::{ReadOnly, read_only};
 pub(crate) use write::write;
 
 use crate::{

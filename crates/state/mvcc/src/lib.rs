@@ -18,6 +18,7 @@
 mod checkpoint;
 mod error;
 mod index;
+mod meter;
 mod query;
 mod raw;
 mod recent;
@@ -30,11 +31,12 @@ pub use backend::Error;
 pub use checkpoint::{CheckpointDir, CheckpointError, Origin, rules::CheckpointRules};
 pub use error::ReadError;
 pub use index::KeyMeta;
+pub use meter::{Meter, SELECTED_KEY_BYTES};
 pub use query::{RangeAnswer, RangeQuery, SortOrder, SortTarget};
 pub use recent::RecentLimits;
 pub use sizes::{Listing, Size, Sizes};
 pub use store::{
-    CheckpointStep, Checkpointer, Compaction, CompactionStep, Deleted, HashKv, Opened, Replaced,
-    SizeStep, Stats, Store, WriteTxn, revision_of,
+    CheckpointStep, Checkpointer, Compaction, CompactionStep, Deleted, HashKv, Opened, Pin,
+    Replaced, SizeStep, Stats, Store, WriteTxn, revision_of,
 };
 pub use threads::Threads;

@@ -63,6 +63,10 @@ pub struct RangeQuery {
     pub min_create_revision: i64,
     /// Leave out keys created after this revision; 0 for none.
     pub max_create_revision: i64,
+    /// Reads in the middle of the transaction at `revision`: only this many of its changes are visible.
+    pub changes_visible: Option<i64>,
+    /// The generation of a [`Pin`](crate::Pin) that keeps everything that the read needs.
+    pub pinned: Option<u64>,
 }
 
 impl RangeQuery {
@@ -81,15 +85,33 @@ impl RangeQuery {
             max_mod_revision: 0,
             min_create_revision: 0,
             max_create_revision: 0,
+            changes_visible: None,
+            pinned: None,
         }
     }
 
+    /// Narrows the range to the keys after `last`, which the previous page ended with.
+    pub fn continue_after(&mut self, last: &RawKeyValue) {
+        let last = last.decode().expect("stored key-values decode").key;
+        let start = [&last[..], &[0]].concat().into();
+        self.range = match &self.range {
+            KeyRange::Span(_, end) => KeyRange::Span(start, end.clone()),
+            KeyRange::From(_) | KeyRange::Single(_) => KeyRange::From(start),
+        };
+    }
+
     /// Whether some keys of the range may be left out.
-    pub(crate) fn has_filters(&self) -> bool {
+    pub fn has_filters(&self) -> bool {
         self.min_mod_revision != 0
             || self.max_mod_revision != 0
             || self.min_create_revision != 0
             || self.max_create_revision != 0
+    }
+
+    /// Returns whether the first keys of the range make up the answer, so that a read can stop at its
+    /// limit. Without a direction, etcd applies the limit in key order and sorts afterwards.
+    pub fn is_cut_by_key(&self) -> bool {
+        self.target == SortTarget::Key || (self.order == SortOrder::None && !self.has_filters())
     }
 
     /// Whether a key with these revisions passes the filters; bounds are inclusive.
@@ -130,6 +152,8 @@ impl From<&RangeRequest> for RangeQuery {
             max_mod_revision: request.max_mod_revision,
             min_create_revision: request.min_create_revision,
             max_create_revision: request.max_create_revision,
+            changes_visible: None,
+            pinned: None,
         }
     }
 }

@@ -168,15 +168,19 @@ fn reply(watch_id: i64, revision: i64) -> WatchResponse {
 }
 
 /// The reason shown to a client that may not watch: a whole gRPC status in text, as etcd has it.
-/// What is no matter of authentication is shown as a missing permission.
+/// Any error other than those of authentication and overload is shown as a missing permission.
 fn not_permitted(error: Error) -> String {
     let shown = match error {
-        Error::InvalidAuthToken | Error::AuthOldRevision | Error::UserEmpty => error,
+        Error::InvalidAuthToken
+        | Error::AuthOldRevision
+        | Error::UserEmpty
+        | Error::TooManyRequests => error,
         _ => Error::PermissionDenied,
     };
     let code = match shown.code() {
         Code::Unauthenticated => "Unauthenticated",
         Code::InvalidArgument => "InvalidArgument",
+        Code::Unknown => "Unknown",
         _ => "PermissionDenied",
     };
     format!("rpc error: code = {code} desc = {}", shown.message())

@@ -8,6 +8,7 @@
 
 pub mod against_model;
 pub mod cluster;
+pub mod fairness;
 pub mod machine;
 #[cfg(feature = "switch")]
 pub mod mutant_table;

@@ -47,6 +47,8 @@ pub(crate) struct Program {
     pub(crate) path: PathBuf,
     /// Flags besides those every server is given.
     pub(crate) args: Vec<String>,
+    /// The limit on the private memory of its process.
+    pub(crate) data_bytes_max: Option<u64>,
 }
 
 impl Program {
@@ -54,7 +56,12 @@ impl Program {
     pub(crate) fn new(name: &str, path: &Path, host: &HostArgs) -> Result<Self> {
         let path =
             path.canonicalize().with_context(|| format!("cannot find {}", path.display()))?;
-        Ok(Self { name: name.to_owned(), path, args: host.server_args.clone() })
+        Ok(Self {
+            name: name.to_owned(),
+            path,
+            args: host.server_args.clone(),
+            data_bytes_max: None,
+        })
     }
 
     /// Finds the servers of `--oxetcd` and `--etcd`, of which one may be left out.
@@ -291,9 +298,14 @@ impl Server {
                 command.env_remove(name);
             }
         }
-        // SAFETY: between fork and exec the closure makes one system call and allocates nothing.
+        let data_max = program.data_bytes_max;
+        // SAFETY: between fork and exec the closure only makes system calls, and allocates nothing.
         unsafe {
-            command.pre_exec(|| {
+            command.pre_exec(move || {
+                if data_max.is_some() {
+                    let limit = rustix::process::Rlimit { current: data_max, maximum: data_max };
+                    rustix::process::setrlimit(rustix::process::Resource::Data, limit)?;
+                }
                 let kill = Some(rustix::process::Signal::KILL);
                 Ok(rustix::process::set_parent_process_death_signal(kill)?)
             });
@@ -314,6 +326,11 @@ impl Server {
     /// Its process.
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
+    }
+
+    /// Returns whether the process is still running.
+    pub(crate) fn is_running(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
     }
 
     /// Its client endpoint.

@@ -13,6 +13,7 @@
 mod args;
 mod compare;
 mod grpc;
+mod isolation;
 mod launch;
 mod load;
 mod plot;
@@ -75,6 +76,10 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Restart(args) => single::restart::run(&args).await.map(|()| ExitCode::SUCCESS),
         Command::Scale(args) => {
             let worked = scale::run(&args).await?;
+            Ok(if worked { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+        }
+        Command::Isolation(args) => {
+            let worked = isolation::run(&args).await?;
             Ok(if worked { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         }
         Command::Compare(args) => {

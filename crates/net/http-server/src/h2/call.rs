@@ -7,7 +7,7 @@ use h2::{RecvStream, server::SendResponse};
 use http::request::Parts;
 
 use super::exchange::Received;
-use crate::{framing, grpc::PREFIX_BYTES, payload::Payload};
+use crate::{Application, Held, framing, grpc::PREFIX_BYTES, payload::Payload};
 
 /// A call, and the part of its message that has arrived.
 pub struct Call {
@@ -15,9 +15,15 @@ pub struct Call {
     data: Bytes,
     stream: RecvStream,
     respond: SendResponse<Payload>,
+    is_refused: bool,
 }
 
 impl Call {
+    /// Returns whether the application refused the memory for the message, which is then incomplete.
+    pub fn is_refused(&self) -> bool {
+        self.is_refused
+    }
+
     /// Returns the message, if there is exactly one, it is not compressed, and it has at most `max`
     /// bytes.
     pub fn message(&self, max: usize) -> Option<Bytes> {
@@ -49,6 +55,8 @@ pub(super) struct Receiving<M> {
     /// The data of a message that arrived in several frames. The call's `data` is then empty.
     pieces: BytesMut,
     is_gone: bool,
+    /// The memory for a message that did not arrive at once.
+    held: Option<Held>,
 }
 
 impl<M> Receiving<M> {
@@ -58,20 +66,24 @@ impl<M> Receiving<M> {
         stream: RecvStream,
         respond: SendResponse<Payload>,
     ) -> Receiving<M> {
-        let call = Call { head, data: Bytes::new(), stream, respond };
-        Receiving { method, call, pieces: BytesMut::new(), is_gone: false }
+        let call = Call { head, data: Bytes::new(), stream, respond, is_refused: false };
+        Receiving { method, call, pieces: BytesMut::new(), is_gone: false, held: None }
     }
 
     /// Reads the available data, and returns whether there is nothing more to wait for. It registers no
     /// waker, because the caller checks again whenever the connection receives data.
-    pub(super) fn is_whole(&mut self, receive_max: usize) -> bool {
+    pub(super) fn is_whole(&mut self, application: &impl Application) -> bool {
+        let receive_max = application.receive_max();
         let mut cx = Context::from_waker(Waker::noop());
         loop {
             if self.call.data.len().max(self.pieces.len()) > receive_max + PREFIX_BYTES {
                 return true;
             }
             match self.call.stream.poll_data(&mut cx) {
-                Poll::Pending => return false,
+                Poll::Pending => {
+                    self.call.is_refused = !self.reserve(application);
+                    return self.call.is_refused;
+                }
                 Poll::Ready(None) => return true,
                 Poll::Ready(Some(Err(_))) => {
                     self.is_gone = true;
@@ -83,6 +95,21 @@ impl<M> Receiving<M> {
                 }
             }
         }
+    }
+
+    /// Reserves memory for the rest of the message once its length is known. Returns false if that is
+    /// refused.
+    fn reserve(&mut self, application: &impl Application) -> bool {
+        let received: &[u8] = if self.pieces.is_empty() { &self.call.data } else { &self.pieces };
+        let Some((_, length)) = framing::prefix(received).filter(|_| self.held.is_none()) else {
+            return true;
+        };
+        let expected = length.min(application.receive_max()) + PREFIX_BYTES;
+        self.held = application.hold_message(expected);
+        if self.held.is_some() && !self.pieces.is_empty() {
+            self.pieces.reserve(expected.saturating_sub(self.pieces.len()));
+        }
+        self.held.is_some()
     }
 
     fn add(&mut self, data: Bytes) {

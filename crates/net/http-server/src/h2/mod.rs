@@ -6,7 +6,7 @@
 //!
 //! Invariants:
 //! - A request whose stream was reset is dropped.
-//! - Only the HTTP/2 library's limits (`--max-concurrent-streams`) bound the requests in flight.
+//! - Only `--max-concurrent-streams` and the application's memory budget bound the requests in flight.
 //! - Nothing is read from the socket while requests wait to be accepted.
 //! - After a shutdown begins, no new request is accepted, and the task exits after the last one in
 //!   flight.
@@ -38,7 +38,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
-    application::{Application, Next},
+    application::{Application, Held, Next},
     body::Incoming,
     connection::{Broken, Settings},
     grpc,
@@ -117,6 +117,7 @@ where
         calls: Vec::new(),
         work: Work::new(),
         has_more: false,
+        unsent: None,
         keep_alive,
         stopping: Some(Box::pin(stopping)),
     };
@@ -141,6 +142,8 @@ struct Connection<S, A: Application> {
     work: Work,
     /// Whether requests are left over from the last turn.
     has_more: bool,
+    /// The memory of the write buffer while the socket is full.
+    unsent: Option<Held>,
     keep_alive: Option<KeepAlive>,
     /// The shutdown signal, or `None` once the client has been notified of the shutdown.
     stopping: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
@@ -179,7 +182,13 @@ where
         if outgoing.pings_too_much(has_calls) {
             return Poll::Ready(Err(Broken::TooManyPings));
         }
-        match (outgoing.poll_flush(cx), ended) {
+        let flushed = outgoing.poll_flush(cx);
+        if flushed.is_ready() {
+            this.unsent = None;
+        } else if this.unsent.is_none() {
+            this.unsent = Some(this.application.hold_buffer(socket::ROOM_BYTES));
+        }
+        match (flushed, ended) {
             (Poll::Ready(Err(error)), _) => Poll::Ready(Err(Broken::Socket(error))),
             (_, Poll::Ready(ended)) => Poll::Ready(ended.map_err(Broken::Http2)),
             (_, Poll::Pending) => Poll::Pending,
@@ -233,7 +242,7 @@ where
     fn take_messages(&mut self, read_all: bool, cx: &mut Context<'_>) {
         let mut at = 0;
         while at < self.calls.len() {
-            let is_whole = self.calls[at].is_whole(self.application.receive_max());
+            let is_whole = self.calls[at].is_whole(&self.application);
             if !(is_whole || read_all && self.calls[at].is_timed()) {
                 at += 1;
                 continue;

@@ -45,7 +45,7 @@ const BUFFERED_MAX_BYTES: usize = 256 * 1024;
 /// The capacity that an empty buffer may keep.
 const KEPT_BYTES: usize = 16 * 1024;
 /// The capacity of a large buffer, which covers the limit and one further write.
-const ROOM_BYTES: usize = BUFFERED_MAX_BYTES + 32 * 1024;
+pub(super) const ROOM_BYTES: usize = BUFFERED_MAX_BYTES + 32 * 1024;
 /// The number of unused bytes at the start of a large buffer. Large allocations are page-aligned, and
 /// frames and TLS records have headers of a few bytes. Some AMD CPUs copy much more slowly when the
 /// destination's offset in its page is just after the source's.

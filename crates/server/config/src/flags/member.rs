@@ -64,6 +64,15 @@ pub(super) const MEMBER: &[Flag] = rows! { Group::Member;
      transaction.";
     "max-request-bytes", Kind::Uint("uint", |c| &mut c.max_request_bytes), AS_IN_ETCD,
     "Maximum size in bytes of a client request.";
+    "fair-queuing", Kind::Bool(|c| &mut c.fair_queuing), Status::Extension,
+    "Under load, serve writes and long reads in turn by cost: between clients, and then between \
+     the connections of each client. If false, requests are served in arrival order.";
+    "client-weights", Kind::Words(|c| &mut c.client_weights), Status::Extension,
+    "Comma-separated shares of clients under --fair-queuing, as user:NAME=WEIGHT, \
+     cert:NAME=WEIGHT or addr:IP=WEIGHT. Weights range from 1, the default, to 1000.";
+    "client-memory-bytes", Kind::Uint("uint64", |c| &mut c.client_memory_bytes), Status::Extension,
+    "Memory in bytes that the requests, responses and watch backlogs of all clients may use \
+     together; 0 means a quarter of the memory that is available to the process.";
     "max-concurrent-streams", Kind::Uint32(|c| &mut c.max_concurrent_streams), AS_IN_ETCD,
     "Maximum number of concurrent HTTP/2 streams on one client connection.";
     "grpc-keepalive-min-time", Kind::Duration(|c| &mut c.grpc_keepalive_min_time), AS_IN_ETCD,

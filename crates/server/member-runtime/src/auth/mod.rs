@@ -149,8 +149,8 @@ impl Authenticator {
         Ok(self.status.shared().auth().check_current(who)?)
     }
 
-    /// Applies backpressure, identifies the caller, proposes the request and waits for its result. The
-    /// entry carries the user's name, and the state machine checks the permissions.
+    /// Applies backpressure, identifies the caller, waits for its turn, proposes the request and waits for
+    /// its result. The entry carries the user's name, and the state machine checks the permissions.
     pub fn propose_as(
         &self,
         caller: &Caller,
@@ -161,7 +161,17 @@ impl Authenticator {
         async move {
             self.proposer.check_pressure_on(&proposal)?;
             let who = self.identify(caller).await?;
-            self.proposer.propose_for(who.unwrap_or_default(), proposal).await
+            let turn = self.proposer.take_turn(self.proposer.demand(&proposal)).await?;
+            // Users or roles may have changed during the wait, and the entry must not carry an old revision.
+            let who = match who {
+                Some(who) if who.revision != self.status.shared().auth().revision() => {
+                    self.identify(caller).await?
+                }
+                who => who,
+            };
+            let outcome = self.proposer.propose_for(who.unwrap_or_default(), proposal).await;
+            self.proposer.end_turn(turn, outcome.is_ok());
+            outcome
         }
     }
 

@@ -1,7 +1,7 @@
 //! Identifies who sends a call: a client, and one of its connections.
 //!
 //! A client is a user, or otherwise the name in a certificate, or otherwise an address. The registry is
-//! locked only when a connection opens or changes its user, and never for an ordinary call.
+//! locked only when a connection opens, closes or changes its user, and never for an ordinary call.
 
 use std::{
     collections::HashMap,
@@ -9,13 +9,21 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc, OnceLock, Weak,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicIsize, AtomicU64, Ordering},
     },
 };
 
+use config::Config;
+use member_core::fair::admission::{LONG_WRITE_WINDOW, READ_WINDOW, WRITE_WINDOW_MIN};
 use parking_lot::Mutex;
+use prometheus::Registry;
 
-use super::Consumer;
+use super::{
+    Consumer,
+    gate::Gate,
+    memory::{Account, Budget},
+};
+use crate::{limits::Limits, metrics::isolation::Isolation};
 
 /// The name of a client that has no address, because it uses a unix socket.
 const LOCAL: &str = "local";
@@ -34,6 +42,10 @@ pub struct Ends {
 pub struct Client {
     id: u64,
     name: Arc<str>,
+    /// Its share in the fair queues (`--client-weights`).
+    pub(super) weight: u32,
+    /// The memory of the connections with this certificate or address, in the budget's units.
+    pub(super) memory: AtomicIsize,
 }
 
 impl Client {
@@ -53,7 +65,10 @@ impl Client {
 pub struct Connection {
     id: u64,
     ends: Ends,
-    clients: Arc<Clients>,
+    pub(super) clients: Arc<Clients>,
+    pub(super) account: Account,
+    /// The cost of its running and waiting requests in each queue.
+    pub(super) outstanding: [AtomicU64; 3],
     /// The client of calls that name no user.
     anonymous: Arc<Client>,
     /// The user that was identified last.
@@ -98,21 +113,66 @@ impl Connection {
     }
 }
 
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.clients.connections.lock().remove(&self.id);
+    }
+}
+
 impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "connection {} of {}", self.id, self.anonymous.name)
     }
 }
 
-/// The clients that are connected to a member.
-#[derive(Default)]
+/// The clients that are connected to a member, and the queues and the memory that they share.
 pub struct Clients {
     next_id: AtomicU64,
     by_name: Mutex<HashMap<Arc<str>, Weak<Client>>>,
+    connections: Mutex<HashMap<u64, Weak<Connection>>>,
     consumer: OnceLock<Arc<dyn Consumer>>,
+    weights: HashMap<String, u32>,
+    /// The queues, or `None` if fair queuing is off.
+    pub(super) gates: Option<[Gate; 3]>,
+    pub(super) budget: Budget,
+    pub(super) metrics: Isolation,
+}
+
+impl Default for Clients {
+    /// Creates a registry with the default settings that belongs to no member.
+    fn default() -> Clients {
+        let config = Config::default();
+        Clients::new(&config, &Limits::new(&config), 1, Isolation::new(&Registry::new()))
+    }
 }
 
 impl Clients {
+    /// Creates the registry of a member that has `readers` threads for long reads.
+    pub(crate) fn new(
+        config: &Config,
+        limits: &Limits,
+        readers: usize,
+        metrics: Isolation,
+    ) -> Clients {
+        let windows = [WRITE_WINDOW_MIN, LONG_WRITE_WINDOW, READ_WINDOW * readers as u64];
+        metrics.memory_limit.set(i64::try_from(limits.client_memory_bytes).unwrap_or(i64::MAX));
+        Clients {
+            next_id: AtomicU64::new(0),
+            by_name: Mutex::default(),
+            connections: Mutex::default(),
+            consumer: OnceLock::new(),
+            weights: config.client_weights().collect(),
+            gates: config.fair_queuing().then(|| windows.map(Gate::new)),
+            budget: Budget::new(limits.client_memory_bytes),
+            metrics,
+        }
+    }
+
+    /// Returns all open connections.
+    pub(super) fn connections(&self) -> Vec<Arc<Connection>> {
+        self.connections.lock().values().filter_map(Weak::upgrade).collect()
+    }
+
     /// Registers a connection. `certificate` is the common name of its verified certificate.
     pub fn connect(self: &Arc<Self>, ends: Ends, certificate: Option<&str>) -> Arc<Connection> {
         let name = match (certificate.filter(|name| !name.is_empty()), ends.remote) {
@@ -120,13 +180,17 @@ impl Clients {
             (None, Some(remote)) => format!("addr:{}", remote.ip().to_canonical()),
             (None, None) => format!("addr:{LOCAL}"),
         };
-        Arc::new(Connection {
+        let connection = Arc::new(Connection {
             id: self.next_id.fetch_add(1, Ordering::Relaxed),
             ends,
             clients: self.clone(),
             anonymous: self.named(name),
             user: Mutex::default(),
-        })
+            account: Account::default(),
+            outstanding: Default::default(),
+        });
+        self.connections.lock().insert(connection.id, Arc::downgrade(&connection));
+        connection
     }
 
     /// Sets the receiver of all records. It must not hold a [`Connection`] or the member's handle,
@@ -148,7 +212,9 @@ impl Clients {
             by_name.retain(|_, client| client.strong_count() > 0);
         }
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let client = Arc::new(Client { id, name: name.into() });
+        let weight = self.weights.get(&name).copied().unwrap_or(1);
+        let client =
+            Arc::new(Client { id, name: name.into(), weight, memory: AtomicIsize::new(0) });
         by_name.insert(client.name.clone(), Arc::downgrade(&client));
         client
     }

@@ -3,9 +3,15 @@
 //! The listener creates a [`Record`] and runs the service [`within`] it. Code below the service adds to
 //! it through [`note`], so it is not passed as an argument. When the response has been produced, or the
 //! client has cancelled the call, the record is dropped and the member's [`Consumer`] receives it.
+//!
+//! The same identities share the member: `gate.rs` has the fair queues, and `memory.rs` the memory budget.
+//! Work outside of a call is the member's own, and is subject to neither.
 
 mod clients;
 mod details;
+mod gate;
+mod memory;
+mod share;
 
 use std::{
     borrow::Cow,
@@ -19,10 +25,19 @@ use api::etcdserverpb::{RangeRequest, TxnRequest};
 use bytes::Bytes;
 use tonic::{Code, Status};
 
+pub use member_core::fair::memory::Need;
+
 pub use self::{
     clients::{Client, Clients, Connection, Ends},
     details::{Details, KeyUse},
+    gate::{Queue, Turn},
+    memory::Reservation,
+    share::{Encoding, Share},
 };
+use crate::failure::Failure;
+
+/// The memory of a call apart from its messages: its headers, its future and its stream.
+pub const CALL_BYTES: usize = 4 << 10;
 
 /// Receives the records of all calls. Its methods run on the threads that serve connections, so they
 /// must not block, and they must not call [`note`].
@@ -70,7 +85,7 @@ pub struct Cost {
 impl Cost {
     /// Estimates the member's work in microseconds. Time spent waiting is not included.
     pub fn micros(&self) -> u64 {
-        10 + self.bytes_in / 500 + self.bytes_out / 1000 + self.keys / 5
+        member_core::fair::cost(self.bytes_in, self.bytes_out, self.keys)
     }
 }
 
@@ -80,6 +95,10 @@ pub struct Record {
     user: Option<Arc<Client>>,
     method: Cow<'static, str>,
     is_stream: bool,
+    encoding: Encoding,
+    /// The memory of the call and its request.
+    memory: Reservation,
+    share: Option<Share>,
     began: Instant,
     key: Option<Bytes>,
     asked: Option<Asked>,
@@ -94,6 +113,9 @@ impl Record {
     /// Begins the record of a call to `method`. It counts as cancelled until [`Record::end`].
     pub fn new(connection: Arc<Connection>, method: Cow<'static, str>, is_stream: bool) -> Record {
         Record {
+            encoding: Encoding::Whole,
+            memory: connection.hold(0),
+            share: None,
             connection,
             user: None,
             method,
@@ -174,6 +196,27 @@ impl Record {
     /// Returns the details, to add to them. Use `Audit::note`, which does nothing without an audit log.
     pub(crate) fn details_mut(&mut self) -> &mut Details {
         self.details.get_or_insert_default()
+    }
+
+    /// Returns how the response is encoded.
+    pub(crate) fn encoding(&self) -> Encoding {
+        self.encoding
+    }
+
+    /// Notes how the response is encoded, if not as a whole.
+    pub fn set_encoding(&mut self, encoding: Encoding) {
+        self.encoding = encoding;
+    }
+
+    /// Makes sure that the call has reserved memory for itself and for `bytes` of its request, or fails
+    /// with "too many requests".
+    pub fn reserve(&mut self, bytes: usize, need: Need) -> Result<(), Failure> {
+        self.memory.grow_to(CALL_BYTES + bytes, need)
+    }
+
+    /// Replaces the resources that the response holds until the call ends, and returns the previous ones.
+    pub fn replace_share(&mut self, share: Option<Share>) -> Option<Share> {
+        std::mem::replace(&mut self.share, share)
     }
 
     /// Attributes the call to an authenticated user.

@@ -343,7 +343,8 @@ fn size_text(result: &Result<Response, ApplyError>) -> String {
             // These responses contain only a header.
             header.as_ref().map_or(0, |header| prost::encoding::message::encoded_len(1, header))
         }
-        Ok(Response::Empty | Response::Members(_) | Response::V2(_)) | Err(_) => {
+        Ok(Response::Empty | Response::Members(_) | Response::V2(_) | Response::Unfinished(_))
+        | Err(_) => {
             return String::new();
         }
     };

@@ -1,4 +1,4 @@
-//! The queue of one watch stream.
+//! The queue of one watch stream, whose events count against the memory budget of its connection.
 
 use std::sync::{
     Arc,
@@ -8,6 +8,8 @@ use std::sync::{
 use api::etcdserverpb::WatchResponse;
 use tokio::sync::mpsc;
 use watch::delivery::{Delivery, Full};
+
+use crate::calls::{self, Connection, Need};
 
 /// Bytes of events that may wait for one slow stream.
 const STREAM_BYTES_MAX: usize = 4 << 20;
@@ -27,14 +29,29 @@ pub struct Outlet {
     queue: mpsc::Sender<Item>,
     bytes: AtomicUsize,
     full: AtomicBool,
+    connection: Option<Arc<Connection>>,
+    /// The memory that the queued events have taken from the budget.
+    charged: AtomicUsize,
+    /// The memory that the budget refused last, or 0 once the hub has been told to try again.
+    wanted: AtomicUsize,
+}
+
+impl Drop for Outlet {
+    fn drop(&mut self) {
+        if let Some(connection) = &self.connection {
+            connection.give_back(*self.charged.get_mut());
+        }
+    }
 }
 
 impl Outlet {
-    /// A queue of at most `limit` messages.
+    /// A queue of at most `limit` messages, for the connection of the current call.
     pub fn new(limit: usize) -> (Arc<Outlet>, mpsc::Receiver<Item>) {
         let (queue, receiver) = mpsc::channel(limit);
         let (bytes, full) = (AtomicUsize::new(0), AtomicBool::new(false));
-        (Arc::new(Outlet { queue, bytes, full }), receiver)
+        let connection = calls::note(|call| call.connection().clone());
+        let (charged, wanted) = (AtomicUsize::new(0), AtomicUsize::new(0));
+        (Arc::new(Outlet { queue, bytes, full, connection, charged, wanted }), receiver)
     }
 
     /// Queues a reply behind what is there, waiting for room; false when the client is gone.
@@ -56,7 +73,11 @@ impl Outlet {
     /// is room.
     pub fn taken(&self, item: &Item, left: usize) -> bool {
         let size = match item {
-            Item::Delivery(delivery) => delivery.size(),
+            Item::Delivery(delivery) => {
+                let size = delivery.size();
+                self.refund(self.charge_of(delivery, size));
+                size
+            }
             Item::Reply(_) | Item::Damaged => 0,
         };
         let bytes = self.bytes.fetch_sub(size, Ordering::SeqCst) - size;
@@ -65,17 +86,73 @@ impl Outlet {
         low && self.full.swap(false, Ordering::SeqCst)
     }
 
+    /// Returns what a delivery of `size` takes from the budget. Progress notifications take nothing, so
+    /// they never wait. The events of one revision cannot be split, so their charge has a limit.
+    fn charge_of(&self, delivery: &Delivery, size: usize) -> usize {
+        match (&self.connection, delivery) {
+            (Some(connection), Delivery::Events { .. }) => size.min(connection.response_max() / 2),
+            _ => 0,
+        }
+    }
+
+    fn need(&self) -> Need {
+        if self.charged.load(Ordering::Relaxed) > 0 { Need::Backlog } else { Need::Ordinary }
+    }
+
+    fn try_charge(&self, bytes: usize) -> bool {
+        let Some(connection) = self.connection.as_ref().filter(|_| bytes > 0) else { return true };
+        let is_taken = connection.try_take(bytes, self.need());
+        if is_taken {
+            self.charged.fetch_add(bytes, Ordering::Relaxed);
+        } else {
+            self.wanted.store(bytes, Ordering::Relaxed);
+        }
+        is_taken
+    }
+
+    fn refund(&self, bytes: usize) {
+        if let Some(connection) = self.connection.as_ref().filter(|_| bytes > 0) {
+            self.charged.fetch_sub(bytes, Ordering::Relaxed);
+            connection.give_back(bytes);
+        }
+    }
+
+    /// Returns whether the budget has refused a delivery. Nothing reports when it has capacity again, so
+    /// the watch thread asks [`Outlet::has_memory`] until it has.
+    pub(super) fn lacks_memory(&self) -> bool {
+        self.wanted.load(Ordering::Relaxed) > 0
+    }
+
+    /// Returns whether the refused delivery would fit now, after other streams have taken `promised`
+    /// bytes. If so, it is added to those.
+    pub(super) fn has_memory(&self, promised: &mut usize) -> bool {
+        let wanted = self.wanted.load(Ordering::Relaxed);
+        let fits =
+            |connection: &Arc<Connection>| connection.could_take(wanted, *promised, self.need());
+        if !self.connection.as_ref().is_none_or(fits) {
+            return false;
+        }
+        self.wanted.store(0, Ordering::Relaxed);
+        *promised += wanted;
+        true
+    }
+
     fn try_offer(&self, delivery: Delivery) -> Result<(), Delivery> {
         if self.bytes.load(Ordering::SeqCst) > STREAM_BYTES_MAX {
             return Err(delivery);
         }
         let size = delivery.size();
+        let charge = self.charge_of(&delivery, size);
+        if !self.try_charge(charge) {
+            return Err(delivery);
+        }
         self.bytes.fetch_add(size, Ordering::SeqCst);
         match self.queue.try_send(Item::Delivery(delivery)) {
             // A client that is gone takes everything.
             Ok(()) | Err(mpsc::error::TrySendError::Closed(_)) => Ok(()),
             Err(mpsc::error::TrySendError::Full(item)) => {
                 self.bytes.fetch_sub(size, Ordering::SeqCst);
+                self.refund(charge);
                 match item {
                     Item::Delivery(delivery) => Err(delivery),
                     Item::Reply(_) | Item::Damaged => unreachable!("a delivery was offered"),

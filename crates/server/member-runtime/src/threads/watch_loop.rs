@@ -4,7 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use member_core::history::StoreHistory;
@@ -19,13 +19,26 @@ use watch::{
 use super::{WatchCommand, events::Surveyed, outlet::Outlet};
 use crate::{fatal::fatal, handle::Handle};
 
+/// The interval at which streams that lack memory check the budget again.
+const MEMORY_RETRY: Duration = Duration::from_millis(20);
+
 /// The outlets of all streams, as the hub's sink.
 #[derive(Default)]
-struct Outlets(BTreeMap<StreamId, Arc<Outlet>>);
+struct Outlets {
+    open: BTreeMap<StreamId, Arc<Outlet>>,
+    /// The streams that lack memory, in the order in which they were refused.
+    starved: Vec<StreamId>,
+}
 
 impl Sink for Outlets {
     fn offer(&mut self, stream: StreamId, delivery: Delivery) -> Result<(), Full> {
-        self.0.get(&stream).map_or(Ok(()), |outlet| outlet.offer(delivery))
+        let Some(outlet) = self.open.get(&stream) else { return Ok(()) };
+        let was_starved = outlet.lacks_memory();
+        let offered = outlet.offer(delivery);
+        if !was_starved && outlet.lacks_memory() {
+            self.starved.push(stream);
+        }
+        offered
     }
 }
 
@@ -49,19 +62,21 @@ struct WatchLoop<'a> {
     /// When each stream is next told of progress.
     ticks: BTreeSet<(Instant, StreamId)>,
     tick_of: BTreeMap<StreamId, Instant>,
+    /// When streams that lack memory are next checked.
+    retry_at: Instant,
 }
 
 /// Runs until [`WatchCommand::Stop`].
 pub fn run(handle: &Handle) {
     let hub = WatchHub::new(handle.shared().store().revision(), Budget::ETCD);
     let (outlets, ticks, tick_of) = (Outlets::default(), BTreeSet::new(), BTreeMap::new());
-    let mut watch = WatchLoop { handle, hub, outlets, ticks, tick_of };
+    let mut watch = WatchLoop { handle, hub, outlets, ticks, tick_of, retry_at: Instant::now() };
     let mut batch = Vec::new();
     let mut more = false;
     let mut eager = true;
     loop {
         let deadline = if more { Some(Instant::now()) } else { watch.next_deadline() };
-        let has_streams = !watch.outlets.0.is_empty();
+        let has_streams = !watch.outlets.open.is_empty();
         if std::mem::replace(&mut eager, has_streams) != has_streams {
             handle.watch().set_eager(has_streams);
         }
@@ -72,7 +87,9 @@ pub fn run(handle: &Handle) {
             }
             watch.execute(command);
         }
-        watch.tick(Instant::now());
+        let now = Instant::now();
+        watch.tick(now);
+        watch.retry_starved(now);
         let history = history(handle);
         more = watch.hub.needs_sync() && watch.sync(&history);
         *handle.watch_stats().lock() = Some(watch.hub.stats());
@@ -89,7 +106,7 @@ impl WatchLoop<'_> {
                     fatal("failed to read history for watchers", &error)
                 };
                 // Its client is told, and may read on elsewhere; all others go on.
-                let told = self.outlets.0.get(&stream).is_none_or(|outlet| outlet.fail());
+                let told = self.outlets.open.get(&stream).is_none_or(|outlet| outlet.fail());
                 if told {
                     self.execute(WatchCommand::Close(stream));
                 }
@@ -101,7 +118,25 @@ impl WatchLoop<'_> {
     }
 
     fn next_deadline(&self) -> Option<Instant> {
-        self.ticks.first().map(|(at, _)| *at)
+        let retry = (!self.outlets.starved.is_empty()).then_some(self.retry_at);
+        self.ticks.first().map(|(at, _)| *at).into_iter().chain(retry).min()
+    }
+
+    /// Resumes the streams for which the memory budget has capacity again.
+    fn retry_starved(&mut self, now: Instant) {
+        if now < self.retry_at {
+            return;
+        }
+        self.retry_at = now + MEMORY_RETRY;
+        let (Outlets { open, starved }, mut promised) = (&mut self.outlets, 0);
+        starved.retain(|stream| {
+            let Some(outlet) = open.get(stream) else { return false };
+            let resumes = outlet.has_memory(&mut promised);
+            if resumes {
+                self.hub.stream_has_room(*stream);
+            }
+            !resumes
+        });
     }
 
     fn execute(&mut self, command: WatchCommand) {
@@ -116,12 +151,12 @@ impl WatchLoop<'_> {
                 self.hub.lagged(history.revision());
             }
             WatchCommand::Open(stream, outlet) => {
-                self.outlets.0.insert(stream, outlet);
+                self.outlets.open.insert(stream, outlet);
                 self.hub.open_stream(stream);
                 self.schedule(stream);
             }
             WatchCommand::Close(stream) => {
-                self.outlets.0.remove(&stream);
+                self.outlets.open.remove(&stream);
                 self.hub.close_stream(stream);
                 if let Some(at) = self.tick_of.remove(&stream) {
                     self.ticks.remove(&(at, stream));
@@ -149,7 +184,7 @@ impl WatchLoop<'_> {
             key,
             range: spec.range.clone(),
             behind: self.hub.revision().saturating_sub(examined).try_into().unwrap_or(0),
-            backlog_bytes: self.outlets.0.get(&key.stream).map_or(0, |it| it.queued_bytes()),
+            backlog_bytes: self.outlets.open.get(&key.stream).map_or(0, |it| it.queued_bytes()),
         });
         watchers.collect()
     }

@@ -3,31 +3,34 @@
 use api::etcdserverpb::RangeRequest;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use client::{client::Client, config::Config as ClientConfig, endpoint::Endpoint};
-use prost::Message as _;
+use prost::Message;
 use tokio::time::timeout;
 
 use super::*;
-use member_runtime::limits::LONG_ANSWERS_BYTES;
 
 const KEYS: usize = 300;
 const VALUE_BYTES: usize = 16 << 10;
-/// Together more than what is held in memory of answers that are taken.
-const STALLED: usize = 2 + LONG_ANSWERS_BYTES / (KEYS * VALUE_BYTES);
+/// The number of stalled lists, which together cost more than the window of one reader thread.
+const STALLED: usize = 8;
 
 fn all() -> RangeRequest {
     RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
 }
 
-/// Asks for all keys on a connection of its own; takes the head of the answer and no more of it than
+/// Calls a method on a connection of its own; takes the head of the answer and no more of it than
 /// fits into the first window.
-async fn stalled(port: u16) -> http::Response<h2::RecvStream> {
+pub(super) async fn stalled(
+    port: u16,
+    method: &str,
+    message: &impl Message,
+) -> http::Response<h2::RecvStream> {
     let socket = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();
     let (mut sender, connection) = h2::client::handshake(socket).await.unwrap();
     tokio::spawn(connection);
-    let request = http::Request::post(format!("http://127.0.0.1:{port}/etcdserverpb.KV/Range"));
+    let request = http::Request::post(format!("http://127.0.0.1:{port}/etcdserverpb.{method}"));
     let request = request.header("content-type", "application/grpc").body(()).unwrap();
     let (answer, mut body) = sender.send_request(request, false).unwrap();
-    let message = all().encode_to_vec();
+    let message = message.encode_to_vec();
     let mut framed = BytesMut::new();
     framed.put_u8(0);
     framed.put_u32(u32::try_from(message.len()).unwrap());
@@ -50,7 +53,9 @@ async fn clients_that_do_not_read_their_lists_keep_nobody_waiting() {
     let port = rig.client_ports[0];
     let mut answers = Vec::new();
     for _ in 0..STALLED {
-        answers.push(timeout(PATIENCE, stalled(port)).await.expect("others wait for it"));
+        answers.push(
+            timeout(PATIENCE, stalled(port, "KV/Range", &all())).await.expect("others wait for it"),
+        );
     }
     let put = PutRequest { key: "other".into(), value: "v".into(), ..Default::default() };
     timeout(PATIENCE, client.put(put)).await.expect("a put waits").unwrap();

@@ -5,6 +5,7 @@ mod corrupt;
 mod damaged;
 mod disk;
 mod failures;
+mod isolation;
 mod lists;
 mod logins;
 mod membership;

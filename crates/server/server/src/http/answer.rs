@@ -4,18 +4,15 @@ use std::{future::Future, sync::Arc};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http::HeaderMap;
-use http_server::grpc::PREFIX_BYTES;
+use http_server::{grpc::PREFIX_BYTES, payload::keeping};
 use tonic::{Request, Response, Status};
 
 use super::{
-    grpc::{Grpc, Serving},
+    grpc::{Grpc, RANGE, Serving},
     pieces::{Outgoing, Pieces},
     recorded,
 };
-use member_runtime::{
-    calls::{Connection, Record},
-    lists::Reservation,
-};
+use member_runtime::calls::{CALL_BYTES, Connection, Encoding, Record};
 
 use crate::services::KvService;
 
@@ -27,7 +24,7 @@ pub(super) enum Answer {
     /// A message with its gRPC length prefix, and any additional headers.
     Message(Bytes, HeaderMap),
     /// A large message that is encoded in pieces while it is sent.
-    Long(Pieces, HeaderMap),
+    Long(Box<Pieces>, HeaderMap, Arc<Connection>),
     /// An error status.
     Failure(Status),
 }
@@ -45,7 +42,10 @@ impl Grpc {
     ) -> impl Future<Output = Answer> + Send + use<Q, A> {
         let mut record = Record::new(connection.clone(), path.into(), false);
         record.transferred(bytes as u64, 0);
-        let run = self.run(path, record, request, headers, &mut |request, call| {
+        if path == RANGE {
+            record.set_encoding(Encoding::Pieces);
+        }
+        let run = self.run(path, record, bytes, request, headers, &mut |request, call| {
             if let Some(call) = call {
                 self.observers.metrics().grpc.received(call, bytes);
             }
@@ -54,10 +54,10 @@ impl Grpc {
         let grpc = self.clone();
         async move {
             let (served, mut call, mut record) = run.await;
-            let answer = encoded(served);
+            let answer = encoded(served, &mut record);
             let outcome = match &answer {
                 Answer::Message(framed, _) => Ok(framed.len() - PREFIX_BYTES),
-                Answer::Long(pieces, _) => Ok(pieces.length()),
+                Answer::Long(pieces, ..) => Ok(pieces.length()),
                 Answer::Failure(status) => Err(status),
             };
             if let Some(call) = &mut call {
@@ -77,8 +77,8 @@ fn headers<Q>(request: &Request<Q>) -> &HeaderMap {
     request.metadata().as_ref()
 }
 
-fn encoded<A: Outgoing>(served: Result<Response<A>, Status>) -> Answer {
-    let (metadata, message, mut extensions) = match served {
+fn encoded<A: Outgoing>(served: Result<Response<A>, Status>, record: &mut Record) -> Answer {
+    let (metadata, message, _) = match served {
         Ok(response) => response.into_parts(),
         Err(status) => return Answer::Failure(status),
     };
@@ -93,8 +93,12 @@ fn encoded<A: Outgoing>(served: Result<Response<A>, Status>) -> Answer {
     };
     let message = match message.pieces(length) {
         Ok(mut pieces) => {
-            pieces.hold(extensions.remove::<Arc<Reservation>>().and_then(Arc::into_inner));
-            return Answer::Long(pieces, metadata.into_headers());
+            pieces.hold(record.replace_share(None));
+            return Answer::Long(
+                Box::new(pieces),
+                metadata.into_headers(),
+                record.connection().clone(),
+            );
         }
         Err(message) => message,
     };
@@ -102,5 +106,6 @@ fn encoded<A: Outgoing>(served: Result<Response<A>, Status>) -> Answer {
     framed.put_u8(0);
     framed.put_i32(prefixed);
     api::encode::append(&message, length, &mut framed);
-    Answer::Message(framed.freeze(), metadata.into_headers())
+    let unsent = record.connection().hold_unsent(CALL_BYTES / 2 + length);
+    Answer::Message(keeping(framed.freeze(), unsent), metadata.into_headers())
 }

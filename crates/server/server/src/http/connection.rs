@@ -156,7 +156,13 @@ async fn serve_connection(
         known.insert(Encrypted);
     }
     let settings = for_surface(settings, router.surface, identity.is_tls);
-    if let Err(error) = http_server::serve(stream, remote, router, known, &settings).await {
+    let connection = router.connection.clone();
+    let served = tokio::select! {
+        biased;
+        served = http_server::serve(stream, remote, router, known, &settings) => served,
+        () = connection.evicted() => return,
+    };
+    if let Err(error) = served {
         tracing::debug!(%error, ?remote, "client connection closed with an error");
     }
 }

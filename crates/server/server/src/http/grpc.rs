@@ -28,9 +28,9 @@ use http_server::grpc::{ENCODING, deadline, split_path, translate, unknown_servi
 use tonic::{Status, body::Body, codec::CompressionEncoding};
 use tower_service::Service;
 
-use super::{leader_bound::LeaderBound, recorded};
+use super::{leader_bound::LeaderBound, recorded, watch_stream};
 use member_runtime::{
-    calls::{self, Connection, Record},
+    calls::{self, Connection, Encoding, Need, Record},
     failure::Failure,
     handle::Handle,
     member_status::MemberStatus,
@@ -52,6 +52,20 @@ const STREAMS: &[&str] = &[
 /// This method is served before the member has joined a quorum, because it reports why it has not. So is
 /// the Usage service.
 pub(super) const INSPECT: &str = "/oxetcdpb.Operations/Inspect";
+/// The path of `Range`.
+pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
+/// The methods that are still served when the memory budget is exhausted.
+const URGENT: &[&str] = &[
+    "/etcdserverpb.Lease/LeaseKeepAlive",
+    "/etcdserverpb.Maintenance/Status",
+    "/etcdserverpb.Maintenance/Alarm",
+    "/oxetcdpb.Usage/Top",
+    "/grpc.health.v1.Health/Check",
+    "/grpc.health.v1.Health/Watch",
+    INSPECT,
+];
+/// The memory of tonic's two buffers for each call.
+const TONIC_BYTES: usize = 16 << 10;
 /// The methods that a learner serves. The KV service further limits ranges to serializable ones.
 const OF_LEARNERS: &[&str] = &[
     "/etcdserverpb.Maintenance/Status",
@@ -73,6 +87,7 @@ pub(super) type Serving<'a, A> = Pin<Box<dyn Future<Output = Result<A, Status>> 
 pub(crate) struct Grpc {
     kv: KvServer<services::KvService>,
     watch: WatchServer<services::WatchService>,
+    watchers: services::WatchService,
     lease: LeaseServer<services::LeaseService>,
     cluster: ClusterServer<services::ClusterService>,
     maintenance: MaintenanceServer<services::MaintenanceService>,
@@ -107,6 +122,7 @@ impl Grpc {
         Grpc {
             kv: server!(KvServer, handle.into(), limit),
             watch: server!(WatchServer, handle.into(), limit),
+            watchers: handle.into(),
             lease: server!(LeaseServer, handle.into(), limit),
             cluster: server!(ClusterServer, handle.into(), limit),
             maintenance: server!(MaintenanceServer, handle.into(), limit),
@@ -135,15 +151,19 @@ impl Grpc {
         let encoding = request.headers().get(ENCODING).cloned();
         let bound = STREAMS.contains(&path.as_str()) && asks_for_leader(request.headers());
         let (metrics, path) = (&self.observers.metrics().grpc, path.as_str());
-        let record = Record::new(connection.clone(), method_name(path), STREAMS.contains(&path));
-        let received = recorded::Received::default();
+        let mut record =
+            Record::new(connection.clone(), method_name(path), STREAMS.contains(&path));
+        if let Some(encoding) = request.extensions().get::<Encoding>() {
+            record.set_encoding(*encoding);
+        }
+        let received = recorded::Received::new(connection, need(path), self.receive_max);
         let request = request.map(|body| received.follow(body));
         let mut work = |request, call: Option<&Call>| -> Serving<'_, _> {
             let request = metrics.requests(call, request);
             Box::pin(async move { Ok(self.dispatch(path, request).await) })
         };
         let (served, call, record) =
-            self.run(path, record, request, Request::headers, &mut work).await;
+            self.run(path, record, TONIC_BYTES, request, Request::headers, &mut work).await;
         let response = match served {
             Ok(mut response) => {
                 translate(path, encoding.as_ref(), self.receive_max, &mut response);
@@ -156,14 +176,16 @@ impl Grpc {
     }
 
     /// Runs a call in etcd's order: it counts the call, starts its span, admits or rejects it, and runs
-    /// `work` under the client's deadline. The service adds to `record`.
+    /// `work` under the client's deadline. The call first reserves `bytes` for its request, and the
+    /// service adds to `record`.
     ///
     /// The checks run synchronously, so the returned future contains only the work and no copy of the
     /// request.
     pub(super) fn run<'a, Q, A: Send + 'a>(
         &self,
         path: &'a str,
-        record: Record,
+        mut record: Record,
+        bytes: usize,
         request: Q,
         headers: fn(&Q) -> &HeaderMap,
         work: &mut dyn FnMut(Q, Option<&Call>) -> Serving<'a, A>,
@@ -176,7 +198,10 @@ impl Grpc {
             call.begin_span(span, record.connection().ends().local)
         });
         let timeout = deadline(headers(&request));
-        let serving: Serving<'a, A> = match self.admit(path, headers(&request)) {
+        let admitted = self.admit(path, headers(&request));
+        let admitted =
+            admitted.and_then(|version| record.reserve(bytes, need(path)).map(|()| version));
+        let serving: Serving<'a, A> = match admitted {
             Err(refusal) => Box::pin(ready(Err(refusal.into()))),
             Ok(version) => {
                 metrics.admitted(call.as_ref(), version);
@@ -226,6 +251,9 @@ impl Grpc {
         let (service, _) = split_path(path);
         let called = match service {
             "etcdserverpb.KV" => self.kv.clone().call(request).await,
+            "etcdserverpb.Watch" if watch_stream::serves(&request) => {
+                Ok(watch_stream::serve(&self.watchers, request, self.receive_max).await)
+            }
             "etcdserverpb.Watch" => self.watch.clone().call(request).await,
             "etcdserverpb.Lease" => self.lease.clone().call(request).await,
             "etcdserverpb.Cluster" => self.cluster.clone().call(request).await,
@@ -250,6 +278,10 @@ impl Grpc {
 /// does not exist.
 fn method_name(path: &str) -> Cow<'static, str> {
     protojson::method(path).map_or_else(|| path.to_owned().into(), |method| method.path.into())
+}
+
+fn need(path: &str) -> Need {
+    if URGENT.contains(&path) { Need::Urgent } else { Need::Ordinary }
 }
 
 /// Compresses a response only if the request was compressed, regardless of the encodings that the

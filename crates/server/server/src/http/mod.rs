@@ -16,3 +16,4 @@ mod recorded;
 mod router;
 pub(crate) mod settings;
 mod unary;
+mod watch_stream;

@@ -24,7 +24,7 @@ use prost::{
     encoding::{self, WireType},
 };
 
-use member_runtime::lists::Reservation;
+use member_runtime::calls::Share;
 
 /// Messages from this length on are sent in pieces.
 const LONG_BYTES: usize = 256 << 10;
@@ -57,20 +57,29 @@ impl Outgoing for RangeResponse {
         let head = RangeResponse { header, ..RangeResponse::default() };
         let tail = RangeResponse { more, count, ..RangeResponse::default() };
         let (head, tail) = (head.encode_to_vec(), tail.encode_to_vec());
-        Ok(Pieces { length, head, kvs: kvs.into_iter(), tail: Some(tail), share: None })
+        Ok(Pieces {
+            length,
+            unsent: length,
+            head,
+            kvs: kvs.into_iter(),
+            tail: Some(tail),
+            share: None,
+        })
     }
 }
 
 /// A long range answer that is not encoded yet.
 pub(super) struct Pieces {
     length: usize,
+    /// The bytes that are not part of a piece yet.
+    unsent: usize,
     /// The bytes before the keys, until they are sent.
     head: Vec<u8>,
     kvs: IntoIter<RawKeyValue>,
     /// The bytes after the keys; `None` once all is sent.
     tail: Option<Vec<u8>>,
-    /// This answer's share of the budget for long answers.
-    share: Option<Reservation>,
+    /// The memory and the turn of this response.
+    share: Option<Share>,
 }
 
 impl Pieces {
@@ -80,18 +89,20 @@ impl Pieces {
     }
 
     /// Holds the answer's share until it is sent.
-    pub(super) fn hold(&mut self, share: Option<Reservation>) {
+    pub(super) fn hold(&mut self, share: Option<Share>) {
         self.share = share;
     }
 
     /// Whether other answers may be waiting for this one.
     pub(super) fn is_waited_for(&self) -> bool {
-        self.share.as_ref().is_some_and(Reservation::counts)
+        self.share.as_ref().is_some_and(Share::is_waited_for)
     }
 
     /// The client takes nothing for now: others do not wait for it any more.
     pub(super) fn stalled(&mut self) {
-        self.share = None;
+        if let Some(share) = &mut self.share {
+            share.stalled();
+        }
     }
 
     /// The message as one, behind its prefix.
@@ -131,8 +142,9 @@ impl Iterator for Pieces {
             piece.add(kv);
         }
         if let Some(share) = &mut self.share {
-            share.sent(piece.length());
+            share.sent(piece.length(), self.unsent);
         }
+        self.unsent = self.unsent.saturating_sub(piece.length());
         Some(piece.build())
     }
 }

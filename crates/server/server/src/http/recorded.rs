@@ -1,33 +1,82 @@
 //! Completes the record of a call that tonic serves, by following its request and response bodies.
+//! Their messages count against the memory budget of the connection.
 
 use std::{
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
 
 use bytes::Bytes;
 use http::Response;
+use http_server::{grpc::PREFIX_BYTES, payload::keeping};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
-use member_runtime::{calls::Record, slow};
+use member_runtime::{
+    calls::{Connection, Need, Record, Reservation},
+    failure::Failure,
+    slow,
+};
+use parking_lot::Mutex;
 use tonic::{Status, body::Body};
 
-/// The bytes of a request body that its record does not have yet.
-#[derive(Clone, Default)]
-pub(super) struct Received(Arc<AtomicU64>);
+/// The state of a request body, which lasts until the call ends.
+#[derive(Clone)]
+pub(super) struct Received(Arc<Mutex<Messages>>);
+
+struct Messages {
+    /// The bytes that the record does not have yet.
+    unreported: u64,
+    /// The memory of the largest message so far, because tonic keeps its buffer.
+    memory: Reservation,
+    need: Need,
+    receive_max: usize,
+    /// The part of the next message's prefix that has arrived.
+    prefix: Vec<u8>,
+    /// The bytes of the current message that have not arrived.
+    left: usize,
+}
+
+impl Messages {
+    /// Follows the prefixes in `data`, and reserves memory for each message before tonic allocates it.
+    fn pass(&mut self, mut data: &[u8]) -> Result<(), Failure> {
+        self.unreported += data.len() as u64;
+        while !data.is_empty() {
+            if self.left > 0 {
+                let taken = self.left.min(data.len());
+                (self.left, data) = (self.left - taken, &data[taken..]);
+                continue;
+            }
+            self.prefix.push(data[0]);
+            data = &data[1..];
+            if let Ok([flag, length @ ..]) = <[u8; PREFIX_BYTES]>::try_from(&self.prefix[..]) {
+                self.prefix.clear();
+                self.left = u32::from_be_bytes(length) as usize;
+                // The size of a compressed message is not known yet.
+                let expected = if flag == 0 { self.left } else { self.left.saturating_mul(8) };
+                self.memory.grow_to(expected.min(self.receive_max), self.need)?;
+            }
+        }
+        self.memory.set_waits_for_client(self.left > 0);
+        Ok(())
+    }
+}
 
 impl Received {
-    /// Counts the bytes of `body` as they are read.
+    /// Prepares for a body whose messages may have up to `receive_max` bytes.
+    pub(super) fn new(connection: &Arc<Connection>, need: Need, receive_max: usize) -> Received {
+        let (memory, prefix) = (connection.hold(0), Vec::new());
+        let messages = Messages { unreported: 0, memory, need, receive_max, prefix, left: 0 };
+        Received(Arc::new(Mutex::new(messages)))
+    }
+
+    /// Counts the messages of `body` as they are read.
     pub(super) fn follow(&self, body: Body) -> Body {
         Body::new(Requests { body, received: self.clone() })
     }
 
     fn take(&self) -> u64 {
-        self.0.swap(0, Ordering::Relaxed)
+        std::mem::take(&mut self.0.lock().unreported)
     }
 }
 
@@ -46,7 +95,7 @@ impl HttpBody for Requests {
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         if let Some(data) = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()) {
-            self.received.0.fetch_add(data.len() as u64, Ordering::Relaxed);
+            self.received.0.lock().pass(data).map_err(Status::from)?;
         }
         Poll::Ready(frame)
     }
@@ -95,7 +144,13 @@ impl HttpBody for Responses {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = &mut *self;
-        let frame = ready!(Pin::new(&mut this.body).poll_frame(cx));
+        let mut frame = ready!(Pin::new(&mut this.body).poll_frame(cx));
+        if let (Some(Ok(frame)), Some(record)) = (&mut frame, &this.record)
+            && let Some(data) = frame.data_mut()
+        {
+            let unsent = record.connection().hold_unsent(data.len());
+            *data = keeping(std::mem::take(data), unsent);
+        }
         if let (Some(Ok(frame)), Some(record)) = (&frame, &mut this.record) {
             let sent = frame.data_ref().map_or(0, Bytes::len);
             record.transferred(this.received.take(), sent as u64);

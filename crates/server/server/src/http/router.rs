@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header, request::Parts};
 use http_server::{
-    Application, Call, Incoming, Next,
+    Application, Call, Held, Incoming, Next,
     grpc::{is_call, not_grpc, not_post},
 };
 use hyper::body::Body as _;
@@ -22,7 +22,7 @@ use super::{
     plain, unary,
 };
 use member_runtime::{
-    calls::{self, Clients, Connection, Ends, Record},
+    calls::{self, Clients, Connection, Ends, Need, Record},
     handle::Handle,
     member_status::MemberStatus,
     store_handle::StoreHandle,
@@ -189,6 +189,16 @@ impl Application for Router {
 
     fn answer(&self, method: unary::Method, call: Call) -> Next {
         unary::answer(self, method, call)
+    }
+
+    fn hold_message(&self, bytes: usize) -> Option<Held> {
+        let mut memory = self.connection.reserve(bytes, Need::Ordinary).ok()?;
+        memory.set_waits_for_client(true);
+        Some(Box::new(memory))
+    }
+
+    fn hold_buffer(&self, bytes: usize) -> Held {
+        Box::new(self.connection.hold(bytes))
     }
 
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static {

@@ -12,10 +12,12 @@ use std::{
     time::Duration,
 };
 
+use api::error::Error;
 use bytes::Buf as _;
 use h2::{SendStream, server::SendResponse};
 use http::{HeaderMap, HeaderValue, Response, header, request::Parts};
 use http_server::{Call, Next, has_room, payload::Payload};
+use member_runtime::failure::Failure;
 use prost::Message;
 use tonic::{Request, Status, metadata::MetadataMap};
 
@@ -87,6 +89,11 @@ where
     Q: Message + Default + Send + 'static,
     A: Outgoing + Send + 'static,
 {
+    if call.is_refused() {
+        let (_, mut respond) = call.accept();
+        let refusal = Answer::Failure(Failure::from(Error::TooManyRequests).into());
+        return Next::AtOnce(Box::pin(async move { drop(send(&mut respond, refusal).await) }));
+    }
     let whole = call.message(router.grpc.receive_max());
     let Some((bytes, message)) =
         whole.and_then(|message| Some((message.len(), Q::decode(message).ok()?)))
@@ -96,8 +103,9 @@ where
     let (head, mut respond) = call.accept();
     let metadata = MetadataMap::from_headers(head.headers);
     let request = Request::from_parts(metadata, head.extensions, message);
-    // A write always has to wait, but a read may complete on its first poll.
-    let at_once = method == Method::Range;
+    // A write always has to wait, but a read may complete on its first poll. A large transaction
+    // grows when it is decoded, so its memory is checked before the next one is.
+    let at_once = method == Method::Range || (method == Method::Txn && bytes > 16 << 10);
     let work = router.grpc.unary(method.path(), &router.connection, request, bytes, service);
     let answered = Box::pin(tokio::task::unconstrained(async move {
         let mut work = pin!(work);
@@ -156,9 +164,10 @@ async fn send(respond: &mut SendResponse<Payload>, answer: Answer) -> Result<(),
             stream.send_data(framed.into(), false)?;
             end(stream)
         }
-        Answer::Long(mut pieces, headers) => {
+        Answer::Long(mut pieces, headers, connection) => {
             let mut stream = begin(respond, headers)?;
-            while let Some(piece) = pieces.next() {
+            while let Some(mut piece) = pieces.next() {
+                piece.keep(connection.hold_unsent(piece.remaining()));
                 if !has_room_in_time(&mut stream, piece.remaining(), &mut pieces).await {
                     return Ok(());
                 }

@@ -13,11 +13,13 @@ use api::{
         TxnRequest, TxnResponse, kv_server::Kv, request_op::Request as OpRequest,
         response_op::Response as OpResponse,
     },
-    range::KeyRange,
 };
-use apply::{Response as Applied, quota, txn, validate};
+use apply::{
+    Response as Applied, Unfinished, quota,
+    txn::{self, ReadOnly},
+    validate,
+};
 use bytes::Bytes;
-use mvcc::RangeQuery;
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
@@ -28,7 +30,7 @@ use member_runtime::{
     describe,
     failure::Failure,
     handle::Handle,
-    lists::{RangeReaders, Reservation},
+    lists::RangeReaders,
     member_status::MemberStatus,
     observers::Observers,
     proposal::Proposal,
@@ -61,9 +63,6 @@ impl From<&Handle> for KvService {
     }
 }
 
-/// Ranges with a limit up to this are read on the connection's own thread.
-const INLINE_KEYS_MAX: i64 = 1000;
-
 /// The methods that both tonic and the fast path (`http/unary.rs`) call.
 impl KvService {
     /// Reads a range.
@@ -91,20 +90,16 @@ impl KvService {
             began.elapsed(),
             error,
             || {
-                let answer = answer.as_ref().map_or(String::new(), |(answer, _)| {
+                let answer = answer.as_ref().map_or(String::new(), |answer| {
                     let (count, bytes) = (answer.kvs.len(), answer.encoded_len());
                     format!("range_response_count:{count} size:{bytes}")
                 });
                 (describe::range(&request), answer)
             },
         );
-        let (answer, share) = answer?;
+        let answer = answer?;
         note_response(answer.count, true, answer.header);
-        let mut response = Response::new(answer);
-        if let Some(share) = share {
-            response.extensions_mut().insert(Arc::new(share));
-        }
-        Ok(response)
+        Ok(Response::new(answer))
     }
 
     /// Checks the quota and the request, proposes the put, and waits until it is applied.
@@ -118,7 +113,7 @@ impl KvService {
         validate::check_put(&request).map_err(Failure::from)?;
         let span = diagnostics::trace::child("put", || diagnostics::trace::key_only(&request.key));
         let proposal = self.auth.propose_as(&caller, Proposal::Put(request));
-        match diagnostics::trace::within(span, proposal).await? {
+        match self.complete(diagnostics::trace::within(span, proposal).await?).await? {
             Applied::Put(mut response) => {
                 self.status.complete_header(&mut response.header);
                 note_response(0, true, response.header);
@@ -139,7 +134,7 @@ impl KvService {
         let span =
             diagnostics::trace::child("delete_range", || diagnostics::trace::deletion(&request));
         let proposal = self.auth.propose_as(&caller, Proposal::DeleteRange(request));
-        match diagnostics::trace::within(span, proposal).await? {
+        match self.complete(diagnostics::trace::within(span, proposal).await?).await? {
             Applied::DeleteRange(mut response) => {
                 self.status.complete_header(&mut response.header);
                 note_response(response.deleted, true, response.header);
@@ -167,9 +162,9 @@ impl KvService {
         let mut response = if read_only {
             let began = Instant::now();
             calls::note(|call| call.asks(Asked::Reads(request.clone())));
-            let asked = request.clone();
             let read =
-                diagnostics::trace::within(span, read_only_txn(self, &caller, request)).await;
+                diagnostics::trace::within(span, Box::pin(read_only_txn(self, &caller, &request)))
+                    .await;
             self.observers.metrics().observe_request("ReadonlyTxn", read.is_ok(), began.elapsed());
             let error = read.as_ref().err().map(|failure| failure.message());
             slow::warn_of_apply(
@@ -177,12 +172,12 @@ impl KvService {
                 "read-only txn ",
                 began.elapsed(),
                 error,
-                || (describe::txn(&asked), read.as_ref().map_or(String::new(), sizes_of_reads)),
+                || (describe::txn(&request), read.as_ref().map_or(String::new(), sizes_of_reads)),
             );
             read?
         } else {
             let proposal = self.auth.propose_as(&caller, Proposal::Txn(request));
-            match diagnostics::trace::within(span, proposal).await? {
+            match self.complete(diagnostics::trace::within(span, proposal).await?).await? {
                 Applied::Txn(response) => response,
                 other => unreachable!("a transaction was answered by {other:?}"),
             }
@@ -190,6 +185,23 @@ impl KvService {
         self.status.complete_header(&mut response.header);
         note_response(0, response.succeeded, response.header);
         Ok(Response::new(response))
+    }
+
+    /// Performs the reads that the state machine has left in the response to a write.
+    async fn complete(&self, applied: Applied) -> Result<Applied, Failure> {
+        let Applied::Unfinished(unfinished) = applied else { return Ok(applied) };
+        Box::pin(self.finish(unfinished)).await.map_err(|failure| {
+            // These errors would tell the client that its write had no effect.
+            if failure.is(Error::TooManyRequests) || failure.is(Error::Compacted) {
+                return Error::Timeout.into();
+            }
+            failure.after_write()
+        })
+    }
+
+    async fn finish(&self, unfinished: Box<Unfinished>) -> Result<Applied, Failure> {
+        let answers = self.lists.ranges(self.status.shared().store(), unfinished.queries()).await?;
+        Ok(unfinished.finish(answers))
     }
 }
 
@@ -303,7 +315,7 @@ async fn read(
     caller: &Caller,
     request: &RangeRequest,
     began: Instant,
-) -> Result<(RangeResponse, Option<Reservation>), Failure> {
+) -> Result<RangeResponse, Failure> {
     if !request.serializable {
         ports.reader.linearizable().await?;
     }
@@ -331,52 +343,57 @@ fn sizes_of_reads(answer: &TxnResponse) -> String {
 
 /// Reads a range from the current state. If a compaction overtakes a read of the current revision, the
 /// read is repeated, so that the client sees it as having happened after the compaction.
-async fn range(
-    ports: &KvService,
-    request: &RangeRequest,
-) -> Result<(RangeResponse, Option<Reservation>), Failure> {
-    let query = RangeQuery::from(request);
-    let (answer, share) = if is_small(request) {
-        (ports.status.shared().store().range(&query)?, None)
-    } else {
-        Box::pin(ports.lists.range(ports.status.shared().store(), query)).await?
-    };
-    let response = RangeResponse {
+async fn range(ports: &KvService, request: &RangeRequest) -> Result<RangeResponse, Failure> {
+    let answer = ports.lists.range(ports.status.shared().store(), request.into()).await?;
+    Ok(RangeResponse {
         header: Some(ports.status.header(answer.revision)),
         kvs: answer.kvs,
         more: answer.more,
         count: answer.count,
-    };
-    Ok((response, share))
-}
-
-/// Returns whether a range is small enough to be read on the connection's thread.
-fn is_small(request: &RangeRequest) -> bool {
-    let single = request.range_end.is_empty();
-    single || request.count_only || (1..=INLINE_KEYS_MAX).contains(&request.limit)
+    })
 }
 
 async fn read_only_txn(
     ports: &KvService,
     caller: &Caller,
-    request: TxnRequest,
+    request: &TxnRequest,
 ) -> Result<TxnResponse, Failure> {
-    if !txn::is_serializable(&request) {
+    if !txn::is_serializable(request) {
         ports.reader.linearizable().await?;
     }
-    let who = ports.auth.permitted(caller, |permit| permit.txn(&request)).await?;
-    let store = ports.status.shared().store().clone();
-    let read = executor::blocking(move || txn::read_only(&store, &request)).await;
+    let who = ports.auth.permitted(caller, |permit| permit.txn(request)).await?;
+    let store = ports.status.shared().store();
+    let read = loop {
+        let revision = store.revision();
+        match read_only_at(ports, request, revision).await {
+            // To its client, the transaction happened after the compaction.
+            Err(failure) if failure.is(Error::Compacted) && store.compact_revision() > revision => {
+            }
+            read => break read,
+        }
+    };
     ports.auth.still_permitted(&who)?;
-    let read = read.map_err(|_| Failure::from(Error::Stopped))??;
+    let read = read?;
     ports.observers.metrics().ranges.inc_by(read.responses.len() as u64);
     ports.observers.metrics().txns.inc_by(u64::from(read.responses.len() > 1));
     Ok(read)
 }
 
-/// Returns the key range of a request.
-pub(crate) fn key_range(request: &RangeRequest) -> KeyRange {
-    KeyRange::new(request.key.clone(), request.range_end.clone())
+async fn read_only_at(
+    ports: &KvService,
+    request: &TxnRequest,
+    revision: i64,
+) -> Result<TxnResponse, Failure> {
+    let store = ports.status.shared().store();
+    let mut succeeded = true;
+    for compare in &request.compare {
+        succeeded = succeeded && ports.lists.holds(store, revision, compare).await?;
+    }
+    let branch = ReadOnly::at(store, revision).branch(request, succeeded)?;
+    match ports.finish(Box::new(branch)).await? {
+        Applied::Txn(response) => Ok(response),
+        other => unreachable!("a transaction was answered by {other:?}"),
+    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Watch: one stream carries many watchers (`docs/internals/spec/grpc.md`, section 5). Requests are judged
 //! here, the watch thread does the rest; what it delivers and what is replied here share one queue.
 
+mod memory;
 mod rights;
 
 use std::{
@@ -30,9 +31,10 @@ use watch::{
     response,
 };
 
-use self::rights::Rights;
+use self::{memory::WatcherMemory, rights::Rights};
 use member_runtime::{
     auth::{Authenticator, Caller},
+    calls::{self, Connection},
     failure::Failure,
     handle::Handle,
     inbox::Inbox,
@@ -88,7 +90,8 @@ impl Watch for WatchService {
         self.watch.push_always(WatchCommand::Open(stream, outlet.clone()));
         let (caller, requests) = Caller::split(request);
         let account = WatchStream::new(self.observers.clone(), stream);
-        let input = Input { caller, requests, account };
+        let connection = calls::note(|call| call.connection().clone());
+        let input = Input { caller, connection, requests, account };
         let work = serve(self.clone(), stream, input, outlet.clone(), end);
         executor::spawn(diagnostics::trace::within(diagnostics::trace::current(), work));
         Ok(Response::new(Responses {
@@ -106,6 +109,7 @@ impl Watch for WatchService {
 /// The client's side of a stream, and who the client is.
 struct Input {
     caller: Caller,
+    connection: Option<Arc<Connection>>,
     requests: Streaming<WatchRequest>,
     account: WatchStream,
 }
@@ -134,7 +138,8 @@ async fn serve_requests(
     input: Input,
     outlet: &Outlet,
 ) -> Status {
-    let Input { caller, mut requests, account } = input;
+    let Input { caller, connection, mut requests, account } = input;
+    let mut memory = WatcherMemory::new(connection);
     let mut state = StreamState::new();
     let mut spans = Spans::default();
     let mut rights = Rights::new(ports);
@@ -147,6 +152,7 @@ async fn serve_requests(
                     for action in state.forbid(watch_id, revision, refusal) {
                         spans.follow(&action, &None);
                         rights.follow(&action, "");
+                        memory.follow(&action);
                         execute(ports, stream, action, outlet).await;
                     }
                 }
@@ -171,13 +177,14 @@ async fn serve_requests(
                         let auth = ports.status.shared().auth();
                         Ok(auth.check_read(&who.unwrap_or_default(), range)?)
                     });
-                    let judged = judged.map_err(known);
+                    let judged = judged.map_err(known).and_then(|()| memory.reserve(range));
                     account.watches(&user, range, judged.err());
                     judged
                 };
                 for action in state.handle(request, revision, permit) {
                     spans.follow(&action, &span);
                     rights.follow(&action, &user);
+                    memory.follow(&action);
                     execute(ports, stream, action, outlet).await;
                 }
             }

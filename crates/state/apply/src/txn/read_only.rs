@@ -2,7 +2,7 @@
 
 use api::{
     etcdserverpb::{
-        RangeRequest, RangeResponse, ResponseOp, TxnRequest, TxnResponse, compare::CompareTarget,
+        Compare, RangeResponse, ResponseOp, TxnRequest, TxnResponse, compare::CompareTarget,
         request_op::Request, response_op,
     },
     kv::KeyValue,
@@ -10,72 +10,104 @@ use api::{
 };
 use mvcc::{RangeQuery, ReadError, Store};
 
-use super::Plan;
-use crate::{ApplyError, compare::Before, kv::range_response, outcome::header};
+use crate::{
+    ApplyError, Response, Unfinished,
+    compare::{self, Before},
+    outcome::header,
+};
 
-/// Answers a transaction for which [`super::is_read_only`] holds: all of it from the state at one
-/// revision, the current one when it begins. Should history be compacted past that revision
-/// meanwhile, it begins again.
+/// The number of keys that a comparison holds at a time, with and without their values.
+const PAGE_VALUES: i64 = 32;
+const PAGE_KEYS: i64 = 1000;
+
+/// Runs a transaction for which [`super::is_read_only`] holds, on this thread and at the current
+/// revision. It starts again if that revision is compacted meanwhile.
 pub fn read_only(store: &Store, request: &TxnRequest) -> Result<TxnResponse, ApplyError> {
     loop {
-        let pinned = Pinned { store, revision: store.revision() };
-        let answer = pinned.answer(request);
-        if answer.is_err() && store.compact_revision() > pinned.revision {
-            continue;
+        let at = ReadOnly::at(store, store.revision());
+        let read = compare::all_hold(&request.compare, &at)
+            .and_then(|succeeded| at.branch(request, succeeded)?.read(store));
+        match read {
+            Ok(Response::Txn(response)) => return Ok(response),
+            Ok(other) => unreachable!("apply: a transaction was answered by {other:?}"),
+            Err(_) if at.is_compacted() => {}
+            Err(error) => return Err(error.into()),
         }
-        return answer;
     }
 }
 
-/// The store at one revision.
-struct Pinned<'s> {
+/// The steps of a read-only transaction at one revision, for callers that schedule each of them.
+pub struct ReadOnly<'s> {
     store: &'s Store,
     revision: i64,
 }
 
-impl Pinned<'_> {
-    fn answer(&self, request: &TxnRequest) -> Result<TxnResponse, ApplyError> {
-        let plan = Plan::choose(request, self)?;
-        plan.check(self, &|_| Ok(()))?;
-        let mut responses = Vec::with_capacity(plan.ops.len());
-        for op in plan.ops {
-            let Some(Request::RequestRange(range)) = &op.request else {
-                panic!("apply: a read-only transaction holds something else than a range");
-            };
-            let response = response_op::Response::ResponseRange(self.range(range)?);
-            responses.push(ResponseOp { response: Some(response) });
-        }
-        let header = header(self.revision);
-        Ok(TxnResponse { header, succeeded: plan.succeeded, responses })
+impl<'s> ReadOnly<'s> {
+    /// Reads `store` at `revision`.
+    pub fn at(store: &'s Store, revision: i64) -> ReadOnly<'s> {
+        ReadOnly { store, revision }
     }
 
-    fn range(&self, request: &RangeRequest) -> Result<RangeResponse, ReadError> {
-        let mut query = RangeQuery::from(request);
-        if query.revision <= 0 {
-            query.revision = self.revision;
+    /// Returns whether a compaction has removed the revision, so that the transaction must start again.
+    fn is_compacted(&self) -> bool {
+        self.store.compact_revision() > self.revision
+    }
+
+    /// Evaluates one comparison.
+    pub fn holds(&self, compare: &Compare) -> Result<bool, ReadError> {
+        compare::holds(compare, self)
+    }
+
+    /// Checks the ranges of the branch that the comparisons have chosen, and returns its response
+    /// without reading any of them.
+    pub fn branch(&self, request: &TxnRequest, succeeded: bool) -> Result<Unfinished, ReadError> {
+        let ops = if succeeded { &request.success } else { &request.failure };
+        let mut queries = Vec::with_capacity(ops.len());
+        for op in ops {
+            let Some(Request::RequestRange(range)) = &op.request else {
+                panic!("apply: a read-only transaction contains an operation that is not a range");
+            };
+            self.check_revision(range.revision)?;
+            let revision = if range.revision > 0 { range.revision } else { self.revision };
+            queries.push(RangeQuery { revision, ..RangeQuery::from(range) });
         }
-        let mut answer = self.store.range(&query)?;
-        answer.revision = self.revision;
-        Ok(range_response(answer))
+        let header = header(self.revision);
+        let empty =
+            response_op::Response::ResponseRange(RangeResponse { header, ..Default::default() });
+        let responses = vec![ResponseOp { response: Some(empty) }; ops.len()];
+        let response = Response::Txn(TxnResponse { header, succeeded, responses });
+        Ok(Unfinished::new(response, (0..ops.len()).collect(), queries, None))
     }
 }
 
-impl Before for Pinned<'_> {
-    fn keys(
+impl Before for ReadOnly<'_> {
+    fn all_keys(
         &self,
         range: &KeyRange,
         target: Option<CompareTarget>,
-    ) -> Result<Vec<KeyValue>, ReadError> {
-        let mut query = RangeQuery::new(range.clone());
-        query.revision = self.revision;
+        test: &mut dyn FnMut(&KeyValue) -> bool,
+    ) -> Result<bool, ReadError> {
         // Answers without values are made from the index, which shows no leases.
         let whole = matches!(target, Some(CompareTarget::Value | CompareTarget::Lease));
-        query.keys_only = !whole;
-        let answer = self.store.range(&query)?;
-        let decode = |raw: api::kv::RawKeyValue| {
-            raw.decode().expect("the store holds encoded key-values only")
+        let mut query = RangeQuery {
+            revision: self.revision,
+            keys_only: !whole,
+            limit: if whole { PAGE_VALUES } else { PAGE_KEYS },
+            uncounted: true,
+            ..RangeQuery::new(range.clone())
         };
-        Ok(answer.kvs.into_iter().map(decode).collect())
+        loop {
+            let page = self.store.range(&query)?;
+            for raw in &page.kvs {
+                if !test(&raw.decode().expect("the store holds encoded key-values only")) {
+                    return Ok(false);
+                }
+            }
+            match page.kvs.last() {
+                Some(last) if page.more => query.continue_after(last),
+                _ => return Ok(true),
+            }
+        }
     }
 
     fn check_revision(&self, revision: i64) -> Result<(), ReadError> {

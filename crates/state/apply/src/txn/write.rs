@@ -16,6 +16,7 @@ use super::{Plan, next};
 use crate::{
     ApplyError, Response, Shared,
     compare::Before,
+    deferred::Reads,
     kv,
     outcome::{Effects, header},
 };
@@ -26,6 +27,7 @@ pub(crate) fn write(
     shared: &Shared,
     request: &TxnRequest,
     has_waiter: bool,
+    mut reads: Reads,
     traces: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let mut txn = shared.store().write(&mut traces.ops);
@@ -33,14 +35,15 @@ pub(crate) fn write(
     let before = Unchanged(&txn, unchecked);
     let plan = Plan::choose(request, &before)?;
     plan.check(&before, &|put| kv::check_lease(shared.lessor(), put))?;
-    let mut run = Run { txn: &mut txn, lessor: shared.lessor(), has_waiter, unread: None };
+    let mut run =
+        Run { txn: &mut txn, lessor: shared.lessor(), has_waiter, reads: &mut reads, unread: None };
     let mut response = run.execute(&plan);
     let unread = run.unread;
     response.header = header(txn.revision());
     traces.changes = txn.end();
     match unread {
         Some(error) => Err(error.into()),
-        None => Ok(Response::Txn(response)),
+        None => Ok(reads.respond(shared.store(), Response::Txn(response))),
     }
 }
 
@@ -49,27 +52,26 @@ pub(crate) fn write(
 struct Unchanged<'t, 's>(&'t WriteTxn<'s>, bool);
 
 impl Before for Unchanged<'_, '_> {
-    fn keys(
+    fn all_keys(
         &self,
         range: &KeyRange,
         target: Option<CompareTarget>,
-    ) -> Result<Vec<KeyValue>, ReadError> {
-        let mut keys = Vec::new();
-        for meta in self.0.metas(range) {
+        test: &mut dyn FnMut(&KeyValue) -> bool,
+    ) -> Result<bool, ReadError> {
+        Ok(self.0.all_current(range, |meta| {
             let value = match target {
                 Some(CompareTarget::Value) => kv::value_at(self.0, meta.modified),
                 _ => bytes::Bytes::new(),
             };
-            keys.push(KeyValue {
+            test(&KeyValue {
                 create_revision: meta.create_revision,
                 mod_revision: meta.modified.main,
                 version: meta.version,
                 value,
                 lease: meta.lease.0,
                 ..KeyValue::default()
-            });
-        }
-        Ok(keys)
+            })
+        }))
     }
 
     fn check_revision(&self, revision: i64) -> Result<(), ReadError> {
@@ -86,6 +88,7 @@ struct Run<'r, 's> {
     txn: &'r mut WriteTxn<'s>,
     lessor: &'r Mutex<::lease::Lessor>,
     has_waiter: bool,
+    reads: &'r mut Reads,
     /// Why a part of the answer cannot be read. All writes are made nevertheless.
     unread: Option<ReadError>,
 }
@@ -108,11 +111,11 @@ impl Run<'_, '_> {
         let response = op.request.as_ref().map(|request| match request {
             Request::RequestRange(range) => Answer::ResponseRange(self.range(range)),
             Request::RequestPut(put) => {
-                let answer = kv::put_in(self.txn, self.lessor, put);
+                let answer = kv::put_in(self.txn, self.lessor, put, self.reads);
                 Answer::ResponsePut(self.read(answer))
             }
             Request::RequestDeleteRange(delete) => {
-                let answer = kv::delete_in(self.txn, self.lessor, delete);
+                let answer = kv::delete_in(self.txn, self.lessor, delete, self.reads);
                 Answer::ResponseDeleteRange(self.read(answer))
             }
             Request::RequestTxn(_) => Answer::ResponseTxn(self.execute(next(inner))),
@@ -134,10 +137,8 @@ impl Run<'_, '_> {
     }
 
     fn range(&mut self, request: &RangeRequest) -> RangeResponse {
-        if !self.has_waiter {
-            return RangeResponse { header: header(self.txn.revision()), ..Default::default() };
-        }
-        let answer = self.txn.range(&RangeQuery::from(request)).map(kv::range_response);
+        let query = self.has_waiter.then(|| RangeQuery::from(request));
+        let answer = self.reads.next(self.txn, query).map(kv::range_response);
         self.read(answer)
     }
 }

@@ -47,6 +47,11 @@ impl Index {
 }
 
 impl Count {
+    /// Returns the work of [`Count::finish`], in keys that a range read visits in the same time.
+    pub(crate) fn work(&self) -> usize {
+        1 + self.open.iter().map(|(_, from, to)| to - from).sum::<usize>() / 8
+    }
+
     /// The number at main revision `main`. No lock is needed.
     pub(crate) fn finish(&self, main: i64) -> usize {
         let walked = self.open.iter().map(|(chunk, from, to)| {

@@ -67,8 +67,13 @@ impl Entry<'_> {
         after.checked_sub(1).map(|at| older[at])
     }
 
-    /// The version just before `revision`, if it is kept and no delete.
+    /// The revision of [`Entry::version_before`].
     pub(crate) fn before(&self, revision: Revision) -> Option<Revision> {
+        self.version_before(revision).map(|version| version.revision())
+    }
+
+    /// The version just before `revision`, if it is kept and is not a delete.
+    pub(crate) fn version_before(&self, revision: Revision) -> Option<Version> {
         let version = if self.head().revision() < revision {
             self.head()
         } else {
@@ -76,7 +81,7 @@ impl Entry<'_> {
             let after = older.partition_point(|version| version.revision() < revision);
             older[after.checked_sub(1)?]
         };
-        (!version.deleted).then(|| version.revision())
+        (!version.deleted).then_some(version)
     }
 
     /// The previous value that a watcher gets with the change at `revision`: the version before its

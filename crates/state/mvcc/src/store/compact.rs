@@ -53,7 +53,8 @@ pub enum Compaction {
 /// What a step did for the oldest unfinished compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompactionStep {
-    /// Nothing: there is no compaction, or the backend does not have its `scheduledCompactRev` yet.
+    /// Nothing: there is no compaction, the backend does not have its `scheduledCompactRev` yet, or an
+    /// older revision is pinned.
     Idle,
     /// The compaction needs more steps.
     Advanced,
@@ -301,10 +302,12 @@ impl Store {
         }
     }
 
-    /// Takes what waits, once its mark is in the backend.
+    /// Takes what waits, once its mark is in the backend and nothing that it removes is pinned.
     fn next_job(&self) -> Result<Option<Job>, Error> {
         let first = self.compaction.queue.lock().waiting.front().copied();
-        let Some(request) = first else { return Ok(None) };
+        let Some(request) = first.filter(|request| !self.pins.block(request.revision)) else {
+            return Ok(None);
+        };
         let marked = match meta::read_scheduled_compact(&*self.backend.read()?) {
             // It waits for the mark of the next compaction, which takes the place of the damaged one.
             Err(error) if error.is_damage() => None,

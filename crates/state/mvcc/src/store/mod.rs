@@ -5,6 +5,7 @@ mod compact;
 mod hash;
 mod history;
 mod newest;
+mod pins;
 mod read;
 mod replace;
 mod restore;
@@ -35,6 +36,7 @@ pub use checkpointer::{CheckpointStep, Checkpointer};
 pub use compact::{Compaction, CompactionStep};
 pub use hash::HashKv;
 pub use newest::revision_of;
+pub use pins::Pin;
 pub use replace::Replaced;
 pub use sizes::SizeStep;
 pub use write::{Deleted, WriteTxn};
@@ -59,6 +61,7 @@ pub struct Store {
     /// Held while something is written: there is one writer.
     writer: Mutex<()>,
     generations: replace::Generations,
+    pins: pins::Pins,
     origin: Origin,
     /// The checkpoint that it was opened from, and how many changes of the index that covers.
     opened_from: Option<(Seal, i64)>,

@@ -7,21 +7,36 @@ use backend::{Bucket, schema::key::RevisionKey};
 
 use super::{PIECE_KEYS, Store};
 use crate::{
-    RangeAnswer, RangeQuery, ReadError, SortOrder, SortTarget,
+    Meter, RangeAnswer, RangeQuery, ReadError, SELECTED_KEY_BYTES, SortOrder, SortTarget,
     index::{Bounds, Entry, Version},
+    meter::Stop,
     raw::Parts,
 };
 
 /// Values that are taken out of the ring under one lock, which whoever writes waits for.
 const RING_KEYS: usize = 8;
+/// The work of starting a read, in visited keys.
+const START_KEYS: usize = 4;
+/// The number of values from which a trial read estimates the size of the others.
+const SAMPLE_KEYS: usize = 16;
 
 impl Store {
     /// Reads a range. Safe on any thread, beside writes and compactions.
     pub fn range(&self, query: &RangeQuery) -> Result<RangeAnswer, ReadError> {
+        let answer = self.range_within(query, &mut Meter::up_to(usize::MAX))?;
+        Ok(answer.expect("the meter has no limit"))
+    }
+
+    /// Reads a range like [`Store::range`], or returns `None` if that exceeds the allowance of `meter`.
+    pub fn range_within(
+        &self,
+        query: &RangeQuery,
+        meter: &mut Meter,
+    ) -> Result<Option<RangeAnswer>, ReadError> {
         loop {
-            let generation = self.generations.now();
+            let (generation, held) = (self.generations.now(), meter.bytes());
             let view = View { store: self, current: self.revision(), own: &[] };
-            match view.range(query) {
+            match view.range(query, meter) {
                 // The current revision moved on and was compacted meanwhile: read the new one.
                 Err(ReadError::Compacted) if query.revision <= 0 => {
                     self.generations.changed_since(generation);
@@ -33,7 +48,19 @@ impl Store {
                 }
                 answer => return answer,
             }
+            meter.release(meter.bytes() - held);
         }
+    }
+
+    /// Returns the number of keys that a range has now. It visits only the two ends of the range.
+    pub fn keys_in(&self, range: &KeyRange) -> usize {
+        let (mut total, mut rest) = (0, Some(Bounds::from(range)));
+        while let Some(bounds) = rest {
+            let count = self.index.read().count(&bounds, i64::MAX, PIECE_KEYS);
+            total += count.finish(i64::MAX);
+            rest = count.rest;
+        }
+        total
     }
 
     /// The key-value that was put at `revision`; `None` when it is compacted away.
@@ -66,117 +93,199 @@ struct Chosen {
 }
 
 impl View<'_> {
-    /// Reads a range.
-    pub(super) fn range(&self, query: &RangeQuery) -> Result<RangeAnswer, ReadError> {
-        let at = self.store.resolve(query.revision, self.current)?;
+    /// Reads a range, or returns `None` if that exceeds the allowance of `meter`.
+    pub(super) fn range(
+        &self,
+        query: &RangeQuery,
+        meter: &mut Meter,
+    ) -> Result<Option<RangeAnswer>, ReadError> {
+        if query.revision > self.current {
+            return Err(ReadError::Future);
+        }
+        let at = if query.revision <= 0 { self.current } else { query.revision };
+        self.still_readable(query, at)?;
+        match self.read(query, at, meter) {
+            Ok(answer) => self.still_readable(query, at).map(|()| Some(answer)),
+            Err(Stop::Exceeded) => Ok(None),
+            Err(Stop::Failed(error)) => Err(error),
+        }
+    }
+
+    /// Fails if a compaction may have removed something that a read at main revision `at` needs.
+    fn still_readable(&self, query: &RangeQuery, at: i64) -> Result<(), ReadError> {
+        if query.pinned.is_some_and(|pinned| pinned == self.store.generations.now()) {
+            return Ok(());
+        }
+        self.store.still_readable(at - i64::from(query.changes_visible.is_some()))
+    }
+
+    fn read(&self, query: &RangeQuery, at: i64, meter: &mut Meter) -> Result<RangeAnswer, Stop> {
+        meter.add(START_KEYS, 0)?;
         let mut answer = RangeAnswer { revision: self.current, ..RangeAnswer::default() };
         if query.count_only {
-            answer.count = self.count(query, at);
-        } else {
-            let (mut chosen, count) = self.choose(query, at);
-            answer.count = count;
-            if query.target == SortTarget::Value {
-                self.fetch(&mut chosen, at)?;
-            }
-            sort(query, &mut chosen)?;
-            if let Ok(limit) = usize::try_from(query.limit)
-                && limit > 0
-                && chosen.len() > limit
-            {
-                chosen.truncate(limit);
-                answer.more = true;
-            }
-            match (query.keys_only, query.target) {
-                (true, SortTarget::Value) => clear_values(&mut chosen)?,
-                (true, _) | (false, SortTarget::Value) => {}
-                (false, _) => self.fetch(&mut chosen, at)?,
-            }
-            answer.kvs = chosen.into_iter().map(|chosen| chosen.raw).collect();
+            answer.count = self.count(query, at, meter)?;
+            return Ok(answer);
         }
-        self.store.still_readable(at)?;
+        let (mut chosen, count) = self.choose(query, at, meter)?;
+        answer.count = count;
+        answer.more = self.keep_first(query, at, &mut chosen, limit_of(query), meter)?;
+        match (query.keys_only, query.target) {
+            (true, SortTarget::Value) => clear_values(&mut chosen)?,
+            (true, _) | (false, SortTarget::Value) => {}
+            (false, _) => self.fetch(query, at, &mut chosen, meter)?,
+        }
+        answer.kvs = chosen.into_iter().map(|chosen| chosen.raw).collect();
         Ok(answer)
     }
 
-    /// How many keys of the range exist at main revision `at`.
-    fn count(&self, query: &RangeQuery, at: i64) -> i64 {
+    /// Sorts the chosen keys and keeps the first `count`. Returns whether there were more.
+    fn keep_first(
+        &self,
+        query: &RangeQuery,
+        at: i64,
+        chosen: &mut Vec<Chosen>,
+        count: usize,
+        meter: &mut Meter,
+    ) -> Result<bool, Stop> {
+        if query.target == SortTarget::Value {
+            // The keys that an earlier call kept already have their values.
+            let fetched = chosen.partition_point(|chosen| !chosen.raw.0.is_empty());
+            self.fetch(query, at, &mut chosen[fetched..], meter)?;
+        }
+        sort(query, chosen)?;
+        if chosen.len() <= count {
+            return Ok(false);
+        }
+        meter.release(bytes_of(&chosen[count..]));
+        chosen.truncate(count);
+        Ok(true)
+    }
+
+    /// Counts the keys of the range that exist at main revision `at`.
+    fn count(&self, query: &RangeQuery, at: i64, meter: &mut Meter) -> Result<i64, Stop> {
         let (mut total, mut rest) = (0, Some(Bounds::from(&query.range)));
         while let Some(bounds) = rest {
+            if query.changes_visible.is_some() {
+                // The index has no counts for the middle of a transaction.
+                let piece = self.store.index.read().piece(&bounds, PIECE_KEYS);
+                rest = piece.walk(|entry| {
+                    total += i64::from(visible(entry, query, at).is_some());
+                    ControlFlow::Continue(())
+                });
+                meter.add(PIECE_KEYS, 0)?;
+                continue;
+            }
             let count = self.store.index.read().count(&bounds, at, PIECE_KEYS);
+            meter.add(count.work(), 0)?;
             total += count.finish(at) as i64;
             rest = count.rest;
         }
-        total
+        Ok(total)
     }
 
-    /// The keys that the answer is made of, in the order of keys (descending if that is asked), and
-    /// how many there are before filters and limit. No more are looked at than the answer needs.
-    fn choose(&self, query: &RangeQuery, at: i64) -> (Vec<Chosen>, i64) {
-        // Without a direction etcd applies the limit to the order of keys, and then sorts.
-        let cut_by_key = query.target == SortTarget::Key
-            || (query.order == SortOrder::None && !query.has_filters());
-        // One more than the limit tells whether there are more.
-        let enough = match usize::try_from(query.limit) {
-            Ok(limit) if limit > 0 && cut_by_key => limit.saturating_add(1),
-            _ => usize::MAX,
-        };
+    /// Chooses the candidates for the answer, and counts the keys before filters and limit. It visits
+    /// no more keys than the answer needs, and holds little more than twice the limit.
+    fn choose(
+        &self,
+        query: &RangeQuery,
+        at: i64,
+        meter: &mut Meter,
+    ) -> Result<(Vec<Chosen>, i64), Stop> {
+        // One more than the limit shows whether there are more.
+        let needed = limit_of(query).saturating_add(1);
+        let enough = if query.is_cut_by_key() { needed } else { usize::MAX };
         let keys_from_index = query.keys_only && query.target != SortTarget::Value;
         let back = query.target == SortTarget::Key && query.order == SortOrder::Descend;
         let (mut chosen, mut exist, mut buffer) = (Vec::new(), 0, Vec::new());
-        let mut visit = |entry: &Entry| {
-            let Some(version) = entry.at(at) else { return ControlFlow::Continue(()) };
-            exist += 1;
-            if query.admits(version.main, version.create) {
-                let raw = match keys_from_index {
-                    true => key_only(entry.key_in(&mut buffer), &version),
-                    false => RawKeyValue::default(),
+        let single = match &query.range {
+            KeyRange::Single(key) => Some(key),
+            _ => None,
+        };
+        let mut rest = single.is_none().then(|| Bounds::from(&query.range));
+        loop {
+            let (before, mut visited) = (chosen.len(), 0);
+            let mut visit = |entry: &Entry| {
+                visited += 1;
+                let Some(version) = visible(entry, query, at) else {
+                    return ControlFlow::Continue(());
                 };
-                chosen.push(Chosen { version, raw });
-            }
-            match chosen.len() < enough {
-                true => ControlFlow::Continue(()),
-                false => ControlFlow::Break(()),
-            }
-        };
-        let mut rest = match &query.range {
-            KeyRange::Single(key) => {
-                let _only_one = self.store.index.read().get(key).as_ref().map(&mut visit);
-                None
-            }
-            _ => Some(Bounds::from(&query.range)),
-        };
-        // No lock is held while keys are walked.
-        while let Some(bounds) = rest {
-            let index = self.store.index.read();
-            let piece = match back {
-                true => index.piece_back(&bounds, PIECE_KEYS.min(enough)),
-                false => index.piece(&bounds, PIECE_KEYS.min(enough)),
+                exist += 1;
+                if query.admits(version.main, version.create) {
+                    let raw = match keys_from_index {
+                        true => key_only(entry.key_in(&mut buffer), &version),
+                        false => RawKeyValue::default(),
+                    };
+                    chosen.push(Chosen { version, raw });
+                }
+                match chosen.len() < enough {
+                    true => ControlFlow::Continue(()),
+                    false => ControlFlow::Break(()),
+                }
             };
-            drop(index);
-            rest = if back { piece.walk_back(&mut visit) } else { piece.walk(&mut visit) };
+            if let Some(key) = single {
+                let _only_one = self.store.index.read().get(key).as_ref().map(&mut visit);
+            } else if let Some(bounds) = rest {
+                let index = self.store.index.read();
+                let piece = match back {
+                    true => index.piece_back(&bounds, PIECE_KEYS.min(enough)),
+                    false => index.piece(&bounds, PIECE_KEYS.min(enough)),
+                };
+                // No lock is held while keys are walked.
+                drop(index);
+                rest = if back { piece.walk_back(&mut visit) } else { piece.walk(&mut visit) };
+            }
+            meter.add(visited, bytes_of(&chosen[before..]))?;
+            if rest.is_none() {
+                break;
+            }
+            if chosen.len() / 2 >= needed {
+                self.keep_first(query, at, &mut chosen, needed, meter)?;
+            }
         }
         let count = match chosen.len() < enough {
             true => exist,
             false if query.uncounted => 0,
-            false => self.count(query, at),
+            false => self.count(query, at, meter)?,
         };
-        (chosen, count)
+        Ok((chosen, count))
     }
 
     /// Fills in the values of what a read at main revision `at` has chosen.
-    fn fetch(&self, chosen: &mut [Chosen], at: i64) -> Result<(), ReadError> {
-        for piece in chosen.chunks_mut(PIECE_KEYS) {
-            if !self.fetch_piece(piece)? {
-                self.store.still_readable(at)?;
-                let what = "a revision of the index has no value";
-                return Err(backend::Error::Corrupt { bucket: Bucket::Key.name(), what }.into());
+    fn fetch(
+        &self,
+        query: &RangeQuery,
+        at: i64,
+        chosen: &mut [Chosen],
+        meter: &mut Meter,
+    ) -> Result<(), Stop> {
+        let keeps = !meter.measures() || query.target == SortTarget::Value;
+        let sampled = if meter.is_trial() { SAMPLE_KEYS.min(chosen.len()) } else { 0 };
+        let (sample, others) = chosen.split_at_mut(sampled);
+        let fetch = |chosen: &mut [Chosen], meter: &mut Meter| {
+            for piece in chosen.chunks_mut(PIECE_KEYS) {
+                if !self.fetch_piece(piece, keeps, meter)? {
+                    self.still_readable(query, at)?;
+                    let what = "a revision of the index has no value";
+                    return Err(backend::Error::Corrupt { bucket: Bucket::Key.name(), what }.into());
+                }
             }
-        }
-        Ok(())
+            Ok::<(), Stop>(())
+        };
+        let held = meter.bytes();
+        fetch(sample, meter)?;
+        meter.expect((meter.bytes() - held) / sampled.max(1) * others.len())?;
+        fetch(others, meter)
     }
 
-    /// Whether all were found. The ring is asked first: what it has let go of is in a view of the
-    /// backend that is opened afterwards.
-    fn fetch_piece(&self, piece: &mut [Chosen]) -> Result<bool, ReadError> {
+    /// Counts the values of a piece, and fills them in if `keeps` is set. Returns whether all were
+    /// found. The ring is asked first, because whatever has left it is in a read transaction that is
+    /// opened afterwards.
+    fn fetch_piece(
+        &self,
+        piece: &mut [Chosen],
+        keeps: bool,
+        meter: &mut Meter,
+    ) -> Result<bool, Stop> {
         let mut missing = Vec::new();
         // Older revisions have left the ring for good.
         let mut oldest = i64::MIN;
@@ -191,7 +300,10 @@ impl View<'_> {
             for chosen in few {
                 let revision = chosen.version.revision();
                 match self.own_value(revision).or_else(|| recent.value(revision)) {
-                    Some(raw) => chosen.raw = raw,
+                    Some(raw) => {
+                        meter.add(0, raw.0.len())?;
+                        chosen.raw = raw;
+                    }
                     None => missing.push(chosen),
                 }
             }
@@ -203,7 +315,10 @@ impl View<'_> {
         for chosen in missing {
             let key = RevisionKey::new(chosen.version.revision(), false);
             let Some(value) = tx.get(Bucket::Key, &key)? else { return Ok(false) };
-            chosen.raw = RawKeyValue(backend::to_bytes(value));
+            meter.add(0, value.len())?;
+            if keeps {
+                chosen.raw = RawKeyValue(backend::to_bytes(value));
+            }
         }
         Ok(true)
     }
@@ -226,6 +341,24 @@ impl View<'_> {
     }
 }
 
+/// Returns the version of a key that a read at main revision `at` sees.
+#[inline]
+fn visible(entry: &Entry, query: &RangeQuery, at: i64) -> Option<Version> {
+    match query.changes_visible {
+        None => entry.at(at),
+        Some(sub) => entry.version_before(Revision { main: at, sub }),
+    }
+}
+
+/// Returns the most keys that the answer may have.
+fn limit_of(query: &RangeQuery) -> usize {
+    usize::try_from(query.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
+}
+
+fn bytes_of(chosen: &[Chosen]) -> usize {
+    chosen.iter().map(|chosen| SELECTED_KEY_BYTES + chosen.raw.0.len()).sum()
+}
+
 /// A key without its value, from the index alone. Its lease is left out, as in etcd 3.7.
 fn key_only(key: &[u8], version: &Version) -> RawKeyValue {
     let parts = Parts {
@@ -238,7 +371,7 @@ fn key_only(key: &[u8], version: &Version) -> RawKeyValue {
     parts.encode()
 }
 
-/// Sorts what is in the order of keys. Equal ones stay in that order.
+/// Sorts by the target of the query. The sort is stable, so equal keys stay in key order.
 fn sort(query: &RangeQuery, chosen: &mut [Chosen]) -> Result<(), ReadError> {
     let descend = query.order == SortOrder::Descend;
     let number = |chosen: &Chosen| match query.target {

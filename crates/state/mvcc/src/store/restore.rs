@@ -74,6 +74,7 @@ impl Store {
             hash_compactions: true.into(),
             hashes: Mutex::default(),
             writer: Mutex::new(()),
+            pins: Default::default(),
             generations: Default::default(),
             origin,
             opened_from,

@@ -20,7 +20,7 @@ use parking_lot::MutexGuard;
 
 use super::{PIECE_KEYS, Store, read::View};
 use crate::{
-    KeyMeta, RangeAnswer, RangeQuery, ReadError,
+    KeyMeta, Meter, RangeAnswer, RangeQuery, ReadError,
     index::Bounds,
     raw::{self, Parts},
 };
@@ -58,7 +58,27 @@ pub struct Deleted {
 impl WriteTxn<'_> {
     /// Reads a range, including this transaction's changes so far.
     pub fn range(&self, query: &RangeQuery) -> Result<RangeAnswer, ReadError> {
-        self.view().range(query)
+        let answer = self.range_within(query, &mut Meter::up_to(usize::MAX))?;
+        Ok(answer.expect("the meter has no limit"))
+    }
+
+    /// Reads a range like [`WriteTxn::range`], or returns `None` if that exceeds the allowance of
+    /// `meter`.
+    pub fn range_within(
+        &self,
+        query: &RangeQuery,
+        meter: &mut Meter,
+    ) -> Result<Option<RangeAnswer>, ReadError> {
+        self.view().range(query, meter)
+    }
+
+    /// Returns a query that reads, once this transaction has ended, what `query` reads now.
+    pub fn for_later(&self, query: RangeQuery) -> RangeQuery {
+        if query.revision > 0 {
+            return query;
+        }
+        let changes_visible = self.changed().then_some(self.events.len() as i64);
+        RangeQuery { revision: self.revision(), changes_visible, ..query }
     }
 
     /// Checks, before anything is executed, that a range in this transaction may read `revision`. It
@@ -78,12 +98,29 @@ impl WriteTxn<'_> {
 
     /// Returns the current versions of the keys in a range, in key order.
     pub fn metas(&self, range: &KeyRange) -> Vec<KeyMeta> {
-        if let KeyRange::Single(key) = range {
-            return self.key_meta(key).into_iter().collect();
-        }
         let mut metas = Vec::new();
-        self.each_current(range, |_, meta| metas.push(meta));
+        self.all_current(range, |meta| {
+            metas.push(meta);
+            true
+        });
         metas
+    }
+
+    /// Returns whether the current version of every key in a range passes `test`. It visits them in key
+    /// order, and stops at the first that fails.
+    pub fn all_current(&self, range: &KeyRange, mut test: impl FnMut(KeyMeta) -> bool) -> bool {
+        if let KeyRange::Single(key) = range {
+            return self.key_meta(key).is_none_or(test);
+        }
+        let (mut rest, mut passed) = (Some(Bounds::from(range)), true);
+        while let Some(bounds) = rest {
+            let piece = self.store.index.read().piece(&bounds, PIECE_KEYS);
+            rest = piece.walk(|entry| {
+                passed = entry.current().is_none_or(&mut test);
+                if passed { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            });
+        }
+        passed
     }
 
     /// Returns the key-value that this or an earlier transaction put at `revision`, or `None` if it has

@@ -38,6 +38,38 @@ pub(crate) struct IdleArgs {
     pub(crate) json: Option<PathBuf>,
 }
 
+/// Options of `isolation`.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct IsolationArgs {
+    /// Path to the oxetcd binary.
+    #[arg(long)]
+    pub(crate) oxetcd: PathBuf,
+    /// Path to an etcd binary, whose latencies are shown alongside.
+    #[arg(long)]
+    pub(crate) etcd: Option<PathBuf>,
+    /// Path to another oxetcd binary, with which throughput and CPU time are compared.
+    #[arg(long)]
+    pub(crate) baseline: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) host: HostArgs,
+    /// Tables to measure.
+    #[arg(long, value_delimiter = ',', default_value = "latency,alone,memory,cpu")]
+    #[arg(value_parser = ["latency", "alone", "memory", "cpu"])]
+    pub(crate) tables: Vec<String>,
+    /// How long each greedy client runs.
+    #[arg(long, default_value = "3s", value_parser = duration)]
+    pub(crate) duration: Duration,
+    /// Number of keys of 256 bytes to write first.
+    #[arg(long, default_value_t = 100_000)]
+    pub(crate) keys: usize,
+    /// Number of watchers that do not read, each on its own connection.
+    #[arg(long, default_value_t = 1000)]
+    pub(crate) watchers: usize,
+    /// Limit in bytes on the data of the process in the memory table, as with `ulimit -d`.
+    #[arg(long, default_value_t = 1_000_000_000)]
+    pub(crate) memory_limit: u64,
+}
+
 /// What `restart` does to a server.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct FillArgs {

@@ -37,6 +37,9 @@ pub(crate) enum Command {
     Compare(compare::CompareArgs),
     /// Measure restart time, memory, disk usage and CPU per operation as the number of keys grows.
     Scale(compare::ScaleArgs),
+    /// Measure how much greedy clients delay a modest one, whether a member with limited memory
+    /// survives them, and what the isolation costs.
+    Isolation(compare::IsolationArgs),
     /// Draw SVG charts from JSON reports and comparisons.
     #[command(hide = true)]
     Plot(page::PlotArgs),

@@ -1,11 +1,14 @@
 //! The two sides of a call made within the process: JSON values from a request's body as gRPC
 //! messages, and the messages of the answer.
 
+use std::sync::Arc;
+
 use bytes::{Bytes, BytesMut};
 use http::Response;
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use http_server::framing::{self, Decoder};
 use hyper::body::Frame;
+use member_runtime::calls::{Connection, Need, Reservation};
 use protojson::{Method, Splitter};
 use tokio::{sync::mpsc, task::JoinHandle};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
@@ -28,15 +31,17 @@ fn framed(message: &[u8]) -> Bytes {
 }
 
 /// JSON values of a body, at most `limit` bytes each.
-struct Values {
+pub(super) struct Values {
     body: Body,
     splitter: Splitter,
     limit: usize,
+    /// The memory of the largest value so far, because the splitter keeps its buffer.
+    memory: Reservation,
 }
 
 impl Values {
-    fn new(body: Body, limit: usize) -> Values {
-        Values { body, splitter: Splitter::default(), limit }
+    pub(super) fn new(body: Body, limit: usize, connection: &Arc<Connection>) -> Values {
+        Values { body, splitter: Splitter::default(), limit, memory: connection.hold(0) }
     }
 
     /// The next value; `None` at the end.
@@ -44,6 +49,7 @@ impl Values {
         let broken = |error: protojson::Error| Status::invalid_argument(error.to_string());
         loop {
             if let Some(value) = self.splitter.next_value().map_err(broken)? {
+                self.memory.set_waits_for_client(false);
                 return Ok(Some(value));
             }
             let pending = self.splitter.pending();
@@ -58,6 +64,9 @@ impl Values {
                 Some(Err(error)) => return Err(Status::invalid_argument(error.to_string())),
                 Some(Ok(frame)) => {
                     if let Ok(data) = frame.into_data() {
+                        // A buffer that grows doubles its capacity.
+                        self.memory.grow_to(2 * (pending + data.len()), Need::Ordinary)?;
+                        self.memory.set_waits_for_client(true);
                         self.splitter.push(&data);
                     }
                 }
@@ -73,8 +82,8 @@ fn decoded(method: &Method, value: &[u8]) -> Result<Bytes, Status> {
 }
 
 /// The body of a call with one request: the first value, or an empty message without any.
-pub(super) async fn single(method: &Method, body: Body, limit: usize) -> Result<Body, Status> {
-    let frame = match Values::new(body, limit).next().await? {
+pub(super) async fn single(method: &Method, mut values: Values) -> Result<Body, Status> {
+    let frame = match values.next().await? {
         Some(value) => decoded(method, &value)?,
         None => framed(&[]),
     };
@@ -83,10 +92,9 @@ pub(super) async fn single(method: &Method, body: Body, limit: usize) -> Result<
 
 /// The body of a call with a stream of requests: every value while it is JSON. What is not ends the
 /// requests and nothing else, as in etcd.
-pub(super) fn stream(method: &'static Method, body: Body, limit: usize) -> (Body, Feeding) {
+pub(super) fn stream(method: &'static Method, mut values: Values) -> (Body, Feeding) {
     let (frames, requests) = mpsc::channel::<Bytes>(1);
     let feeding = executor::spawn(async move {
-        let mut values = Values::new(body, limit);
         loop {
             let frame = match values.next().await {
                 Ok(Some(value)) => decoded(method, &value),

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderValue, Method as Verb, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, StreamBody};
-use http_server::Incoming;
+use http_server::{Incoming, payload::keeping};
 use hyper::body::Frame;
 use protojson::Method;
 use tokio::sync::mpsc;
@@ -22,8 +22,11 @@ use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};
 
 use super::grpc::Grpc;
-use member_runtime::{calls::Connection, member_status::MemberStatus};
-use messages::{Answers, Feeding};
+use member_runtime::{
+    calls::{Connection, Encoding},
+    member_status::MemberStatus,
+};
+use messages::{Answers, Feeding, Values};
 
 /// How much longer JSON may be than the message that it says: base64 whose every character is
 /// escaped.
@@ -78,13 +81,15 @@ impl Gateway {
         let metadata = headers::metadata(&parts.headers)?;
         let limit = self.status.limits().grpc_bytes_max.saturating_mul(JSON_FACTOR);
         let (body, feeding) = if method.client_streams {
-            let (body, feeding) = messages::stream(method, body, limit);
+            let (body, feeding) =
+                messages::stream(method, Values::new(body, limit, &self.connection));
             (body, Some(feeding))
         } else {
-            (messages::single(method, body, limit).await?, None)
+            (messages::single(method, Values::new(body, limit, &self.connection)).await?, None)
         };
         let mut call = Request::post(method.path).body(body).expect("paths are URIs");
         *call.headers_mut() = metadata;
+        call.extensions_mut().insert(Encoding::Json);
         let mut answers = Answers::new(self.grpc.call(call, &self.connection).await);
         if method.server_streams {
             return Ok(self.lines(method, answers, feeding).await);
@@ -92,10 +97,11 @@ impl Gateway {
         let message = answers.next().await?;
         let message =
             message.ok_or_else(|| Status::internal("the gRPC response contains no message"))?;
-        let json = json(method, &message)?;
+        let json = unsent(&self.connection, json(method, &message)?);
+        drop(message);
         // The status comes last: a call may fail after its message.
         answers.next().await?;
-        let body = Full::new(Bytes::from(json));
+        let body = Full::new(json);
         let te = parts.headers.get(header::TE).and_then(|te| te.to_str().ok()).unwrap_or_default();
         if te.to_ascii_lowercase().contains("trailers") {
             // For such clients etcd sends chunks, though there is nothing to put behind them.
@@ -127,12 +133,13 @@ impl Gateway {
             }
             Ok(Some(line)) => line,
         };
-        let (lines, body) = mpsc::channel::<String>(1);
+        let (lines, body) = mpsc::channel::<Bytes>(1);
+        let connection = self.connection.clone();
         #[expect(clippy::disallowed_methods, reason = "long answers are made where they are sent")]
         tokio::spawn(async move {
             let _feeding = feeding;
             let mut line = first;
-            while lines.send(line).await.is_ok() {
+            while lines.send(unsent(&connection, line)).await.is_ok() {
                 let next = tokio::select! {
                     next = next_line(method, &mut answers) => next,
                     () = lines.closed() => return,
@@ -141,16 +148,22 @@ impl Gateway {
                     Ok(Some(line)) => line,
                     Ok(None) => return,
                     Err(status) => {
-                        let _gone = lines.send(error_line(&status)).await;
+                        let _gone = lines.send(error_line(&status).into()).await;
                         return;
                     }
                 };
             }
         });
-        let body =
-            ReceiverStream::new(body).map(|line| Ok::<_, Status>(Frame::data(Bytes::from(line))));
+        let body = ReceiverStream::new(body).map(|line| Ok::<_, Status>(Frame::data(line)));
         success(Body::new(StreamBody::new(body)))
     }
+}
+
+/// Counts JSON against the memory budget until it has been written to the connection.
+fn unsent(connection: &Arc<Connection>, mut json: String) -> Bytes {
+    json.shrink_to_fit();
+    let unsent = connection.hold_unsent(json.len());
+    keeping(json.into(), unsent)
 }
 
 async fn next_line(method: &Method, answers: &mut Answers) -> Result<Option<String>, Status> {

@@ -148,6 +148,8 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
     tokio::select! {
         () = answer => {}
         () = read => {}
+        // A client that does not read would not receive the closing message either.
+        () = gateway.connection.evicted() => return,
         () = gateway.status.progress().wait_stopping() => {}
     }
     let _gone = sink.close().await;

@@ -18,8 +18,8 @@ use mvcc::{RangeAnswer, RangeQuery};
 use prost::Message;
 use tonic::Status;
 
-use super::{KvService, key_range};
-use member_runtime::{failure::Failure, lists::next_key};
+use super::KvService;
+use member_runtime::{failure::Failure, lists::Payer};
 
 const FIRST_CHUNK_KEYS: i64 = 10;
 
@@ -44,7 +44,9 @@ struct Step {
 /// Where the next chunk begins and what has been sent before it.
 struct Cursor {
     ports: KvService,
-    request: RangeRequest,
+    payer: Option<Payer>,
+    /// The rest of the range, with the limit of the whole stream.
+    request: RangeQuery,
     /// The revision that all chunks are read at; 0 before the first.
     pinned: i64,
     /// The store's revision when the stream began, for the header.
@@ -67,7 +69,8 @@ impl RangeStream {
         request.limit = request.limit.max(0);
         let cursor = Cursor {
             ports: ports.clone(),
-            request,
+            payer: Payer::current(),
+            request: RangeQuery::from(&request),
             pinned: 0,
             header: 0,
             count: 0,
@@ -105,16 +108,20 @@ impl Stream for RangeStream {
 
 impl Cursor {
     fn start(self) -> Reading {
-        Box::pin(async move {
-            let ports = self.ports.clone();
-            ports.lists.run(move || self.step()).await?
-        })
+        Box::pin(self.step())
     }
 
     /// Reads the next chunk.
-    fn step(mut self) -> Result<Step, Failure> {
+    async fn step(mut self) -> Result<Step, Failure> {
         let first = self.pinned == 0;
-        let answer = self.read()?;
+        let answer = match self.read().await {
+            // The values have become much larger than those of the previous chunks.
+            Err(failure) if failure.is_too_large() && self.chunk_keys > 1 => {
+                self.chunk_keys = 1;
+                self.read().await?
+            }
+            answer => answer?,
+        };
         if first {
             self.pinned =
                 if self.request.revision > 0 { self.request.revision } else { answer.revision };
@@ -130,13 +137,12 @@ impl Cursor {
         let response = RangeResponse { kvs: answer.kvs, ..RangeResponse::default() };
         self.adapt(response.encoded_len());
         let last = response.kvs.last().expect("a chunk with more to come has keys");
-        self.request.key = next_key(last);
+        self.request.continue_after(last);
         Ok(Step { response, rest: Some(self) })
     }
 
-    fn read(&self) -> Result<RangeAnswer, Failure> {
-        let mut query = RangeQuery::from(&self.request);
-        query.range = key_range(&self.request);
+    async fn read(&self) -> Result<RangeAnswer, Failure> {
+        let mut query = self.request.clone();
         if self.pinned > 0 {
             query.revision = self.pinned;
             query.uncounted = true;
@@ -144,7 +150,10 @@ impl Cursor {
         let left = self.request.limit - self.sent;
         query.limit =
             if self.request.limit > 0 { left.min(self.chunk_keys) } else { self.chunk_keys };
-        Ok(self.ports.status.shared().store().range(&query)?)
+        self.ports
+            .lists
+            .chunk(self.payer.as_ref(), self.ports.status.shared().store(), &query)
+            .await
     }
 
     fn last(&self, answer: RangeAnswer, more: bool) -> RangeResponse {

@@ -1,0 +1,112 @@
+//! Decides whether a request starts immediately or waits in the fair queue.
+//!
+//! Raft, the WAL and the reader threads serve requests in arrival order, so a request waits for all that
+//! started before it. The *window* bounds the cost of those. It is large enough to keep the member busy,
+//! and everything beyond it waits where it can still be reordered.
+
+/// The bounds of the window for writes.
+pub const WRITE_WINDOW_MIN: u64 = 6_000;
+const WRITE_WINDOW_MAX: u64 = 200_000;
+/// The window for long reads, for each thread that runs them.
+pub const READ_WINDOW: u64 = 32_000;
+/// The window for long writes, which therefore run one at a time.
+pub const LONG_WRITE_WINDOW: u64 = 1;
+/// The longest pause between two long writes, in microseconds.
+const REST_MAX: u64 = 4_000_000;
+/// The size of the largest write to a Kubernetes Lease object that counts as urgent.
+const LEASE_OBJECT_BYTES_MAX: usize = 16 << 10;
+
+/// The part of the member's capacity that a running request occupies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lane {
+    /// The window itself. Every request that has waited runs here.
+    Ordinary,
+    /// A further quarter of the window, for connections that ask for very little.
+    Light,
+    /// A further window, for requests on which leader elections depend.
+    Urgent,
+}
+
+/// The state of a queue at the moment when a request arrives.
+#[derive(Clone, Copy, Debug)]
+pub struct Load {
+    /// The window.
+    pub window: u64,
+    /// The cost of the running requests in each [`Lane`].
+    pub running: [u64; 3],
+    /// Whether any request waits.
+    pub has_waiting: bool,
+}
+
+impl Load {
+    /// Returns the lane in which a new request starts, or `None` if it must wait. `outstanding` is the
+    /// cost of its connection's running and waiting requests, including this one.
+    pub fn lane(&self, outstanding: u64, is_urgent: bool) -> Option<Lane> {
+        if is_urgent && self.running[Lane::Urgent as usize] < self.window {
+            return Some(Lane::Urgent);
+        }
+        if !self.has_waiting && self.has_room() {
+            return Some(Lane::Ordinary);
+        }
+        let is_light = outstanding <= self.window / 32;
+        (is_light && self.running[Lane::Light as usize] < self.window / 4).then_some(Lane::Light)
+    }
+
+    /// Returns whether the next waiting request may start. Its own cost does not matter, so a request
+    /// that is larger than the window is served too.
+    pub fn has_room(&self) -> bool {
+        self.running[Lane::Ordinary as usize] < self.window
+    }
+}
+
+/// Returns the window for writes, if a write without load takes `latency` microseconds. Slow disks and
+/// distant peers need more writes in flight for the same throughput.
+pub fn write_window(latency: u64) -> u64 {
+    latency.saturating_mul(4).clamp(WRITE_WINDOW_MIN, WRITE_WINDOW_MAX)
+}
+
+/// Returns whether a write that visits so many keys is *long*. Every member applies it in log order, and
+/// nothing can overtake it there.
+pub fn is_long_write(keys: u64) -> bool {
+    super::cost(0, 0, keys) > WRITE_WINDOW_MIN
+}
+
+/// Returns how long the next long write waits after one that took `took` microseconds. While the member
+/// has other requests, long writes get a fifth of the time, so that most of those never meet one.
+pub fn rest_after_long_write(took: u64, has_others: bool) -> u64 {
+    if has_others { took.saturating_mul(4).min(REST_MAX) } else { 0 }
+}
+
+/// Returns whether a write of `bytes` to `key` renews a Kubernetes Lease object or an API server's
+/// endpoint lease, under any `--etcd-prefix`.
+pub fn is_lease_object(key: &[u8], bytes: usize) -> bool {
+    let is_lease = |segment: &[u8]| segment == b"leases" || segment == b"masterleases";
+    bytes <= LEASE_OBJECT_BYTES_MAX && key.split(|byte| *byte == b'/').take(5).any(is_lease)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_light_and_urgent_requests_pass_a_full_window() {
+        let idle = Load { window: 3200, running: [0; 3], has_waiting: false };
+        assert_eq!(idle.lane(1 << 40, false), Some(Lane::Ordinary));
+        assert_eq!(Load { has_waiting: true, ..idle }.lane(101, false), None);
+        let full = Load { running: [3200, 799, 3199], ..idle };
+        assert_eq!([100, 101].map(|cost| full.lane(cost, false)), [Some(Lane::Light), None]);
+        assert_eq!(full.lane(1 << 40, true), Some(Lane::Urgent));
+        assert_eq!(Load { running: [3200, 800, 3200], ..idle }.lane(10, true), None);
+    }
+
+    #[test]
+    fn lease_objects_are_recognized_under_any_prefix() {
+        for key in
+            ["/registry/leases/kube-system/a", "/a/b/leases/n/a", "/registry/masterleases/ip"]
+        {
+            assert!(is_lease_object(key.as_bytes(), 600), "{key}");
+            assert!(!is_lease_object(key.as_bytes(), 1 << 20), "{key}");
+        }
+        assert!(!is_lease_object(b"/registry/pods/default/releases", 600));
+    }
+}

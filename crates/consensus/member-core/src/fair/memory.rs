@@ -1,0 +1,116 @@
+//! Decides who may take more of the memory budget that all clients share.
+//!
+//! A consumer may hold a multiple of what is still free (the dynamic thresholds of Choudhury and Hahne).
+//! As the budget fills, the largest consumer therefore stops first and some memory always remains for
+//! smaller ones, without anyone having to compare consumers.
+
+/// The memory that any connection may hold, even if the budget is exhausted.
+const GUARANTEED_BYTES: usize = 64 << 10;
+/// The same for lease renewals and health checks.
+const GUARANTEED_URGENT_BYTES: usize = 1 << 20;
+/// A need up to this size is still met when larger ones of the same connection are not.
+pub const SMALL_BYTES: usize = 32 << 10;
+
+/// The purpose of memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// A lease renewal or a health check.
+    Urgent,
+    /// A request, a response, or the next events of a watch stream.
+    Ordinary,
+    /// More events for a watch stream that has not sent the previous ones. They can be read from
+    /// history later, so they get only the first half of the budget.
+    Backlog,
+}
+
+/// The memory in use, including the bytes that are being requested.
+#[derive(Clone, Copy, Debug)]
+pub struct Usage {
+    /// The budget.
+    pub limit: usize,
+    /// The memory of all clients.
+    pub total: usize,
+    /// The memory of the requesting client.
+    pub client: usize,
+    /// The memory of the requesting connection.
+    pub connection: usize,
+}
+
+impl Usage {
+    /// Returns whether the connection may take `bytes`.
+    pub fn allows(&self, bytes: usize, need: Need) -> bool {
+        let is_urgent = need == Need::Urgent;
+        if self.connection <= if is_urgent { GUARANTEED_URGENT_BYTES } else { GUARANTEED_BYTES } {
+            return true;
+        }
+        let free = self.limit.saturating_sub(self.total);
+        if need == Need::Backlog && free < self.limit / 2 {
+            return false;
+        }
+        if bytes <= SMALL_BYTES {
+            return self.connection / 64 < free;
+        }
+        self.connection / 4 < free && self.client / 7 < free
+    }
+}
+
+/// Returns the most memory that one response may need. [`Usage::allows`] grants that once the budget is
+/// nearly unused.
+pub fn response_max(limit: usize) -> usize {
+    limit / 4 * 3
+}
+
+/// Chooses the connections to close when others lack memory. `stalled` has the memory of each connection
+/// that has stopped reading or sending. The largest are closed until an eighth of the budget is freed.
+pub fn to_close<T>(limit: usize, mut stalled: Vec<(usize, T)>) -> Vec<T> {
+    stalled.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
+    let mut freed = 0;
+    let needed = stalled.into_iter().take_while(|(bytes, _)| {
+        let is_needed = freed < limit / 8 && *bytes > GUARANTEED_BYTES;
+        freed += bytes;
+        is_needed
+    });
+    needed.map(|(_, connection)| connection).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn usage(total: usize, client: usize, connection: usize) -> Usage {
+        Usage { limit: 100 * MIB, total, client, connection }
+    }
+
+    #[test]
+    fn the_largest_consumer_stops_first() {
+        let allows =
+            |client, connection| usage(90 * MIB, client, connection).allows(MIB, Need::Ordinary);
+        assert!(!allows(50 * MIB, 50 * MIB));
+        assert!(!allows(80 * MIB, MIB));
+        assert!(allows(10 * MIB, 10 * MIB));
+        assert!(usage(90 * MIB, 90 * MIB, 90 * MIB).allows(4096, Need::Ordinary));
+        assert!(!usage(51 * MIB, MIB, MIB).allows(4096, Need::Backlog));
+    }
+
+    #[test]
+    fn an_exhausted_budget_still_serves_small_connections_and_renewals() {
+        assert!(usage(200 * MIB, 200 * MIB, 8192).allows(8192, Need::Ordinary));
+        assert!(!usage(200 * MIB, 200 * MIB, MIB).allows(8192, Need::Ordinary));
+        assert!(usage(200 * MIB, 200 * MIB, MIB).allows(8192, Need::Urgent));
+    }
+
+    #[test]
+    fn the_largest_response_fits_into_an_unused_budget() {
+        let bytes = response_max(100 * MIB);
+        assert!(usage(bytes + MIB, bytes + MIB, bytes + MIB).allows(bytes, Need::Ordinary));
+    }
+
+    #[test]
+    fn only_as_many_stalled_connections_are_closed_as_needed() {
+        let stalled = vec![(MIB, 'a'), (6 * MIB, 'b'), (5 * MIB, 'c'), (100, 'd')];
+        assert_eq!(to_close(80 * MIB, stalled.clone()), ['b', 'c']);
+        assert_eq!(to_close(800 * MIB, stalled), ['b', 'c', 'a']);
+    }
+}

@@ -1,0 +1,67 @@
+//! Finds out how much memory this process may use.
+
+use std::{fs, path::Path};
+
+/// The memory that is assumed if the system reports none.
+const UNKNOWN_BYTES: u64 = 4 << 30;
+
+/// Returns the smallest of the machine's memory, the limits of the process's cgroup and its ancestors,
+/// and the process's limit on its data (`ulimit -d`).
+pub(crate) fn memory_bytes() -> usize {
+    let read = |path: &Path| fs::read_to_string(path).ok();
+    usize::try_from(smallest_limit(&read).unwrap_or(UNKNOWN_BYTES)).unwrap_or(usize::MAX)
+}
+
+fn smallest_limit(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
+    let field = |file: &str, name: &str| {
+        let text = read(Path::new(file))?;
+        let line = text.lines().find_map(|line| line.strip_prefix(name))?;
+        line.split_whitespace().next()?.parse::<u64>().ok()
+    };
+    let mut limits = vec![
+        field("/proc/meminfo", "MemTotal:").map(|kib| kib.saturating_mul(1024)),
+        field("/proc/self/limits", "Max data size"),
+    ];
+    for line in read(Path::new("/proc/self/cgroup")).unwrap_or_default().lines() {
+        let (root, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", group] => ("/sys/fs/cgroup", "memory.max", group),
+            [_, "memory", group] => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", group),
+            _ => continue,
+        };
+        // A container may see its own group at the root, under a path that does not exist for it.
+        for group in Path::new(group.trim_start_matches('/')).ancestors() {
+            let text = read(&Path::new(root).join(group).join(file));
+            limits.push(text.and_then(|text| text.trim().parse().ok()));
+        }
+    }
+    limits.into_iter().flatten().min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit(files: &[(&str, &str)]) -> Option<u64> {
+        let machine = [("/proc/meminfo", "MemTotal:       8000 kB\nMemFree: 1 kB\n")];
+        let find = |path: &Path| files.iter().chain(&machine).find(|(name, _)| path == *name);
+        smallest_limit(&|path| find(path).map(|(_, text)| (*text).to_owned()))
+    }
+
+    #[test]
+    fn the_smallest_limit_counts_wherever_it_is_set() {
+        let unlimited = ("/proc/self/limits", "Max data size   unlimited  unlimited  bytes\n");
+        assert_eq!(limit(&[unlimited]), Some(8_192_000));
+        assert_eq!(limit(&[("/proc/self/limits", "Max data size  900  1000  bytes\n")]), Some(900));
+        let version_2 = [
+            ("/proc/self/cgroup", "0::/pods/a\n"),
+            ("/sys/fs/cgroup/pods/a/memory.max", "max\n"),
+            ("/sys/fs/cgroup/pods/memory.max", "700\n"),
+        ];
+        assert_eq!(limit(&version_2), Some(700));
+        let version_1 = [
+            ("/proc/self/cgroup", "3:cpu:/x\n4:memory:/docker/hidden\n"),
+            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "600\n"),
+        ];
+        assert_eq!(limit(&version_1), Some(600));
+    }
+}

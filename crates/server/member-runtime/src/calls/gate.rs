@@ -1,0 +1,248 @@
+//! Runs the fair queues of [`member_core::fair`]: a request takes a [`Turn`] before it starts, and gives
+//! it back when it is done.
+//!
+//! A request that may start immediately only updates atomic counters. The lock is taken only by requests
+//! that wait, and by those that finish while others wait.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{
+            AtomicBool, AtomicU64,
+            Ordering::{Relaxed, SeqCst},
+        },
+    },
+    time::{Duration, Instant},
+};
+
+use member_core::fair::{
+    admission::{Lane, Load, write_window},
+    queue::{FairQueue, Sender},
+};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::clients::{Client, Connection};
+
+/// The resource that a request waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Queue {
+    /// Raft, the WAL and the apply thread.
+    Write,
+    /// The apply thread, for a write that compares or deletes very many keys.
+    LongWrite,
+    /// The reader threads, and the sending of what they have read.
+    LongRead,
+}
+
+/// One queue and the requests that it has let through.
+pub(super) struct Gate {
+    window: AtomicU64,
+    running: [AtomicU64; 3],
+    has_waiting: AtomicBool,
+    waiting: Mutex<FairQueue<(oneshot::Sender<Turn>, Turn)>>,
+    /// The latency of the last write that ran alone, in microseconds.
+    last_alone: AtomicU64,
+}
+
+impl Gate {
+    pub(super) fn new(window: u64) -> Gate {
+        Gate {
+            window: AtomicU64::new(window),
+            running: Default::default(),
+            has_waiting: AtomicBool::new(false),
+            waiting: Mutex::default(),
+            last_alone: AtomicU64::new(u64::MAX),
+        }
+    }
+
+    fn load(&self) -> Load {
+        Load {
+            window: self.window.load(Relaxed),
+            running: self.running.each_ref().map(|cost| cost.load(SeqCst)),
+            has_waiting: self.has_waiting.load(SeqCst),
+        }
+    }
+
+    /// Starts waiting requests while there is capacity.
+    ///
+    /// No wake-up is lost: a request that begins to wait sets `has_waiting` before it reads `running`
+    /// here, and one that finishes lowers `running` before it reads `has_waiting`.
+    fn dispatch(&self) {
+        let mut started = Vec::new();
+        let mut waiting = self.waiting.lock();
+        while self.load().has_room()
+            && let Some((sender, mut turn)) = waiting.pop()
+        {
+            if !sender.is_closed() {
+                self.running[Lane::Ordinary as usize].fetch_add(turn.cost, SeqCst);
+                turn.lane = Some(Lane::Ordinary);
+            }
+            started.push((sender, turn));
+        }
+        self.has_waiting.store(!waiting.is_empty(), SeqCst);
+        // A turn whose request was cancelled is dropped below, which may take the lock again.
+        drop(waiting);
+        for (sender, turn) in started {
+            turn.connection.clients.metrics.waiting[turn.queue as usize].dec();
+            drop(sender.send(turn));
+        }
+    }
+}
+
+/// A request's claim on a queue's capacity, which ends when this is dropped.
+pub struct Turn {
+    connection: Arc<Connection>,
+    queue: Queue,
+    /// The lane in which the request runs, or `None` until it has started.
+    lane: Option<Lane>,
+    cost: u64,
+    /// Whether nothing else was running when the request started.
+    is_alone: bool,
+}
+
+impl Turn {
+    /// Starts a request of this `cost` if the queue allows that now. Otherwise the returned turn must
+    /// [`wait`](Turn::wait). Returns `None` if fair queuing is off.
+    pub(crate) fn request(
+        connection: &Arc<Connection>,
+        queue: Queue,
+        cost: u64,
+        is_urgent: bool,
+    ) -> Option<Turn> {
+        let gate = &connection.clients.gates.as_ref()?[queue as usize];
+        let outstanding = connection.outstanding[queue as usize].fetch_add(cost, Relaxed) + cost;
+        let load = gate.load();
+        let lane = load.lane(outstanding, is_urgent);
+        if let Some(lane) = lane {
+            gate.running[lane as usize].fetch_add(cost, SeqCst);
+        }
+        let is_alone = load.running == [0; 3];
+        Some(Turn { connection: connection.clone(), queue, lane, cost, is_alone })
+    }
+
+    /// Returns whether the request may run.
+    pub(crate) fn has_started(&self) -> bool {
+        self.lane.is_some()
+    }
+
+    /// Waits until the request may run, as one of `client`.
+    pub(crate) async fn wait(self, client: &Client) -> Turn {
+        if self.has_started() {
+            return self;
+        }
+        let (connection, queue, began) = (self.connection.clone(), self.queue, Instant::now());
+        let (gate, metrics) = (gate(&connection, queue), &connection.clients.metrics);
+        let from =
+            Sender { client: client.id(), weight: client.weight, connection: connection.id() };
+        let (sender, receiver) = oneshot::channel();
+        metrics.waiting[queue as usize].inc();
+        {
+            let mut waiting = gate.waiting.lock();
+            waiting.push(from, self.cost, (sender, self));
+            gate.has_waiting.store(true, SeqCst);
+        }
+        if gate.load().has_room() {
+            gate.dispatch();
+        }
+        let turn = receiver.await.expect("a waiting request is never discarded");
+        metrics.waits[queue as usize].observe(began.elapsed().as_secs_f64());
+        turn
+    }
+
+    /// Returns the part of the cost that has not been released.
+    pub(crate) fn cost(&self) -> u64 {
+        self.cost
+    }
+
+    /// Releases the part of the cost that is done.
+    pub(crate) fn release(&mut self, cost: u64) {
+        let cost = cost.min(self.cost);
+        self.cost -= cost;
+        self.connection.outstanding[self.queue as usize].fetch_sub(cost, Relaxed);
+        let Some(lane) = self.lane else { return };
+        let gate = gate(&self.connection, self.queue);
+        gate.running[lane as usize].fetch_sub(cost, SeqCst);
+        if gate.has_waiting.load(SeqCst) && gate.load().has_room() {
+            gate.dispatch();
+        }
+    }
+
+    /// Adapts the window to the latency of a small write. Any write can show that the cluster has become
+    /// faster, but only two in a row that ran alone show that it has become slower.
+    pub(crate) fn observe_write(&self, took: Duration) {
+        let gate = gate(&self.connection, self.queue);
+        let took = took.as_micros() as u64;
+        if self.is_alone {
+            let latency = took.min(gate.last_alone.swap(took, Relaxed));
+            gate.window.store(write_window(latency), Relaxed);
+        } else if write_window(took) < gate.window.load(Relaxed) {
+            gate.window.store(write_window(took), Relaxed);
+        }
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.release(self.cost);
+    }
+}
+
+fn gate(connection: &Connection, queue: Queue) -> &Gate {
+    &connection.clients.gates.as_ref().expect("only fair queuing creates turns")[queue as usize]
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+    use crate::calls::{Clients, Ends};
+
+    const LARGE: u64 = 1 << 20;
+
+    fn connect(clients: &Arc<Clients>, name: &str) -> Arc<Connection> {
+        clients.connect(Ends::default(), Some(name))
+    }
+
+    async fn enter(connection: &Arc<Connection>, cost: u64) -> Turn {
+        let turn = Turn::request(connection, Queue::Write, cost, false).unwrap();
+        turn.wait(connection.anonymous()).await
+    }
+
+    #[test]
+    fn a_second_client_waits_for_at_most_one_queued_request_of_the_first() {
+        let clients = Arc::new(Clients::default());
+        let (greedy, modest) = (connect(&clients, "greedy"), connect(&clients, "modest"));
+        let running = enter(&greedy, LARGE).now_or_never().unwrap();
+        let mut backlog: Vec<_> = (0..10).map(|_| Box::pin(enter(&greedy, LARGE))).collect();
+        assert!(backlog.iter_mut().all(|waiting| waiting.now_or_never().is_none()));
+        assert!(enter(&modest, 10).now_or_never().is_some(), "a light request waits");
+        let mut large = Box::pin(enter(&modest, LARGE));
+        assert!((&mut large).now_or_never().is_none());
+        drop(running);
+        drop((&mut backlog[0]).now_or_never().unwrap());
+        let _turn = large.now_or_never().unwrap();
+        assert!((&mut backlog[1]).now_or_never().is_none());
+    }
+
+    #[test]
+    fn cancelled_requests_leave_no_cost_behind() {
+        let clients = Arc::new(Clients::default());
+        let connection = connect(&clients, "a");
+        let running = enter(&connection, LARGE).now_or_never().unwrap();
+        let [mut early, mut late, mut last] = [(); 3].map(|()| Box::pin(enter(&connection, LARGE)));
+        for waiting in [&mut early, &mut late, &mut last] {
+            assert!(waiting.now_or_never().is_none());
+        }
+        drop(early);
+        drop(running);
+        // This one has been started, and is cancelled before it notices.
+        drop(late);
+        drop(last.now_or_never().unwrap());
+        let load = gate(&connection, Queue::Write).load();
+        assert_eq!((load.running, load.has_waiting), ([0; 3], false));
+        assert_eq!(connection.outstanding[0].load(Relaxed), 0);
+        assert_eq!(clients.metrics.waiting[0].get(), 0);
+    }
+}

@@ -1,0 +1,60 @@
+//! The resources that a long response holds from when it is read until it has been sent.
+
+use executor::LongAnswer;
+
+use super::{gate::Turn, memory::Reservation};
+
+/// The way in which a call's response is encoded, which determines how much memory it needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encoding {
+    /// A long response is encoded piece by piece while it is sent.
+    Pieces,
+    /// The response is encoded as a whole.
+    Whole,
+    /// The response is encoded as a whole, and then converted to JSON.
+    Json,
+}
+
+impl Encoding {
+    /// Returns the memory that the response needs for each byte that was read.
+    pub(crate) fn copies(self) -> usize {
+        match self {
+            Encoding::Pieces => 1,
+            Encoding::Whole => 2,
+            Encoding::Json => 4,
+        }
+    }
+}
+
+/// The memory of a response, its turn in the queue of long reads, and its connection's place on a
+/// background thread.
+pub struct Share {
+    pub(crate) memory: Reservation,
+    /// Further long reads wait for this, so that responses are not read faster than they are sent.
+    pub(crate) turn: Option<Turn>,
+    pub(crate) long: Option<LongAnswer>,
+}
+
+impl Share {
+    /// Releases the part that belongs to `bytes` of the `unsent` bytes of the response.
+    pub fn sent(&mut self, bytes: usize, unsent: usize) {
+        let part = |whole: u64| {
+            (u128::from(whole) * bytes as u128 / unsent.max(bytes).max(1) as u128) as u64
+        };
+        let held = self.memory.bytes();
+        self.memory.shrink_to(held - part(held as u64) as usize);
+        if let Some(turn) = &mut self.turn {
+            turn.release(part(turn.cost()));
+        }
+    }
+
+    /// Returns whether other reads may be waiting for this response to be sent.
+    pub fn is_waited_for(&self) -> bool {
+        self.turn.is_some()
+    }
+
+    /// Lets other reads proceed, because the client is not reading. The memory stays reserved.
+    pub fn stalled(&mut self) {
+        (self.turn, self.long) = (None, None);
+    }
+}

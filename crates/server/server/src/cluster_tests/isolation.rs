@@ -1,0 +1,119 @@
+//! Tests of the memory budget and the fair queues, through the client port.
+
+use api::etcdserverpb::{
+    RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest, WatchResponse,
+    request_op::Request as Op, response_op::Response as OpResponse, watch_request::RequestUnion,
+};
+use client::{client::Client, config::Config as ClientConfig, endpoint::Endpoint};
+use http_server::framing::Decoder;
+use prost::Message as _;
+use tokio::time::timeout;
+
+use super::{lists::stalled, *};
+
+const BUDGET: u64 = 16 << 20;
+const KEYS: usize = 40;
+const VALUE_BYTES: usize = 100 << 10;
+
+fn all() -> RangeRequest {
+    RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
+}
+
+/// Starts a member whose keys take a quarter of its budget.
+async fn member() -> (Rig, Client) {
+    let mut rig = Rig::serving(1);
+    rig.config.set("client-memory-bytes", BUDGET).unwrap();
+    rig.start_all().await;
+    rig.leader().await;
+    for number in 0..KEYS {
+        rig.put(1, &format!("k{number}"), &"v".repeat(VALUE_BYTES)).await;
+    }
+    let endpoint = Endpoint::parse(&rig.client_url(1));
+    let client = Client::new(ClientConfig::new(vec![endpoint])).await.unwrap();
+    (rig, client)
+}
+
+fn metric(rig: &Rig, name: &str) -> u64 {
+    let text = member_runtime::metrics::exposition::text(&rig.handle(1).into());
+    let text = String::from_utf8(text).unwrap();
+    text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_returns_its_long_reads_or_reports_that_they_do_not_fit() {
+    let (rig, client) = member().await;
+    let txn = |key: &'static str, ranges| {
+        let put = PutRequest { key: key.into(), value: "v".into(), ..Default::default() };
+        let ops = [vec![Op::RequestRange(all()); ranges], vec![Op::RequestPut(put)]].concat();
+        let success = ops.into_iter().map(|op| RequestOp { request: Some(op) }).collect();
+        TxnRequest { success, ..Default::default() }
+    };
+    let response = client.txn(txn("k-first", 1)).await.unwrap();
+    let Some(OpResponse::ResponseRange(before)) = &response.responses[0].response else { panic!() };
+    assert_eq!((before.kvs.len(), before.count), (KEYS, KEYS as i64));
+    let refusal = client.txn(txn("k-second", 100)).await.unwrap_err().to_string();
+    assert!(refusal.contains(&format!("--client-memory-bytes={BUDGET}")), "{refusal}");
+    assert!(refusal.contains("have been applied"), "{refusal}");
+    assert_eq!(client.range(all()).await.unwrap().kvs.len(), KEYS + 2);
+    drop(client);
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_clients_lose_their_connections_when_others_need_their_memory() {
+    let (rig, client) = member().await;
+    let mut responses = Vec::new();
+    // The budget holds only three of these at a time.
+    while metric(&rig, "oxetcd_client_stalled_connections_closed_total") == 0 {
+        assert!(responses.len() < 10, "the budget does not limit stalled lists");
+        responses.push(
+            timeout(PATIENCE, stalled(rig.client_ports[0], "KV/Range", &all())).await.unwrap(),
+        );
+        client.put(PutRequest { key: "other".into(), ..Default::default() }).await.unwrap();
+    }
+    assert!(responses.len() > 3, "a connection was closed while memory was free");
+    drop(responses);
+    assert_eq!(client.range(all()).await.unwrap().kvs.len(), KEYS);
+    drop(client);
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watchers_that_together_exceed_the_budget_receive_every_event() {
+    let (rig, client) = member().await;
+    let create = WatchCreateRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        start_revision: 1,
+        ..Default::default()
+    };
+    let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let mut readers = tokio::task::JoinSet::new();
+    for _ in 0..20 {
+        let mut body = stalled(rig.client_ports[0], "Watch/Watch", &request).await.into_body();
+        readers.spawn(async move {
+            let (mut decoder, mut revisions) = (Decoder::default(), Vec::new());
+            while revisions.len() < KEYS {
+                let data = body.data().await.unwrap().unwrap();
+                body.flow_control().release_capacity(data.len()).unwrap();
+                decoder.push(data);
+                while let Some(message) = decoder.next_message().unwrap() {
+                    let events = WatchResponse::decode(message).unwrap().events.into_iter();
+                    revisions.extend(
+                        events.map(|event| event.kv.unwrap().decode().unwrap().mod_revision),
+                    );
+                }
+            }
+            assert!(revisions.into_iter().eq(2..2 + KEYS as i64));
+        });
+    }
+    timeout(PATIENCE, readers.join_all()).await.unwrap();
+    let returned = async {
+        while metric(&rig, "oxetcd_client_memory_bytes") > 0 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(PATIENCE, returned).await.expect("closed streams keep their memory");
+    drop(client);
+    rig.end().await;
+}
