@@ -8,8 +8,8 @@ use std::{
     task::{Context, Poll},
 };
 
-use http_body_util::{BodyExt as _, combinators::MapErr};
-use hyper::body::Incoming;
+use futures_core::future::BoxFuture;
+use http_body_util::BodyExt as _;
 use tonic::{Code, Status, body::Body};
 use tower_service::Service;
 
@@ -18,21 +18,21 @@ use crate::{balancer::Balancer, connect::cause};
 /// The text of failures of which it is certain that the request was not processed.
 pub(crate) const NOT_SENT: &str = "there is no connection available";
 
-/// A handle on the balanced connections; cheap to clone.
-#[derive(Clone)]
-pub(crate) struct Channel {
-    balancer: Arc<Balancer>,
-}
+/// Serves gRPC requests without a connection, for [`Client::in_process`](crate::Client::in_process).
+pub type InProcess =
+    Arc<dyn Fn(http::Request<Body>) -> BoxFuture<'static, http::Response<Body>> + Send + Sync>;
 
-impl Channel {
-    /// A channel over the balancer's connections.
-    pub(crate) fn new(balancer: Arc<Balancer>) -> Channel {
-        Channel { balancer }
-    }
+/// Where calls go. It is cheap to clone.
+#[derive(Clone)]
+pub(crate) enum Channel {
+    /// To the balancer's connections.
+    Balanced(Arc<Balancer>),
+    /// To a server in this process.
+    InProcess(InProcess),
 }
 
 impl Service<http::Request<Body>> for Channel {
-    type Response = http::Response<ResponseBody>;
+    type Response = http::Response<Body>;
     type Error = Status;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Status>> + Send>>;
 
@@ -42,14 +42,20 @@ impl Service<http::Request<Body>> for Channel {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        Box::pin(send(self.balancer.clone(), request))
+        match self {
+            Channel::Balanced(balancer) => Box::pin(send(balancer.clone(), request)),
+            Channel::InProcess(serve) => {
+                let response = serve(request);
+                Box::pin(async move { Ok(response.await) })
+            }
+        }
     }
 }
 
 async fn send(
     balancer: Arc<Balancer>,
     mut request: http::Request<Body>,
-) -> Result<http::Response<ResponseBody>, Status> {
+) -> Result<http::Response<Body>, Status> {
     loop {
         let mut connection = balancer.pick().await;
         let path = request.uri().path_and_query().cloned();
@@ -60,7 +66,7 @@ async fn send(
             .build()
             .map_err(|error| Status::internal(error.to_string()))?;
         match connection.sender.try_send_request(request).await {
-            Ok(response) => return Ok(response.map(|body| body.map_err(status as fn(_) -> _))),
+            Ok(response) => return Ok(response.map(|body| Body::new(body.map_err(status)))),
             Err(mut failure) => match failure.take_message() {
                 // It never left: the connection was closing.
                 Some(unsent) => {
@@ -72,9 +78,6 @@ async fn send(
         }
     }
 }
-
-/// The body of a response, whose failures are statuses.
-pub(crate) type ResponseBody = MapErr<Incoming, fn(hyper::Error) -> Status>;
 
 /// What a failed connection or a reset stream means: the codes of the gRPC specification for
 /// HTTP/2 error codes, Unavailable for everything else.

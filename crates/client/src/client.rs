@@ -18,7 +18,7 @@ use tower_service::Service as _;
 
 use crate::{
     balancer::Balancer,
-    channel::Channel,
+    channel::{Channel, InProcess},
     config::{Config, Credentials},
     connect::Connector,
     endpoint::Endpoint,
@@ -44,6 +44,7 @@ pub struct Client {
 struct Shared {
     config: Config,
     balancer: Arc<Balancer>,
+    channel: Channel,
     token: RwLock<Option<MetadataValue<Ascii>>>,
 }
 
@@ -87,7 +88,8 @@ impl Client {
         }
         let connector = Connector::new(&config, proxy)?;
         let balancer = Arc::new(Balancer::new(config.endpoints.clone(), connector));
-        let shared = Shared { config, balancer, token: RwLock::new(None) };
+        let channel = Channel::Balanced(balancer.clone());
+        let shared = Shared { config, balancer, channel, token: RwLock::new(None) };
         let client = Client { shared: Arc::new(shared), options: Options::default() };
         let dialing = match client.shared.config.dial_timeout {
             Some(timeout) if !timeout.is_zero() => client.with_timeout(timeout),
@@ -95,6 +97,17 @@ impl Client {
         };
         dialing.refresh_token().await?;
         Ok(client)
+    }
+
+    /// Creates a client without endpoints, whose calls `serve` responds to. `serve` adds any credentials,
+    /// so a call that fails because of them is not repeated.
+    pub fn in_process(serve: InProcess) -> Result<Client, Error> {
+        let credentials = Some(Credentials::Token(String::new()));
+        let config = Config { credentials, ..Config::new(Vec::new()) };
+        let balancer = Arc::new(Balancer::new(Vec::new(), Connector::new(&config, None)?));
+        let channel = Channel::InProcess(serve);
+        let shared = Shared { config, balancer, channel, token: RwLock::new(None) };
+        Ok(Client { shared: Arc::new(shared), options: Options::default() })
     }
 
     /// Returns a clone with a deadline `timeout` from now. All its calls share that one deadline, so make
@@ -141,8 +154,7 @@ impl Client {
         &self,
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, Status> {
-        let mut channel = Channel::new(self.shared.balancer.clone());
-        Ok(channel.call(request).await?.map(Body::new))
+        self.shared.channel.clone().call(request).await
     }
 
     /// Returns the endpoints that calls are balanced over.
@@ -319,7 +331,7 @@ impl Client {
     }
 
     fn grpc(&self) -> Grpc<Channel> {
-        Grpc::new(Channel::new(self.shared.balancer.clone()))
+        Grpc::new(self.shared.channel.clone())
             .max_decoding_message_size(self.shared.config.max_recv_bytes)
     }
 

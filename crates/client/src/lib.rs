@@ -73,6 +73,7 @@ pub use crate::{
     builders::{
         Compare, DeleteResult, Event, Events, Kv, Lease, ListResult, OpResult, PutResult, TxnResult,
     },
+    channel::InProcess,
     client::Client,
     config::{Config, Credentials},
     election::Election,

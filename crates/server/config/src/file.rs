@@ -86,13 +86,14 @@ pub(crate) fn read(
 }
 
 /// The lists of URLs, read in etcd's order, with the names that its messages give them.
-const URL_KEYS: [(&str, &str); 6] = [
+const URL_KEYS: [(&str, &str); 7] = [
     ("listen-peer-urls", "listen-peer-urls"),
     ("listen-client-urls", "listen-client-urls"),
     ("listen-client-http-urls", "listen-client-http-urls"),
     ("initial-advertise-peer-urls", "initial-advertise-peer-urls"),
     ("advertise-client-urls", "advertise-peer-urls"),
     ("listen-metrics-urls", "listen-metrics-urls"),
+    ("listen-console-urls", "listen-console-urls"),
 ];
 
 fn set_urls(

@@ -23,7 +23,7 @@ use go_text::number::truth;
 use crate::meant;
 use crate::settings::Config;
 
-const TABLES: [&[Flag]; 15] = [
+const TABLES: [&[Flag]; 16] = [
     member::MEMBER,
     cluster::CLUSTERING,
     cluster::DISCOVERY,
@@ -32,6 +32,7 @@ const TABLES: [&[Flag]; 15] = [
     security::SHARED,
     security::AUTH,
     observe::MONITORING,
+    observe::CONSOLE,
     observe::LOGGING,
     observe::TRACING,
     backup::BACKUP,

@@ -77,6 +77,12 @@ settings! {
     lend listen_client_http_urls: UrlList = UrlList::default();
     /// `--listen-metrics-urls`: further listeners for metrics and health.
     lend listen_metrics_urls: UrlList = UrlList::default();
+    /// `--listen-console-urls`: the listeners of the web console.
+    lend listen_console_urls: UrlList = UrlList::default();
+    /// `--console-allow-edits`.
+    copy console_allow_edits: bool = false;
+    /// `--console-allowed-hosts`.
+    lend console_allowed_hosts: Vec<String> = Vec::new();
     /// `--initial-advertise-peer-urls`.
     lend initial_advertise_peer_urls: UrlList = one_url(DEFAULT_PEER_URL);
     /// `--advertise-client-urls`.

@@ -152,6 +152,7 @@ fn check_urls(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String> 
         notices.push(Notice::new(Severity::Warn, text));
     }
     check_bind(&config.listen_metrics_urls)?;
+    check_console(config)?;
     check_hosts(&config.initial_advertise_peer_urls).map_err(|error| {
         let urls = config.initial_advertise_peer_urls.texts().join(",");
         let urls = quote(&urls);
@@ -176,6 +177,32 @@ fn check_bind(urls: &[Url]) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+fn check_console(config: &Config) -> Result<(), String> {
+    check_bind(&config.listen_console_urls)?;
+    for url in config.listen_console_urls.iter() {
+        let host = url.hostname();
+        let is_loopback =
+            host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        if url.is_unix() || !url.is_tls() && !is_loopback {
+            return Err(format!(
+                "invalid --listen-console-urls {url}: expected an https URL, or an http URL with \
+                 a loopback address such as http://127.0.0.1:2382"
+            ));
+        }
+    }
+    let is_name =
+        |host: &str| host.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
+    let is_valid = |host: &str| host.parse::<IpAddr>().is_ok() || !host.is_empty() && is_name(host);
+    match config.console_allowed_hosts.iter().find(|host| !is_valid(host)) {
+        Some(host) => Err(format!(
+            "invalid --console-allowed-hosts {}: expected a host name or IP address, without \
+             scheme, port or wildcard",
+            quote(host)
+        )),
+        None => Ok(()),
+    }
 }
 
 fn check_hosts(urls: &[Url]) -> Result<(), String> {

@@ -85,7 +85,8 @@ fn quorum(visits: &Visits) -> Option<Finding> {
     if visits.serves() {
         return None;
     }
-    let (up, down): (Vec<_>, Vec<_>) = visits.voters().partition(|it| visits.of(it.id).is_some());
+    let responds = |it: &&Member| visits.of(it.id).is_some() || visits.unreported.contains(&it.id);
+    let (up, down): (Vec<_>, Vec<_>) = visits.voters().partition(responds);
     let count = format!("{} of {} voting members respond", up.len(), up.len() + down.len());
     if up.len() >= visits.quorum() {
         let urls = list(up.iter().flat_map(|voter| voter.peer_urls.clone()));

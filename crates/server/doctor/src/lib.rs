@@ -23,7 +23,7 @@ use go_flags::exit::Failure;
 use query::Querier;
 
 pub use finding::{Finding, Level};
-pub use query::{Access, visit};
+pub use query::{Access, unix_ms};
 pub use remedy::{Commands, shell_word};
 pub use visits::{Comparison, Miss, Skipped, Visit, Visits, cause};
 

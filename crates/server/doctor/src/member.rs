@@ -84,7 +84,8 @@ fn participation(visits: &Visits, member: &Member) -> Option<Finding> {
         seen.state() != State::Behind || seen.match_index > 0 || seen.behind_ms > BEHIND_MS
     };
     let seen = visits.replication(member.id).filter(is_informed);
-    let responds = visit.is_some() || visits.rejects_logins(member);
+    let is_unreported = visits.unreported.contains(&member.id);
+    let responds = visit.is_some() || visits.rejects_logins(member) || is_unreported;
     let why = miss.map_or("its client URL does not point to it".to_owned(), |it| cause(&it.error));
     let (code, problem, remedy) = match seen.map(|seen| (seen.state(), seen)) {
         Some((State::Snapshot, seen)) => (
@@ -111,13 +112,18 @@ fn participation(visits: &Visits, member: &Member) -> Option<Finding> {
         Some((State::Silent | State::Behind, _)) | None if !responds => {
             return Some(down(visits, member, &why));
         }
+        _ if !responds && visits.is_from_peers => (
+            "cut-off",
+            format!("{name} has stopped responding to this member ({why})"),
+            format!("check that it is running, and the network path to {peers}"),
+        ),
         _ if !responds => (
             "client-url",
             format!("{name} responds to the leader but not to this client ({why})"),
             "check its --advertise-client-urls, its certificate and the firewall".to_owned(),
         ),
         _ if member.is_learner => return learner(visits, member),
-        _ if visit.is_none_or(|visit| !visit.serves) => (
+        _ if !is_unreported && visit.is_none_or(|visit| !visit.serves) => (
             "not-serving",
             format!("{name} is running but cannot serve linearizable reads"),
             format!("check its server log, its disk and the network path to {peers}"),

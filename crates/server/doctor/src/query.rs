@@ -184,8 +184,7 @@ async fn accepts_connections(endpoint: &str) -> bool {
     timeout(PROBE_TIMEOUT, connect).await == Ok(true)
 }
 
-/// Queries the member behind `client`. Each call has the time limit `limit`.
-pub async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result<Visit, Error> {
+async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result<Visit, Error> {
     let mut visit = describe(&endpoint, client, limit).await?;
     // A read would block one of the member's threads on its stalled disk.
     if visit.status.is_learner || visit.error_with("has not answered for").is_some() {
@@ -210,12 +209,8 @@ pub async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result
 async fn describe(endpoint: &str, client: &Client, limit: Duration) -> Result<Visit, Error> {
     let call = || client.with_timeout(limit);
     let asked_ms = unix_ms();
-    let (mut told, clock_ahead_ms) = match call().inspect().await {
-        Ok(told) => {
-            let ahead = |own_ms| told.unix_ms.cast_signed().saturating_sub(own_ms);
-            let ahead_ms = (ahead(unix_ms()), ahead(asked_ms));
-            (told, Some(ahead_ms))
-        }
+    let (told, round_trip) = match call().inspect().await {
+        Ok(told) => (told, Some((asked_ms, unix_ms()))),
         Err(error) if error.is_unimplemented() || error.is(Etcd::NotSupportedForLearner) => {
             let status = call().status(StatusRequest {}).await?;
             let members = match status.is_learner {
@@ -226,12 +221,10 @@ async fn describe(endpoint: &str, client: &Client, limit: Duration) -> Result<Vi
         }
         Err(error) => return Err(error),
     };
-    let status = told.status.take().unwrap_or_default();
-    let header = status.header.unwrap_or_default();
-    let (endpoint, id, cluster) = (endpoint.to_owned(), header.member_id, header.cluster_id);
-    Ok(Visit { endpoint, id, cluster, status, told, serves: false, clock_ahead_ms })
+    Ok(Visit::new(endpoint.to_owned(), told, round_trip))
 }
 
-fn unix_ms() -> i64 {
+/// Returns the time in Unix milliseconds.
+pub fn unix_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }

@@ -24,7 +24,11 @@ pub(super) fn conclude(visits: &Visits, findings: &mut Vec<Finding>) {
 
 fn healthy(visits: &Visits, is_complete: bool, has_notes: bool) -> Finding {
     let voters = visits.voters().count();
-    let mut state = format!("{voters} of {voters} voting members are serving");
+    let serving = visits.voters().filter(|voter| !visits.unreported.contains(&voter.id)).count();
+    let mut state = format!("{serving} of {voters} voting members are serving");
+    if serving < voters {
+        state += ", the others respond";
+    }
     if let Some(leader) = visits.leader() {
         state += &format!(", {} is the leader", visits.name(leader.id));
     }
@@ -92,6 +96,11 @@ fn uninspected(visits: &Visits) -> Vec<Finding> {
             "data, disks and certificates",
             visits.names(learners.map(|member| member.id)),
             "learners do not accept passwords, so authenticate with --cert and --key",
+        ),
+        (
+            "data, disks and certificates",
+            visits.names(visits.unreported.iter().copied()),
+            "etcd and earlier releases of oxetcd do not report to the console, so run the doctor",
         ),
     ];
     let gaps = gaps.into_iter().filter(|(_, names, _)| !names.is_empty());

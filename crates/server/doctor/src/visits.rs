@@ -32,6 +32,21 @@ pub struct Visit {
 }
 
 impl Visit {
+    /// Makes a visit from a response to `Inspect`. `round_trip` holds the Unix milliseconds at which it was
+    /// requested and received, unless the member runs etcd.
+    pub fn new(
+        endpoint: String,
+        mut told: InspectResponse,
+        round_trip: Option<(i64, i64)>,
+    ) -> Visit {
+        let ahead = |own_ms| told.unix_ms.cast_signed().saturating_sub(own_ms);
+        let clock_ahead_ms = round_trip.map(|(asked, received)| (ahead(received), ahead(asked)));
+        let status = told.status.take().unwrap_or_default();
+        let header = status.header.unwrap_or_default();
+        let (id, cluster) = (header.member_id, header.cluster_id);
+        Visit { endpoint, id, cluster, status, told, serves: false, clock_ahead_ms }
+    }
+
     /// Returns whether the member responded to `Inspect`, which etcd does not have.
     pub fn is_inspected(&self) -> bool {
         self.clock_ahead_ms.is_some()
@@ -124,6 +139,10 @@ pub struct Visits {
     pub failed: Vec<Miss>,
     /// Each endpoint that responded, with the ID of its member.
     pub reached: Vec<(String, u64)>,
+    /// Whether a member gathered the responses through the peer URLs, as it does for the web console.
+    pub is_from_peers: bool,
+    /// The members that responded on a peer URL, but run a version that reports nothing there.
+    pub unreported: Vec<u64>,
     /// How the members' data compares.
     pub comparison: Comparison,
     /// Builds the commands in remedies.

@@ -127,7 +127,8 @@ impl Builder {
         let peers = self.peer_urls(&mut ports)?;
         self = self.set("listen-peer-urls", &peers).or("initial-advertise-peer-urls", &peers);
         self = self.or("listen-client-urls", ANY_PORT);
-        for name in ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"] {
+        for kind in ["client", "client-http", "metrics", "console"] {
+            let name = &format!("listen-{kind}-urls");
             if let Some(urls) = self.text(name) {
                 self = self.set(name, ports.assign(&urls)?);
             }

@@ -66,6 +66,11 @@ impl Member {
         self.config.initial_advertise_peer_urls().texts()
     }
 
+    /// Returns the URLs of the web console, which are empty unless `listen-console-urls` is set.
+    pub fn console_urls(&self) -> Vec<String> {
+        self.config.listen_console_urls().texts()
+    }
+
     /// Returns the data directory.
     pub fn data_dir(&self) -> &Path {
         self.config.data_dir().as_ref()

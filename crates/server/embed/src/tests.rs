@@ -1,6 +1,7 @@
 //! Embedded members, and the client against them.
 
 mod builders;
+mod console;
 mod examples;
 mod faults;
 mod host;

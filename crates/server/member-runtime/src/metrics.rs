@@ -14,6 +14,7 @@ mod process;
 mod reference;
 pub mod sent;
 pub mod series;
+pub mod totals;
 mod usage;
 mod v2;
 

@@ -17,6 +17,8 @@ pub struct Findings {
     pub certificates: Vec<Certificate>,
     /// Mean time of the recent syncs of the log.
     pub sync_ms: u64,
+    /// The same in microseconds, however few syncs there were; `None` without any.
+    pub sync_us: Option<u64>,
     /// How far self-healing of this member has come, or why it cannot heal.
     pub repair: Option<String>,
     /// The names of the former members that this recovered cluster still expects.

@@ -11,6 +11,7 @@ mod certificates;
 mod cluster_version;
 mod compactor;
 mod config_warnings;
+mod console;
 mod corruption;
 mod damage;
 mod discovery;

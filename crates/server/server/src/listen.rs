@@ -112,6 +112,18 @@ pub(crate) async fn bind_peers(
     Ok(listeners)
 }
 
+/// Binds every URL of the web console.
+pub(crate) async fn bind_console(
+    config: &Config,
+    security: &Security,
+) -> Result<Vec<(Listener, Acceptor)>> {
+    let mut listeners = Vec::new();
+    for url in config.listen_console_urls().iter() {
+        listeners.push((bind_url(url, config).await?, security.console_acceptor(url)));
+    }
+    Ok(listeners)
+}
+
 async fn bind_url(url: &Url, config: &Config) -> Result<Listener> {
     if url.is_unix() {
         let place = place(url);
@@ -186,6 +198,7 @@ fn ipv6_is_listed(config: &Config, url: &Url) -> bool {
         config.listen_client_urls(),
         config.listen_client_http_urls(),
         config.listen_metrics_urls(),
+        config.listen_console_urls(),
         config.listen_peer_urls(),
     ];
     let mut others = lists.into_iter().flat_map(|list| list.iter());

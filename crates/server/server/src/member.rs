@@ -15,7 +15,7 @@ use member_runtime::{
 use crate::{
     bootstrap,
     cluster_version::departure,
-    corruption, http,
+    console, corruption, http,
     listen::{self, Bound, Listener},
     monitors, peer_listener, publish, self_heal,
     settings::Settings,
@@ -103,6 +103,7 @@ impl Member {
         let handle = self.handle.clone();
         startup_log::serving(&settings.config, handle.status());
         let local = self_heal::Local::new(settings);
+        let reporter = console::reporter(&handle, &settings.config);
         let mut peer_tasks = tokio::task::JoinSet::new();
         for (listener, acceptor) in listeners.peer {
             peer_tasks.spawn(executor::guard_task(peer_listener::serve(
@@ -111,6 +112,7 @@ impl Member {
                 (&handle).into(),
                 settings.peer_stalled,
                 local.clone(),
+                reporter.clone(),
             )));
         }
         // Requests still time out during shutdown, so this task outlives the others.
@@ -129,6 +131,7 @@ impl Member {
                 listeners.cores.clone(),
             ));
         }
+        console::spawn(&handle, &settings.config, reporter, listeners.console, &mut tasks);
         tasks.spawn(lease_loop::run(handle.clone()));
         tasks.spawn(member_runtime::v2::sync((&handle).into()));
         tasks.spawn(auth::sweep(handle.status().clone()));
@@ -177,6 +180,8 @@ impl Member {
 pub(crate) struct Listeners {
     /// gRPC and HTTP for clients, metrics and health.
     pub(crate) clients: Vec<Bound>,
+    /// The web console.
+    pub(crate) console: Vec<(Listener, tls::Acceptor)>,
     /// The threads that serve clients.
     pub(crate) cores: Arc<Cores>,
     /// The other members.
@@ -191,7 +196,8 @@ impl Listeners {
             tracing::error!(error = %format!("{error:#}"), "creating peer listener failed");
         })?;
         let clients = listen::bind_clients(config, security).await?;
-        Ok(Listeners { peer, clients, cores: Arc::new(Cores::start()?) })
+        let console = listen::bind_console(config, security).await?;
+        Ok(Listeners { peer, clients, console, cores: Arc::new(Cores::start()?) })
     }
 }
 

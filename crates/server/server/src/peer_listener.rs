@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use console::Reporter;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
@@ -32,6 +33,7 @@ pub(crate) async fn serve(
     ports: Routes,
     stalled: Duration,
     local: Local,
+    reporter: Reporter,
 ) {
     let ports = Arc::new(ports);
     let mut connections = JoinSet::new();
@@ -49,8 +51,14 @@ pub(crate) async fn serve(
                 continue;
             }
         };
-        let connection =
-            serve_connection(stream, acceptor.clone(), ports.clone(), stalled, local.clone());
+        let connection = serve_connection(
+            stream,
+            acceptor.clone(),
+            ports.clone(),
+            stalled,
+            local.clone(),
+            reporter.clone(),
+        );
         connections.spawn(executor::guard_task(connection));
     }
     drop(listener);
@@ -64,6 +72,7 @@ async fn serve_connection(
     ports: Arc<Routes>,
     stalled: Duration,
     local: Local,
+    reporter: Reporter,
 ) {
     let remote = stream.remote_address();
     let (stream, is_verified) = match accept_within(ARRIVAL, &acceptor, stream).await {
@@ -78,8 +87,8 @@ async fn serve_connection(
     };
     let stopping = ports.clone();
     let answer = |request| {
-        let (ports, local) = (ports.clone(), local.clone());
-        async move { route(&ports, &local, is_verified, request).await }
+        let (ports, local, reporter) = (ports.clone(), local.clone(), reporter.clone());
+        async move { route(&ports, &local, &reporter, is_verified, request).await }
     };
     let shutdown = async move { stopping.status.progress().wait_peers_stopping().await };
     if let Err(error) = rafthttp::serve_connection(stream, stalled, answer, shutdown).await {
@@ -101,6 +110,7 @@ async fn accept_within(
 async fn route(
     ports: &Routes,
     local: &Local,
+    reporter: &Reporter,
     is_verified: bool,
     request: Request<Incoming>,
 ) -> Response<Body> {
@@ -109,6 +119,9 @@ async fn route(
     };
     match transport.serve(request).await {
         Served::Answer(response) => response.map(boxed),
+        Served::NotMine(request) if request.uri().path() == console::PEER_PATH => {
+            Box::pin(reporter.respond(is_verified, request)).await.map(boxed)
+        }
         Served::NotMine(request) => {
             crate::self_heal::route(ports, local, is_verified, request).await.map(boxed)
         }

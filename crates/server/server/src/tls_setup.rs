@@ -26,6 +26,7 @@ use tls::{
 pub(crate) struct Security {
     client: Option<Acceptor>,
     metrics: Option<Acceptor>,
+    console: Option<Acceptor>,
     peer: Option<Acceptor>,
     connector: Connector,
     self_signed: Vec<SelfSigned>,
@@ -61,7 +62,9 @@ impl Security {
             .chain(config.listen_client_http_urls().iter())
             .collect();
         let metrics_urls: Vec<&Url> = config.listen_metrics_urls().iter().collect();
+        let console_urls: Vec<&Url> = config.listen_console_urls().iter().collect();
         client.warn_of_ignored(&client_urls);
+        client.check_console(&console_urls)?;
         client.check_urls(&client_urls, &metrics_urls)?;
         client.announce("starting with client TLS", config);
         // Metrics listeners are made like peer listeners: a certificate must fit its address.
@@ -69,6 +72,7 @@ impl Security {
         Ok(Security {
             client: client.acceptor(&client_urls, &policy, false)?,
             metrics: client.acceptor(&metrics_urls, &policy, checks)?,
+            console: client.acceptor_of(&console_urls, &policy, false, vec![tls::HTTP1])?,
             peer: peer_acceptor?,
             connector: peer.connector(config, policy)?,
             self_signed: peer.self_signed.into_iter().chain(client.self_signed).collect(),
@@ -84,7 +88,7 @@ impl Security {
             // Other members tell of their own.
             all.retain(|expiry| expiry.kind != Kind::Client);
         }
-        for acceptor in self.client.iter().chain(&self.metrics) {
+        for acceptor in self.client.iter().chain(&self.metrics).chain(&self.console) {
             all.extend(acceptor.expiries().await);
         }
         all.sort();
@@ -108,6 +112,11 @@ impl Security {
     /// Returns the acceptor for a metrics URL.
     pub(crate) fn metrics_acceptor(&self, url: &Url) -> Acceptor {
         choose(self.metrics.as_ref(), url)
+    }
+
+    /// Returns the acceptor for a URL of the web console.
+    pub(crate) fn console_acceptor(&self, url: &Url) -> Acceptor {
+        choose(self.console.as_ref(), url)
     }
 
     /// Returns the acceptor for a peer URL.
@@ -202,7 +211,8 @@ impl Side {
     fn client(config: &Config) -> Result<Side> {
         let urls =
             config.listen_client_urls().iter().chain(config.listen_client_http_urls().iter());
-        let hosts = urls.map(own_host).collect();
+        let console = config.listen_console_urls().iter().filter(|url| url.is_tls());
+        let hosts = urls.chain(console).map(own_host).collect();
         let side = Side { tls: config.client_tls().clone(), is_peer: false, self_signed: None };
         side.with_made(config, "client", hosts)
     }
@@ -303,12 +313,43 @@ impl Side {
         Ok(())
     }
 
+    /// Refuses a console with TLS but no certificate, and warns of one that bypasses client certificates.
+    fn check_console(&self, urls: &[&Url]) -> Result<()> {
+        for url in urls {
+            if url.is_tls() && self.is_empty() {
+                bail!(
+                    "--listen-console-urls {url} needs --cert-file and --key-file, or --auto-tls"
+                );
+            }
+            if !url.is_tls() && (self.tls.client_cert_auth || !self.tls.trusted_ca_file.is_empty())
+            {
+                tracing::warn!(
+                    "console-url" = %url,
+                    "this console URL does not ask for a client certificate; unless authentication \
+                     is enabled, every process on this host can read all keys through it"
+                );
+            }
+        }
+        Ok(())
+    }
+
     /// Builds the acceptor for those of `urls` that have TLS, if any has.
     fn acceptor(
         &self,
         urls: &[&Url],
         policy: &Policy,
         check_remote_address: bool,
+    ) -> Result<Option<Acceptor>> {
+        let protocols = if self.is_peer { vec![tls::HTTP1] } else { vec![tls::HTTP2, tls::HTTP1] };
+        self.acceptor_of(urls, policy, check_remote_address, protocols)
+    }
+
+    fn acceptor_of(
+        &self,
+        urls: &[&Url],
+        policy: &Policy,
+        check_remote_address: bool,
+        protocols: Vec<&'static str>,
     ) -> Result<Option<Acceptor>> {
         let Some(url) = urls.iter().find(|url| url.is_tls()) else { return Ok(None) };
         if self.is_empty() {
@@ -319,7 +360,6 @@ impl Side {
         }
         self.check_pairs()?;
         let t = &self.tls;
-        let protocols = if self.is_peer { vec![tls::HTTP1] } else { vec![tls::HTTP2, tls::HTTP1] };
         let options = ServerOptions {
             trusted_ca_file: path(&t.trusted_ca_file),
             client_cert_auth: t.client_cert_auth,

@@ -4,7 +4,6 @@
 //! The commands are tables without a function: etcdctl adds its own, which opens a [`View`] as its flags
 //! say and calls [`read`] or [`shell`]. What the shell needs of etcdctl in turn is [`Etcdctl`].
 
-pub mod decode;
 mod history;
 mod reading;
 mod shell;
@@ -13,6 +12,7 @@ mod tree;
 use go_flags::Command;
 
 pub use history::{diff::difference, revision};
+pub use key_view::decode;
 pub use reading::{arguments, read};
 pub use shell::{
     Etcdctl,

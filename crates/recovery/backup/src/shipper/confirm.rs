@@ -216,9 +216,15 @@ impl Shipper {
                 (next.last, revision.max(next.revision), time_ms.max(next.time_ms), base_ms)
             }))
         });
+        let own: Vec<History> = lineage.iter().filter(is_own).copied().collect();
+        let spans = catalog.spans_of(&own);
         let status = &mut self.status;
         (status.index, status.revision, status.time_ms, status.base_time_ms) =
             point.unwrap_or_default();
+        // Segments beyond the restore point have not been read back yet.
+        let end_ms = status.time_ms;
+        let periods = spans.iter().map(|it| (it.plan.base.time_ms, it.plan.end_ms().min(end_ms)));
+        status.periods = periods.filter(|(from_ms, to_ms)| from_ms <= to_ms).collect();
         self.commits.forget_through(status.index.min(self.hold));
         if is_current {
             self.looked_ms = self.listed_ms.unwrap_or(0);

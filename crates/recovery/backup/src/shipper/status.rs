@@ -29,6 +29,9 @@ pub struct Status {
     pub behind_ms: u64,
     /// The time of the restore point's full backup, in Unix milliseconds; 0 if there is none.
     pub base_time_ms: u64,
+    /// The periods of this cluster's timelines that can be restored, oldest first, each from its first to
+    /// its last Unix millisecond.
+    pub periods: Vec<(u64, u64)>,
     /// When anybody last verified the backup by a test restore, in Unix milliseconds; 0 if never.
     pub restored_ms: u64,
     /// When it was last verified by a test restore or by checksums.

@@ -1,4 +1,4 @@
-//! Flags for metrics, logging and tracing.
+//! Flags for metrics, the web console, logging and tracing.
 
 use super::kind::Kind;
 use super::row::{AS_IN_ETCD, Flag, Group, Status, rows};
@@ -16,6 +16,18 @@ pub(super) const MONITORING: &[Flag] = rows! { Group::Monitoring;
      gRPC method.";
     "listen-metrics-urls", Kind::Urls(|c| &mut c.listen_metrics_urls, ""), AS_IN_ETCD,
     "Comma-separated additional URLs that serve only metrics and health checks.";
+};
+
+pub(super) const CONSOLE: &[Flag] = rows! { Group::Console;
+    "listen-console-urls", Kind::Urls(|c| &mut c.listen_console_urls, ""), Status::Extension,
+    "Comma-separated URLs that serve the web console. An https URL uses the TLS settings for \
+     clients. An http URL must have a loopback address.";
+    "console-allow-edits", Kind::Bool(|c| &mut c.console_allow_edits), Status::Extension,
+    "Let users of the web console create, change and delete the keys that their roles allow.";
+    "console-allowed-hosts", Kind::UniqueWords(|c| &mut c.console_allowed_hosts), Status::Extension,
+    "Comma-separated additional host names under which the web console may be opened, such as \
+     that of a reverse proxy. Loopback names, the listener's address and the hosts of \
+     --advertise-client-urls are always allowed.";
 };
 
 pub(super) const LOGGING: &[Flag] = rows! { Group::Logging;

@@ -15,6 +15,8 @@ pub(crate) enum Group {
     Auth,
     /// Metrics and profiles.
     Monitoring,
+    /// The web console.
+    Console,
     /// The log.
     Logging,
     /// Traces.
@@ -40,6 +42,7 @@ impl Group {
             Group::Security => "Security",
             Group::Auth => "Authentication",
             Group::Monitoring => "Profiling and monitoring",
+            Group::Console => "Web console",
             Group::Logging => "Logging",
             Group::Tracing => "Distributed tracing",
             Group::Backup => "Backup",

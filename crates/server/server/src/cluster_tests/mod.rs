@@ -196,7 +196,7 @@ impl Rig {
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(async move {
             let cores = std::sync::Arc::new(executor::Cores::start().unwrap());
-            let listeners = Listeners { clients, cores, peer };
+            let listeners = Listeners { clients, console: Vec::new(), cores, peer };
             let stop = async { drop(stopped.await) };
             member.serve(&settings, listeners, stop).await;
         });

@@ -74,6 +74,14 @@ impl Backup for BackupService {
 }
 
 impl BackupService {
+    /// Returns the status of the backup and its restorable periods, without checking a permission.
+    pub(crate) fn describe(&self) -> Option<(BackupStatusResponse, Vec<(u64, u64)>)> {
+        let backup = self.backup.get()?;
+        let mut current = backup.status();
+        let periods = std::mem::take(&mut current.periods);
+        Some((status(backup.place(), current), periods))
+    }
+
     /// The backup of this member, if it has one.
     fn running(&self) -> Result<&view::Backup, Status> {
         self.backup.get().ok_or_else(|| Status::failed_precondition(NO_BACKUP))

@@ -14,6 +14,16 @@ impl Entry<'_> {
         self.older().iter().copied().chain([self.head()])
     }
 
+    /// The versions up to main revision `main`, descending.
+    pub(crate) fn versions_through(&self, main: i64) -> impl Iterator<Item = Version> {
+        let older = self.older();
+        let older = &older[..older.partition_point(|version| version.main <= main)];
+        Some(self.head())
+            .filter(|head| head.main <= main)
+            .into_iter()
+            .chain(older.iter().rev().copied())
+    }
+
     /// Whether a compaction may find something to remove.
     #[inline]
     pub(super) fn is_stale(&self) -> bool {

@@ -39,6 +39,28 @@ impl Piece {
 }
 
 impl Store {
+    /// Returns the main revisions up to `through` that changed a key, newest first and at most `limit`.
+    /// Only the index is read. The list ends with the version that the last compaction kept.
+    pub fn revisions_of(&self, key: &[u8], through: i64, limit: usize) -> Vec<i64> {
+        let (through, compacted) = (through.min(self.revision()), self.compact_revision());
+        let index = self.index.read();
+        let Some(entry) = index.get(key) else { return Vec::new() };
+        let mut revisions = Vec::new();
+        for version in entry.versions_through(through) {
+            let is_compacted = through < compacted || version.deleted && version.main < compacted;
+            if is_compacted || revisions.len() == limit {
+                break;
+            }
+            if revisions.last() != Some(&version.main) {
+                revisions.push(version.main);
+            }
+            if version.main <= compacted {
+                break;
+            }
+        }
+        revisions
+    }
+
     /// Reads the events of main revision `from` and after, oldest first: whole transactions,
     /// at least one if there is any, until one of the limits is reached. The rest is asked for with
     /// the revision after the last. Fails when `from` is below the compact revision.

@@ -2,12 +2,9 @@
 
 use std::io::{self, Write};
 
-use similar::{ChangeTag, TextDiff};
+use key_view::diff::{ChangeTag, hunks};
 
 use crate::decode::{Show, Style, decode, paint::Paint};
-
-/// Unchanged lines around each change.
-const CONTEXT: usize = 3;
 
 /// Shows how one value became another, as lines of what they decode to.
 pub(crate) fn changed(
@@ -24,13 +21,12 @@ pub(crate) fn changed(
     if before == after {
         return writeln!(out, "  {}", paint.faint("(only hidden fields or the encoding changed)"));
     }
-    let diff = TextDiff::from_lines(&before, &after);
-    for (at, group) in diff.grouped_ops(CONTEXT).iter().enumerate() {
+    for (at, hunk) in hunks(&before, &after).iter().enumerate() {
         if at > 0 {
             writeln!(out, "  {}", paint.faint("..."))?;
         }
-        for change in group.iter().flat_map(|op| diff.iter_changes(op)) {
-            line(change.tag(), change.value(), paint, out)?;
+        for change in hunk {
+            line(change.tag, &change.text, paint, out)?;
         }
     }
     Ok(())
@@ -48,7 +44,6 @@ pub(super) fn whole(
 }
 
 fn line(tag: ChangeTag, text: &str, paint: Paint, out: &mut dyn Write) -> io::Result<()> {
-    let text = text.trim_end_matches('\n');
     let line = match tag {
         ChangeTag::Equal => format!("    {text}"),
         ChangeTag::Delete => paint.removed(&format!("  - {text}")),

@@ -9,7 +9,7 @@ use go_flags::{
     flag::{Flag, Kind},
 };
 use go_text::size;
-use similar::ChangeTag;
+use key_view::diff::ChangeTag;
 
 use super::{
     lines,

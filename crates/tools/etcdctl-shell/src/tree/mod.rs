@@ -4,13 +4,12 @@
 //! **Architecture invariant:** memory grows with what is shown of one level, not with the keys
 //! below it.
 
-pub(crate) mod children;
 pub(crate) mod du;
-pub(crate) mod keyspace;
 pub(crate) mod ls;
 pub(crate) mod walk;
 
 use go_flags::exit::Failure;
+pub(crate) use key_view::{children, keyspace};
 
 use crate::decode::{paint::Screen, text};
 use keyspace::Keyspace;

@@ -8,7 +8,7 @@ use go_text::{
 };
 
 /// Whether the bytes can be shown as they are: UTF-8 of printable characters, tabs and line feeds.
-pub(crate) fn is_text(bytes: &[u8]) -> bool {
+pub fn is_text(bytes: &[u8]) -> bool {
     std::str::from_utf8(bytes).is_ok_and(|text| text.chars().all(is_shown))
 }
 
@@ -26,7 +26,7 @@ pub fn key(bytes: &[u8]) -> Cow<'_, str> {
 }
 
 /// Base 64 with padding.
-pub(crate) fn base64(bytes: &[u8]) -> String {
+pub fn base64(bytes: &[u8]) -> String {
     let mut out = String::new();
     go_text::json::base64(&mut out, bytes);
     out

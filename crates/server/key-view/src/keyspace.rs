@@ -11,7 +11,7 @@ use bytes::Bytes;
 use client::{client::Client, error::Error};
 
 /// What answers reads: a cluster, or a test.
-pub(crate) trait Read {
+pub trait Read {
     /// Reads keys.
     fn range(
         &self,
@@ -32,7 +32,7 @@ pub struct Keyspace {
 
 impl Keyspace {
     /// A client for one call.
-    pub(crate) fn call(&self) -> Client {
+    pub fn call(&self) -> Client {
         self.client.with_timeout(self.timeout)
     }
 }
@@ -46,7 +46,7 @@ impl Read for Keyspace {
 
 /// How much of each key is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum What {
+pub enum What {
     /// Keys, revisions and versions. Since etcd 3.7, such a read omits the lease as well as the value.
     Keys,
     /// Everything.
@@ -54,7 +54,7 @@ pub(crate) enum What {
 }
 
 /// The range of every key with a prefix; every key at all for the empty one.
-pub(crate) fn range_of(prefix: &[u8]) -> (Bytes, Bytes) {
+pub fn range_of(prefix: &[u8]) -> (Bytes, Bytes) {
     match prefix {
         [] => (Bytes::from_static(&[0]), Bytes::from_static(&[0])),
         prefix => (Bytes::copy_from_slice(prefix), prefix_end(prefix)),
@@ -62,7 +62,7 @@ pub(crate) fn range_of(prefix: &[u8]) -> (Bytes, Bytes) {
 }
 
 /// Keys with a prefix in order, page by page, all as of one revision.
-pub(crate) struct Pages<'a, R> {
+pub struct Pages<'a, R> {
     reader: &'a R,
     from: Bytes,
     end: Bytes,
@@ -72,13 +72,13 @@ pub(crate) struct Pages<'a, R> {
 
 impl<'a, R: Read> Pages<'a, R> {
     /// From the first key with this prefix. Revision 0 means that of the first page.
-    pub(crate) fn new(reader: &'a R, prefix: &[u8], revision: i64) -> Pages<'a, R> {
+    pub fn new(reader: &'a R, prefix: &[u8], revision: i64) -> Pages<'a, R> {
         let (from, end) = range_of(prefix);
         Pages { reader, from, end, revision, done: false }
     }
 
     /// The next keys, at most `limit`; none after the last.
-    pub(crate) async fn next(&mut self, limit: i64, what: What) -> Result<Vec<KeyValue>, Error> {
+    pub async fn next(&mut self, limit: i64, what: What) -> Result<Vec<KeyValue>, Error> {
         if self.done {
             return Ok(Vec::new());
         }
@@ -103,20 +103,25 @@ impl<'a, R: Read> Pages<'a, R> {
     }
 
     /// Goes on behind a key that was read before; there is nothing more if `done`.
-    pub(crate) fn resume(&mut self, last: Option<&[u8]>, done: bool) {
+    pub fn resume(&mut self, last: Option<&[u8]>, done: bool) {
         if let Some(last) = last {
             self.from = [last, &[0]].concat().into();
         }
         self.done = done;
     }
 
+    /// Skips the keys up to and including this one.
+    pub fn advance(&mut self, last: &[u8]) {
+        self.from = self.from.clone().max([last, &[0]].concat().into());
+    }
+
     /// Whether there is nothing more.
-    pub(crate) fn is_done(&self) -> bool {
+    pub fn is_done(&self) -> bool {
         self.done
     }
 
     /// Passes over everything with this prefix; keys have been read up to it.
-    pub(crate) fn skip(&mut self, prefix: &[u8]) {
+    pub fn skip(&mut self, prefix: &[u8]) {
         let after = prefix_end(prefix);
         // One zero byte: no key can follow.
         self.done |= after[..] == [0] || (self.end[..] != [0] && after >= self.end);
@@ -124,7 +129,7 @@ impl<'a, R: Read> Pages<'a, R> {
     }
 
     /// The revision of the pages; 0 before the first.
-    pub(crate) fn revision(&self) -> i64 {
+    pub fn revision(&self) -> i64 {
         self.revision
     }
 }
@@ -136,7 +141,7 @@ pub fn decoded(answer: &RangeResponse) -> Result<Vec<KeyValue>, Error> {
 }
 
 /// How many keys have this prefix.
-pub(crate) async fn count(reader: &impl Read, prefix: &[u8], revision: i64) -> Result<i64, Error> {
+pub async fn count(reader: &impl Read, prefix: &[u8], revision: i64) -> Result<i64, Error> {
     let (key, range_end) = range_of(prefix);
     let request =
         RangeRequest { key, range_end, revision, count_only: true, ..RangeRequest::default() };
@@ -144,11 +149,7 @@ pub(crate) async fn count(reader: &impl Read, prefix: &[u8], revision: i64) -> R
 }
 
 /// One key, if it is there.
-pub(crate) async fn get(
-    reader: &impl Read,
-    key: &[u8],
-    revision: i64,
-) -> Result<Option<KeyValue>, Error> {
+pub async fn get(reader: &impl Read, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Error> {
     let answer = reader.range(RangeRequest { revision, ..client::kv::get(key.to_vec()) }).await?;
     Ok(decoded(&answer)?.pop())
 }

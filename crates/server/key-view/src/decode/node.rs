@@ -2,7 +2,7 @@
 
 /// One value of the tree.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Node {
+pub enum Node {
     /// Nothing.
     Null,
     /// A truth value.
@@ -23,12 +23,12 @@ pub(crate) enum Node {
 
 impl Node {
     /// Text.
-    pub(crate) fn text(text: impl Into<String>) -> Node {
+    pub fn text(text: impl Into<String>) -> Node {
         Node::Text(text.into())
     }
 
     /// Whether the value is what its type is without one: zero, empty, false.
-    pub(crate) fn is_zero(&self) -> bool {
+    pub fn is_zero(&self) -> bool {
         match self {
             Node::Null | Node::Bool(false) | Node::Int(0) | Node::Uint(0) => true,
             Node::Text(text) => text.is_empty(),
@@ -37,19 +37,19 @@ impl Node {
     }
 
     /// The member of this name.
-    pub(crate) fn get(&self, name: &str) -> Option<&Node> {
+    pub fn get(&self, name: &str) -> Option<&Node> {
         let Node::Map(members) = self else { return None };
         members.iter().find(|(member, _)| member == name).map(|(_, node)| node)
     }
 
     /// The member of this name.
-    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Node> {
+    pub fn get_mut(&mut self, name: &str) -> Option<&mut Node> {
         let Node::Map(members) = self else { return None };
         members.iter_mut().find(|(member, _)| member == name).map(|(_, node)| node)
     }
 
     /// The text, if it is one.
-    pub(crate) fn as_text(&self) -> Option<&str> {
+    pub fn as_text(&self) -> Option<&str> {
         match self {
             Node::Text(text) => Some(text),
             _ => None,

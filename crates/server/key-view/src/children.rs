@@ -12,7 +12,7 @@ use client::error::Error;
 use super::keyspace::{Pages, Read, What};
 
 /// Between parts of a key.
-pub(crate) const SEPARATOR: u8 = b'/';
+pub const SEPARATOR: u8 = b'/';
 /// Keys that are read behind a child which was passed over.
 const FIRST_PAGE: i64 = 32;
 /// Keys that are read at once when all will be shown.
@@ -22,7 +22,7 @@ const LAST_PAGE: i64 = 10_000;
 
 /// One child.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Child {
+pub enum Child {
     /// There are keys below this name, which ends with the separator.
     Prefix(Vec<u8>),
     /// A key, without its value and lease.
@@ -35,7 +35,7 @@ pub(crate) enum Child {
 }
 
 /// The children of one prefix, in the order of their names.
-pub(crate) struct Children<'a, R> {
+pub struct Children<'a, R> {
     pages: Pages<'a, R>,
     prefix: Vec<u8>,
     read: VecDeque<KeyValue>,
@@ -50,7 +50,7 @@ pub(crate) struct Children<'a, R> {
 
 /// Keys below a child that were read on the way.
 #[derive(Default)]
-pub(crate) struct Below {
+pub struct Below {
     keys: VecDeque<KeyValue>,
     /// Whether these are all.
     whole: bool,
@@ -58,14 +58,14 @@ pub(crate) struct Below {
 
 impl Below {
     /// How many keys are below the child, if that is known.
-    pub(crate) fn count(&self) -> Option<i64> {
+    pub fn count(&self) -> Option<i64> {
         self.whole.then(|| i64::try_from(self.keys.len()).unwrap_or(i64::MAX))
     }
 }
 
 impl<'a, R: Read> Children<'a, R> {
     /// The children of `prefix`, which is empty or ends with the separator.
-    pub(crate) fn new(reader: &'a R, prefix: &[u8], revision: i64) -> Children<'a, R> {
+    pub fn new(reader: &'a R, prefix: &[u8], revision: i64) -> Children<'a, R> {
         Children {
             pages: Pages::new(reader, prefix, revision),
             prefix: prefix.to_vec(),
@@ -78,19 +78,14 @@ impl<'a, R: Read> Children<'a, R> {
     }
 
     /// For who will look below each child: pages are large from the first on.
-    pub(crate) fn all(mut self) -> Children<'a, R> {
+    pub fn all(mut self) -> Children<'a, R> {
         self.first_page = ALL_PAGE;
         self.limit = ALL_PAGE;
         self
     }
 
     /// The children of `prefix`, the first of whose keys were read before.
-    pub(crate) fn after(
-        reader: &'a R,
-        prefix: &[u8],
-        revision: i64,
-        below: Below,
-    ) -> Children<'a, R> {
+    pub fn after(reader: &'a R, prefix: &[u8], revision: i64, below: Below) -> Children<'a, R> {
         let mut children = Children::new(reader, prefix, revision);
         children.pages.resume(below.keys.back().map(|kv| &kv.key[..]), below.whole);
         children.read = below.keys;
@@ -98,25 +93,36 @@ impl<'a, R: Read> Children<'a, R> {
     }
 
     /// The children of `prefix` whose names begin with `start`.
-    pub(crate) fn matching(reader: &'a R, prefix: &[u8], start: &[u8]) -> Children<'a, R> {
+    pub fn matching(reader: &'a R, prefix: &[u8], start: &[u8]) -> Children<'a, R> {
         Children {
             pages: Pages::new(reader, &[prefix, start].concat(), 0),
             ..Children::new(reader, prefix, 0)
         }
     }
 
+    /// Skips the children up to and including the one with this full key or prefix. Call it before
+    /// [`Children::next`].
+    pub fn behind(mut self, child: &[u8]) -> Children<'a, R> {
+        let Some(name) = child.strip_prefix(&self.prefix[..]) else { return self };
+        match name.last() {
+            Some(&SEPARATOR) => self.pages.skip(child),
+            _ => self.pages.advance(child),
+        }
+        self
+    }
+
     /// The prefix.
-    pub(crate) fn prefix(&self) -> &[u8] {
+    pub fn prefix(&self) -> &[u8] {
         &self.prefix
     }
 
     /// The revision that is read; 0 before the first child.
-    pub(crate) fn revision(&self) -> i64 {
+    pub fn revision(&self) -> i64 {
         self.pages.revision()
     }
 
     /// The next child.
-    pub(crate) async fn next(&mut self) -> Result<Option<Child>, Error> {
+    pub async fn next(&mut self) -> Result<Option<Child>, Error> {
         if self.read.is_empty() {
             self.read = self.pages.next(self.limit, What::Keys).await?.into();
             self.page = self.read.len();
@@ -147,13 +153,13 @@ impl<'a, R: Read> Children<'a, R> {
     }
 
     /// What was read below the prefix that came last.
-    pub(crate) fn take_below(&mut self) -> Below {
+    pub fn take_below(&mut self) -> Below {
         std::mem::take(&mut self.below)
     }
 }
 
 /// Where an empty path begins: at `/` when every key does, else at the empty prefix.
-pub(crate) async fn top(reader: &impl Read, revision: i64) -> Result<Vec<u8>, Error> {
+pub async fn top(reader: &impl Read, revision: i64) -> Result<Vec<u8>, Error> {
     let mut children = Children::new(reader, b"", revision);
     let first = children.next().await?;
     let only = children.next().await?.is_none();
@@ -164,7 +170,7 @@ pub(crate) async fn top(reader: &impl Read, revision: i64) -> Result<Vec<u8>, Er
 }
 
 /// The prefix that a path names: with a separator at its end.
-pub(crate) fn prefix_of(path: &[u8]) -> Vec<u8> {
+pub fn prefix_of(path: &[u8]) -> Vec<u8> {
     let mut prefix = path.to_vec();
     if !prefix.is_empty() && prefix.last() != Some(&SEPARATOR) {
         prefix.push(SEPARATOR);

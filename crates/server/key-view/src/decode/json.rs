@@ -8,7 +8,7 @@ use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use super::{node::Node, paint::Paint};
 
 /// The value of a JSON document; `None` when it is none, or is nested deeper than 128.
-pub(crate) fn read(bytes: &[u8]) -> Option<Node> {
+pub fn read(bytes: &[u8]) -> Option<Node> {
     serde_json::from_slice(bytes).ok()
 }
 
@@ -20,7 +20,7 @@ pub(super) fn write(node: &Node, paint: Paint) -> String {
 }
 
 /// Writes a value on one line.
-pub(crate) fn write_line(node: &Node) -> String {
+pub fn write_line(node: &Node) -> String {
     let mut out = String::new();
     value(&mut out, node, Paint::OFF, None);
     out

@@ -7,9 +7,9 @@
 
 mod compressed;
 mod dump;
-pub(crate) mod json;
+pub mod json;
 mod kubernetes;
-pub(crate) mod node;
+pub mod node;
 mod object;
 pub mod paint;
 pub mod print;
@@ -36,7 +36,7 @@ pub enum Style {
 
 impl Style {
     /// The style of this name.
-    pub(crate) fn named(name: &str) -> Result<Style, Failure> {
+    pub fn named(name: &str) -> Result<Style, Failure> {
         match name {
             "yaml" => Ok(Style::Yaml),
             "json" => Ok(Style::Json),
@@ -58,9 +58,26 @@ pub struct Show {
     pub managed_fields: bool,
 }
 
+/// What a value is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// A Kubernetes object, in any encoding.
+    Kubernetes,
+    /// Another JSON object or array.
+    Json,
+    /// Another protobuf message.
+    Protobuf,
+    /// Printable text.
+    Text,
+    /// An encrypted or corrupt value, which is described but not shown.
+    Opaque,
+    /// Anything else.
+    Binary,
+}
+
 /// A value, understood as far as possible.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Decoded {
+pub struct Decoded {
     /// What should be said before it.
     note: Option<String>,
     body: Body,
@@ -77,7 +94,7 @@ enum Body {
 }
 
 /// Decodes a value, after decompressing it if kube-apiserver compressed it.
-pub(crate) fn decode(value: &[u8], show: Show) -> Decoded {
+pub fn decode(value: &[u8], show: Show) -> Decoded {
     match compressed::unframed(value) {
         Ok(value) => decode_plain(&value, show),
         Err(why) => {
@@ -126,8 +143,33 @@ fn object_of_json(value: &[u8]) -> Option<Node> {
 }
 
 impl Decoded {
+    /// Returns what the value turned out to be.
+    pub fn form(&self) -> Form {
+        match &self.body {
+            Body::Tree(node) if kubernetes::is_object(node) => Form::Kubernetes,
+            Body::Tree(_) if self.note.is_some() => Form::Protobuf,
+            Body::Tree(_) => Form::Json,
+            Body::Text(_) if self.note.is_some() => Form::Opaque,
+            Body::Text(_) => Form::Text,
+            Body::Bytes(_) => Form::Binary,
+        }
+    }
+
+    /// Returns the kind of a Kubernetes object.
+    pub fn kind(&self) -> Option<&str> {
+        match &self.body {
+            Body::Tree(node) if kubernetes::is_object(node) => node.get("kind")?.as_text(),
+            _ => None,
+        }
+    }
+
+    /// Returns why the value was not decoded completely.
+    pub fn note(&self) -> Option<&str> {
+        self.note.as_deref()
+    }
+
     /// The value on lines of its own, each with its end.
-    pub(crate) fn render(&self, style: Style, paint: Paint) -> String {
+    pub fn render(&self, style: Style, paint: Paint) -> String {
         let mut out = match style {
             Style::Yaml => self.yaml(paint),
             Style::Json => json::write(&self.node(), paint),
@@ -168,12 +210,12 @@ impl Decoded {
 }
 
 /// A decoded value as a tree.
-pub(crate) fn value_node(value: &[u8], show: Show) -> Node {
+pub fn value_node(value: &[u8], show: Show) -> Node {
     decode(value, show).node()
 }
 
 /// A key with its decoded value on one line of JSON.
-pub(crate) fn json_line(kv: &KeyValue, show: Show) -> String {
+pub fn json_line(kv: &KeyValue, show: Show) -> String {
     let mut members = vec![match std::str::from_utf8(&kv.key) {
         Ok(key) => ("key".to_owned(), Node::text(key)),
         Err(_) => ("key_base64".to_owned(), Node::text(text::base64(&kv.key))),

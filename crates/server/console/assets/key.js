@@ -1,0 +1,187 @@
+// One key: its value, or its history.
+
+/** @import { Context, Diff, Entry, History, Params, Version } from "./types.js" */
+
+import { get, post } from "./api.js";
+import { code, diffView, secrecy } from "./code.js";
+import { h, Latest, patch, show } from "./dom.js";
+import { editDialog } from "./edit.js";
+import { bytes, moment } from "./format.js";
+import { label, link, parent } from "./route.js";
+import { button, empty, eventBadge, facts, failedWith, failure, gaps, loading, muted, notice } from "./widgets.js";
+
+const FORMS = { kubernetes: "Kubernetes", json: "JSON, shown as YAML", protobuf: "Protobuf", text: "Text", opaque: "Not readable", binary: "Binary" };
+
+/**
+ * @param {HTMLElement} root
+ * @param {Context} context
+ * @param {(params: Params) => void} edited
+ */
+export function keyView(root, context, edited) {
+  const { prefix, key = "", tab } = context.params;
+  const body = h("div");
+  const tabLink = (/** @type {string} */ text, /** @type {string | undefined} */ name) =>
+    h("a", { href: link("keys", { prefix, key, tab: name }), "aria-current": name === tab && "page" }, text);
+  show(root,
+    h("div", { class: "title" },
+      h("h2", { class: "mono" }, muted(label(parent(key))), label(key.slice(parent(key).length))),
+      h("a", { class: "button quiet", href: link("keys", { prefix }) }, "Close")),
+    h("nav", { class: "tabs", "aria-label": "Views of the key" }, tabLink("Value", undefined), tabLink("History", "history")),
+    body);
+  show(body, loading("Loading…"));
+  if (tab === "history") void historyView(body, context, edited);
+  else valueView(body, context, edited);
+}
+
+/** @type {typeof keyView} */
+function valueView(root, { params: { prefix, key = "", revision }, viewer, signal }, edited) {
+  const options = { reveals: false, whole: false, managedFields: false };
+  const requests = new Latest(signal);
+
+  /** @param {Partial<typeof options>} change */
+  async function load(change) {
+    const { reveals, whole, managedFields } = Object.assign(options, change);
+    const [params, own] = [{ key, revision, whole: String(whole), managed_fields: String(managedFields) }, requests.next()];
+    try {
+      /** @type {Entry} */
+      const entry = await (reveals ? post("key/reveal", params, {}, own) : get("key", params, own));
+      patch(root, draw(entry));
+      return entry;
+    } catch (error) {
+      const isMissing = failedWith(error, "not-found") && !revision;
+      if (!own.aborted) show(root, isMissing ? empty("This key does not exist. Its history shows whether it was deleted.") : failure(error));
+      return undefined;
+    }
+  }
+
+  /** @param {Entry} shown */
+  async function edit(shown) {
+    const entry = shown.value.source === null ? await load({ whole: true }) : shown;
+    const source = entry?.value.source;
+    if (entry && typeof source === "string") editDialog({ key, modRevision: entry.mod_revision, source, reveals: options.reveals }, edited);
+  }
+
+  /** @param {Entry} entry */
+  function draw(entry) {
+    const { value, mod_revision: modRevision } = entry;
+    const remove = () => editDialog({ key, modRevision, edit: { action: "delete" } }, edited);
+    const canEdit = viewer.allows_edits && !revision;
+    return [
+      revision !== undefined && notice("info", h("span", {}, `This is the value at revision ${revision}.`), h("a", { href: link("keys", { prefix, key }) }, "Show the current value")),
+      h("div", { class: "summary" },
+        facts([
+          ["Type", value.kind ?? FORMS[value.form]],
+          ["Size", bytes(entry.size_bytes)],
+          ["Version", entry.version],
+          ["Revision", h("a", { href: link("keys", { prefix, key, revision: modRevision }), title: "A link to exactly this version" }, modRevision)],
+          ["Created at", entry.create_revision],
+          ["Lease", entry.lease ? h("a", { class: "mono", href: link("leases", { id: entry.lease }) }, entry.lease) : "None"],
+        ]),
+        h("div", { class: "actions" },
+          value.form === "kubernetes" && button(`${options.managedFields ? "Hide" : "Show"} managed fields`, () => load({ managedFields: !options.managedFields }), "quiet"),
+          canEdit && value.is_editable && button("Edit", () => edit(entry)),
+          canEdit && button("Delete", remove, "danger"))),
+      secrecy(value, (reveals) => load({ reveals })),
+      value.is_truncated && notice("info", h("span", {}, "Only the beginning of this value is shown."), !options.whole && button("Show all", () => load({ whole: true }))),
+      value.text ? code(value.text, value.form !== "text" && value.form !== "binary") : !value.is_hidden && empty("The value is empty."),
+    ];
+  }
+
+  void load({});
+}
+
+/**
+ * @param {HTMLElement} root
+ * @param {Context} context
+ * @param {(params: Params) => void} edited
+ */
+async function historyView(root, { params, viewer, signal }, edited) {
+  const { prefix, key = "" } = params;
+  const [list, changes] = [h("div", { class: "versions" }), h("div", { class: "changes" })];
+  const requests = new Latest(signal);
+  /** @type {Version[]} */
+  let versions = [];
+  /** @type {History} */
+  let page;
+  let { from, to } = params;
+
+  /** @param {string} [before] */
+  async function load(before) {
+    page = await get("history", { key, before }, signal);
+    versions = [...versions, ...page.versions];
+    to ??= versions[0]?.revision;
+    drawList();
+    // A member that is down delays only the names of the writers.
+    if (viewer.is_admin) void loadWriters(before, page.versions[0]?.revision);
+  }
+
+  /**
+   * @param {string | undefined} before
+   * @param {string | undefined} newest
+   */
+  async function loadWriters(before, newest) {
+    /** @type {History | undefined} */
+    const full = await get("history", { key, before: newest ? String(BigInt(newest) + 1n) : before, writers: "true" }, signal).catch(() => undefined);
+    versions = versions.map((version) => full?.versions.find(({ revision }) => revision === version.revision) ?? version);
+    page.gaps = full?.gaps ?? [];
+    drawList();
+  }
+
+  /**
+   * @param {string | undefined} nextFrom
+   * @param {string | undefined} nextTo
+   */
+  function select(nextFrom, nextTo) {
+    [from, to] = [nextFrom, nextTo];
+    history.replaceState(null, "", link("keys", { prefix, key, tab: "history", from, to }));
+    drawList();
+    void compare(false);
+  }
+
+  function drawList() {
+    const row = (/** @type {Version} */ { revision, event, size_bytes: size, writer }) =>
+      h("li", {}, h("button", { type: "button", "aria-pressed": String(revision === to), onclick: () => select(undefined, revision) },
+        h("b", {}, revision), eventBadge(event), h("span", { class: "count" }, size !== null && bytes(size)),
+        writer && h("small", { title: `${writer.method} on ${writer.member}` }, h("span", { class: "mono" }, writer.client), h("br"), moment(writer.unix_ms))));
+    const older = () => load(versions.at(-1)?.revision).catch((error) => list.append(failure(error)));
+    patch(list, h("ol", { "aria-label": "Revisions" }, versions.map(row)), page.has_more && button("Show older", older, "more"),
+      !page.has_more && page.compact_revision !== null && h("p", { class: "hint" }, `Revisions before ${page.compact_revision} have been compacted.`),
+      !viewer.is_admin && h("p", { class: "hint" }, "Only the root role can see who made a change."),
+      gaps(page.gaps));
+  }
+
+  /** @param {boolean} reveals */
+  async function compare(reveals) {
+    const [own, version] = [requests.next(), versions.find(({ revision }) => revision === to)];
+    const others = [...new Set([from, ...versions.map(({ revision }) => revision)])].flatMap((revision) => (revision && revision !== to ? [revision] : []));
+    /** @type {HTMLSelectElement} */
+    const base = h("select", { "aria-label": "Compare with", onchange: () => select(base.value || undefined, to) },
+      h("option", { value: "" }, "the previous version"),
+      others.map((revision) => h("option", { value: revision, selected: revision === from }, `revision ${revision}`)));
+    const latest = versions[0];
+    const modRevision = latest?.event === "deleted" ? "0" : latest?.revision ?? "0";
+    const restore = () => editDialog({ key, modRevision, edit: { action: "restore", revision: to ?? "" } }, edited);
+    const [result, hadFocus] = [h("div", {}, loading("Comparing…")), changes.contains(document.activeElement)];
+    show(changes, h("div", { class: "summary" }, h("h3", {}, `Revision ${to} compared with `, base),
+      version?.event !== "deleted" && h("div", { class: "actions" },
+        h("a", { class: "button quiet", href: link("keys", { prefix, key, revision: to }) }, "Show value"),
+        viewer.allows_edits && version !== latest && button("Restore", restore))), result);
+    if (hadFocus) base.focus();
+    try {
+      /** @type {Diff} */
+      const diff = await (reveals ? post("diff/reveal", { key, from, to }, {}, own) : get("diff", { key, from, to }, own));
+      show(result, secrecy(diff, compare), diffView(diff));
+    } catch (error) {
+      show(result, failedWith(error, "compacted") ? empty("The version to compare with has been compacted.") : failure(error));
+    }
+  }
+
+  try {
+    await load();
+  } catch (error) {
+    return show(root, failure(error));
+  }
+  if (!versions.length) return show(root, empty("This key has no history. It never existed, or it was deleted before the last compaction."));
+  show(root, h("div", { class: "history" }, list, changes));
+  await compare(false);
+}

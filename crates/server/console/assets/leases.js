@@ -1,0 +1,58 @@
+// The list of leases, and the keys of one.
+
+/** @import { Context, Lease, Leases } from "./types.js" */
+
+import { get } from "./api.js";
+import { h, show } from "./dom.js";
+import { duration, plural } from "./format.js";
+import { keyLink, label, link } from "./route.js";
+import { empty, facts, heading, meter, muted, refreshed, table } from "./widgets.js";
+
+/** @param {string | null} ttl */
+function seconds(ttl) {
+  return ttl === null ? muted("Unknown") : ttl.startsWith("-") ? "Expired" : duration(Number(ttl) * 1000);
+}
+
+/**
+ * @param {Leases} page
+ * @param {string | undefined} after
+ */
+function list({ count, leases, has_more: hasMore }, after) {
+  const rows = leases.map(({ id, ttl, granted_ttl: granted }) => [
+    h("a", { class: "mono", href: link("leases", { id }) }, id),
+    h("span", { class: "share wide" }, meter(Number(ttl) / Number(granted)), seconds(ttl)),
+    seconds(granted),
+  ]);
+  return [
+    heading(plural(count, "lease"), "A lease deletes its keys when it expires",
+      after !== undefined && h("a", { class: "button", href: link("leases") }, "First page"),
+      hasMore && h("a", { class: "button", href: link("leases", { after: leases.at(-1)?.id }) }, "Next page")),
+    rows.length ? table("Leases", ["ID", "Time left", "#Granted for"], rows) : empty("There are no leases."),
+  ];
+}
+
+/** @param {Lease} lease */
+function detail({ id, ttl, granted_ttl: granted, count, keys }) {
+  const rows = keys.map((key) => [h("a", { class: "mono", href: keyLink(key.url) }, key.text)]);
+  return [
+    heading(`Lease ${id}`, count > keys.length && `The first ${keys.length} keys are shown`, h("a", { class: "button", href: link("leases") }, "All leases")),
+    facts([["Time left", seconds(ttl)], ["Granted for", seconds(granted)], ["Keys", String(count)]]),
+    rows.length ? table("Keys of the lease", ["Key"], rows) : empty("No key is attached to this lease."),
+  ];
+}
+
+/**
+ * @param {HTMLElement} root
+ * @param {Context} context
+ */
+export function leasesPage(root, { params: { id, after }, signal }) {
+  const card = h("section", { class: "card" });
+  show(root, h("h1", {}, "Leases"), card);
+  if (id) {
+    const denied = `Your roles do not allow you to read all keys of lease ${label(id)}.`;
+    refreshed(card, signal, { pauseMs: 5000, load: () => get("lease", { id }, signal), draw: detail, denied });
+  } else {
+    const denied = "Listing leases needs the permission to read all of their keys.";
+    refreshed(card, signal, { pauseMs: 5000, load: () => get("leases", { after }, signal), draw: (page) => list(page, after), denied });
+  }
+}

@@ -1,0 +1,156 @@
+//! Keys, their history, secrets and edits.
+
+use client::proto::*;
+use serde_json::{Value, json};
+
+use super::browser::{Browser, builder, enable_auth};
+use crate::tests::{eventually, kv};
+
+fn column(rows: &Value, name: &str) -> Value {
+    rows.as_array().unwrap().iter().map(|row| row[name].clone()).collect()
+}
+
+#[tokio::test]
+async fn secrets_are_hidden_everywhere_and_each_reveal_is_audited() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("audit.log");
+    let builder = builder().flag("audit-log-path", log.display()).flag("console-allow-edits", true);
+    let member = builder.start().await.unwrap();
+    let client = member.client().await.unwrap();
+    for password in ["hunter1", "hunter22"] {
+        let secret =
+            json!({ "apiVersion": "v1", "kind": "Secret", "stringData": { "p": password } });
+        client.kv().put("/s", secret.to_string()).await.unwrap();
+    }
+    enable_auth(&client).await;
+    let mut browser = Browser::of(&member);
+    browser.login("root", "root").await;
+    for path in [
+        "key?key=/s&whole=true&reveal=true",
+        "key?key=/s&revision=2",
+        "diff?key=/s&to=3",
+        "history?key=/s",
+        "changes?after=1",
+        "tree?prefix=/",
+    ] {
+        assert!(!browser.read(path).await.to_string().contains("hunter"), "{path}");
+    }
+    let (preview, restore) =
+        ("edit/preview?key=/s&mod_revision=3", json!({ "action": "restore", "revision": "2" }));
+    let hidden = browser.post(preview, restore.clone()).await.body;
+    assert!(hidden.contains("(hidden, 7 bytes)") && !hidden.contains("hunter"), "{hidden}");
+
+    for path in ["key/reveal?key=/s", "diff/reveal?key=/s&to=3", &format!("{preview}&reveal=true")]
+    {
+        assert!(browser.post(path, restore.clone()).await.body.contains("hunter22"), "{path}");
+    }
+    let reveals = || {
+        let text = std::fs::read_to_string(&log).unwrap_or_default();
+        assert!(!text.contains("hunter"));
+        text.lines()
+            .filter(|line| line.contains("Console/Reveal") && line.contains("user:root"))
+            .count()
+    };
+    // The diff revealed two revisions.
+    eventually(async || reveals() >= 4).await;
+    assert_eq!(reveals(), 4);
+}
+
+#[tokio::test]
+async fn the_history_has_deletions_writers_and_the_version_that_a_compaction_kept() {
+    let member = builder().start().await.unwrap();
+    let (client, browser) = (member.client().await.unwrap(), Browser::of(&member));
+    for (key, value) in [("/k", "one"), ("/k", "two"), ("/other", ""), ("/k", "three")] {
+        client.kv().put(key, value).await.unwrap();
+    }
+    client.kv().delete("/k").await.unwrap();
+    client.kv().put("/k", "four").await.unwrap();
+    let versions = &browser.read("history?key=/k&writers=true").await["versions"];
+    assert_eq!(column(versions, "revision"), json!(["7", "6", "5", "3", "2"]));
+    assert_eq!(
+        column(versions, "event"),
+        json!(["created", "deleted", "updated", "updated", "created"])
+    );
+    assert_eq!(versions[1]["writer"]["client"], "addr:127.0.0.1");
+    let changes = browser.read("changes?prefix=/k&after=3").await;
+    assert_eq!(column(&changes["changes"], "revision"), json!(["7", "6", "5"]));
+    assert_eq!(browser.read("changes?prefix=/none&after=3").await["revision"], "7");
+
+    client.compact(CompactionRequest { revision: 4, physical: false }).await.unwrap();
+    assert_eq!(
+        column(&browser.read("history?key=/k&before=6").await["versions"], "revision"),
+        json!(["5", "3"])
+    );
+    assert_eq!(
+        column(&browser.read("diff?key=/k&from=3&to=7").await["lines"], "text"),
+        json!(["two", "four"])
+    );
+    assert_eq!(browser.get("key?key=/k&revision=2").await.status, 410);
+    assert_eq!(browser.read("changes?after=1").await["has_skipped"], true);
+}
+
+#[tokio::test]
+async fn an_edit_is_conditional_and_keeps_a_lease_whose_id_needs_all_64_bits() {
+    let member = builder().flag("console-allow-edits", true).start().await.unwrap();
+    let client = member.client().await.unwrap();
+    client.lease_grant(LeaseGrantRequest { id: i64::MAX, ttl: 3600 }).await.unwrap();
+    client
+        .put(PutRequest { key: "/k".into(), lease: i64::MAX, ..Default::default() })
+        .await
+        .unwrap();
+    let mut browser = Browser::of(&member);
+    browser.load().await;
+    for (condition, status) in
+        [("", 400), ("&mod_revision=0", 409), ("&mod_revision=2", 200), ("&mod_revision=2", 409)]
+    {
+        let put = json!({ "action": "put", "value": status.to_string() });
+        assert_eq!(browser.post(&format!("edit?key=/k{condition}"), put).await.status, status);
+    }
+    let entry = browser.read("key?key=/k").await;
+    assert_eq!(
+        (&entry["value"]["source"], &entry["lease"]),
+        (&json!("200"), &json!("7fffffffffffffff"))
+    );
+    assert_eq!(browser.read("lease?id=7fffffffffffffff").await["keys"][0]["text"], "/k");
+}
+
+#[tokio::test]
+async fn any_bytes_name_a_key_and_bad_parameters_are_errors() {
+    let member = builder().start().await.unwrap();
+    let (kv, browser) = (kv(&member).await, Browser::of(&member));
+    for key in
+        [&b"/d/"[..], b"/d/\x00", b"/d/a+b &=%", b"/d/a/1", b"/d/a/2", b"/d/\xff", b"/d/\xff/\xff"]
+    {
+        kv.put(key.to_vec(), "v").await.unwrap();
+    }
+    let children = browser.read("tree?prefix=/d/").await["children"].as_array().unwrap().clone();
+    assert_eq!(children.len(), 6);
+    for (at, child) in children.iter().enumerate() {
+        let url = child["key"]["url"].as_str().unwrap();
+        assert_eq!(
+            browser.read(&format!("tree?prefix=/d/&after={url}")).await["children"],
+            json!(children[at + 1..])
+        );
+        let exists = browser.get(&format!("key?key={url}")).await.status == 200;
+        assert_eq!(exists, child["count"].is_null(), "{url}");
+    }
+    for path in [
+        "key",
+        "key?key=",
+        "key?key=a&revision=-1",
+        "diff?key=a",
+        "history?key=a&before=x",
+        "lease?id=g",
+        "changes?after=99999999999999999999",
+    ] {
+        assert_eq!(browser.get(path).await.status, 400, "{path}");
+    }
+    for path in [
+        "history?key=a&before=0",
+        "access?page=9223372036854775807",
+        "changes?after=9223372036854775807",
+        "tree?prefix=/d/&after=x",
+    ] {
+        browser.read(path).await;
+    }
+}

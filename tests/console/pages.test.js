@@ -1,0 +1,324 @@
+// Every page, on a single member.
+
+/** @import { Browser, Page } from "playwright-core" */
+/** @import { TestContext } from "node:test" */
+/** @import { Member } from "./cluster.js" */
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { after, before, test } from "node:test";
+
+import { checkAccessibility, launch, open, press, sees } from "./browser.js";
+import { base64, eventually, PATIENCE_MS, startCluster } from "./cluster.js";
+
+const MARKUP = "<img src=x onerror=alert(1)><script>alert(2)<\\script>\"'&amp;";
+/** JavaScript's numbers cannot represent it. */
+const LEASE = "9223372036854775783";
+
+/** @type {Browser} */
+let browser;
+/** @type {Member} */
+let member;
+/** @type {(() => Promise<void>) | undefined} */
+let stop;
+
+before(async () => {
+  const cluster = await startCluster(1, (dir) => [
+    "--console-allow-edits", `--backup-url=file://${dir}/backup`, "--quota-prefixes=/registry/=1MB", "--warning-unary-request-duration=1ns",
+  ]);
+  [[member], stop] = [cluster.members, cluster.stop];
+  browser = await launch([`MAP rebound.test ${member.host}`]);
+  await member.put("/registry/pods/shop/web", pod("web:1"));
+  await member.put("/registry/pods/shop/web", pod("web:2"));
+});
+
+after(async () => {
+  await browser?.close();
+  await stop?.();
+});
+
+/**
+ * @param {TestContext} t
+ * @param {string} path
+ */
+function visit(t, path) {
+  return open(t, browser, `${member.url}/#/${path}`);
+}
+
+/** @param {string} image Returns a Pod in the protobuf encoding of Kubernetes. */
+function pod(image) {
+  const field = (/** @type {number} */ number, /** @type {(string | Buffer)[]} */ ...parts) => {
+    const body = Buffer.concat(parts.map((part) => Buffer.from(part)));
+    return Buffer.concat([Buffer.of(number * 8 + 2, body.length), body]);
+  };
+  const object = [field(1, field(1, "web"), field(3, "shop")), field(2, field(2, field(1, "app"), field(2, image)))];
+  return Buffer.concat([Buffer.from("k8s\0"), field(1, field(1, "v1"), field(2, "Pod")), field(2, ...object)]);
+}
+
+/**
+ * Opens a watch through the gateway, until the test ends.
+ * @param {TestContext} t
+ * @param {string} key
+ */
+async function watch(t, key) {
+  const controller = new AbortController();
+  const body = JSON.stringify({ create_request: { key: base64(key) } });
+  const response = await fetch(`${member.clientUrl}/v3/watch`, { method: "POST", body, signal: controller.signal });
+  const reader = response.body?.getReader();
+  await reader?.read();
+  t.after(() => reader?.cancel().then(() => controller.abort()));
+}
+
+test("the overview has the verdict, members, charts, sizes, quotas, clients, slow requests and backup", async (t) => {
+  const page = await visit(t, "");
+  await sees(page, ".verdict", "1 of 1 voting members are serving, m1 is the leader");
+  await sees(page, ".members tr", /m1.*Leader/);
+  await sees(page, ".treemap", "pods");
+  await sees(page, ".quotas", /\/registry\/.*of 1 MB/);
+  await sees(page, "[aria-label='Slow requests']", "by addr:127.");
+  await sees(page, ".timeline", "Restorable from");
+  await sees(page, ".chart", /Backend size.*In use [\d.]+ k?B/);
+  await eventually(async () => {
+    await member.put("/load", "x");
+    assert.match(await page.innerText(".overview"), /Share of work[^]*addr:127\./);
+  });
+  await press(page, "Methods");
+  await sees(page, "[aria-label='Load by Methods']", "Put");
+  await page.locator(".plot").first().press("ArrowLeft");
+  await sees(page, ".chart h3", /Requests at \d\d:\d\d:\d\d/);
+  await checkAccessibility(page);
+  await press(page, "Switch between light and dark");
+  await page.setViewportSize({ width: 360, height: 740 });
+  await eventually(() => checkAccessibility(page));
+  await page.locator(".tile", { hasText: "pods" }).click();
+  await sees(page, ".crumbs", "registry/pods/");
+});
+
+test("a pod is decoded, and a link to its history shows the diff and the writer", async (t) => {
+  const page = await visit(t, "keys?prefix=/registry/");
+  await page.getByRole("link", { name: "web", exact: true }).press("Enter");
+  await sees(page, ".code", /kind: Pod.*image: "?web:2/);
+  await checkAccessibility(page);
+  await page.getByRole("link", { name: "History" }).click();
+  await sees(page, ".versions", "addr:127.");
+  const shared = await open(t, browser, page.url(), { colorScheme: "dark", viewport: { width: 360, height: 740 } });
+  await sees(shared, ".diff del", "web:1");
+  await sees(shared, ".diff ins", "web:2");
+  await checkAccessibility(shared);
+});
+
+test("the tree loads one page at a time and misses no key", async (t) => {
+  const names = Array.from({ length: 240 }, (_, at) => `k${String(at).padStart(3, "0")}${at % 3 ? "" : "/"}`);
+  for (const part of [names.slice(0, 120), names.slice(120)]) await member.putAll(part.map((name) => `/many/${name}${name.endsWith("/") ? "leaf" : ""}`));
+  const page = await visit(t, "keys?prefix=/many/");
+  await sees(page, ".listing", "240 keys");
+  assert.equal(await page.locator(".node").count(), 100);
+  for (const last of ["k199", "k239"]) {
+    await press(page, "Show more");
+    await sees(page, ".node", last);
+  }
+  assert.deepEqual(await page.locator(".node .mono").allTextContents(), names);
+  await page.keyboard.press("/");
+  await page.keyboard.type("/many/k23\n");
+  await sees(page, ".listing", "10 keys");
+  await page.getByRole("searchbox").fill("/nothing");
+  await page.keyboard.press("Enter");
+  await sees(page, ".listing", "No key has this prefix.");
+});
+
+test("keys, values and names that look like HTML stay text on every page", async (t) => {
+  const key = `/html/${MARKUP}`;
+  const page = await visit(t, "keys?prefix=/html/");
+  const shows = async (/** @type {string} */ selector) => {
+    await sees(page, selector, MARKUP);
+    assert.equal(await page.locator("main img, main script").count(), 0);
+  };
+  await sees(page, ".detail", "Changes appear here");
+  await member.call("lease/grant", { ID: LEASE, TTL: 3600 });
+  await member.put(key, MARKUP, LEASE);
+  await member.call("auth/role/add", { name: MARKUP });
+  await watch(t, key);
+  await page.getByRole("table").getByRole("link", { name: key }).click();
+  await shows(".diff ins");
+  await page.getByRole("link", { name: "Value", exact: true }).click();
+  await shows(".code:not(.diff)");
+  await page.getByRole("link", { name: BigInt(LEASE).toString(16) }).click();
+  await shows("[aria-label='Keys of the lease']");
+  await page.getByRole("link", { name: "All leases" }).click();
+  await sees(page, "[aria-label=Leases]", BigInt(LEASE).toString(16));
+  await checkAccessibility(page);
+  for (const [name, selector] of /** @type {const} */ ([["Watchers", "[aria-label=Watchers]"], ["Users and roles", "[aria-label=Roles]"], ["Overview", "[aria-label='Slow requests']"]])) {
+    await page.getByRole("link", { name, exact: true }).click();
+    await eventually(async () => {
+      await member.get(key);
+      assert.ok((await page.locator(selector).allTextContents()).join().includes(MARKUP), name);
+    });
+    await shows(selector);
+    if (name !== "Overview") await checkAccessibility(page);
+  }
+  await page.goto(`${member.url}/#/keys?prefix=/html/${encodeURIComponent(MARKUP)}`);
+  await shows(".crumbs");
+  await shows(".node");
+});
+
+test("a value of 1.5 MB is cut off until all of it is requested", async (t) => {
+  const value = `${"0123456789".repeat(150_000)}END`;
+  await member.put("/large", value);
+  const page = await visit(t, "keys?key=/large");
+  await sees(page, ".facts", "1.5 MB");
+  assert.equal((await page.textContent(".code"))?.length, 65_536);
+  await press(page, "Show all");
+  await page.getByText("Only the beginning").waitFor({ state: "detached" });
+  assert.ok((await page.textContent(".code")) === value);
+  await page.getByRole("link", { name: "History" }).click();
+  await sees(page, ".changes", "too long to be shown in full");
+});
+
+test("bytes that are not text are escaped in keys and dumped in values", async (t) => {
+  await member.put(Buffer.concat([Buffer.from("/bytes/"), Buffer.of(0xff, 0, 0x23, 0x26, 0x25, 0x2b)]), Buffer.of(0xff, 0xfe, 0, 0x41));
+  await member.put("/bytes/\u202egpj.exe", "reversed");
+  const page = await visit(t, "keys?prefix=/bytes/");
+  await sees(page, ".node", "\\u202egpj.exe");
+  await page.getByRole("link", { name: "\\xff\\x00#&%+" }).click();
+  await page.reload();
+  await sees(page, ".code", /ff fe 00 41 +\|\.\.\.A\|/);
+  assert.equal(await page.getByRole("button", { name: "Edit" }).count(), 0);
+});
+
+test("a secret does not reach the browser until it is revealed", async (t) => {
+  const page = await visit(t, "keys?prefix=/registry/secrets/");
+  /** @type {Promise<string>[]} */
+  const bodies = [];
+  page.on("requestfinished", (request) => bodies.push(request.response().then((response) => response?.text() ?? "").catch(() => "")));
+  await sees(page, ".detail", "Changes appear here");
+  for (const password of ["hunter-one", "hunter-two!"]) {
+    await member.put("/registry/secrets/shop/db", JSON.stringify({ apiVersion: "v1", kind: "Secret", stringData: { password } }));
+  }
+  await sees(page, "tr", "Updated");
+  await page.getByRole("table").getByRole("link").first().click();
+  await sees(page, ".diff ins", "(hidden, 11 bytes)");
+  await page.getByRole("link", { name: "Value", exact: true }).click();
+  await sees(page, ".code:not(.diff)", "(hidden, 11 bytes)");
+  const received = (await Promise.all(bodies)).join();
+  assert.ok(received.includes("hidden") && !received.includes("hunter"));
+  await press(page, "Reveal");
+  await sees(page, ".code", "password: hunter-two!");
+  await press(page, "Hide");
+  await sees(page, ".code", "(hidden");
+});
+
+test("an edit shows its diff first, and fails if the key has changed", async (t) => {
+  const page = await visit(t, "keys?prefix=/edit/");
+  const write = async (/** @type {string} */ value) => {
+    await page.getByRole("textbox", { name: "Value" }).fill(value);
+    await press(page, "Review changes");
+    await sees(page, "dialog ins", value);
+  };
+  await press(page, "New key");
+  await page.getByRole("textbox", { name: "Key" }).fill("/edit/color");
+  await write("red");
+  await checkAccessibility(page);
+  assert.equal(await member.get("/edit/color"), undefined);
+  await press(page, "Save");
+  await press(page, "Edit");
+  await write("green");
+  await sees(page, "dialog del", "red");
+  await member.put("/edit/color", "blue");
+  await press(page, "Save");
+  await sees(page, "dialog [role=alert]", "has changed since revision");
+  assert.equal(await member.get("/edit/color"), "blue");
+  await page.reload();
+  await press(page, "Delete");
+  await sees(page, "dialog del", "blue");
+  await press(page, "Delete key");
+  await sees(page, ".versions", "Deleted");
+  await page.getByRole("button", { name: "Created" }).click();
+  await press(page, "Restore");
+  await press(page, "Save");
+  await sees(page, ".code:not(.diff)", "red");
+  assert.equal(await member.get("/edit/color"), "red");
+});
+
+test("a page on a foreign host or origin can neither read, write nor frame the console", async (t) => {
+  const site = createServer((_, response) => response.setHeader("Content-Type", "text/html").end("<!doctype html>")).listen(0, member.host);
+  await once(site, "listening");
+  const page = await browser.newPage();
+  page.setDefaultTimeout(PATIENCE_MS);
+  t.after(() => page.close().then(() => site.close()));
+
+  assert.equal((await page.goto("http://rebound.test:12382/"))?.status(), 403);
+  assert.equal((await page.goto("http://rebound.test:12382/api/tree"))?.status(), 403);
+  await sees(page, "body", "--console-allowed-hosts");
+
+  // Another port of the same host is the same site, so SameSite cookies alone would not stop it.
+  await page.goto(`http://${member.host}:${/** @type {import("node:net").AddressInfo} */ (site.address()).port}/`);
+  const outcomes = await page.evaluate((url) => Promise.allSettled([
+    fetch(`${url}/api/session`),
+    fetch(`${url}/api/edit?key=/forged&mod_revision=0`, { method: "POST", mode: "no-cors", body: '{"action":"put","value":"x"}' }),
+  ]).then((all) => all.map(({ status }) => status)), member.url);
+  assert.deepEqual(outcomes, ["rejected", "rejected"]);
+  assert.equal(await member.get("/forged"), undefined);
+  const refusal = page.waitForEvent("console", (message) => message.text().includes("frame-ancestors"));
+  await page.evaluate((src) => document.body.append(Object.assign(document.createElement("iframe"), { src })), member.url);
+  await refusal;
+});
+
+/**
+ * @param {Page} page
+ * @param {string} user
+ * @param {string} password
+ */
+async function signIn(page, user, password = `${user}-password`) {
+  await page.getByLabel("User", { exact: true }).fill(user);
+  await page.getByLabel("Password").fill(password);
+  await page.keyboard.press("Enter");
+}
+
+// This test comes last, because it enables authentication.
+test("users sign in, and see only what their roles allow", async (t) => {
+  await member.put("/team/plan", "ship it");
+  for (const name of ["root", "alice", "nobody"]) await member.call("auth/user/add", { name, password: `${name}-password` });
+  await member.call("auth/role/add", { name: "team" });
+  await member.call("auth/role/grant", { name: "team", perm: { permType: "READ", key: base64("/team/"), range_end: base64("/team0") } });
+  await member.call("auth/user/grant", { user: "alice", role: "team" });
+  await member.call("auth/user/grant", { user: "root", role: "root" });
+  const page = await visit(t, "keys?key=/registry/pods/shop/web");
+  await sees(page, ".code", "kind: Pod");
+  await member.call("auth/enable");
+
+  await signIn(page, "nobody", "wrong");
+  await sees(page, "[role=alert]", "incorrect");
+  await checkAccessibility(page);
+  await signIn(page, "nobody");
+  await sees(page, ".listing", "do not allow you to read any key");
+  await sees(page, ".detail", "Your roles do not allow this.");
+  assert.equal(await page.evaluate(() => document.cookie), "");
+  for (const [name, text] of /** @type {const} */ ([
+    ["Leases", "needs the permission to read all of their keys"],
+    ["Watchers", "Only users with the root role"],
+    ["Users and roles", "you see only your own"],
+    ["Overview", "Only users with the root role"],
+    ["Keys", "do not allow you to watch"],
+  ])) {
+    await page.getByRole("link", { name, exact: true }).click();
+    await sees(page, "main", text);
+    assert.doesNotMatch(await page.innerText("main"), /registry|alice/);
+  }
+
+  await press(page, "Sign out");
+  await signIn(page, "alice");
+  await page.getByRole("link", { name: "/team/" }).click();
+  await page.getByRole("link", { name: "plan" }).click();
+  await sees(page, ".code", "ship it");
+  await press(page, "Delete");
+  await press(page, "Delete key");
+  await sees(page, "dialog [role=alert]", "Your roles do not allow this.");
+  await press(page, "Cancel");
+
+  await press(page, "Sign out");
+  await signIn(page, "root");
+  await page.getByRole("link", { name: "Users and roles" }).click();
+  await sees(page, "[aria-label=Roles] tr", /team.*Read.*\/team\//);
+  await sees(page, "[aria-label=Users] tr", /alice.*team/);
+});
