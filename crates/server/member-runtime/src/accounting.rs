@@ -5,6 +5,7 @@ use api::{
     ids::LeaseId,
 };
 use apply::{Response, Shared};
+use auth::Identity;
 use bytes::Bytes;
 
 use crate::{
@@ -13,6 +14,7 @@ use crate::{
     failure::Failure,
     observers::Observers,
     proposal::Proposal,
+    usage::Reserved,
 };
 
 impl Consumer for Observers {
@@ -27,8 +29,14 @@ impl Consumer for Observers {
 }
 
 impl Observers {
-    /// Notes what a request names, and rejects it if it would exceed a prefix quota.
-    pub(crate) fn proposing(&self, shared: &Shared, proposal: &Proposal) -> Result<(), Failure> {
+    /// Notes what a request names. Rejects it if it would exceed a prefix quota, or if it must be
+    /// audited and cannot be. Keep the result until the request has been applied.
+    pub(crate) fn proposing(
+        &self,
+        shared: &Shared,
+        who: &Identity,
+        proposal: &Proposal,
+    ) -> Result<Option<Box<Reserved<'_>>>, Failure> {
         self.audit().note(|details| match proposal {
             Proposal::Put(put) => details.keys.push(key_use("put", &put.key, &Bytes::new())),
             Proposal::DeleteRange(it) => {
@@ -37,11 +45,10 @@ impl Observers {
             Proposal::Txn(txn) => subjects::of_txn(txn, None, &mut details.keys),
             Proposal::Other(request) => subjects::of_other(request, details),
         });
-        match proposal {
-            Proposal::Put(put) => Ok(self.usage().check_put(shared, put)?),
-            Proposal::Txn(txn) => Ok(self.usage().check_txn(shared, txn)?),
-            Proposal::DeleteRange(_) | Proposal::Other(_) => Ok(()),
-        }
+        self.audit().admit_proposal()?;
+        let reserved = self.usage().admit(shared, who, proposal)?;
+        self.audit().note(|details| details.is_proposed = true);
+        Ok(reserved)
     }
 
     /// Attributes the result of a proposal to the client of the current call.

@@ -34,6 +34,7 @@ use crate::{
     observers::Observers,
     request_id::RequestIds,
     threads::NodeEvent,
+    usage::Reserved,
     waiters::{Ended, Wait, Waiters},
 };
 
@@ -140,6 +141,8 @@ pub(crate) struct Sent<'a> {
     began_ms: u64,
     had_leader: bool,
     pending: Option<Pending<'a>>,
+    /// Its bytes count against prefix quotas until it has been applied.
+    _reserved: Option<Box<Reserved<'a>>>,
 }
 
 /// The port that proposes requests to Raft.
@@ -241,6 +244,7 @@ impl Proposer {
             began_ms,
             had_leader,
             pending: None,
+            _reserved: None,
         }
     }
 
@@ -256,7 +260,7 @@ impl Proposer {
         proposal: Proposal,
         as_leader_of: Option<Term>,
     ) -> Result<Sent<'_>, Failure> {
-        self.observers.proposing(self.status.shared(), &proposal)?;
+        let _reserved = self.observers.proposing(self.status.shared(), &who, &proposal)?;
         let (id, kind) = (self.next_id(), proposal.kind());
         let header = RequestHeader { id, username: who.user, auth_revision: who.revision };
         let data = proposal.encode(header, self.status.limits().request_bytes_max);
@@ -265,7 +269,7 @@ impl Proposer {
         let pending = Pending::new(&self.observers.metrics().proposals_pending, kind);
         calls::note(|call| call.asks(Asked::Proposal(data.clone())));
         diagnostics::trace::event("Send raft proposal");
-        Ok(Sent { pending: Some(pending), ..self.send_entry(id, data, as_leader_of)? })
+        Ok(Sent { pending: Some(pending), _reserved, ..self.send_entry(id, data, as_leader_of)? })
     }
 
     /// Passes the encoded request `id` to the node thread. Fails if the thread's inbox is full.

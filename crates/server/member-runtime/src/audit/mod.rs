@@ -34,8 +34,10 @@ use crate::{
 
 /// How long a member that stops waits for the last records to be written.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
-/// The methods that are never rejected, because they show what is wrong.
-const DIAGNOSTIC: &[&str] = &["Inspect", "Status", "Check"];
+/// The methods that are never rejected, because an operator needs them to find out what is wrong.
+const DIAGNOSTIC: &[&str] = &["Inspect", "Status", "Check", "Top", "Authenticate"];
+/// The methods that are rejected only at their proposal, when all filters can be applied.
+const PROPOSING: &[&str] = &["Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke", "Alarm"];
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 /// The error of an audited call that cannot be recorded.
 const UNAVAILABLE_TEXT: &str =
@@ -126,6 +128,21 @@ impl Audit {
         }
     }
 
+    /// Like [`Audit::admit`], for the current call once its client and keys are known.
+    pub(crate) fn admit_proposal(&self) -> Result<(), Failure> {
+        let Some(log) = self.0.get().filter(|log| log.rejects && log.queue.is_failing()) else {
+            return Ok(());
+        };
+        let is_audited = calls::note(|call| {
+            let Some(details) = call.details() else { return false };
+            PROPOSING.contains(&filter::name_of(call.method()))
+                && log.filter.has_method(call.method(), details.is_read)
+                && log.filter.has_client(call.client().name())
+                && log.filter.has_keys(&details.keys)
+        });
+        if is_audited == Some(true) { log.reject() } else { Ok(()) }
+    }
+
     /// Records an event regardless of the filters. After an error, the event must not take place.
     pub fn record(&self, event: Event<'_>) -> Result<(), Failure> {
         let Some(log) = self.0.get() else { return Ok(()) };
@@ -206,8 +223,15 @@ impl Audit {
             keys = subjects::of_read(call.asked()).into();
         }
         // A request of the v2 API, or one that was rejected before it was examined.
+        let mut details = Cow::Borrowed(details);
         if let Some(key) = call.key().filter(|_| keys.is_empty()) {
-            keys = vec![key_use("request", &Bytes::copy_from_slice(key), &Bytes::new())].into();
+            match call.method().starts_with("/v2/") {
+                true => keys = subjects::of_v2(key, details.to_mut()).into(),
+                false => {
+                    keys =
+                        vec![key_use("request", &Bytes::copy_from_slice(key), &Bytes::new())].into()
+                }
+            }
         }
         if !log.filter.has_keys(&keys) {
             return;
@@ -219,7 +243,7 @@ impl Audit {
             remote: call.connection().ends().remote,
             method: short_method(call.method()),
             keys: &keys,
-            details,
+            details: &details,
             revision: if details.revision == 0 { read_at } else { details.revision },
             code: call.code(),
             error: call.error().and_then(known),
@@ -234,6 +258,7 @@ impl Log {
             && self.queue.is_failing()
             && self.filter.has_method(path, false)
             && !DIAGNOSTIC.contains(&filter::name_of(path))
+            && !PROPOSING.contains(&filter::name_of(path))
     }
 
     fn reject(&self) -> Result<(), Failure> {
@@ -245,10 +270,13 @@ impl Log {
         thread_local! {
             static TEXT: RefCell<String> = const { RefCell::new(String::new()) };
         }
-        // Under the policy to reject, the records of admitted calls are never dropped. Diagnostic calls
-        // and new watchers on open streams are not held back, so they could grow the queue without bound.
+        // Under the policy to reject, the records of admitted calls are never dropped. Calls that are not
+        // held back could grow the queue without bound.
         let name = filter::name_of(line.method);
-        let may_drop = !self.rejects || name == "Watch" || DIAGNOSTIC.contains(&name);
+        let may_drop = !self.rejects
+            || name == "Watch"
+            || DIAGNOSTIC.contains(&name)
+            || PROPOSING.contains(&name) && !line.details.is_proposed;
         TEXT.with_borrow_mut(|text| {
             line.write(text, &self.member);
             self.queue.push(text, may_drop);

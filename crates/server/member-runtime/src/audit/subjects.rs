@@ -4,6 +4,7 @@ use api::etcdserverpb::{
     InternalRaftRequest, TxnRequest, alarm_request::AlarmAction, request_op::Request,
 };
 use bytes::Bytes;
+use go_text::escape::{Part, unescape};
 
 use crate::calls::{Asked, Details, KeyUse};
 
@@ -42,6 +43,20 @@ pub(super) fn of_read(asked: Option<&Asked>) -> Vec<KeyUse> {
         Some(Asked::Proposal(_)) | None => {}
     }
     keys
+}
+
+/// Returns the key that a URL path of the v2 API names. Any other path is added to `details`.
+pub(super) fn of_v2(path: &[u8], details: &mut Details) -> Vec<KeyUse> {
+    let path = unescape(path, Part::Path).unwrap_or_else(|_| path.to_vec());
+    let path = String::from_utf8_lossy(&path);
+    let Some(key) = path.strip_prefix("/v2/keys") else {
+        details.name("path", path);
+        return Vec::new();
+    };
+    // A key may be a directory, so the request can affect everything below it.
+    let key = go_text::path::clean(&format!("/{key}"));
+    let end = api::range::prefix_end(format!("{}/", key.trim_end_matches('/')).as_bytes());
+    vec![key_use("request", &key.into(), &end)]
 }
 
 /// Adds what a request names that is not a put, a deletion or a transaction.

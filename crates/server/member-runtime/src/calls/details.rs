@@ -31,6 +31,8 @@ pub struct Details {
     pub deleted: i64,
     /// Whether the request changes nothing although its method can.
     pub is_read: bool,
+    /// Whether the request was passed on to Raft.
+    pub is_proposed: bool,
 }
 
 impl Details {

@@ -107,6 +107,7 @@ impl ApplyLoop {
             "applying snapshot"
         );
         handle.observers().metrics().snapshots_applying.inc();
+        let had_quotas = !handle.shared().membership().quotas().is_empty();
         let install = || {
             let (done, replaced) = mpsc::channel();
             let mut v2 = crate::v2::rows_of(&snapshot.data);
@@ -123,6 +124,12 @@ impl ApplyLoop {
         }
         handle.observers().metrics().snapshots_applying.dec();
         tracing::info!("applied-index" = at.0.0, "applied snapshot");
+        if had_quotas && handle.shared().membership().quotas().is_empty() {
+            tracing::warn!(
+                "the leader's snapshot has no prefix quotas; unless they were removed, set them again \
+                 with etcdctl quota set"
+            );
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 //! [`Usage`] is fed on the request path, [`run`] does the background work, and [`Reports`] builds the
 //! responses of the `Usage` service. All of it uses bounded memory.
 
+mod admission;
 mod meter;
 mod monitor;
 mod quotas;
@@ -13,3 +14,4 @@ mod tally;
 mod watchers;
 
 pub use self::{monitor::run, reports::Reports, tally::Usage, watchers::WatchStream};
+pub(crate) use admission::Reserved;

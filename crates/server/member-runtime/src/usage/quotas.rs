@@ -21,8 +21,6 @@ use mvcc::Sizes;
 const WARNING_PERCENT: u128 = 80;
 /// The most prefixes that are listed for a pattern with a wildcard.
 const LISTED_MAX: usize = 200;
-/// About how much a version takes in addition to its key and value.
-const VERSION_BYTES: u64 = 48;
 
 /// Returns the percentage of its quota that a prefix uses; 0 if it has no limit.
 pub(super) fn percent(used: &QuotaUse) -> u128 {
@@ -33,6 +31,16 @@ pub(super) fn percent(used: &QuotaUse) -> u128 {
 /// Returns whether an operator should know about a prefix.
 pub(super) fn is_nearly_full(used: &QuotaUse) -> bool {
     used.rejecting || percent(used) >= WARNING_PERCENT
+}
+
+/// What a write adds to one limited prefix.
+pub(super) struct Charge<'a> {
+    pub(super) pattern: &'a [u8],
+    pub(super) prefix: &'a [u8],
+    pub(super) limit: u64,
+    pub(super) bytes: u64,
+    /// One of the write's keys under the prefix.
+    pub(super) key: &'a [u8],
 }
 
 /// The quotas in effect: those of the flags, overridden by those that were set at run time.
@@ -70,24 +78,24 @@ impl Rules {
         literals.chain(wildcards).filter(|(.., limit)| *limit > 0)
     }
 
-    /// Returns a prefix whose quota these puts would exceed together. `size` returns the size of a prefix
-    /// that a pattern matches.
-    pub(super) fn exceeded<'a>(
+    /// Returns what a write adds to each limited prefix if the larger of its two branches is taken.
+    pub(super) fn charges<'a>(
         &'a self,
-        puts: &[&'a PutRequest],
-        size: impl Fn(&[u8], &[u8]) -> u64,
-    ) -> Option<&'a [u8]> {
-        let mut sizes = BTreeMap::new();
-        for put in puts {
-            for (pattern, prefix, limit) in self.limiting(&put.key) {
-                let size = sizes.entry((pattern, prefix)).or_insert_with(|| size(pattern, prefix));
-                *size += VERSION_BYTES + (put.key.len() + put.value.len()) as u64;
-                if *size > limit {
-                    return Some(prefix);
+        branches: &[Vec<&'a PutRequest>; 2],
+        bytes_of: impl Fn(&PutRequest) -> u64,
+    ) -> Vec<Charge<'a>> {
+        let mut sums = BTreeMap::new();
+        for (branch, puts) in branches.iter().enumerate() {
+            for &put in puts {
+                for quota in self.limiting(&put.key) {
+                    sums.entry(quota).or_insert((&put.key[..], [0, 0])).1[branch] += bytes_of(put);
                 }
             }
         }
-        None
+        let charges = sums.into_iter().map(|((pattern, prefix, limit), (key, [one, other]))| {
+            Charge { pattern, prefix, limit, bytes: u64::max(one, other), key }
+        });
+        charges.collect()
     }
 
     /// Lists how full the quotas are, fullest first.
@@ -119,18 +127,20 @@ impl Rules {
     }
 }
 
-/// Adds the puts in a branch of a transaction, including both branches of nested ones.
-pub(super) fn collect_puts<'a>(ops: &'a [RequestOp], puts: &mut Vec<&'a PutRequest>) {
+/// Returns the puts in a branch of a transaction, including both branches of nested ones.
+pub(super) fn puts_of(ops: &[RequestOp]) -> Vec<&PutRequest> {
+    let mut puts = Vec::new();
     for op in ops {
         match &op.request {
             Some(Request::RequestPut(put)) => puts.push(put),
             Some(Request::RequestTxn(txn)) => {
-                collect_puts(&txn.success, puts);
-                collect_puts(&txn.failure, puts);
+                puts.extend(puts_of(&txn.success));
+                puts.extend(puts_of(&txn.failure));
             }
             _ => {}
         }
     }
+    puts
 }
 
 #[cfg(test)]
@@ -145,14 +155,11 @@ mod tests {
 
     /// Returns the prefix that rejects puts of 100 bytes when every prefix holds 1,000 bytes.
     fn exceeded(rules: &Rules, keys: &[&'static str]) -> Option<String> {
-        let put = |key: &&'static str| PutRequest {
-            key: (*key).into(),
-            value: vec![0; 100 - VERSION_BYTES as usize - key.len()].into(),
-            ..PutRequest::default()
-        };
+        let put = |key: &&'static str| PutRequest { key: (*key).into(), ..PutRequest::default() };
         let puts: Vec<_> = keys.iter().map(put).collect();
-        let prefix = rules.exceeded(&puts.iter().collect::<Vec<_>>(), |_, _| 1000)?;
-        Some(String::from_utf8_lossy(prefix).into_owned())
+        let charges = rules.charges(&[puts.iter().collect(), vec![&puts[0]]], |_| 100);
+        let exceeded = charges.iter().find(|it| 1000 + it.bytes > it.limit)?;
+        Some(String::from_utf8_lossy(exceeded.prefix).into_owned())
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What the request path records about clients, and the check of prefix quotas.
+//! What the request path records about clients and prefixes.
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
@@ -10,8 +10,6 @@ use std::{
 };
 
 use api::{
-    error::Error,
-    etcdserverpb::{PutRequest, TxnRequest},
     ids::LeaseId,
     oxetcdpb::{Quota, QuotaUse, SlowRequest},
     prefix,
@@ -24,11 +22,7 @@ use tokio::sync::Notify;
 use tonic::Code;
 use watch::delivery::StreamId;
 
-use super::{
-    meter::Meter,
-    quotas::{self, Rules},
-    sketch::Counts,
-};
+use super::{admission::InFlight, meter::Meter, quotas::Rules, sketch::Counts};
 use crate::{
     calls::{Cost, Record, short_method},
     clock::{Clock, unix_ms},
@@ -84,6 +78,7 @@ pub struct Usage {
     /// Wakes the monitor when sizes have to be counted.
     pub(super) wake: Notify,
     flags: Vec<Quota>,
+    pub(super) in_flight: InFlight,
     rules: RwLock<Option<Arc<Rules>>>,
     /// When a write under each prefix was last rejected.
     rejected: Mutex<HashMap<Bytes, u64>>,
@@ -103,6 +98,7 @@ impl Usage {
             samples: Mutex::default(),
             wake: Notify::new(),
             flags: config.prefix_quotas().expect("the flags have been validated"),
+            in_flight: InFlight::default(),
             rules: RwLock::default(),
             rejected: Mutex::default(),
             rejections: AtomicU64::new(0),
@@ -165,43 +161,21 @@ impl Usage {
         self.grants.lock().insert(lease, client.clone());
     }
 
-    /// Rejects a put that would exceed the quota of a prefix.
-    pub(crate) fn check_put(&self, shared: &Shared, put: &PutRequest) -> Result<(), Error> {
-        if self.has_quotas(shared) { self.check(shared, &[put]) } else { Ok(()) }
-    }
-
-    /// Rejects a transaction if the puts in either branch would exceed the quota of a prefix.
-    pub(crate) fn check_txn(&self, shared: &Shared, txn: &TxnRequest) -> Result<(), Error> {
-        if !self.has_quotas(shared) {
-            return Ok(());
-        }
-        [&txn.success, &txn.failure].into_iter().try_for_each(|ops| {
-            let mut puts = Vec::new();
-            quotas::collect_puts(ops, &mut puts);
-            if puts.is_empty() { Ok(()) } else { self.check(shared, &puts) }
-        })
-    }
-
-    fn has_quotas(&self, shared: &Shared) -> bool {
+    pub(super) fn has_quotas(&self, shared: &Shared) -> bool {
         !self.flags.is_empty() || !shared.membership().quotas().is_empty()
     }
 
-    fn check(&self, shared: &Shared, puts: &[&PutRequest]) -> Result<(), Error> {
-        let rules = self.rules(shared);
-        let size = |pattern: &[u8], prefix: &[u8]| shared.store().sizes().of(pattern, prefix).bytes;
-        let Some(prefix) = rules.exceeded(puts, size) else { return Ok(()) };
+    /// Notes that a write under `prefix` was rejected.
+    pub(super) fn note_rejection(&self, prefix: &[u8]) {
         self.rejections.fetch_add(1, Ordering::Relaxed);
-        let (mut rejected, now_ms) = (self.rejected.lock(), self.clock.now_ms());
-        if let Some(at_ms) = rejected.get_mut(prefix) {
-            *at_ms = now_ms;
-        } else if rejected.len() < REJECTED_MAX {
-            rejected.insert(shortened_key(prefix), now_ms);
+        let (mut rejected, prefix) = (self.rejected.lock(), shortened_key(prefix));
+        if rejected.len() < REJECTED_MAX || rejected.contains_key(&prefix) {
+            rejected.insert(prefix, self.clock.now_ms());
         }
-        Err(Error::NoSpace)
     }
 
     /// Returns the quotas in effect. If they have changed, the store is told to track their prefixes.
-    fn rules(&self, shared: &Shared) -> Arc<Rules> {
+    pub(super) fn rules(&self, shared: &Shared) -> Arc<Rules> {
         let membership = shared.membership();
         let current = |rules: &Option<Arc<Rules>>| {
             rules.as_ref().filter(|it| Arc::ptr_eq(&it.run_time, membership.quotas())).cloned()
@@ -242,7 +216,8 @@ impl Usage {
         let mut uses = rules.uses(&shared.store().sizes());
         let (mut rejected, now_ms) = (self.rejected.lock(), self.clock.now_ms());
         rejected.retain(|_, at_ms| now_ms < *at_ms + REJECTING_MS);
-        uses.iter_mut().for_each(|used| used.rejecting = rejected.contains_key(&used.prefix));
+        uses.iter_mut()
+            .for_each(|used| used.rejecting = rejected.contains_key(&shortened_key(&used.prefix)));
         uses
     }
 

@@ -58,6 +58,8 @@ impl Ledger {
 pub struct Sizes {
     complete: Option<Ledger>,
     pub(crate) counting: Option<Ledger>,
+    /// The sizes from before the store was replaced, which stand in until it has been counted.
+    outdated: Option<Ledger>,
     patterns: BTreeSet<Bytes>,
     table_bytes: usize,
     ledgers: u64,
@@ -101,7 +103,7 @@ impl Sizes {
     }
 
     fn ledgers(&self) -> impl Iterator<Item = &Ledger> {
-        self.complete.iter().chain(&self.counting)
+        self.complete.iter().chain(&self.outdated).chain(&self.counting)
     }
 
     /// Sets the patterns, and starts a count if one of them is new.
@@ -138,17 +140,18 @@ impl Sizes {
         });
     }
 
-    /// Discards all sizes because the store was replaced, and counts again.
+    /// Counts again because the store was replaced.
     pub(crate) fn replaced(&mut self, revision: i64) {
         if self.is_tracked() {
             self.recount(revision);
-            self.complete = None;
+            self.outdated = self.complete.take().or(self.outdated.take());
         }
     }
 
     /// Makes the ledger that was being counted the complete one.
     pub(crate) fn finish(&mut self) {
         self.complete = self.counting.take();
+        self.outdated = None;
     }
 
     /// Returns whether no count is in progress, and a new one would list more prefixes individually.

@@ -9,8 +9,14 @@ use bytes::Bytes;
 
 /// The memory of a row, in addition to its prefix.
 const ROW_BYTES: usize = 80;
+/// Longer prefixes are cut, so that a few of them cannot fill a table.
+const PREFIX_BYTES_MAX: usize = 256;
 /// The most prefixes in `others` that are candidates for a row.
 const CANDIDATES_MAX: usize = 512;
+
+fn shortened(prefix: &[u8]) -> &[u8] {
+    &prefix[..prefix.len().min(PREFIX_BYTES_MAX)]
+}
 
 /// The size of all versions under a prefix that have not been compacted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -75,7 +81,7 @@ impl Table {
         known.sort_unstable_by_key(|(prefix, bytes)| (Reverse(**bytes), *prefix));
         for (prefix, _) in known {
             if table.memory + ROW_BYTES + prefix.len() > memory_max / 2 {
-                break;
+                continue;
             }
             table.memory += ROW_BYTES + prefix.len();
             table.rows.insert(prefix.clone(), Size::default());
@@ -85,6 +91,7 @@ impl Table {
 
     /// Adds or removes a version under `prefix`.
     pub(super) fn change(&mut self, prefix: &[u8], change: Change) {
+        let prefix = shortened(prefix);
         self.total.change(change);
         let memory = ROW_BYTES + prefix.len();
         if let Some(size) = self.rows.get_mut(prefix) {
@@ -110,10 +117,10 @@ impl Table {
             _ if self.others.versions == 0 => self.candidates.clear(),
             (Some(known), Change::Add(bytes)) => *known += bytes,
             (Some(known), Change::Remove(bytes)) => *known = known.saturating_sub(bytes),
-            (None, Change::Add(bytes)) if prefix.len() <= 4 * api::prefix::GROUP_BYTES_MAX => {
+            (None, Change::Add(bytes)) => {
                 self.candidates.insert(Bytes::copy_from_slice(prefix), bytes);
             }
-            (None, _) => {}
+            (None, Change::Remove(_)) => {}
         }
         if self.candidates.len() > CANDIDATES_MAX {
             let mut sizes: Vec<u64> = self.candidates.values().copied().collect();
@@ -127,7 +134,7 @@ impl Table {
 
     /// Returns the size of a prefix. For a prefix without a row, that is the sum of all such prefixes.
     pub(super) fn get(&self, prefix: &[u8]) -> Size {
-        self.rows.get(prefix).copied().unwrap_or(self.others)
+        self.rows.get(shortened(prefix)).copied().unwrap_or(self.others)
     }
 
     /// Returns whether a new count would give a row to a prefix that deserves one: there is memory for
