@@ -279,6 +279,7 @@ impl Live {
     /// the window.
     pub(super) fn flush(&mut self, compaction_batch: usize, now_ms: u64) -> Result<(), Died> {
         let step = self.workers.env.parts().compact(compaction_batch)?;
+        super::sizes::step(self.workers.env.parts(), now_ms + compaction_batch as u64);
         for _ in 0..compaction_batch % 4 {
             let stepped = self.checkpointer.step(self.workers.env.shared.store(), u64::MAX);
             stepped.map_err(|error| Died(error.to_string()))?;

@@ -15,6 +15,7 @@ mod member;
 mod older;
 mod pilots;
 mod readers;
+mod sizes;
 mod snapshots;
 mod swarm;
 mod watcher;

@@ -236,6 +236,7 @@ impl World {
                     }
                     live.flush(1000, now_ms).map_err(|died| format!("member {id}: {}", died.0))?;
                 }
+                crate::cluster::sizes::finish(live.workers.env.parts());
                 hashes.insert(id, live.hash());
             }
         }
