@@ -1,12 +1,14 @@
-//! The autopilot, the doctor, leader priority and certificate expiry, as an operator sees them: through
-//! etcdctl, metrics and logs. With `--nocapture` the tests print their transcripts.
+//! The autopilot, the doctor, leader priority, certificate expiry, quotas and the audit log, as an operator
+//! sees them: through etcdctl, metrics and logs. With `--nocapture` the tests print their transcripts.
 
+mod audit;
 mod autopilot;
 mod certificates;
 mod doctor;
 mod priority;
 mod remedy;
 mod restores;
+mod usage;
 
 use anyhow::{Result, ensure};
 use cluster::{

@@ -1,0 +1,213 @@
+//! Quotas by prefix, and `etcdctl top`.
+
+use anyhow::{Context, Result, ensure};
+use api::{
+    etcdserverpb::{
+        AlarmRequest, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest,
+        PutRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
+        request_op::Request as Op, watch_request::RequestUnion,
+    },
+    oxetcdpb::{TopRequest, WatchersRequest, WritersRequest, usage_client::UsageClient},
+};
+use cluster::{
+    binary::Binary,
+    cluster::{Cluster, Options, READY_LIMIT, until},
+    connection::Connection,
+};
+use tonic::transport::{Channel, Endpoint};
+
+use crate::{Ctl, add_learner, logged, measured, options};
+
+/// Returns a channel to a member, for the services that `Connection` does not have.
+pub(crate) fn channel(cluster: &Cluster, slot: usize) -> Result<Channel> {
+    Ok(Endpoint::from_shared(format!("http://{}", cluster.server(slot).address))?.connect_lazy())
+}
+
+fn is_full(status: &tonic::Status) -> bool {
+    status.code() == tonic::Code::ResourceExhausted
+        && status.message() == "etcdserver: mvcc: database space exceeded"
+}
+
+/// Rewrites one key with 1,000 bytes until that is rejected, and returns how often it succeeded.
+async fn fill(connection: &Connection, key: &str) -> Result<usize> {
+    for count in 0..100 {
+        match connection.put(key, &"v".repeat(1000)).await {
+            Err(status) if is_full(&status) => return Ok(count),
+            result => drop(result?),
+        }
+    }
+    anyhow::bail!("the puts to {key} were never rejected")
+}
+
+/// Waits until a member rejects a put to `key` that would fit in an empty prefix.
+async fn rejects(cluster: &mut Cluster, slot: usize, key: &str) -> Result<()> {
+    Ctl::at(cluster, slot)?.says("quota list", 0, &["/events/ uses 9.4 kB of 10 kB"]).await?;
+    ensure!(fill(&cluster.connection(slot), key).await? == 0);
+    Ok(())
+}
+
+fn txn(op: Op) -> TxnRequest {
+    let compare = vec![Compare { key: "/absent".into(), ..Compare::default() }];
+    TxnRequest { compare, success: vec![RequestOp { request: Some(op) }], failure: Vec::new() }
+}
+
+#[test]
+fn a_full_prefix_rejects_only_its_own_puts_until_it_is_compacted() -> Result<()> {
+    Cluster::with(options(1)?.flag("--quota-prefixes=/t/*/=5kB,/t/big/=20kB"), async |cluster| {
+        let (ctl, mut c) = (Ctl::at(cluster, 0)?, cluster.connection(0));
+        ctl.says("quota list", 0, &["/t/*/ uses 0 B of 5.0 kB (0%): ok, set by flag"]).await?;
+        let filled =
+            [fill(&c, "/t/a/k").await?, fill(&c, "/t/b/k").await?, fill(&c, "/t/big/k").await?];
+        ensure!(filled == [4, 4, 19], "{filled:?}");
+        let put =
+            PutRequest { key: "/t/a/x".into(), value: vec![0; 1000].into(), ..Default::default() };
+        let nested = txn(Op::RequestTxn(txn(Op::RequestPut(put))));
+        ensure!(c.kv.txn(nested).await.is_err_and(|status| is_full(&status)));
+        c.put("/other", &"v".repeat(50_000)).await?;
+        ensure!(c.maintenance.alarm(AlarmRequest::default()).await?.into_inner().alarms.is_empty());
+        ctl.says("doctor", 10, &["puts under /t/a/ are rejected", "quota set /t/a/ 10000"]).await?;
+        let series =
+            [r#"oxetcd_prefix_quota_bytes{prefix="/t/*/"} 5000"#, "quota_rejections_total 4"];
+        measured(&[cluster.server(0).address], &series).await?;
+        logged(cluster, &["rejecting writes that exceed a prefix quota", "/t/b/"]).await?;
+
+        let delete = DeleteRangeRequest { key: "/t/a/k".into(), ..Default::default() };
+        let deleted = c.kv.txn(txn(Op::RequestDeleteRange(delete))).await?.into_inner();
+        ensure!(deleted.succeeded && fill(&c, "/t/a/k").await? == 0, "history still counts");
+        let revision = c.put("/other", "").await?;
+        c.kv.compact(CompactionRequest { revision, physical: true }).await?;
+        ensure!([fill(&c, "/t/a/k").await?, fill(&c, "/t/b/k").await?] == [4, 3]);
+
+        let mut flood = tokio::task::JoinSet::new();
+        for _ in 0..40 {
+            let c = c.clone();
+            flood.spawn(async move { c.put("/t/flood/k", &"v".repeat(1000)).await.is_ok() });
+        }
+        let accepted = flood.join_all().await.into_iter().filter(|is_ok| *is_ok).count();
+        ensure!((1..=4).contains(&accepted), "writes in flight count: {accepted}");
+        c.put("/t/copy/k", &"v".repeat(3000)).await?;
+        let again =
+            PutRequest { key: "/t/copy/k".into(), ignore_value: true, ..Default::default() };
+        ensure!(c.kv.put(again).await.is_err_and(|status| is_full(&status)));
+
+        ctl.says("quota set /t/a 1x", 128, &["not a valid size"]).await?;
+        ctl.says("quota set /t/* 1", 1, &["whole path segment"]).await?;
+        ctl.says("quota remove /t/big/", 1, &["set it to 0"]).await?;
+        ctl.says("quota set /t/a/ 0", 0, &["unlimited, set by etcdctl"]).await?;
+        c.put("/t/a/k", &"v".repeat(50_000)).await?;
+        ctl.says("quota remove /t/a/", 0, &["Removed"]).await?;
+        ensure!(fill(&c, "/t/a/k").await? == 0);
+        Ok(())
+    })
+}
+
+#[test]
+fn a_quota_set_at_run_time_counts_existing_data_and_survives_restarts_and_snapshots() -> Result<()>
+{
+    let mut options = options(1)?.spare(1);
+    options.flags.extend(Binary::under_test()?.short_log_flags(5, 1));
+    Cluster::with(options, async |cluster| {
+        let (ctl, c) = (Ctl::at(cluster, 0)?, cluster.connection(0));
+        for _ in 0..9 {
+            c.put("/events/k", &"v".repeat(990)).await?;
+        }
+        ctl.says("quota set /events/ 10kB", 0, &["/events/ uses"]).await?;
+        rejects(cluster, 0, "/events/new").await?;
+        cluster.restart(0).await?;
+        rejects(cluster, 0, "/events/new").await?;
+        for _ in 0..12 {
+            cluster.connection(0).put("/other", "").await?;
+        }
+        add_learner(cluster, 1).await?;
+        cluster.member(1).start()?;
+        let id = cluster.id_of(1).await?;
+        ctl.says(&format!("member promote {id:x}"), 0, &[]).await?;
+        logged(cluster, &["applied snapshot"]).await?;
+        ctl.says("doctor", 10, &["/events/"]).await?;
+        Ctl::at(cluster, 1)?.says("get /other", 0, &[]).await?;
+        rejects(cluster, 1, "/events/new").await?;
+        cluster.member(1).kill();
+        ctl.says("top", 0, &["1 of 2 members", "is not included (unreachable)", "/events/"]).await
+    })
+}
+
+#[test]
+#[ignore = "needs etcd 3.5 or newer: OXETCD_REFERENCE_ETCD"]
+fn members_that_run_etcd_ignore_quotas_and_are_listed_as_such() -> Result<()> {
+    let binaries = vec![Binary::under_test()?, Binary::reference()?];
+    Cluster::with(Options { binaries, ..options(2)? }, async |cluster| {
+        let ctl = Ctl::at(cluster, 0)?;
+        Ctl::at(cluster, 1)?.says("quota set /events/ 5kB", 1, &["it is etcd"]).await?;
+        ctl.says("quota set /events/ 5kB", 0, &["ok, set by etcdctl"]).await?;
+        ensure!(fill(&cluster.connection(0), "/events/k").await? == 4);
+        cluster.connection(1).put("/events/k", &"v".repeat(5000)).await?;
+        cluster.wait_equal(READY_LIMIT).await?;
+        let texts = ["1 of 2 members", "(not-supported): it runs etcd", "9.3 kB"];
+        Ctl::at(cluster, 1)?.says("top", 0, &texts).await
+    })
+}
+
+#[test]
+fn top_attributes_load_watchers_leases_and_writes_and_requires_root() -> Result<()> {
+    let options = options(1)?.flag("--warning-unary-request-duration=1ns").flag("--bcrypt-cost=4");
+    Cluster::with(options, async |cluster| {
+        let (ctl, mut c) = (Ctl::at(cluster, 0)?, cluster.connection(0));
+        let mut usage = UsageClient::new(channel(cluster, 0)?);
+        let create = WatchCreateRequest { key: "/registry/pods/a".into(), ..Default::default() };
+        let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let mut events = c.watch.watch(tokio_stream::iter([create])).await?.into_inner();
+        events.message().await?;
+        let lease =
+            c.lease.lease_grant(LeaseGrantRequest { ttl: 600, id: 7 }).await?.into_inner().id;
+        let put = PutRequest { key: "/registry/pods/a".into(), lease, ..Default::default() };
+        let revision = c.kv.put(put).await?.into_inner().header.context("a header")?.revision;
+        events.message().await?;
+
+        // Each attempt has a prefix of its own, because a busy machine may take longer than the window.
+        let mut attempt = 0;
+        let exact = async || {
+            attempt += 1;
+            let prefix = format!("/load/{attempt}/");
+            for number in 0..20 {
+                c.put(&format!("{prefix}{number}"), &"v".repeat(500)).await?;
+            }
+            let top = usage.top(TopRequest {}).await?.into_inner();
+            let of =
+                |name: &str| top.prefixes.iter().find(|it| it.name == name).context("a prefix");
+            let (load, pods) = (of(&prefix)?, of("/registry/pods/")?);
+            ensure!(load.requests == 20 && (10_000..12_000).contains(&load.bytes), "{load:?}");
+            ensure!((pods.watchers, pods.leases) == (1, 1), "{pods:?}");
+            let client = &top.clients[0];
+            ensure!(client.name == "addr:127.0.0.1" && (client.watchers, client.leases) == (1, 1));
+            ensure!(top.slow[0].method == "KV/Put" && top.slow[0].key == format!("{prefix}19"));
+            let sizes = top.sizes.context("sizes")?.prefixes;
+            ensure!(sizes.iter().any(|it| it.prefix == prefix && it.versions == 20), "{sizes:?}");
+            Ok(())
+        };
+        until(exact, READY_LIMIT).await?;
+        let watchers = usage.watchers(WatchersRequest::default()).await?.into_inner().watchers;
+        ensure!(watchers[0].client == "addr:127.0.0.1" && watchers[0].key == "/registry/pods/a");
+        let writers = usage.writers(WritersRequest { revisions: vec![1, revision] }).await?;
+        let writers: Vec<_> =
+            writers.get_ref().writers.iter().map(|it| (it.revision, &*it.method)).collect();
+        ensure!(writers == [(revision, "KV/Put")], "{writers:?}");
+
+        c.put("/\x1b[2J\n/x/y", "").await?;
+        ctl.says("top --limit=99", 0, &["1 of 1 members", r"/\x1b[2J\n/x/", "SLOW REQUEST"])
+            .await?;
+        ctl.says("top -w json --sort-by=leases", 0, &[r#""prefixes":[{"name":"/registry/pods/""#])
+            .await?;
+        for line in ["user add root:r", "user add u:u", "user grant-role root root", "auth enable"]
+        {
+            ctl.says(line, 0, &[]).await?;
+        }
+        ctl.says("top --user=u:u", 1, &["permission denied", "root role"]).await?;
+        ctl.says("quota set /a 1 --user=u:u", 1, &["permission denied"]).await?;
+        ctl.says("quota set /a 1 --user=root:r", 0, &[]).await?;
+        ctl.says("put /a v --user=u:u", 1, &["permission denied"]).await?;
+        ctl.says("quota list", 1, &["user name is empty"]).await?;
+        ensure!(usage.watchers(WatchersRequest::default()).await.is_err());
+        ensure!(usage.writers(WritersRequest::default()).await.is_err());
+        ctl.says("top --user=root:r", 0, &["user:root"]).await
+    })
+}
