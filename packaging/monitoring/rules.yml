@@ -103,6 +103,22 @@ groups:
         annotations:
           summary: "The backend of {{ $labels.instance }} uses more than 80% of its quota."
 
+      - alert: EtcdPrefixQuotaNearlyFull
+        expr: max by (job, prefix) (oxetcd_prefix_quota_used_bytes{job=~".*etcd.*"} / (oxetcd_prefix_quota_bytes > 0)) > 0.8
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The prefix {{ $labels.prefix }} uses more than 80% of its quota."
+
+      - alert: EtcdAuditLogFailing
+        expr: oxetcd_audit_failing{job=~".*etcd.*"} == 1 or increase(oxetcd_audit_dropped_records_total{job=~".*etcd.*"}[10m]) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit log, or has dropped records."
+
       - alert: EtcdDiskSpaceLow
         expr: min by (job, instance) (oxetcd_disk_free_bytes{job=~".*etcd.*"}) < 2^30
         for: 5m

@@ -107,6 +107,25 @@ tests:
           - {labels: '{alertname="EtcdSlowWALSync"}', value: 1}
           - {labels: '{alertname="EtcdSlowBackendCommit"}', value: 1}
 
+  - name: one prefix is nearly full on two members, and one audit log fails
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_prefix_quota_used_bytes{job="etcd", instance="a", prefix="/e/"}', values: 900+0x40}
+      - {series: 'oxetcd_prefix_quota_bytes{job="etcd", instance="a", prefix="/e/"}', values: 1000+0x40}
+      - {series: 'oxetcd_prefix_quota_used_bytes{job="etcd", instance="b", prefix="/e/"}', values: 900+0x40}
+      - {series: 'oxetcd_prefix_quota_bytes{job="etcd", instance="b", prefix="/e/"}', values: 1000+0x40}
+      - {series: 'oxetcd_prefix_quota_used_bytes{job="etcd", instance="a", prefix="/unlimited/"}', values: 900+0x40}
+      - {series: 'oxetcd_prefix_quota_bytes{job="etcd", instance="a", prefix="/unlimited/"}', values: 0+0x40}
+      - {series: 'oxetcd_audit_failing{job="etcd", instance="a"}', values: 1+0x40}
+      - {series: 'oxetcd_audit_dropped_records_total{job="etcd", instance="a"}', values: 0+5x40}
+      - {series: 'oxetcd_audit_failing{job="etcd", instance="b"}', values: 0+0x40}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="EtcdPrefixQuotaNearlyFull"}', value: 1}
+          - {labels: '{alertname="EtcdAuditLogFailing"}', value: 1}
+
   - name: the backup fails, and only the leader's lag counts
     interval: 1m
     input_series:
