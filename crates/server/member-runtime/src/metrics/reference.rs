@@ -43,7 +43,7 @@ const SECTIONS: &[(&str, &[&str])] = &[
         &["etcd_disk_", "etcd_mvcc_", "etcd_snap_", "oxetcd_disk_", "oxetcd_store_"],
     ),
     ("Continuous backup (with `--backup-url`)", &["oxetcd_backup_"]),
-    ("Client isolation", &["oxetcd_client_"]),
+    ("Client isolation", &["oxetcd_client_", "oxetcd_prefix_", "oxetcd_audit_"]),
     ("Certificates", &["oxetcd_certificate_"]),
     ("Network", &["etcd_network_"]),
     ("gRPC", &["grpc_", "etcd_grpc_"]),
