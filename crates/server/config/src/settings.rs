@@ -10,7 +10,7 @@ use go_text::duration::GoDuration;
 
 pub use logging::LogConfig;
 
-pub use self::sections::{DiscoveryConfig, TlsConfig, TracingConfig};
+pub use self::sections::{AuditConfig, DiscoveryConfig, TlsConfig, TracingConfig};
 use crate::Url;
 use crate::gates::FeatureGates;
 use crate::urls::UrlList;
@@ -77,6 +77,12 @@ settings! {
     lend listen_client_http_urls: UrlList = UrlList::default();
     /// `--listen-metrics-urls`: further listeners for metrics and health.
     lend listen_metrics_urls: UrlList = UrlList::default();
+    /// `--listen-console-urls`: the listeners of the web console.
+    lend listen_console_urls: UrlList = UrlList::default();
+    /// `--console-allow-edits`.
+    copy console_allow_edits: bool = false;
+    /// `--console-allowed-hosts`.
+    lend console_allowed_hosts: Vec<String> = Vec::new();
     /// `--initial-advertise-peer-urls`.
     lend initial_advertise_peer_urls: UrlList = one_url(DEFAULT_PEER_URL);
     /// `--advertise-client-urls`.
@@ -85,6 +91,8 @@ settings! {
     copy memory_mlock: bool = false;
     /// `--quota-backend-bytes` as given; [`Config::quota_bytes`] is its meaning.
     copy quota_backend_bytes: i64 = 0;
+    /// `--quota-prefixes` as given; see [`Config::prefix_quotas`].
+    keep quota_prefixes: Vec<String> = Vec::new();
     /// `--backend-bbolt-freelist-type`.
     lend backend_freelist_type: String = String::new();
     /// `--backend-batch-interval` as given.
@@ -139,6 +147,12 @@ settings! {
     copy autopilot: bool = false;
     /// `--autopilot-dead-after`.
     copy autopilot_dead_after: GoDuration = GoDuration::from_secs(5 * 60);
+    /// `--fair-queuing`.
+    copy fair_queuing: bool = true;
+    /// `--client-weights`, as `CLIENT=WEIGHT`.
+    keep client_weights: Vec<String> = Vec::new();
+    /// `--client-memory-bytes`, or 0 for a share of the available memory.
+    copy client_memory_bytes: u64 = 0;
     /// `--leader-priority`.
     copy leader_priority: i64 = 0;
     /// `--autopilot-start-within`.
@@ -175,6 +189,8 @@ settings! {
     lend metrics: String = "basic".into();
     /// Everything about the log.
     lend log: LogConfig = LogConfig::default();
+    /// The `--audit-log-*` flags.
+    lend audit: AuditConfig = AuditConfig::default();
     /// `--warning-unary-request-duration`: a slower request is logged.
     copy warning_unary_request_duration: GoDuration = GoDuration::from_millis(300);
     /// `--warning-apply-duration`: a slower apply is logged.

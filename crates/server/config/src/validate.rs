@@ -24,6 +24,7 @@ pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), St
     check_urls(config, notices)?;
     check_cluster(config)?;
     check_times(config)?;
+    crate::usage::check(config)?;
     check_autopilot_time("--autopilot-dead-after", config.autopilot_dead_after.to_std())?;
     check_autopilot_time("--autopilot-start-within", config.autopilot_start_within.to_std())?;
     if !(-1000..=1000).contains(&config.leader_priority) {
@@ -59,6 +60,7 @@ pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), St
             return Err(format!("--{name} must not be negative (set to {time})"));
         }
     }
+    crate::isolation::check(config)?;
     check_backup(config, notices)?;
     if config.name == DEFAULT_NAME {
         let text = "it isn't recommended to use default name, please set a value for --name. \
@@ -150,6 +152,7 @@ fn check_urls(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String> 
         notices.push(Notice::new(Severity::Warn, text));
     }
     check_bind(&config.listen_metrics_urls)?;
+    check_console(config)?;
     check_hosts(&config.initial_advertise_peer_urls).map_err(|error| {
         let urls = config.initial_advertise_peer_urls.texts().join(",");
         let urls = quote(&urls);
@@ -174,6 +177,32 @@ fn check_bind(urls: &[Url]) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+fn check_console(config: &Config) -> Result<(), String> {
+    check_bind(&config.listen_console_urls)?;
+    for url in config.listen_console_urls.iter() {
+        let host = url.hostname();
+        let is_loopback =
+            host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        if url.is_unix() || !url.is_tls() && !is_loopback {
+            return Err(format!(
+                "invalid --listen-console-urls {url}: expected an https URL, or an http URL with \
+                 a loopback address such as http://127.0.0.1:2382"
+            ));
+        }
+    }
+    let is_name =
+        |host: &str| host.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
+    let is_valid = |host: &str| host.parse::<IpAddr>().is_ok() || !host.is_empty() && is_name(host);
+    match config.console_allowed_hosts.iter().find(|host| !is_valid(host)) {
+        Some(host) => Err(format!(
+            "invalid --console-allowed-hosts {}: expected a host name or IP address, without \
+             scheme, port or wildcard",
+            quote(host)
+        )),
+        None => Ok(()),
+    }
 }
 
 fn check_hosts(urls: &[Url]) -> Result<(), String> {

@@ -6,8 +6,12 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
+mod accounting;
+pub mod audit;
 pub mod auth;
+mod available;
 pub mod backup;
+pub mod calls;
 pub mod clock;
 pub mod damaged;
 pub mod describe;
@@ -38,6 +42,7 @@ pub mod setup;
 pub mod slow;
 pub mod store_handle;
 pub mod threads;
+pub mod usage;
 pub mod v2;
 pub mod v2_stats;
 pub mod versions;

@@ -4,6 +4,7 @@
 //! request and is expensive to move, so the frequent kinds are encoded directly from a [`Proposal`].
 
 mod raft_control;
+pub(crate) mod turns;
 
 use std::{
     sync::Arc,
@@ -25,14 +26,15 @@ use prometheus::IntGauge;
 use prost::{Message, encoding::message};
 
 use crate::{
+    calls::{self, Asked, Clients},
     clock,
     failure::Failure,
     inbox::Inbox,
     member_status::MemberStatus,
     observers::Observers,
     request_id::RequestIds,
-    slow,
     threads::NodeEvent,
+    usage::Reserved,
     waiters::{Ended, Wait, Waiters},
 };
 
@@ -139,6 +141,8 @@ pub(crate) struct Sent<'a> {
     began_ms: u64,
     had_leader: bool,
     pending: Option<Pending<'a>>,
+    /// Its bytes count against prefix quotas until it has been applied.
+    _reserved: Option<Box<Reserved<'a>>>,
 }
 
 /// The port that proposes requests to Raft.
@@ -152,13 +156,16 @@ pub struct Proposer {
     window: Arc<Window>,
 }
 
-/// Periodically fails the requests that have timed out. Never returns.
-pub async fn expire_waits(proposer: Arc<Proposer>) {
+/// Periodically fails the requests that have timed out, and closes connections that have stalled with
+/// memory that others need. Never returns.
+pub async fn expire_waits(proposer: Arc<Proposer>, clients: Arc<Clients>) {
     let mut ticks = tokio::time::interval(EXPIRY);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        proposer.waiters.expire(proposer.status.clock().now_ms());
+        let now_ms = proposer.status.clock().now_ms();
+        proposer.waiters.expire(now_ms);
+        clients.sweep(now_ms);
     }
 }
 
@@ -237,7 +244,13 @@ impl Proposer {
             began_ms,
             had_leader,
             pending: None,
+            _reserved: None,
         }
+    }
+
+    /// Returns the port for metrics and the audit log.
+    pub(crate) fn observers(&self) -> &Observers {
+        &self.observers
     }
 
     /// Encodes and counts a request, and passes it to the node thread.
@@ -247,15 +260,16 @@ impl Proposer {
         proposal: Proposal,
         as_leader_of: Option<Term>,
     ) -> Result<Sent<'_>, Failure> {
+        let _reserved = self.observers.proposing(self.status.shared(), &who, &proposal)?;
         let (id, kind) = (self.next_id(), proposal.kind());
         let header = RequestHeader { id, username: who.user, auth_revision: who.revision };
         let data = proposal.encode(header, self.status.limits().request_bytes_max);
         let data = Bytes::from(data.ok_or(Error::RequestTooLarge)?);
         // The request counts as pending from before the push until its future finishes or is cancelled.
         let pending = Pending::new(&self.observers.metrics().proposals_pending, kind);
-        slow::asks(|| slow::Asked::Proposal(data.clone()));
+        calls::note(|call| call.asks(Asked::Proposal(data.clone())));
         diagnostics::trace::event("Send raft proposal");
-        Ok(Sent { pending: Some(pending), ..self.send_entry(id, data, as_leader_of)? })
+        Ok(Sent { pending: Some(pending), _reserved, ..self.send_entry(id, data, as_leader_of)? })
     }
 
     /// Passes the encoded request `id` to the node thread. Fails if the thread's inbox is full.
@@ -284,7 +298,7 @@ impl Proposer {
         match ended {
             Ended::Answered(outcome) => {
                 diagnostics::trace::event("Receive raft result");
-                outcome
+                outcome.inspect(|response| self.observers.applied(response.written()))
             }
             Ended::Dropped => Err(Error::Stopped.into()),
             Ended::Expired => {

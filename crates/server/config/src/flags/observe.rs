@@ -1,4 +1,4 @@
-//! Flags for metrics, logging and tracing.
+//! Flags for metrics, the web console, logging and tracing.
 
 use super::kind::Kind;
 use super::row::{AS_IN_ETCD, Flag, Group, Status, rows};
@@ -16,6 +16,18 @@ pub(super) const MONITORING: &[Flag] = rows! { Group::Monitoring;
      gRPC method.";
     "listen-metrics-urls", Kind::Urls(|c| &mut c.listen_metrics_urls, ""), AS_IN_ETCD,
     "Comma-separated additional URLs that serve only metrics and health checks.";
+};
+
+pub(super) const CONSOLE: &[Flag] = rows! { Group::Console;
+    "listen-console-urls", Kind::Urls(|c| &mut c.listen_console_urls, ""), Status::Extension,
+    "Comma-separated URLs that serve the web console. An https URL uses the TLS settings for \
+     clients. An http URL must have a loopback address.";
+    "console-allow-edits", Kind::Bool(|c| &mut c.console_allow_edits), Status::Extension,
+    "Let users of the web console create, change and delete the keys that their roles allow.";
+    "console-allowed-hosts", Kind::UniqueWords(|c| &mut c.console_allowed_hosts), Status::Extension,
+    "Comma-separated additional host names under which the web console may be opened, such as \
+     that of a reverse proxy. Loopback names, the listener's address and the hosts of \
+     --advertise-client-urls are always allowed.";
 };
 
 pub(super) const LOGGING: &[Flag] = rows! { Group::Logging;
@@ -37,6 +49,26 @@ pub(super) const LOGGING: &[Flag] = rows! { Group::Logging;
     "warning-unary-request-duration", Kind::Duration(|c| &mut c.warning_unary_request_duration),
     AS_IN_ETCD,
     "Log a warning when a unary (non-streaming) request takes longer than this.";
+    "audit-log-path", Kind::Text(|c| &mut c.audit.path), Status::Extension,
+    "File to which a line of JSON is appended for each audited request, with the client, method, \
+     keys, revision and outcome, but never values, passwords or tokens. Empty disables the audit log.";
+    "audit-log-methods", Kind::Words(|c| &mut c.audit.methods), Status::Extension,
+    "Comma-separated requests to audit: writes (including logins and snapshots), reads, all, or \
+     method names such as DeleteRange.";
+    "audit-log-prefixes", Kind::Words(|c| &mut c.audit.prefixes), Status::Extension,
+    "Comma-separated key prefixes to audit. Empty means all keys. Requests without keys are not \
+     affected.";
+    "audit-log-exclude-prefixes", Kind::Words(|c| &mut c.audit.exclude_prefixes), Status::Extension,
+    "Comma-separated key prefixes not to audit.";
+    "audit-log-clients", Kind::Words(|c| &mut c.audit.clients), Status::Extension,
+    "Comma-separated clients to audit, each as user:NAME, cert:NAME or addr:IP. Empty means all.";
+    "audit-log-exclude-clients", Kind::Words(|c| &mut c.audit.exclude_clients), Status::Extension,
+    "Comma-separated clients not to audit.";
+    "audit-log-rotation-config-json", Kind::Text(|c| &mut c.audit.rotation_json), Status::Extension,
+    "Rotation settings of the audit log, in the format of --log-rotation-config-json.";
+    "audit-log-on-failure", Kind::Text(|c| &mut c.audit.on_failure), Status::Extension,
+    "What happens while the audit log cannot be written: drop (serve requests, and drop records \
+     beyond a queue of 16 MiB) or reject (reject calls of the audited methods).";
 };
 
 pub(super) const TRACING: &[Flag] = rows! { Group::Tracing;

@@ -34,6 +34,7 @@ use tokio::{
 pub use caller::{Caller, CommonName};
 
 use crate::{
+    calls,
     failure::Failure,
     member_status::MemberStatus,
     proposal::{Outcome, Proposal, Proposer},
@@ -86,13 +87,16 @@ impl Authenticator {
             if who.is_none() {
                 tracing::warn!("token-fingerprint" = fingerprint(token), "invalid auth token");
             }
-            return Ok(Some(who.ok_or(Error::InvalidAuthToken)?));
+            let who = who.ok_or(Error::InvalidAuthToken)?;
+            calls::note(|call| call.identified(&who.user));
+            return Ok(Some(who));
         }
         if !self.trusts_certificates {
             return Ok(None);
         }
         let revision = self.status.shared().auth().revision();
         let named = caller.common_name();
+        calls::note(|call| call.identified(named.unwrap_or_default()));
         Ok(named.map(|name| Identity { user: name.to_string(), revision }))
     }
 
@@ -145,8 +149,8 @@ impl Authenticator {
         Ok(self.status.shared().auth().check_current(who)?)
     }
 
-    /// Applies backpressure, identifies the caller, proposes the request and waits for its result. The
-    /// entry carries the user's name, and the state machine checks the permissions.
+    /// Applies backpressure, identifies the caller, waits for its turn, proposes the request and waits for
+    /// its result. The entry carries the user's name, and the state machine checks the permissions.
     pub fn propose_as(
         &self,
         caller: &Caller,
@@ -157,7 +161,17 @@ impl Authenticator {
         async move {
             self.proposer.check_pressure_on(&proposal)?;
             let who = self.identify(caller).await?;
-            self.proposer.propose_for(who.unwrap_or_default(), proposal).await
+            let turn = self.proposer.take_turn(self.proposer.demand(&proposal)).await?;
+            // Users or roles may have changed during the wait, and the entry must not carry an old revision.
+            let who = match who {
+                Some(who) if who.revision != self.status.shared().auth().revision() => {
+                    self.identify(caller).await?
+                }
+                who => who,
+            };
+            let outcome = self.proposer.propose_for(who.unwrap_or_default(), proposal).await;
+            self.proposer.end_turn(turn, outcome.is_ok());
+            outcome
         }
     }
 
@@ -198,6 +212,10 @@ impl Authenticator {
         &self,
         request: AuthenticateRequest,
     ) -> Result<AuthenticateResponse, Failure> {
+        // A name that does not exist may be a password that was typed into the wrong field.
+        if self.status.shared().auth().user(&request.name).is_some() {
+            self.proposer.observers().audit().note(|details| details.name("user", &request.name));
+        }
         {
             let _turn = self.login_turn().await?;
             self.reader.linearizable().await?;

@@ -13,7 +13,7 @@ use prometheus::core::Collector;
 use rafthttp::stats::Stats;
 use serde_json::Value;
 
-use super::{Metrics, network, oversight, process};
+use super::{Metrics, network, oversight, process, usage};
 use crate::oversight::Findings;
 
 const INTRODUCTION: &str = "\
@@ -43,6 +43,7 @@ const SECTIONS: &[(&str, &[&str])] = &[
         &["etcd_disk_", "etcd_mvcc_", "etcd_snap_", "oxetcd_disk_", "oxetcd_store_"],
     ),
     ("Continuous backup (with `--backup-url`)", &["oxetcd_backup_"]),
+    ("Client isolation", &["oxetcd_client_", "oxetcd_prefix_", "oxetcd_audit_"]),
     ("Certificates", &["oxetcd_certificate_"]),
     ("Network", &["etcd_network_"]),
     ("gRPC", &["grpc_", "etcd_grpc_"]),
@@ -80,6 +81,7 @@ fn catalog() -> Catalog {
     config.set("backup-url", "file:///backup").unwrap();
     Metrics::new(&config);
     oversight::gather(&Findings::default(), false, |_| false);
+    usage::gather(&[], 0, Some(Default::default()));
     let mut catalog = REGISTERED.take();
 
     // These metrics are rendered directly as text.

@@ -1,9 +1,11 @@
 //! Dispatches gRPC calls by service name, and makes the checks that precede every call.
 
 use std::{
+    borrow::Cow,
     future::{Future, ready},
     pin::Pin,
     sync::Arc,
+    time::Duration,
 };
 
 use api::{
@@ -15,7 +17,9 @@ use api::{
     },
     health::health_server::HealthServer,
     ids::MemberId,
-    oxetcdpb::{backup_server::BackupServer, operations_server::OperationsServer},
+    oxetcdpb::{
+        backup_server::BackupServer, operations_server::OperationsServer, usage_server::UsageServer,
+    },
     v3electionpb::election_server::ElectionServer,
     v3lockpb::lock_server::LockServer,
 };
@@ -24,14 +28,14 @@ use http_server::grpc::{ENCODING, deadline, split_path, translate, unknown_servi
 use tonic::{Status, body::Body, codec::CompressionEncoding};
 use tower_service::Service;
 
-use super::leader_bound::LeaderBound;
+use super::{leader_bound::LeaderBound, recorded, watch_stream};
 use member_runtime::{
+    calls::{self, Connection, Encoding, Need, Record},
     failure::Failure,
     handle::Handle,
     member_status::MemberStatus,
     metrics::Call,
     observers::Observers,
-    slow::{self, Ends},
 };
 
 use crate::services::{self, Health};
@@ -45,15 +49,33 @@ const STREAMS: &[&str] = &[
     "/v3electionpb.Election/Observe",
     "/grpc.health.v1.Health/Watch",
 ];
-/// The only method that is served before the member has joined a quorum, because it reports why it has
-/// not.
+/// This method is served before the member has joined a quorum, because it reports why it has not. So is
+/// the Usage service.
 pub(super) const INSPECT: &str = "/oxetcdpb.Operations/Inspect";
+/// The path of `Range`.
+pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
+/// The methods that are still served when the memory budget is exhausted.
+const URGENT: &[&str] = &[
+    "/etcdserverpb.Lease/LeaseKeepAlive",
+    "/etcdserverpb.Maintenance/Status",
+    "/etcdserverpb.Maintenance/Alarm",
+    "/oxetcdpb.Usage/Top",
+    "/grpc.health.v1.Health/Check",
+    "/grpc.health.v1.Health/Watch",
+    INSPECT,
+];
+/// The memory of tonic's two buffers for each call.
+const TONIC_BYTES: usize = 16 << 10;
 /// The methods that a learner serves. The KV service further limits ranges to serializable ones.
 const OF_LEARNERS: &[&str] = &[
     "/etcdserverpb.Maintenance/Status",
     "/etcdserverpb.Maintenance/Snapshot",
     "/etcdserverpb.KV/Range",
     "/oxetcdpb.Backup/Status",
+    "/oxetcdpb.Usage/Top",
+    "/oxetcdpb.Usage/Watchers",
+    "/oxetcdpb.Usage/Writers",
+    "/oxetcdpb.Usage/Quotas",
     INSPECT,
 ];
 
@@ -65,6 +87,7 @@ pub(super) type Serving<'a, A> = Pin<Box<dyn Future<Output = Result<A, Status>> 
 pub(crate) struct Grpc {
     kv: KvServer<services::KvService>,
     watch: WatchServer<services::WatchService>,
+    watchers: services::WatchService,
     lease: LeaseServer<services::LeaseService>,
     cluster: ClusterServer<services::ClusterService>,
     maintenance: MaintenanceServer<services::MaintenanceService>,
@@ -74,6 +97,7 @@ pub(crate) struct Grpc {
     health: HealthServer<Health>,
     backup: BackupServer<services::BackupService>,
     operations: OperationsServer<services::OperationsService>,
+    usage: UsageServer<services::UsageService>,
     pub(super) keys: Arc<services::KvService>,
     receive_max: usize,
     status: Arc<MemberStatus>,
@@ -98,6 +122,7 @@ impl Grpc {
         Grpc {
             kv: server!(KvServer, handle.into(), limit),
             watch: server!(WatchServer, handle.into(), limit),
+            watchers: handle.into(),
             lease: server!(LeaseServer, handle.into(), limit),
             cluster: server!(ClusterServer, handle.into(), limit),
             maintenance: server!(MaintenanceServer, handle.into(), limit),
@@ -107,6 +132,7 @@ impl Grpc {
             health: server!(HealthServer, Health(handle.status().clone()), limit),
             backup: server!(BackupServer, handle.into(), limit),
             operations: server!(OperationsServer, handle.into(), limit),
+            usage: server!(UsageServer, handle.into(), limit),
             keys: Arc::new(handle.into()),
             receive_max: limit,
             status: handle.status().clone(),
@@ -114,18 +140,30 @@ impl Grpc {
         }
     }
 
-    /// Serves one call through tonic. `ends` holds the addresses of its connection.
-    pub(crate) async fn call(&self, mut request: Request<Body>, ends: Ends) -> Response<Body> {
+    /// Serves one call through tonic.
+    pub(crate) async fn call(
+        &self,
+        mut request: Request<Body>,
+        connection: &Arc<Connection>,
+    ) -> Response<Body> {
         answer_in_kind(request.headers_mut());
         let path = request.uri().path().to_owned();
         let encoding = request.headers().get(ENCODING).cloned();
         let bound = STREAMS.contains(&path.as_str()) && asks_for_leader(request.headers());
         let (metrics, path) = (&self.observers.metrics().grpc, path.as_str());
+        let mut record =
+            Record::new(connection.clone(), method_name(path), STREAMS.contains(&path));
+        if let Some(encoding) = request.extensions().get::<Encoding>() {
+            record.set_encoding(*encoding);
+        }
+        let received = recorded::Received::new(connection, need(path), self.receive_max);
+        let request = request.map(|body| received.follow(body));
         let mut work = |request, call: Option<&Call>| -> Serving<'_, _> {
             let request = metrics.requests(call, request);
             Box::pin(async move { Ok(self.dispatch(path, request).await) })
         };
-        let (served, call) = self.run(path, ends, request, Request::headers, &mut work).await;
+        let (served, call, record) =
+            self.run(path, record, TONIC_BYTES, request, Request::headers, &mut work).await;
         let response = match served {
             Ok(mut response) => {
                 translate(path, encoding.as_ref(), self.receive_max, &mut response);
@@ -134,32 +172,37 @@ impl Grpc {
             }
             Err(status) => status.into_http(),
         };
-        metrics.responses(call, response)
+        metrics.responses(call, recorded::respond(record, received, self.slow_request(), response))
     }
 
     /// Runs a call in etcd's order: it counts the call, starts its span, admits or rejects it, and runs
-    /// `work` under the client's deadline. Slow unary calls are logged.
+    /// `work` under the client's deadline. The call first reserves `bytes` for its request, and the
+    /// service adds to `record`.
     ///
     /// The checks run synchronously, so the returned future contains only the work and no copy of the
     /// request.
     pub(super) fn run<'a, Q, A: Send + 'a>(
         &self,
         path: &'a str,
-        ends: Ends,
+        mut record: Record,
+        bytes: usize,
         request: Q,
         headers: fn(&Q) -> &HeaderMap,
         work: &mut dyn FnMut(Q, Option<&Call>) -> Serving<'a, A>,
-    ) -> impl Future<Output = (Result<A, Status>, Option<Call>)> + Send + use<'a, Q, A> {
+    ) -> impl Future<Output = (Result<A, Status>, Option<Call>, Record)> + Send + use<'a, Q, A>
+    {
         let metrics = &self.observers.metrics().grpc;
-        let slow = self.status.limits().slow_request;
         let mut call = metrics.start(path);
         let span = call.as_mut().and_then(|call| {
             let span = self.observers.tracer().call(path, headers(&request))?;
-            call.begin_span(span, ends.local)
+            call.begin_span(span, record.connection().ends().local)
         });
         let timeout = deadline(headers(&request));
-        let serving: Serving<'a, A> = match self.admit(path, headers(&request)) {
-            Err(refusal) => Box::pin(ready(Err(Failure::from(refusal).into()))),
+        let admitted = self.admit(path, headers(&request));
+        let admitted =
+            admitted.and_then(|version| record.reserve(bytes, need(path)).map(|()| version));
+        let serving: Serving<'a, A> = match admitted {
+            Err(refusal) => Box::pin(ready(Err(refusal.into()))),
             Ok(version) => {
                 metrics.admitted(call.as_ref(), version);
                 let serving = work(request, call.as_ref());
@@ -173,13 +216,15 @@ impl Grpc {
             }
         };
         async move {
-            let served = if STREAMS.contains(&path) {
-                diagnostics::trace::within(span, serving).await
-            } else {
-                diagnostics::trace::within(span, slow::watched(slow, path, ends, serving)).await
-            };
-            (served, call)
+            let serving = diagnostics::trace::within(span, serving);
+            let (served, record) = calls::within(record, serving).await;
+            (served, call, record)
         }
+    }
+
+    /// Returns the duration above which a unary call is logged.
+    pub(super) fn slow_request(&self) -> Duration {
+        self.status.limits().slow_request
     }
 
     /// Returns the size of the largest message that is accepted.
@@ -189,15 +234,16 @@ impl Grpc {
 
     /// Checks a call before it reaches its service, in etcd's order. Returns the API version that the
     /// client reports.
-    fn admit<'a>(&self, path: &str, headers: &'a HeaderMap) -> Result<&'a str, Error> {
+    fn admit<'a>(&self, path: &str, headers: &'a HeaderMap) -> Result<&'a str, Failure> {
         if self.status.is_learner() && !OF_LEARNERS.contains(&path) {
-            return Err(Error::NotSupportedForLearner);
+            return Err(Error::NotSupportedForLearner.into());
         }
         let version = headers.get("client-api-version").map_or(&b""[..], HeaderValue::as_bytes);
         let version = std::str::from_utf8(version).map_err(|_| Error::InvalidClientApiVersion)?;
         if asks_for_leader(headers) && self.status.progress().leader() == MemberId(0) {
-            return Err(Error::NoLeader);
+            return Err(Error::NoLeader.into());
         }
+        self.observers.audit().admit(path)?;
         Ok(version)
     }
 
@@ -205,6 +251,9 @@ impl Grpc {
         let (service, _) = split_path(path);
         let called = match service {
             "etcdserverpb.KV" => self.kv.clone().call(request).await,
+            "etcdserverpb.Watch" if watch_stream::serves(&request) => {
+                Ok(watch_stream::serve(&self.watchers, request, self.receive_max).await)
+            }
             "etcdserverpb.Watch" => self.watch.clone().call(request).await,
             "etcdserverpb.Lease" => self.lease.clone().call(request).await,
             "etcdserverpb.Cluster" => self.cluster.clone().call(request).await,
@@ -214,6 +263,7 @@ impl Grpc {
             "v3electionpb.Election" => self.election.clone().call(request).await,
             "oxetcdpb.Backup" => self.backup.clone().call(request).await,
             "oxetcdpb.Operations" => self.operations.clone().call(request).await,
+            "oxetcdpb.Usage" => self.usage.clone().call(request).await,
             "grpc.health.v1.Health" => self.health.clone().call(request).await,
             _ => Ok(unknown_service(path)),
         };
@@ -222,6 +272,16 @@ impl Grpc {
             Err(never) => match never {},
         }
     }
+}
+
+/// Returns the name under which a call to `path` is recorded. [`Record::end`] renames a method that
+/// does not exist.
+fn method_name(path: &str) -> Cow<'static, str> {
+    protojson::method(path).map_or_else(|| path.to_owned().into(), |method| method.path.into())
+}
+
+fn need(path: &str) -> Need {
+    if URGENT.contains(&path) { Need::Urgent } else { Need::Ordinary }
 }
 
 /// Compresses a response only if the request was compressed, regardless of the encodings that the

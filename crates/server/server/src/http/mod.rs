@@ -12,6 +12,8 @@ mod health;
 mod leader_bound;
 mod pieces;
 pub(crate) mod plain;
+mod recorded;
 mod router;
 pub(crate) mod settings;
 mod unary;
+mod watch_stream;

@@ -1,6 +1,7 @@
 //! Watch: one stream carries many watchers (`docs/internals/spec/grpc.md`, section 5). Requests are judged
 //! here, the watch thread does the rest; what it delivers and what is replied here share one queue.
 
+mod memory;
 mod rights;
 
 use std::{
@@ -30,9 +31,10 @@ use watch::{
     response,
 };
 
-use self::rights::Rights;
+use self::{memory::WatcherMemory, rights::Rights};
 use member_runtime::{
     auth::{Authenticator, Caller},
+    calls::{self, Connection},
     failure::Failure,
     handle::Handle,
     inbox::Inbox,
@@ -43,6 +45,7 @@ use member_runtime::{
         WatchCommand,
         outlet::{Item, Outlet},
     },
+    usage::WatchStream,
 };
 
 /// Serves `Watch`.
@@ -86,7 +89,9 @@ impl Watch for WatchService {
         let (end, ended) = oneshot::channel();
         self.watch.push_always(WatchCommand::Open(stream, outlet.clone()));
         let (caller, requests) = Caller::split(request);
-        let input = Input { caller, requests };
+        let account = WatchStream::new(self.observers.clone(), stream);
+        let connection = calls::note(|call| call.connection().clone());
+        let input = Input { caller, connection, requests, account };
         let work = serve(self.clone(), stream, input, outlet.clone(), end);
         executor::spawn(diagnostics::trace::within(diagnostics::trace::current(), work));
         Ok(Response::new(Responses {
@@ -104,7 +109,9 @@ impl Watch for WatchService {
 /// The client's side of a stream, and who the client is.
 struct Input {
     caller: Caller,
+    connection: Option<Arc<Connection>>,
     requests: Streaming<WatchRequest>,
+    account: WatchStream,
 }
 
 /// Serves a stream until the client is gone or the member stops.
@@ -131,7 +138,8 @@ async fn serve_requests(
     input: Input,
     outlet: &Outlet,
 ) -> Status {
-    let Input { caller, mut requests } = input;
+    let Input { caller, connection, mut requests, account } = input;
+    let mut memory = WatcherMemory::new(connection);
     let mut state = StreamState::new();
     let mut spans = Spans::default();
     let mut rights = Rights::new(ports);
@@ -144,6 +152,7 @@ async fn serve_requests(
                     for action in state.forbid(watch_id, revision, refusal) {
                         spans.follow(&action, &None);
                         rights.follow(&action, "");
+                        memory.follow(&action);
                         execute(ports, stream, action, outlet).await;
                     }
                 }
@@ -164,13 +173,18 @@ async fn serve_requests(
                 let user = known_as.unwrap_or_default();
                 let revision = ports.status.shared().store().revision();
                 let permit = |range: &KeyRange| {
-                    let who = who.map_err(known)?.unwrap_or_default();
-                    let judged = ports.status.shared().auth().check_read(&who, range);
-                    judged.map_err(|refusal| known(refusal.into()))
+                    let judged = who.and_then(|who| {
+                        let auth = ports.status.shared().auth();
+                        Ok(auth.check_read(&who.unwrap_or_default(), range)?)
+                    });
+                    let judged = judged.map_err(known).and_then(|()| memory.reserve(range));
+                    account.watches(&user, range, judged.err());
+                    judged
                 };
                 for action in state.handle(request, revision, permit) {
                     spans.follow(&action, &span);
                     rights.follow(&action, &user);
+                    memory.follow(&action);
                     execute(ports, stream, action, outlet).await;
                 }
             }
@@ -266,6 +280,7 @@ impl Responses {
 
     /// Turns a delivery into responses; the first is returned, the rest waits in `fragments`.
     fn unpack(&mut self, delivery: Delivery) -> WatchResponse {
+        self.ports.observers.usage().delivered(&delivery);
         let fragmented = matches!(delivery, Delivery::Events { fragment: true, .. });
         let metrics = self.ports.observers.metrics();
         let _timed = match &delivery {

@@ -14,6 +14,16 @@ impl Entry<'_> {
         self.older().iter().copied().chain([self.head()])
     }
 
+    /// The versions up to main revision `main`, descending.
+    pub(crate) fn versions_through(&self, main: i64) -> impl Iterator<Item = Version> {
+        let older = self.older();
+        let older = &older[..older.partition_point(|version| version.main <= main)];
+        Some(self.head())
+            .filter(|head| head.main <= main)
+            .into_iter()
+            .chain(older.iter().rev().copied())
+    }
+
     /// Whether a compaction may find something to remove.
     #[inline]
     pub(super) fn is_stale(&self) -> bool {
@@ -67,8 +77,13 @@ impl Entry<'_> {
         after.checked_sub(1).map(|at| older[at])
     }
 
-    /// The version just before `revision`, if it is kept and no delete.
+    /// The revision of [`Entry::version_before`].
     pub(crate) fn before(&self, revision: Revision) -> Option<Revision> {
+        self.version_before(revision).map(|version| version.revision())
+    }
+
+    /// The version just before `revision`, if it is kept and is not a delete.
+    pub(crate) fn version_before(&self, revision: Revision) -> Option<Version> {
         let version = if self.head().revision() < revision {
             self.head()
         } else {
@@ -76,7 +91,7 @@ impl Entry<'_> {
             let after = older.partition_point(|version| version.revision() < revision);
             older[after.checked_sub(1)?]
         };
-        (!version.deleted).then(|| version.revision())
+        (!version.deleted).then_some(version)
     }
 
     /// The previous value that a watcher gets with the change at `revision`: the version before its

@@ -24,6 +24,7 @@ use parking_lot::{Mutex, RwLockWriteGuard};
 use super::{
     Store,
     hash::{HashKv, Hasher, Kept, REMEMBERED_MAX},
+    sizes::Stored,
 };
 use crate::{
     ReadError,
@@ -52,7 +53,8 @@ pub enum Compaction {
 /// What a step did for the oldest unfinished compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompactionStep {
-    /// Nothing: there is no compaction, or the backend does not have its `scheduledCompactRev` yet.
+    /// Nothing: there is no compaction, the backend does not have its `scheduledCompactRev` yet, or an
+    /// older revision is pinned.
     Idle,
     /// The compaction needs more steps.
     Advanced,
@@ -257,8 +259,9 @@ impl Store {
                 Err(error) => return Err(error),
             },
             Phase::Index(from, removed) => {
+                let _sizing = self.sizing.lock();
                 self.pruned.store(revision, Ordering::Release);
-                match self.compact_index(from, revision, batch_limit, removed) {
+                match self.compact_index(from, revision, batch_limit, removed)? {
                     Some(next) => {
                         *from = next;
                         Turn::Again
@@ -299,10 +302,12 @@ impl Store {
         }
     }
 
-    /// Takes what waits, once its mark is in the backend.
+    /// Takes what waits, once its mark is in the backend and nothing that it removes is pinned.
     fn next_job(&self) -> Result<Option<Job>, Error> {
         let first = self.compaction.queue.lock().waiting.front().copied();
-        let Some(request) = first else { return Ok(None) };
+        let Some(request) = first.filter(|request| !self.pins.block(request.revision)) else {
+            return Ok(None);
+        };
         let marked = match meta::read_scheduled_compact(&*self.backend.read()?) {
             // It waits for the mark of the next compaction, which takes the place of the damaged one.
             Err(error) if error.is_damage() => None,
@@ -331,25 +336,28 @@ impl Store {
         main: i64,
         limit: usize,
         removed: &mut Runs<Removed>,
-    ) -> Option<Bytes> {
+    ) -> Result<Option<Bytes>, Error> {
         let enough = removed.len().saturating_add(limit);
         let mut next = Bytes::copy_from_slice(from);
+        let (is_sized, mut sized) = (self.sizes.lock().is_tracked(), Vec::new());
         for _ in 0..LOCKS_MAX {
             let mut index = self.index.write();
-            let after = index.compact(&next, main, |version| {
-                removed.push(Removed {
-                    main: version.main,
-                    sub: version.sub,
-                    deleted: version.deleted,
-                });
+            let after = index.compact(&next, main, |entry, version| {
+                let deleted = version.deleted;
+                removed.push(Removed { main: version.main, sub: version.sub, deleted });
+                if is_sized {
+                    sized.push(Stored { key: entry.key(), revision: version.revision(), deleted });
+                }
             });
             // A waiting put or range gets the lock before this loop takes it again.
             RwLockWriteGuard::unlock_fair(index);
-            next = after?;
+            self.subtract_sizes(&std::mem::take(&mut sized))?;
+            let Some(after) = after else { return Ok(None) };
+            next = after;
             if removed.len() >= enough {
                 break;
             }
         }
-        Some(next)
+        Ok(Some(next))
     }
 }

@@ -5,9 +5,11 @@ mod compact;
 mod hash;
 mod history;
 mod newest;
+mod pins;
 mod read;
 mod replace;
 mod restore;
+mod sizes;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -27,13 +29,16 @@ use crate::{
     checkpoint::{Origin, seal::Seal},
     index::Index,
     recent::Recent,
+    sizes::Sizes,
 };
 
 pub use checkpointer::{CheckpointStep, Checkpointer};
 pub use compact::{Compaction, CompactionStep};
 pub use hash::HashKv;
 pub use newest::revision_of;
+pub use pins::Pin;
 pub use replace::Replaced;
+pub use sizes::SizeStep;
 pub use write::{Deleted, WriteTxn};
 
 /// About how many keys of the index are shared with a reader at a time.
@@ -56,6 +61,7 @@ pub struct Store {
     /// Held while something is written: there is one writer.
     writer: Mutex<()>,
     generations: replace::Generations,
+    pins: pins::Pins,
     origin: Origin,
     /// The checkpoint that it was opened from, and how many changes of the index that covers.
     opened_from: Option<(Seal, i64)>,
@@ -63,6 +69,9 @@ pub struct Store {
     notes_removals: AtomicBool,
     /// The revision of the last compaction that has begun to remove from the index; -1 for none.
     pruned: AtomicI64,
+    sizes: Mutex<Sizes>,
+    /// Held while versions are counted for `sizes`, removed from the index, or replaced.
+    sizing: Mutex<()>,
 }
 
 /// A store as it was found.

@@ -74,11 +74,14 @@ impl Store {
             hash_compactions: true.into(),
             hashes: Mutex::default(),
             writer: Mutex::new(()),
+            pins: Default::default(),
             generations: Default::default(),
             origin,
             opened_from,
             notes_removals: opened_from.is_some().into(),
             pruned: (-1).into(),
+            sizes: Mutex::default(),
+            sizing: Mutex::new(()),
         };
         let attachments = attached.into_iter().map(|(lease, key)| (LeaseId(lease), key)).collect();
         Ok(Opened { store, attachments, unfinished_compaction })

@@ -8,6 +8,7 @@ mod checkpoints;
 mod common;
 mod large;
 mod naive;
+mod sizes;
 
 use std::sync::Arc;
 

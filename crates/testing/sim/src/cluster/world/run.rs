@@ -262,6 +262,7 @@ impl World {
                         "a request still waits for compaction {awaited} at the end"
                     ));
                 }
+                crate::cluster::sizes::finish(live.workers.env.parts());
                 hashes.insert(id, live.hash());
             }
         }

@@ -1,0 +1,251 @@
+//! Findings about the cluster as a whole, and about the endpoints that lead to it.
+
+use std::collections::BTreeSet;
+
+use api::{error::Error as Etcd, etcdserverpb::Member};
+
+use super::{
+    finding::{
+        Finding,
+        Level::{Critical, Note, Unknown, Warning},
+        list, seconds,
+    },
+    remedy::{LONG_TIMEOUT, shell_word},
+    visits::{Visit, Visits, cause},
+};
+
+/// Clocks may differ by this much. Beyond it, etcd warns too.
+const CLOCKS_MS: i64 = 1_000;
+
+/// Returns a finding if no endpoint returned a member list.
+pub(super) fn unknown(visits: &Visits) -> Option<Finding> {
+    if !visits.members().is_empty() {
+        return None;
+    }
+    let refusals = [Etcd::UserEmpty, Etcd::AuthFailed, Etcd::PermissionDenied];
+    let denied = visits.failed.iter().find(|miss| refusals.iter().any(|it| miss.error.is(*it)));
+    if let Some(miss) = denied {
+        let problem = format!("{} denied the request ({})", miss.endpoint, miss.error);
+        let remedy = "authenticate with --user, or with --cert and --key";
+        return Some(Unknown.of("denied", problem, remedy));
+    }
+    let failed = visits.failed.iter().map(|miss| match miss.is_unresponsive {
+        true => format!("{}: accepts connections but does not respond", miss.endpoint),
+        false => format!("{}: {}", miss.endpoint, cause(&miss.error)),
+    });
+    let new =
+        visits.answered.iter().map(|visit| format!("{}: returned no member list", visit.endpoint));
+    let problem = format!("no voting member responded ({})", list(failed.chain(new)));
+    let remedy = "check that the members are running, that their disks respond, and that \
+                  --endpoints, --cacert, --cert and --key are correct (password authentication \
+                  also fails without quorum)";
+    Some(Unknown.of("unreachable", problem, remedy))
+}
+
+/// Returns a finding if the endpoints belong to several clusters. Nothing else can be judged then.
+pub(super) fn several(visits: &Visits) -> Option<Finding> {
+    let all = &visits.answered;
+    let mut pairs =
+        all.iter().enumerate().flat_map(|(at, a)| all[..at].iter().map(move |b| (b, a)));
+    // Clusters that were restored with the same flags have the same IDs.
+    let (one, other) = pairs.find(|(a, b)| a.cluster != b.cluster || a.id == b.id)?;
+    let (a, b) = (&one.endpoint, &other.endpoint);
+    let facts = match one.cluster == other.cluster {
+        true => format!(
+            "{a} and {b} are separate servers that both run as member {:x} of cluster {:x}",
+            one.id, one.cluster
+        ),
+        false => format!(
+            "{a} belongs to cluster {:x} but {b} belongs to cluster {:x}",
+            one.cluster, other.cluster
+        ),
+    };
+    let save = |visit: &Visit, file| {
+        let endpoint = std::slice::from_ref(&visit.endpoint);
+        visits.commands.etcdctl(&format!("snapshot save {file}"), endpoint, &[LONG_TIMEOUT])
+    };
+    let remedy = format!(
+        "correct the endpoint list, or if they were meant to be one cluster, stop all writes, run \
+         {} and {}, and restore all members from the snapshot that you want to keep, with the \
+         same --initial-cluster",
+        save(one, "first.db"),
+        save(other, "second.db")
+    );
+    let problem = format!("{facts}, so clients that use both see different data");
+    Some(Critical.of("two-clusters", problem, &remedy))
+}
+
+/// Returns all other findings.
+pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
+    let checks = [quorum, twins, absent, expected, clocks, autopilot, strays, versions, even];
+    checks.iter().filter_map(|check| check(visits)).chain(removed(visits)).collect()
+}
+
+fn quorum(visits: &Visits) -> Option<Finding> {
+    if visits.serves() {
+        return None;
+    }
+    let responds = |it: &&Member| visits.of(it.id).is_some() || visits.unreported.contains(&it.id);
+    let (up, down): (Vec<_>, Vec<_>) = visits.voters().partition(responds);
+    let count = format!("{} of {} voting members respond", up.len(), up.len() + down.len());
+    if up.len() >= visits.quorum() {
+        let urls = list(up.iter().flat_map(|voter| voter.peer_urls.clone()));
+        let remedy = format!(
+            "check that they can reach each other at {urls}, and check their peer \
+             certificates and disks"
+        );
+        let problem = format!("{count}, but no leader is serving requests");
+        return Some(Critical.of("no-leader", problem, &remedy));
+    }
+    let problem = format!("quorum is lost: {count}, and {} are needed", visits.quorum());
+    // If another survivor is more up to date, `recover` finds that out and names it.
+    let recover = visits.of_members().find_map(|survivor| {
+        let command = survivor.etcdutl("recover", "")?;
+        Some(format!("run {command} on the host of {}", visits.name(survivor.id)))
+    });
+    let remedy = format!(
+        "bring back at least {} of {}, or if they are permanently lost, {}",
+        visits.quorum() - up.len(),
+        visits.names(down.iter().map(|voter| voter.id)),
+        recover.as_deref().unwrap_or("use etcdutl recover on a survivor's data directory")
+    );
+    Some(Critical.of("no-quorum", problem, &remedy))
+}
+
+/// Passes on that a member has met a second cluster that was recovered from the same one.
+fn twins(visits: &Visits) -> Option<Finding> {
+    let (visit, twin) = visits.of_members().find_map(|it| Some((it, it.told.twins.first()?)))?;
+    let problem = format!("{} reports: {twin}", visits.name(visit.id));
+    let remedy = "read the server log of the other cluster's members, which has the commands that \
+                  list their writes and make them rejoin, and restart this member to clear the report";
+    Some(Warning.of("twin-cluster", problem, remedy).about(visit.id))
+}
+
+/// Finds members that `--initial-cluster` lists but that have never belonged to the cluster.
+fn absent(visits: &Visits) -> Option<Finding> {
+    let mut serving = visits.of_members().filter(|visit| visit.serves);
+    let (visit, absent) = serving.find_map(|visit| {
+        let absent = &visit.told.setup.as_ref()?.absent;
+        (!absent.is_empty()).then_some((visit, absent))
+    })?;
+    let problem = format!(
+        "--initial-cluster of {} lists {}, which never belonged to this cluster and may be \
+         running separately, as after a restore without the cluster flags",
+        visits.name(visit.id),
+        list(absent.iter().map(|member| member.name.clone()))
+    );
+    let Member { name, peer_urls, .. } = &absent[0];
+    let (word, urls) = (shell_word(name), shell_word(&peer_urls.join(",")));
+    let remedy = format!(
+        "correct the flag, or to have {name} join this cluster, stop it, move its data directory \
+         away, run {}, and start it with the settings that the command prints",
+        visits.etcdctl(&format!("member add {word} --learner --peer-urls={urls}"))
+    );
+    Some(Warning.of("missing-members", problem, &remedy).about(visit.id))
+}
+
+/// Returns the names of the members that have not rejoined since a recovery.
+fn not_rejoined(visits: &Visits) -> &[String] {
+    visits.answered.first().map_or(&[], |visit| &visit.told.expected)
+}
+
+fn expected(visits: &Visits) -> Option<Finding> {
+    let members = Some(not_rejoined(visits)).filter(|members| !members.is_empty())?;
+    let problem = format!(
+        "the cluster was recovered from a loss of quorum, and is still without {}",
+        members.join(", ")
+    );
+    let remedy = "start those members: with --self-heal they rejoin automatically, and otherwise, \
+                  or if they hold writes that the recovery lost, they log the command to run";
+    Some(Warning.of("members-expected", problem, remedy))
+}
+
+/// Finds endpoints whose member has been removed and has not learned of it.
+fn removed(visits: &Visits) -> impl Iterator<Item = Finding> {
+    let removed = visits.answered.iter().filter(|visit| visits.member(visit.id).is_none());
+    removed.map(|visit| {
+        let problem = format!(
+            "{} is {}, which is no longer a member of the cluster, so it accepts no writes and \
+             its data is stale",
+            visit.endpoint,
+            visits.name(visit.id)
+        );
+        let sources = visits.serving(|_| true);
+        let rejoin = visit.etcdutl("rebuild --replace", &visits.commands.rebuild_flags(&sources));
+        let rejoin = rejoin.filter(|_| !sources.is_empty()).map(|command| {
+            format!(
+                ", or to have it rejoin, stop it, run {command} on its host, and start it again"
+            )
+        });
+        let remedy = format!(
+            "stop it and remove it from the endpoint lists of your clients{}",
+            rejoin.unwrap_or_default()
+        );
+        Warning.of("removed-member", problem, &remedy).about(visit.id)
+    })
+}
+
+fn clocks(visits: &Visits) -> Option<Finding> {
+    let clocks = visits.of_members().filter_map(|visit| Some((visit.clock_ahead_ms?, visit.id)));
+    let (ahead_ms, fast) = clocks.clone().map(|((least, _), id)| (least, id)).max()?;
+    let (behind_ms, slow) = clocks.map(|((_, most), id)| (most, id)).min()?;
+    let apart_ms = Some(ahead_ms.saturating_sub(behind_ms)).filter(|ms| *ms > CLOCKS_MS)?;
+    let (fast, slow, apart) = (visits.name(fast), visits.name(slow), seconds(apart_ms as u64));
+    let problem = format!("the clock of {fast} is {apart} ahead of the clock of {slow}");
+    Some(Warning.of("clocks-differ", problem, "check time synchronization (NTP) on both hosts"))
+}
+
+fn autopilot(visits: &Visits) -> Option<Finding> {
+    let serving = visits.of_members().filter(|visit| visit.serves);
+    let mut all = serving.filter_map(|visit| Some((visit.id, visit.told.autopilot.as_ref()?)));
+    let (one, settings) = all.clone().find(|(_, settings)| settings.enabled())?;
+    let (other, _) = all.find(|(_, others)| *others != settings)?;
+    let (one, other) = (visits.name(one), visits.name(other));
+    let problem = format!(
+        "{one} and {other} have different autopilot settings, so the behavior depends on \
+         which member is the leader"
+    );
+    let enable = visits.etcdctl(&format!(
+        "autopilot enable --dead-after={}ms --start-within={}ms --permanent-learners={}",
+        settings.dead_after_ms(),
+        settings.start_within_ms(),
+        shell_word(settings.permanent_learners())
+    ));
+    let remedy = format!(
+        "start all members with the same autopilot flags, or run {enable} to use the settings of \
+         {one} everywhere"
+    );
+    Some(Warning.of("autopilot-differs", problem, &remedy))
+}
+
+/// Finds endpoints that failed although every member responded at another.
+fn strays(visits: &Visits) -> Option<Finding> {
+    let is_complete = visits.members().iter().all(|member| visits.of(member.id).is_some())
+        && not_rejoined(visits).is_empty();
+    let given = visits.failed.iter().find(|it| visits.commands.endpoints.contains(&it.endpoint));
+    let miss = given.filter(|_| is_complete)?;
+    let (endpoint, why) = (&miss.endpoint, cause(&miss.error));
+    let problem = format!("every member responds, but the endpoint {endpoint} does not ({why})");
+    Some(Note.of("stray-endpoint", problem, "remove it from the endpoint lists of your clients"))
+}
+
+fn versions(visits: &Visits) -> Option<Finding> {
+    let all: BTreeSet<_> = visits.of_members().map(|it| it.status.version.clone()).collect();
+    let mut downgrades = visits.of_members().filter_map(|it| it.status.downgrade_info.as_ref());
+    let remedy = match downgrades.find(|downgrade| downgrade.enabled) {
+        Some(downgrade) => format!("finish the downgrade to {}", downgrade.target_version),
+        None => "finish the upgrade or rollback".to_owned(),
+    };
+    let problem = format!("members run different versions: {}", list(all.iter().cloned()));
+    (all.len() > 1).then(|| Note.of("mixed-versions", problem, &remedy))
+}
+
+fn even(visits: &Visits) -> Option<Finding> {
+    let voters = visits.voters().count();
+    let problem = format!(
+        "{voters} voting members tolerate no more failures than {}",
+        voters.checked_sub(1)?
+    );
+    let is_even = voters.is_multiple_of(2) && visits.serves();
+    is_even.then(|| Note.of("even-voters", problem, "add or remove a member to get an odd number"))
+}

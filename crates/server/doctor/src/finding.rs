@@ -1,0 +1,83 @@
+//! A problem that the doctor reports, with its remedy.
+
+use std::time::Duration;
+
+use go_flags::exit::Code;
+
+/// The code of the verdict on a cluster in which no problem was found, although not everything was checked.
+pub(super) const PARTLY_CHECKED: &str = "partly-checked";
+
+/// The severity of a finding, in the order in which findings are printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    /// No member could be queried.
+    Unknown,
+    /// Requests fail or data is corrupt, now or within days.
+    Critical,
+    /// The cluster serves, and somebody has to act.
+    Warning,
+    /// Nothing is wrong.
+    Healthy,
+    /// Worth knowing.
+    Note,
+}
+
+impl Level {
+    /// Returns the exit code. The codes of findings differ from etcdctl's own, such as 1 for a bad flag.
+    pub fn exit_code(self) -> u8 {
+        match self {
+            Level::Unknown => Code::BadConnection as u8,
+            Level::Critical => 20,
+            Level::Warning => 10,
+            Level::Healthy | Level::Note => 0,
+        }
+    }
+
+    /// Makes a finding of this level.
+    pub(super) fn of(self, code: &'static str, problem: String, remedy: &str) -> Finding {
+        Finding { level: self, code, member: None, problem, remedy: remedy.to_owned() }
+    }
+
+    /// Returns the name of the level, as it is printed.
+    pub fn word(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+}
+
+/// A problem and its remedy.
+#[derive(Clone, Debug)]
+pub struct Finding {
+    /// How severe it is.
+    pub level: Level,
+    /// The name that scripts rely on.
+    pub code: &'static str,
+    /// The member that it is about.
+    pub member: Option<u64>,
+    /// What is wrong.
+    pub problem: String,
+    /// What to do. Commands are in backticks.
+    pub remedy: String,
+}
+
+impl Finding {
+    /// Sets the member that the finding is about.
+    pub(super) fn about(self, member: u64) -> Finding {
+        Finding { member: Some(member), ..self }
+    }
+
+    /// Formats the finding as one line.
+    pub fn line(&self) -> String {
+        let qualifier = if self.code == PARTLY_CHECKED { " as far as checked" } else { "" };
+        format!("{}{qualifier}: {}; {}.\n", self.level.word(), self.problem, self.remedy)
+    }
+}
+
+/// Formats a duration in whole seconds.
+pub(super) fn seconds(ms: u64) -> String {
+    go_text::duration::format(Duration::from_secs(ms / 1000))
+}
+
+/// Joins items with commas.
+pub(super) fn list(items: impl IntoIterator<Item = String>) -> String {
+    items.into_iter().collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,201 @@
+//! Findings about each member's participation in the cluster.
+
+use std::collections::BTreeSet;
+
+use api::{
+    etcdserverpb::Member,
+    oxetcdpb::{AutopilotSettings, Replication, replication::State},
+};
+
+use super::{
+    finding::{
+        Finding,
+        Level::{Note, Warning},
+        seconds,
+    },
+    remedy::shell_word,
+    visits::{Visit, Visits, cause},
+};
+
+/// A member is behind if it has lacked a committed entry for longer than this.
+const BEHIND_MS: u64 = 1_000;
+
+/// Returns the findings about all members.
+pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
+    let of_member = |member: &Member| {
+        let checks = [peer_urls, self_healing, participation];
+        let found = checks.map(|check| check(visits, member));
+        let id = member.id;
+        found.into_iter().flatten().map(move |finding| finding.about(id))
+    };
+    visits.members().iter().flat_map(of_member).collect()
+}
+
+/// Returns the leader's autopilot settings, if the autopilot is enabled.
+fn autopilot(visits: &Visits) -> Option<&AutopilotSettings> {
+    visits.leader()?.told.autopilot.as_ref().filter(|settings| settings.enabled())
+}
+
+fn peer_urls(visits: &Visits, member: &Member) -> Option<Finding> {
+    let advertised = &visits.of(member.id)?.told.setup.as_ref()?.peer_urls;
+    let stored = &member.peer_urls;
+    if advertised.is_empty() || BTreeSet::from_iter(advertised) == BTreeSet::from_iter(stored) {
+        return None;
+    }
+    let (name, advertised, stored) =
+        (visits.name(member.id), advertised.join(","), stored.join(","));
+    let problem = format!(
+        "{name} advertises the peer URLs {advertised}, but other members contact it at {stored}"
+    );
+    let update = format!("member update {:x} --peer-urls={}", member.id, shell_word(&advertised));
+    let when = if visits.serves() { "" } else { " once the cluster has quorum" };
+    let remedy = format!(
+        "if the advertised URLs are correct, run {}{when}, and otherwise correct \
+         --initial-advertise-peer-urls",
+        visits.etcdctl(&update)
+    );
+    Some(Warning.of("peer-urls", problem, &remedy))
+}
+
+/// Passes on what a member reports about repairing or replacing itself.
+fn self_healing(visits: &Visits, member: &Member) -> Option<Finding> {
+    let reports = Some(&visits.of(member.id)?.told.repair).filter(|it| !it.is_empty())?;
+    let problem = format!("{} reports: {}", visits.name(member.id), reports.join("; "));
+    Some(Warning.of("self-healing", problem, "if this persists, read its server log for details"))
+}
+
+fn participation(visits: &Visits, member: &Member) -> Option<Finding> {
+    let (name, peers) = (visits.name(member.id), member.peer_urls.join(", "));
+    let (visit, miss) = (visits.of(member.id), visits.miss(member));
+    if visit.is_none() && miss.is_some_and(|miss| miss.is_unresponsive) {
+        let problem = format!(
+            "{name} accepts connections but does not respond, so its process exists: its disk may \
+             be stalled, or it may be suspended, starting or healing itself"
+        );
+        let remedy = "check its server log, its storage device and the kernel log on its host";
+        return Some(Warning.of("unresponsive", problem, remedy));
+    }
+    // The findings about lost quorum and about a stalled disk explain everything else.
+    if !visits.serves() || visit.is_some_and(Visit::is_stalled) {
+        return None;
+    }
+    // A new leader knows nothing about a member that has not responded to it yet.
+    let is_informed = |seen: &&Replication| {
+        seen.state() != State::Behind || seen.match_index > 0 || seen.behind_ms > BEHIND_MS
+    };
+    let seen = visits.replication(member.id).filter(is_informed);
+    let is_unreported = visits.unreported.contains(&member.id);
+    let responds = visit.is_some() || visits.rejects_logins(member) || is_unreported;
+    let why = miss.map_or("its client URL does not point to it".to_owned(), |it| cause(&it.error));
+    let (code, problem, remedy) = match seen.map(|seen| (seen.state(), seen)) {
+        Some((State::Snapshot, seen)) => (
+            "behind",
+            lag(&name, seen),
+            "wait for the leader to finish sending it a snapshot".into(),
+        ),
+        _ if member.name.is_empty() => return Some(unstarted(visits, member)),
+        Some((State::Behind, seen)) if seen.behind_ms > BEHIND_MS && responds => {
+            let remedy = format!(
+                "check its disk and network, unless {} shows that it is catching up",
+                visits.etcdctl("member list --replication")
+            );
+            ("behind", lag(&name, seen), remedy)
+        }
+        Some((State::Silent, seen)) if responds => (
+            "cut-off",
+            format!(
+                "{name} is running but has not responded to the leader for {}",
+                seconds(seen.silent_ms)
+            ),
+            format!("check the network path to {peers}, and the member's peer certificates"),
+        ),
+        Some((State::Silent | State::Behind, _)) | None if !responds => {
+            return Some(down(visits, member, &why));
+        }
+        _ if !responds && visits.is_from_peers => (
+            "cut-off",
+            format!("{name} has stopped responding to this member ({why})"),
+            format!("check that it is running, and the network path to {peers}"),
+        ),
+        _ if !responds => (
+            "client-url",
+            format!("{name} responds to the leader but not to this client ({why})"),
+            "check its --advertise-client-urls, its certificate and the firewall".to_owned(),
+        ),
+        _ if member.is_learner => return learner(visits, member),
+        _ if !is_unreported && visit.is_none_or(|visit| !visit.serves) => (
+            "not-serving",
+            format!("{name} is running but cannot serve linearizable reads"),
+            format!("check its server log, its disk and the network path to {peers}"),
+        ),
+        _ => return None,
+    };
+    Some(Warning.of(code, problem, &remedy))
+}
+
+fn lag(name: &str, seen: &Replication) -> String {
+    let (entries, time) = (seen.entries_behind, seconds(seen.behind_ms));
+    format!("{name} is {entries} entries and {time} behind the leader")
+}
+
+fn unstarted(visits: &Visits, member: &Member) -> Finding {
+    let (name, peers) = (visits.name(member.id), member.peer_urls.join(", "));
+    if visits.answered.first().is_some_and(|visit| visit.told.replacements.contains(&member.id)) {
+        let problem = format!(
+            "member {name} ({peers}) is the replacement for a member that is healing itself or \
+             rejoining, and has not started yet"
+        );
+        let remedy = "wait, and if it does not start, read that member's server log for the reason";
+        return Warning.of("healing", problem, remedy);
+    }
+    let removal = match autopilot(visits) {
+        Some(on) => {
+            format!("wait for the autopilot to remove it after {}", seconds(on.start_within_ms()))
+        }
+        None => format!("run {}", visits.removal(member.id)),
+    };
+    let problem = format!("member {name} was added with peer URLs {peers} but has never started");
+    let remedy = format!("start it with --initial-cluster-state=existing, or {removal}");
+    Warning.of("unstarted", problem, &remedy)
+}
+
+fn down(visits: &Visits, member: &Member, why: &str) -> Finding {
+    let name = visits.name(member.id);
+    let removal = format!(
+        "start it, or if it is permanently lost, run {} and add a new member",
+        visits.removal(member.id)
+    );
+    if member.is_learner {
+        return Warning.of("down", format!("learner {name} is down ({why})"), &removal);
+    }
+    let counts = |voter: &&Member| {
+        let in_sync = |seen: &Replication| matches!(seen.state(), State::InSync | State::Leader);
+        visits.of(voter.id).is_some_and(|visit| visit.serves)
+            || visits.replication(voter.id).is_some_and(in_sync)
+    };
+    let margin = match visits.voters().filter(counts).count().checked_sub(visits.quorum()) {
+        // The cluster is serving, so some of the members that did not respond must be running.
+        None => "or is unreachable from this host".to_owned(),
+        Some(0) => "and one more failure will cause a loss of quorum".to_owned(),
+        Some(spare) => format!("and the remaining failure tolerance is {spare}"),
+    };
+    let remedy = autopilot(visits).map_or(removal, |on| {
+        let time = seconds(on.dead_after_ms());
+        format!(
+            "start it, or add a learner, which the autopilot promotes in its place after {time}"
+        )
+    });
+    Warning.of("down", format!("{name} is down ({why}) {margin}"), &remedy)
+}
+
+fn learner(visits: &Visits, member: &Member) -> Option<Finding> {
+    let (id, name) = (member.id, visits.name(member.id));
+    let obstacle = &visits.replication(id)?.obstacle;
+    if !obstacle.is_empty() {
+        let problem = format!("learner {name} is not ready for promotion because {obstacle}");
+        return Some(Note.of("learner-waits", problem, "it remains a non-voting member for now"));
+    }
+    let promote = visits.promotion(id);
+    let remedy = format!("run {promote} to make it a voting member");
+    Some(Note.of("learner-ready", format!("learner {name} has caught up"), &remedy))
+}

@@ -1,0 +1,226 @@
+//! Faults that are hard to produce with processes on one machine. `tests/cluster/tests/operations` has
+//! the others, and runs the printed commands.
+
+use api::{
+    etcdserverpb::{DowngradeInfo, Member},
+    oxetcdpb::{AutopilotSettings, MemberSetup, Replication, replication::State},
+};
+
+use super::{
+    remedy::shell_word,
+    visits::{Skipped, Visit},
+    *,
+};
+
+/// Returns the responses of three healthy members, of which the first is the leader.
+fn healthy() -> Visits {
+    let member = |id| Member { id, name: format!("m{id}"), ..Member::default() };
+    let visit = |id| {
+        let (endpoint, clock_ahead_ms) = (format!("m{id}:2379"), Some((0, 9)));
+        let mut visit = Visit { id, endpoint, serves: true, clock_ahead_ms, ..Visit::default() };
+        visit.status.leader = 1;
+        visit.told.members = (1..=3).map(member).collect();
+        visit.told.autopilot = Some(AutopilotSettings::default());
+        visit.told.setup = Some(MemberSetup { data_dir: "/my data".into(), ..Default::default() });
+        visit.told.replication =
+            (1..=3).map(|id| Replication { id, match_index: 9, ..Default::default() }).collect();
+        visit
+    };
+    Visits { answered: (1..=3).map(visit).collect(), ..Visits::default() }
+}
+
+/// Checks the codes of the findings and the exit code, and returns the printed text.
+#[track_caller]
+fn check_all(codes: &[&str], exit: u8, change: impl FnOnce(&mut Visits)) -> String {
+    let mut visits = healthy();
+    change(&mut visits);
+    let findings = diagnose(&visits);
+    let found: Vec<_> = findings.iter().map(|finding| finding.code).collect();
+    assert_eq!((&found[..], findings[0].level.exit_code()), (codes, exit));
+    findings.iter().map(Finding::line).collect()
+}
+
+#[track_caller]
+fn check(code: &str, exit: u8, change: impl FnOnce(&mut Vec<Visit>)) -> String {
+    check_all(&[code], exit, |visits| change(&mut visits.answered))
+}
+
+#[test]
+fn each_fault_gives_one_finding() {
+    check("healthy", 0, |_| ());
+    check("no-leader", 20, |all| all.iter_mut().for_each(|visit| visit.serves = false));
+    check("not-serving", 10, |all| all[2].serves = false);
+    check("client-url", 10, |all| all.truncate(2));
+    check("damaged", 20, |all| all[1].told.damage = "2 backend rows are corrupt".to_owned());
+    check("disk-full", 20, |all| all[1].status.errors.push("no space left on device".into()));
+    let stall = "the disk of the log has not answered for 12s";
+    check("disk-hangs", 20, |all| all[1].status.errors.push(stall.into()));
+    check("disk-hangs", 20, |all| (all[1].serves, all[1].told.stalled_ms) = (false, 2_000));
+    check("disk-low", 10, |all| all[1].told.room_bytes = Some(100_000_000));
+    check("disk-slow", 10, |all| all[1].told.sync_ms = 150);
+    check("backup-fails", 10, |all| all[0].told.backup_failures = 3);
+    for (code, kind) in [("backup-conflict", "conflict"), ("backup-fails", "delete")] {
+        let problem = api::oxetcdpb::BackupProblem { kind: kind.into(), ..Default::default() };
+        check(code, 10, |all| {
+            all.iter_mut().for_each(|visit| visit.told.backup_problems.push(problem.clone()));
+        });
+    }
+    check("quota-near", 10, |all| (all[1].status.db_size, all[1].status.db_size_quota) = (8, 10));
+    check("members-expected", 10, |all| all[0].told.expected.push("m4".into()));
+    check("twin-cluster", 10, |all| all[0].told.twins.push("cluster 7 was recovered too".into()));
+    check("self-healing", 10, |all| all[1].told.repair.push("cannot heal because".into()));
+    check("autopilot-differs", 10, |all| {
+        all[1].told.autopilot.as_mut().unwrap().enabled = Some(true)
+    });
+}
+
+#[test]
+fn a_slow_response_is_not_mistaken_for_a_wrong_clock() {
+    check("healthy", 0, |all| all[1].clock_ahead_ms = Some((-10, 4_000)));
+    check("clocks-differ", 10, |all| all[1].clock_ahead_ms = Some((3_990, 4_000)));
+}
+
+#[test]
+fn a_member_is_not_behind_just_because_the_leader_is_new() {
+    let behind = |behind_ms| {
+        let state = State::Behind.into();
+        Replication { id: 3, state, entries_behind: 890, behind_ms, ..Default::default() }
+    };
+    check("healthy", 0, |all| all[0].told.replication[2] = behind(250));
+    check("behind", 10, |all| all[0].told.replication[2] = behind(1_250));
+    check("down", 10, |all| {
+        all[0].told.replication[2] = behind(250);
+        all.truncate(2);
+    });
+}
+
+#[test]
+fn a_replacement_that_has_not_started_is_not_to_be_removed() {
+    let text = check("healing", 10, |all| {
+        all[0].told.members.push(Member { id: 4, is_learner: true, ..Member::default() });
+        all[0].told.replacements.push(4);
+    });
+    assert!(!text.contains("member remove"), "{text}");
+}
+
+#[test]
+fn a_downgrade_is_not_called_an_upgrade() {
+    let text = check_all(&["healthy", "mixed-versions"], 0, |visits| {
+        let status = &mut visits.answered[0].status;
+        status.version = "3.7.1".into();
+        status.downgrade_info = Some(DowngradeInfo { enabled: true, target_version: "3.6".into() });
+    });
+    assert!(text.contains("finish the downgrade to 3.6"), "{text}");
+}
+
+#[test]
+fn the_verdict_is_qualified_or_withheld_if_something_was_not_checked() {
+    let skip = |why| move |visits: &mut Visits| visits.comparison.skipped.push((2, why));
+    let partly = ["partly-checked", "unchecked"];
+    assert!(check_all(&partly, 0, skip(Skipped::Denied)).starts_with("healthy as far as checked"));
+    check_all(&partly, 0, |visits| visits.answered[1].clock_ahead_ms = None);
+    check_all(&partly, 0, |visits| visits.answered[1].told.setup = None);
+    check_all(&["unchecked"], 10, skip(Skipped::Failed("the request timed out".into())));
+}
+
+#[test]
+fn a_member_is_rebuilt_only_from_a_quorum_that_agrees() {
+    let split = |sets: &'static [&[u64]]| {
+        move |visits: &mut Visits| {
+            visits.comparison.groups =
+                sets.iter().map(|ids| (ids.to_vec(), String::new())).collect();
+        }
+    };
+    let text = check_all(&["data-differs"], 20, split(&[&[1], &[2, 3]]));
+    let command = "`etcdutl rebuild --data-dir='/my data' --endpoints=m2:2379,m3:2379`";
+    assert!(text.contains(command), "{text}");
+    let text = check_all(&["data-differs"], 20, split(&[&[1], &[2], &[3]]));
+    assert!(!text.contains("rebuild"), "{text}");
+}
+
+/// Makes m3 a learner.
+fn demote(visits: &mut Visits) {
+    visits.answered.iter_mut().for_each(|visit| visit.told.members[2].is_learner = true);
+    visits.answered[2].serves = false;
+}
+
+#[test]
+fn a_learner_is_promoted_through_the_leader() {
+    let text = check_all(&["healthy", "even-voters", "learner-ready"], 0, demote);
+    assert!(text.contains("`etcdctl member promote 3 --endpoints=m1:2379`"), "{text}");
+    assert!(!text.contains("no action is needed"), "{text}");
+}
+
+#[test]
+fn corrupt_voters_are_rebuilt_from_an_intact_learner() {
+    let corrupt = |count: usize| {
+        move |visits: &mut Visits| {
+            demote(visits);
+            for visit in &mut visits.answered[..count] {
+                visit.told.damage = "1 backend row is corrupt".to_owned();
+            }
+        }
+    };
+    let text = check_all(&["damaged", "damaged", "even-voters", "learner-ready"], 20, corrupt(2));
+    assert!(text.contains("promote it with `etcdctl member promote 3 "), "{text}");
+    assert!(text.contains("rebuild --data-dir='/my data' --endpoints=m3:2379`"), "{text}");
+    assert!(!text.contains("--drop-corrupt-rows") && !text.contains("--physical"), "{text}");
+    let codes = ["damaged", "damaged", "damaged", "even-voters", "learner-ready"];
+    let text = check_all(&codes, 20, corrupt(3));
+    assert!(!text.contains("promote it with"), "{text}");
+}
+
+#[test]
+fn the_leader_decides_whether_the_backup_is_restorable() {
+    let report = |at: usize| {
+        move |visits: &mut Visits| {
+            let problem =
+                api::oxetcdpb::BackupProblem { kind: "unrestorable".into(), ..Default::default() };
+            visits.answered[at].told.backup_problems.push(problem);
+        }
+    };
+    check_all(&["backup-unrestorable"], 10, report(0));
+    check_all(&["healthy", "backup-view-differs"], 0, report(1));
+}
+
+#[test]
+fn words_from_members_are_quoted_for_the_shell() {
+    assert_eq!(shell_word("https://a:1,https://b:2"), "https://a:1,https://b:2");
+    assert_eq!(shell_word("it's $HOME"), r"'it'\''s $HOME'");
+    assert_eq!(shell_word(""), "''");
+}
+
+#[test]
+fn the_client_or_prefix_that_causes_trouble_is_named() {
+    use api::oxetcdpb::{BusyClient, Load, PrefixSize, Quota, QuotaUse};
+    let used = |rejecting| QuotaUse {
+        quota: Some(Quota { pattern: "/t/*/".into(), limit: 1000 }),
+        prefix: "/t/\x1b/".into(),
+        bytes: 900,
+        rejecting,
+        ..QuotaUse::default()
+    };
+    check("prefix-near", 10, |all| all[0].told.full_quotas.push(used(false)));
+    let text = check("prefix-full", 10, |all| {
+        all.iter_mut().for_each(|visit| visit.told.full_quotas.push(used(visit.id == 2)));
+    });
+    assert!(
+        text.contains(r"puts under /t/\x1b/ are rejected by its 1.0 kB quota, which is 90%"),
+        "{text}"
+    );
+    let busy = |cost, slow_requests| {
+        let load = Some(Load { name: "user:ci".into(), cost, ..Load::default() });
+        Some(BusyClient { load, total_cost: cost / 9 * 10, slow_requests, window_ms: 10_000 })
+    };
+    let text = check("busy-client", 10, |all| all[1].told.busy_client = busy(9_000_000, 20));
+    assert!(text.contains("the client user:ci caused 90% of its load"), "{text}");
+    check("healthy", 0, |all| all[1].told.busy_client = busy(9_000_000, 1));
+    check("healthy", 0, |all| all[1].told.busy_client = busy(90_000, 20));
+    let text = check("quota-near", 10, |all| {
+        (all[1].status.db_size, all[1].status.db_size_quota) = (8, 10);
+        let largest = PrefixSize { prefix: "/e/".into(), bytes: 7, ..PrefixSize::default() };
+        all[1].told.largest_prefix = Some(largest);
+    });
+    assert!(text.contains("the largest prefix is /e/ with 7 B"), "{text}");
+    check("audit-fails", 10, |all| all[2].told.audit_error = "No space left on device".into());
+}

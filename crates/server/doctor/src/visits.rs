@@ -1,0 +1,304 @@
+//! Everything that the doctor has learned about a cluster.
+
+use api::{
+    error::Error as Etcd,
+    etcdserverpb::{Member, StatusResponse},
+    oxetcdpb::{InspectResponse, MemberSetup, Replication},
+};
+use client::error::Error;
+
+use super::{
+    finding::list,
+    remedy::{Commands, LONG_TIMEOUT, shell_word},
+};
+
+/// The responses of one member.
+#[derive(Clone, Debug, Default)]
+pub struct Visit {
+    /// The client URL at which it was visited.
+    pub endpoint: String,
+    /// Its member ID.
+    pub id: u64,
+    /// Its cluster ID.
+    pub cluster: u64,
+    /// Its response to `Status`.
+    pub status: StatusResponse,
+    /// For a member that runs etcd, only `members` is set.
+    pub told: InspectResponse,
+    /// Whether a linearizable read passed through consensus. Always false for a learner.
+    pub serves: bool,
+    /// The lower and upper bound of how far its clock is ahead of ours, in milliseconds.
+    pub clock_ahead_ms: Option<(i64, i64)>,
+}
+
+impl Visit {
+    /// Makes a visit from a response to `Inspect`. `round_trip` holds the Unix milliseconds at which it was
+    /// requested and received, unless the member runs etcd.
+    pub fn new(
+        endpoint: String,
+        mut told: InspectResponse,
+        round_trip: Option<(i64, i64)>,
+    ) -> Visit {
+        let ahead = |own_ms| told.unix_ms.cast_signed().saturating_sub(own_ms);
+        let clock_ahead_ms = round_trip.map(|(asked, received)| (ahead(received), ahead(asked)));
+        let status = told.status.take().unwrap_or_default();
+        let header = status.header.unwrap_or_default();
+        let (id, cluster) = (header.member_id, header.cluster_id);
+        Visit { endpoint, id, cluster, status, told, serves: false, clock_ahead_ms }
+    }
+
+    /// Returns whether the member responded to `Inspect`, which etcd does not have.
+    pub fn is_inspected(&self) -> bool {
+        self.clock_ahead_ms.is_some()
+    }
+
+    /// Returns the member's current revision.
+    pub fn revision(&self) -> i64 {
+        self.status.header.unwrap_or_default().revision
+    }
+
+    /// Returns the error in the member's status that contains these words.
+    pub fn error_with(&self, words: &str) -> Option<&String> {
+        self.status.errors.iter().find(|error| error.contains(words))
+    }
+
+    /// Returns whether a disk write is stalled: for 5 s, or for less if reads already fail.
+    pub fn is_stalled(&self) -> bool {
+        let fails = !self.serves && !self.status.is_learner;
+        self.error_with("has not answered for").is_some() || fails && self.told.stalled_ms >= 2_000
+    }
+
+    /// Returns whether both visits reached the same server process.
+    pub fn is_same_process(&self, other: &Visit) -> bool {
+        let instance = |visit: &Visit| visit.told.setup.as_ref().map(|setup| setup.instance);
+        let published = |visit: &Visit| {
+            let own = visit.told.members.iter().find(|member| member.id == visit.id);
+            own.map(|own| (own.name.clone(), own.client_urls.clone()))
+        };
+        (self.cluster, self.id) == (other.cluster, other.id)
+            && match instance(self).zip(instance(other)) {
+                Some((one, another)) => one == another,
+                None => published(self).zip(published(other)).is_none_or(|(a, b)| a == b),
+            }
+    }
+
+    /// Returns an etcdutl command for the member's data directory, in backticks. Returns `None` if the
+    /// member has not disclosed that directory.
+    pub fn etcdutl(&self, arguments: &str, flags: &str) -> Option<String> {
+        let MemberSetup { data_dir, wal_dir, .. } =
+            self.told.setup.as_ref().filter(|setup| !setup.data_dir.is_empty())?;
+        let mut dirs = format!("--data-dir={}", shell_word(data_dir));
+        if !wal_dir.is_empty() {
+            dirs += &format!(" --wal-dir={}", shell_word(wal_dir));
+        }
+        Some(format!("`etcdutl {arguments} {dirs}{flags}`"))
+    }
+}
+
+/// An endpoint that did not respond.
+#[derive(Debug)]
+pub struct Miss {
+    /// The client URL.
+    pub endpoint: String,
+    /// Why the visit failed.
+    pub error: Error,
+    /// Whether it accepts connections and then stays silent, which means that a process exists.
+    pub is_unresponsive: bool,
+}
+
+/// Why the data of a member was not compared.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Skipped {
+    /// `--skip-hashes` was given.
+    OnRequest,
+    /// Hashes require the root role.
+    Denied,
+    /// It is a learner that does not compute hashes for clients.
+    Learner,
+    /// The attempt failed for this reason.
+    Failed(String),
+}
+
+/// The result of comparing the members' data.
+#[derive(Debug, Default)]
+pub struct Comparison {
+    /// If the data differs: the sets of members with equal data, each with a description of that data.
+    pub groups: Vec<(Vec<u64>, String)>,
+    /// The revision at which the hashes of two or more members were equal.
+    pub equal_at: Option<i64>,
+    /// The members that were left out.
+    pub skipped: Vec<(u64, Skipped)>,
+}
+
+/// The responses of all members.
+#[derive(Debug, Default)]
+pub struct Visits {
+    /// One for each process that responded, in descending order of applied index.
+    pub answered: Vec<Visit>,
+    /// The endpoints that did not respond.
+    pub failed: Vec<Miss>,
+    /// Each endpoint that responded, with the ID of its member.
+    pub reached: Vec<(String, u64)>,
+    /// Whether a member gathered the responses through the peer URLs, as it does for the web console.
+    pub is_from_peers: bool,
+    /// The members that responded on a peer URL, but run a version that reports nothing there.
+    pub unreported: Vec<u64>,
+    /// How the members' data compares.
+    pub comparison: Comparison,
+    /// Builds the commands in remedies.
+    pub commands: Commands,
+}
+
+impl Visits {
+    /// Returns the responses of a member.
+    pub fn of(&self, id: u64) -> Option<&Visit> {
+        self.answered.iter().find(|visit| visit.id == id)
+    }
+
+    /// Returns the responses of the current members, which excludes removed ones.
+    pub fn of_members(&self) -> impl Iterator<Item = &Visit> + Clone {
+        self.answered.iter().filter(|visit| self.member(visit.id).is_some())
+    }
+
+    /// Returns the members, as the most up-to-date one lists them.
+    pub fn members(&self) -> &[Member] {
+        let mut lists = self.answered.iter().map(|visit| &visit.told.members[..]);
+        lists.find(|list| !list.is_empty()).unwrap_or_default()
+    }
+
+    /// Returns a current member.
+    pub fn member(&self, id: u64) -> Option<&Member> {
+        self.members().iter().find(|member| member.id == id)
+    }
+
+    /// Returns the voting members.
+    pub fn voters(&self) -> impl Iterator<Item = &Member> {
+        self.members().iter().filter(|member| !member.is_learner)
+    }
+
+    /// Returns the number of voting members in a quorum.
+    pub fn quorum(&self) -> usize {
+        self.voters().count() / 2 + 1
+    }
+
+    /// Returns whether any member served a linearizable read.
+    pub fn serves(&self) -> bool {
+        self.of_members().any(|visit| visit.serves)
+    }
+
+    /// Returns the responses of the leader with the highest term.
+    pub fn leader(&self) -> Option<&Visit> {
+        let leaders = self.of_members().filter(|visit| visit.status.leader == visit.id);
+        leaders.max_by_key(|visit| visit.status.raft_term)
+    }
+
+    /// Returns the leader's replication status for a member.
+    pub fn replication(&self, id: u64) -> Option<&Replication> {
+        self.leader()?.told.replication.iter().find(|replication| replication.id == id)
+    }
+
+    /// Returns why a member's client URL failed.
+    pub fn miss(&self, member: &Member) -> Option<&Miss> {
+        self.failed.iter().find(|miss| member.client_urls.contains(&miss.endpoint))
+    }
+
+    /// Returns whether a member rejected the login because it is a learner, which proves that it runs.
+    pub fn rejects_logins(&self, member: &Member) -> bool {
+        self.miss(member).is_some_and(|miss| miss.error.is(Etcd::NotSupportedForLearner))
+    }
+
+    /// Returns a member's name and ID, for use in a sentence.
+    pub fn name(&self, id: u64) -> String {
+        let mut known = self.answered.iter().flat_map(|visit| &visit.told.members);
+        match known.find(|member| member.id == id && !member.name.is_empty()) {
+            Some(member) => format!("{} ({id:x})", member.name),
+            None => format!("{id:x}"),
+        }
+    }
+
+    /// Returns the names and IDs of several members.
+    pub fn names(&self, ids: impl IntoIterator<Item = u64>) -> String {
+        list(ids.into_iter().map(|id| self.name(id)))
+    }
+
+    /// Returns the names of the members that have an alarm, if any has. This needs no quorum.
+    pub fn alarmed(&self, alarm: &str) -> Option<String> {
+        let name = |text: &String| {
+            let mut words = text.split_whitespace();
+            let id = words.find_map(|word| word.strip_prefix("memberID:")?.parse().ok());
+            id.map_or("the cluster".to_owned(), |id| self.name(id))
+        };
+        let raised = self.answered.first()?.status.errors.iter().filter(|it| it.contains(alarm));
+        Some(list(raised.map(name))).filter(|names| !names.is_empty())
+    }
+
+    /// Returns the endpoints of the members that serve requests and that `keep` accepts.
+    pub fn serving(&self, keep: impl Fn(&Visit) -> bool) -> Vec<String> {
+        let serving = self.of_members().filter(|visit| visit.serves && keep(visit));
+        let mut endpoints: Vec<_> = serving.map(|visit| visit.endpoint.clone()).collect();
+        endpoints.sort();
+        endpoints
+    }
+
+    /// Returns the endpoints for a remedy: those of the doctor that serve requests, or else those of
+    /// the other members that do.
+    fn endpoints(&self, except: Option<u64>) -> Vec<String> {
+        let works = |id| Some(id) != except && self.of_members().any(|it| it.id == id && it.serves);
+        let mut given = self.commands.endpoints.clone();
+        given.retain(|endpoint| self.reached.iter().any(|(at, id)| at == endpoint && works(*id)));
+        let choices = [given, self.serving(|visit| works(visit.id))];
+        let found = choices.into_iter().find(|endpoints| !endpoints.is_empty());
+        found.unwrap_or_else(|| self.commands.endpoints.clone())
+    }
+
+    /// Returns a complete etcdctl command, in backticks.
+    pub fn etcdctl(&self, arguments: &str) -> String {
+        self.commands.etcdctl(arguments, &self.endpoints(None), &[])
+    }
+
+    /// Returns a complete etcdctl command whose duration depends on the size of the backend.
+    pub fn slow_etcdctl(&self, arguments: &str) -> String {
+        self.commands.etcdctl(arguments, &self.endpoints(None), &[LONG_TIMEOUT])
+    }
+
+    /// Returns the command that removes a member, through the other members.
+    pub fn removal(&self, id: u64) -> String {
+        self.commands.etcdctl(&format!("member remove {id:x}"), &self.endpoints(Some(id)), &[])
+    }
+
+    /// Returns the command that promotes a learner. It goes to the leader, because a follower does not
+    /// forward the identity in a client certificate.
+    pub fn promotion(&self, id: u64) -> String {
+        let leader = self.leader().map(|leader| vec![leader.endpoint.clone()]);
+        let endpoints = leader.unwrap_or_else(|| self.endpoints(None));
+        self.commands.etcdctl(&format!("member promote {id:x}"), &endpoints, &[])
+    }
+
+    /// Returns the steps that replace a member's data with that of the members at `sources`.
+    pub fn rebuild(&self, visit: &Visit, sources: &[String]) -> String {
+        let name = self.name(visit.id);
+        match visit.etcdutl("rebuild", &self.commands.rebuild_flags(sources)) {
+            Some(command) => format!("stop {name}, run {command} on its host, and start it again"),
+            None if visit.told.setup.is_some() => AS_ROOT.to_owned(),
+            None => format!(
+                "run {}, and add {name} again with an empty data directory",
+                self.removal(visit.id)
+            ),
+        }
+    }
+}
+
+/// The remedy if the real one needs a data directory, which members disclose only to root.
+pub(super) const AS_ROOT: &str = "run the doctor as a user with the root role to get the command";
+
+/// Describes why a call failed.
+pub fn cause(error: &Error) -> String {
+    match error {
+        Error::DeadlineExceeded { connecting: Some(why) } => {
+            let why = why.rsplit("Error while dialing: ").next().unwrap_or(why);
+            why.rsplit("desc = ").next().unwrap_or(why).trim_matches('"').to_owned()
+        }
+        Error::DeadlineExceeded { connecting: None } => "the request timed out".to_owned(),
+        other => other.message(),
+    }
+}
