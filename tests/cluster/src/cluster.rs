@@ -155,6 +155,7 @@ impl Cluster {
             (None, true) => Network::wired(slots, options.seed)?,
             (None, false) => Network::loopback(slots)?,
         };
+        crate::process::start_spawner();
         let network = Arc::new(network);
         let inner = network.clone();
         network.run(move || async move {

@@ -138,10 +138,15 @@ pub fn ended_in_order(status: ExitStatus) -> bool {
 
 type Order = (Program, mpsc::Sender<Result<Child>>);
 
-/// Has the one thread start a program.
-fn spawner(program: Program) -> Result<Child> {
+/// Creates the thread that starts all children. A child without a namespace of its own inherits the network
+/// of that thread, so call this before entering another namespace.
+pub(crate) fn start_spawner() {
+    orders();
+}
+
+fn orders() -> &'static Mutex<mpsc::Sender<Order>> {
     static ORDERS: OnceLock<Mutex<mpsc::Sender<Order>>> = OnceLock::new();
-    let orders = ORDERS.get_or_init(|| {
+    ORDERS.get_or_init(|| {
         let (sender, receiver) = mpsc::channel::<Order>();
         std::thread::spawn(move || {
             for (program, reply) in receiver {
@@ -150,9 +155,13 @@ fn spawner(program: Program) -> Result<Child> {
             }
         });
         Mutex::new(sender)
-    });
+    })
+}
+
+/// Has the one thread start a program.
+fn spawner(program: Program) -> Result<Child> {
     let (reply, answer) = mpsc::channel();
-    let orders = orders.lock().unwrap_or_else(PoisonError::into_inner);
+    let orders = orders().lock().unwrap_or_else(PoisonError::into_inner);
     orders.send((program, reply)).context("the starting thread is gone")?;
     drop(orders);
     answer.recv().context("the starting thread is gone")?
