@@ -17,6 +17,7 @@ const CHECKERS: &[(&str, &str)] = &[
     ("a recovery failed", "recovery: the new cluster works"),
     ("at the cost of the quorum", "self-healing: quorum is preserved"),
     ("still waits for compaction", "liveness: compactions release their waiters"),
+    ("before it has finished", "compaction: durable when reported"),
     ("the quota counts", "quota: at most the size of etcd's file"),
     ("a snapshot is not installed", "snapshot transfer"),
     ("not linearizable", "linearizability: real-time order"),
