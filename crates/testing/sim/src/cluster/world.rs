@@ -20,10 +20,7 @@ mod watchers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::{
-    backup::{Backup, Errand, Incident},
-    operator::Operator,
-};
+use self::backup::{Backup, Errand, Incident};
 use ::backup::shipper::Answer;
 use api::{
     etcdserverpb::InternalRaftRequest,
@@ -229,4 +226,13 @@ struct Priorities {
     seed: u64,
     /// When each member last yielded.
     yielded_us: BTreeMap<u64, u64>,
+}
+
+/// What the operator remembers.
+#[derive(Default)]
+struct Operator {
+    has_set_up: bool,
+    compacted_us: u64,
+    /// The members whose removal from a cluster of two voters was requested.
+    halved: Vec<u64>,
 }

@@ -1,3 +1,5 @@
+//! Which received databases stay, and what a failed transfer or a power loss leaves.
+
 use api::ids::Term;
 use backend::{image::Image, mem::MemBackend};
 use vfs::{

@@ -15,15 +15,6 @@ use crate::{cluster::member::Live, requests};
 /// The interval between the operator's turns.
 const TURN_US: u64 = 200_000;
 
-/// What the operator remembers.
-#[derive(Default)]
-pub(super) struct Operator {
-    has_set_up: bool,
-    compacted_us: u64,
-    /// The members whose removal from a cluster of two voters was requested.
-    pub(super) halved: Vec<u64>,
-}
-
 impl World {
     pub(super) fn operator_acts(&mut self) -> Result<(), String> {
         if self.quiet {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::ids::{MemberId, RaftIndex};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
-use super::{Event, Report, Slot, World, backup::Backup, member_of, operator::Operator};
+use super::{Event, Operator, Report, Slot, World, backup::Backup, member_of};
 use crate::cluster::{
     CLUSTER,
     client::{Client, LOCK_LEASES},
