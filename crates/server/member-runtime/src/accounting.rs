@@ -5,7 +5,6 @@ use api::{
     ids::LeaseId,
 };
 use apply::{Response, Shared};
-use auth::Identity;
 use bytes::Bytes;
 
 use crate::{
@@ -34,8 +33,8 @@ impl Observers {
     pub(crate) fn proposing(
         &self,
         shared: &Shared,
-        who: &Identity,
         proposal: &Proposal,
+        permit: impl FnOnce(&[u8]) -> Result<(), Failure>,
     ) -> Result<Option<Box<Reserved<'_>>>, Failure> {
         self.audit().note(|details| match proposal {
             Proposal::Put(put) => details.keys.push(key_use("put", &put.key, &Bytes::new())),
@@ -46,7 +45,7 @@ impl Observers {
             Proposal::Other(request) => subjects::of_other(request, details),
         });
         self.audit().admit_proposal()?;
-        let reserved = self.usage().admit(shared, who, proposal)?;
+        let reserved = self.usage().admit(shared, proposal, permit)?;
         self.audit().note(|details| details.is_proposed = true);
         Ok(reserved)
     }

@@ -260,7 +260,9 @@ impl Proposer {
         proposal: Proposal,
         as_leader_of: Option<Term>,
     ) -> Result<Sent<'_>, Failure> {
-        let _reserved = self.observers.proposing(self.status.shared(), &who, &proposal)?;
+        let shared = self.status.shared();
+        let permit = |key: &[u8]| Ok(shared.auth().check_write_key(&who, key)?);
+        let _reserved = self.observers.proposing(shared, &proposal, permit)?;
         let (id, kind) = (self.next_id(), proposal.kind());
         let header = RequestHeader { id, username: who.user, auth_revision: who.revision };
         let data = proposal.encode(header, self.status.limits().request_bytes_max);

@@ -34,9 +34,9 @@ pub use index::KeyMeta;
 pub use meter::{Meter, SELECTED_KEY_BYTES};
 pub use query::{RangeAnswer, RangeQuery, SortOrder, SortTarget};
 pub use recent::RecentLimits;
-pub use sizes::{Listing, Size, Sizes};
+pub use sizes::{Listing, Size, SizeStep, Sizes};
 pub use store::{
     CheckpointStep, Checkpointer, Compaction, CompactionStep, Deleted, HashKv, Opened, Pin,
-    Replaced, SizeStep, Stats, Store, WriteTxn, revision_of,
+    Replaced, Stats, Store, WriteTxn, revision_of,
 };
 pub use threads::Threads;

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 
 use api::{error::Error, etcdserverpb::PutRequest, range::KeyRange};
 use apply::Shared;
-use auth::Identity;
 use bytes::Bytes;
 use mvcc::RangeQuery;
 use parking_lot::Mutex;
@@ -56,11 +55,12 @@ fn bytes_of(shared: &Shared, put: &PutRequest) -> u64 {
 
 impl Usage {
     /// Rejects a proposal whose puts would exceed a quota. Of a transaction, the larger branch counts.
+    /// `permit` checks whether the caller may write a key.
     pub(crate) fn admit(
         &self,
         shared: &Shared,
-        who: &Identity,
         proposal: &Proposal,
+        permit: impl FnOnce(&[u8]) -> Result<(), Failure>,
     ) -> Result<Option<Box<Reserved<'_>>>, Failure> {
         let branches = match proposal {
             Proposal::Put(put) if self.has_quotas(shared) => [vec![put], Vec::new()],
@@ -88,7 +88,7 @@ impl Usage {
         if let Some((charge, ((_, prefix), _))) = exceeded {
             drop(in_flight);
             // A user who may not write there learns nothing about the prefix, and causes no warning.
-            shared.auth().check_write_key(who, charge.key)?;
+            permit(charge.key)?;
             self.note_rejection(prefix);
             return Err(Error::NoSpace.into());
         }

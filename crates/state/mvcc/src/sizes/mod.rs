@@ -16,6 +16,24 @@ pub(crate) use table::Change;
 use table::Table;
 pub use table::{Listing, Size};
 
+/// What a step of the background count did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SizeStep {
+    /// The count needs more steps.
+    Advanced,
+    /// Nothing, because the backend does not have all revisions that are to be counted yet.
+    Blocked,
+    /// No count is in progress any more.
+    Done,
+}
+
+/// A version of a key.
+pub(crate) struct Stored {
+    pub(crate) key: Vec<u8>,
+    pub(crate) revision: Revision,
+    pub(crate) deleted: bool,
+}
+
 /// The sizes of all versions that were counted so far.
 #[derive(Debug)]
 pub(crate) struct Ledger {

@@ -24,12 +24,12 @@ use parking_lot::{Mutex, RwLockWriteGuard};
 use super::{
     Store,
     hash::{HashKv, Hasher, Kept, REMEMBERED_MAX},
-    sizes::Stored,
 };
 use crate::{
     ReadError,
     checkpoint::removals,
     runs::{Merge, Runs},
+    sizes::Stored,
 };
 
 /// Locks of the index taken in one step: about a million keys when nothing is to be removed.

@@ -38,7 +38,6 @@ pub use hash::HashKv;
 pub use newest::revision_of;
 pub use pins::Pin;
 pub use replace::Replaced;
-pub use sizes::SizeStep;
 pub use write::{Deleted, WriteTxn};
 
 /// About how many keys of the index are shared with a reader at a time.

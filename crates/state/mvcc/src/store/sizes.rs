@@ -24,30 +24,12 @@ use bytes::Bytes;
 use prost::encoding::encoded_len_varint;
 
 use super::Store;
-use crate::sizes::{Change, Sizes};
+use crate::sizes::{Change, SizeStep, Sizes, Stored};
 
 /// The size of bbolt's header for each row, which the backend quota counts too.
 const ELEMENT_BYTES: usize = 16;
 /// A step of the count ends once it has read this many bytes.
 const STEP_BYTES_MAX: usize = 2 << 20;
-
-/// What a step of the background count did.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SizeStep {
-    /// The count needs more steps.
-    Advanced,
-    /// Nothing, because the backend does not have all revisions that are to be counted yet.
-    Blocked,
-    /// No count is in progress any more.
-    Done,
-}
-
-/// A version of a key.
-pub(super) struct Stored {
-    pub(super) key: Vec<u8>,
-    pub(super) revision: Revision,
-    pub(super) deleted: bool,
-}
 
 impl Stored {
     /// Reads the size of its row. Returns `None` if the row is corrupt or missing.
