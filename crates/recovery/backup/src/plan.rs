@@ -147,13 +147,14 @@ impl Contents {
     /// Plans from the newest full backup that is not later than the target.
     fn plan(&self, timeline: History, target: Target) -> Option<Plan> {
         let is_usable = |base: &Base| match target {
-            Target::Time(time_ms) if base.time_ms == time_ms => true,
             Target::Time(time_ms) => {
                 base.time_ms < time_ms && (!self.is_backdated(base) || self.precedes(base, time_ms))
             }
             _ => target.is_at_or_after(&Point::of_base(timeline, base)),
         };
-        let (base, _) = self.bases.iter().rfind(|(base, _)| is_usable(base))?;
+        // A listed time names its full backup, even if the clock was ahead and later ones are dated earlier.
+        let listed = self.bases.keys().rfind(|base| target == Target::Time(base.time_ms));
+        let base = listed.or_else(|| self.bases.keys().rfind(|base| is_usable(base)))?;
         if target != Target::Revision(base.revision) {
             return Some(self.plan_from(timeline, *base, target));
         }

@@ -71,7 +71,11 @@ async fn api(
         Method::GET => false,
         Method::POST => true,
         _ => {
-            return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "invalid", "Use GET or POST."));
+            return Err(Refusal::new(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "invalid",
+                "Use GET or POST.",
+            ));
         }
     };
     let given = head.headers.get("x-csrf-token").map_or(&b""[..], |token| token.as_bytes());

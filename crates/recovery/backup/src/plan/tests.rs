@@ -305,3 +305,12 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_full_backup_from_a_clock_that_was_ahead_is_found_by_its_time() {
+    let mut catalog = catalog(&[(1, &[20], &[(11, 30)])]);
+    let ahead = Base { time_ms: 900_000, ..base(10) };
+    catalog.histories.get_mut(&history(1)).unwrap().bases.insert(ahead, 10);
+    let plan = catalog.plan(Target::Time(ahead.time_ms), None).unwrap();
+    assert_eq!((plan.base, plan.is_reached), (ahead, true));
+}
