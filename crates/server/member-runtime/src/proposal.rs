@@ -166,6 +166,10 @@ pub async fn expire_waits(proposer: Arc<Proposer>, clients: Arc<Clients>) {
         let now_ms = proposer.status.clock().now_ms();
         proposer.waiters.expire(now_ms);
         clients.sweep(now_ms);
+        let progress = proposer.status.progress();
+        if progress.leader() != MemberId(0) {
+            clients.begin_term(progress.term().0);
+        }
     }
 }
 

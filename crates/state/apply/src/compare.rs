@@ -10,7 +10,11 @@ use api::{
     kv::KeyValue,
     range::KeyRange,
 };
-use mvcc::ReadError;
+use mvcc::{RangeAnswer, RangeQuery, ReadError};
+
+/// The number of keys that a comparison holds at a time, with and without their values.
+const PAGE_VALUES: i64 = 32;
+const PAGE_KEYS: i64 = 1000;
 
 /// The store as it is before a transaction.
 pub(crate) trait Before {
@@ -28,6 +32,28 @@ pub(crate) trait Before {
 
     /// Whether the key exists.
     fn has_key(&self, key: &[u8]) -> bool;
+}
+
+/// Implements [`Before::all_keys`] by reading `query` page by page.
+pub(crate) fn all_in_pages(
+    mut query: RangeQuery,
+    read: impl Fn(&RangeQuery) -> Result<RangeAnswer, ReadError>,
+    test: &mut dyn FnMut(&KeyValue) -> bool,
+) -> Result<bool, ReadError> {
+    query.limit = if query.keys_only { PAGE_KEYS } else { PAGE_VALUES };
+    query.uncounted = true;
+    loop {
+        let page = read(&query)?;
+        for raw in &page.kvs {
+            if !test(&raw.decode().expect("the store holds encoded key-values only")) {
+                return Ok(false);
+            }
+        }
+        match page.kvs.last() {
+            Some(last) if page.more => query.continue_after(last),
+            _ => return Ok(true),
+        }
+    }
 }
 
 /// Whether all guards hold.

@@ -164,7 +164,7 @@ fn stored(txn: &WriteTxn<'_>, revision: Revision) -> Result<RawKeyValue, ReadErr
 ///
 /// # Panics
 /// If the value cannot be read, because this member would otherwise diverge from the others.
-pub(crate) fn value_at(txn: &WriteTxn<'_>, revision: Revision) -> Bytes {
+fn value_at(txn: &WriteTxn<'_>, revision: Revision) -> Bytes {
     let kv = stored(txn, revision);
     let kv = kv.unwrap_or_else(|error| panic!("apply: a write depends on what is lost: {error}"));
     kv.decode().expect("the store holds encoded key-values only").value

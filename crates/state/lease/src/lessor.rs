@@ -343,6 +343,11 @@ impl Lessor {
         })
     }
 
+    /// Returns the number of keys that are attached to a lease, or 0 if it does not exist.
+    pub fn key_count(&self, id: LeaseId) -> usize {
+        self.leases.get(&id).map_or(0, |lease| lease.keys.len())
+    }
+
     /// The keys attached to a lease, in ascending order.
     pub fn keys(&self, id: LeaseId) -> Option<Vec<Bytes>> {
         Some(self.leases.get(&id)?.keys.iter().cloned().collect())

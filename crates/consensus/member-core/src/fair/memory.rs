@@ -6,18 +6,18 @@
 
 /// The memory that any connection may hold, even if the budget is exhausted.
 const GUARANTEED_BYTES: usize = 64 << 10;
-/// The same for lease renewals and health checks.
-const GUARANTEED_URGENT_BYTES: usize = 1 << 20;
 /// A need up to this size is still met when larger ones of the same connection are not.
 pub const SMALL_BYTES: usize = 32 << 10;
 
 /// The purpose of memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// A lease renewal or a health check.
+    /// A lease renewal or a health check. These may exceed the budget by a sixteenth.
     Urgent,
     /// A request, a response, or the next events of a watch stream.
     Ordinary,
+    /// A watcher or an open stream, which may last forever without stalling.
+    Lasting,
     /// More events for a watch stream that has not sent the previous ones. They can be read from
     /// history later, so they get only the first half of the budget.
     Backlog,
@@ -39,13 +39,18 @@ pub struct Usage {
 impl Usage {
     /// Returns whether the connection may take `bytes`.
     pub fn allows(&self, bytes: usize, need: Need) -> bool {
-        let is_urgent = need == Need::Urgent;
-        if self.connection <= if is_urgent { GUARANTEED_URGENT_BYTES } else { GUARANTEED_BYTES } {
+        if self.connection <= GUARANTEED_BYTES {
             return true;
         }
         let free = self.limit.saturating_sub(self.total);
         if need == Need::Backlog && free < self.limit / 2 {
             return false;
+        }
+        if need == Need::Urgent {
+            return self.total <= self.limit.saturating_add(self.limit / 16);
+        }
+        if need == Need::Lasting {
+            return self.connection / 2 < free && self.client / 3 < free;
         }
         if bytes <= SMALL_BYTES {
             return self.connection / 64 < free;
@@ -60,8 +65,8 @@ pub fn response_max(limit: usize) -> usize {
     limit / 4 * 3
 }
 
-/// Chooses the connections to close when others lack memory. `stalled` has the memory of each connection
-/// that has stopped reading or sending. The largest are closed until an eighth of the budget is freed.
+/// Chooses the connections to close when others lack memory. `stalled` has the memory that each connection
+/// holds because it has stopped reading or sending. The largest are closed until an eighth of the budget is freed.
 pub fn to_close<T>(limit: usize, mut stalled: Vec<(usize, T)>) -> Vec<T> {
     stalled.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
     let mut freed = 0;
@@ -97,8 +102,9 @@ mod tests {
     #[test]
     fn an_exhausted_budget_still_serves_small_connections_and_renewals() {
         assert!(usage(200 * MIB, 200 * MIB, 8192).allows(8192, Need::Ordinary));
-        assert!(!usage(200 * MIB, 200 * MIB, MIB).allows(8192, Need::Ordinary));
-        assert!(usage(200 * MIB, 200 * MIB, MIB).allows(8192, Need::Urgent));
+        assert!(!usage(101 * MIB, 101 * MIB, 90 * MIB).allows(8192, Need::Ordinary));
+        assert!(usage(101 * MIB, 101 * MIB, 90 * MIB).allows(8192, Need::Urgent));
+        assert!(!usage(70 * MIB, 70 * MIB, 70 * MIB).allows(512, Need::Lasting));
     }
 
     #[test]

@@ -24,6 +24,9 @@ use tokio::sync::oneshot;
 
 use super::clients::{Client, Connection};
 
+/// The number of Raft terms whose requests are counted apart.
+const TERMS: usize = 4;
+
 /// The resource that a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Queue {
@@ -38,7 +41,9 @@ pub enum Queue {
 /// One queue and the requests that it has let through.
 pub(super) struct Gate {
     window: AtomicU64,
-    running: [AtomicU64; 3],
+    /// The Raft term, and the cost in each lane of the requests that started in each of the last terms.
+    term: AtomicU64,
+    running: [[AtomicU64; 3]; TERMS],
     has_waiting: AtomicBool,
     waiting: Mutex<FairQueue<(oneshot::Sender<Turn>, Turn)>>,
     /// The latency of the last write that ran alone, in microseconds.
@@ -49,6 +54,7 @@ impl Gate {
     pub(super) fn new(window: u64) -> Gate {
         Gate {
             window: AtomicU64::new(window),
+            term: AtomicU64::new(0),
             running: Default::default(),
             has_waiting: AtomicBool::new(false),
             waiting: Mutex::default(),
@@ -56,10 +62,28 @@ impl Gate {
         }
     }
 
+    /// Counts only the requests that start from now on, if `term` is new.
+    pub(super) fn begin_term(&self, term: u64) {
+        if self.term.swap(term, SeqCst) != term {
+            self.dispatch();
+        }
+    }
+
+    fn slot(&self) -> usize {
+        self.term.load(SeqCst) as usize % TERMS
+    }
+
+    /// Counts a request as running, and returns where.
+    fn start(&self, lane: Lane, cost: u64) -> (usize, Lane) {
+        let slot = self.slot();
+        self.running[slot][lane as usize].fetch_add(cost, SeqCst);
+        (slot, lane)
+    }
+
     fn load(&self) -> Load {
         Load {
             window: self.window.load(Relaxed),
-            running: self.running.each_ref().map(|cost| cost.load(SeqCst)),
+            running: self.running[self.slot()].each_ref().map(|cost| cost.load(SeqCst)),
             has_waiting: self.has_waiting.load(SeqCst),
         }
     }
@@ -75,8 +99,7 @@ impl Gate {
             && let Some((sender, mut turn)) = waiting.pop()
         {
             if !sender.is_closed() {
-                self.running[Lane::Ordinary as usize].fetch_add(turn.cost, SeqCst);
-                turn.lane = Some(Lane::Ordinary);
+                turn.lane = Some(self.start(Lane::Ordinary, turn.cost));
             }
             started.push((sender, turn));
         }
@@ -94,8 +117,8 @@ impl Gate {
 pub struct Turn {
     connection: Arc<Connection>,
     queue: Queue,
-    /// The lane in which the request runs, or `None` until it has started.
-    lane: Option<Lane>,
+    /// The term and the lane in which the request runs, or `None` until it has started.
+    lane: Option<(usize, Lane)>,
     cost: u64,
     /// Whether nothing else was running when the request started.
     is_alone: bool,
@@ -113,10 +136,7 @@ impl Turn {
         let gate = &connection.clients.gates.as_ref()?[queue as usize];
         let outstanding = connection.outstanding[queue as usize].fetch_add(cost, Relaxed) + cost;
         let load = gate.load();
-        let lane = load.lane(outstanding, is_urgent);
-        if let Some(lane) = lane {
-            gate.running[lane as usize].fetch_add(cost, SeqCst);
-        }
+        let lane = load.lane(outstanding, is_urgent).map(|lane| gate.start(lane, cost));
         let is_alone = load.running == [0; 3];
         Some(Turn { connection: connection.clone(), queue, lane, cost, is_alone })
     }
@@ -160,9 +180,9 @@ impl Turn {
         let cost = cost.min(self.cost);
         self.cost -= cost;
         self.connection.outstanding[self.queue as usize].fetch_sub(cost, Relaxed);
-        let Some(lane) = self.lane else { return };
+        let Some((slot, lane)) = self.lane else { return };
         let gate = gate(&self.connection, self.queue);
-        gate.running[lane as usize].fetch_sub(cost, SeqCst);
+        gate.running[slot][lane as usize].fetch_sub(cost, SeqCst);
         if gate.has_waiting.load(SeqCst) && gate.load().has_room() {
             gate.dispatch();
         }
@@ -224,6 +244,19 @@ mod tests {
         drop((&mut backlog[0]).now_or_never().unwrap());
         let _turn = large.now_or_never().unwrap();
         assert!((&mut backlog[1]).now_or_never().is_none());
+    }
+
+    #[test]
+    fn writes_of_an_earlier_term_do_not_hold_back_new_ones() {
+        let clients = Arc::new(Clients::default());
+        let connection = connect(&clients, "a");
+        let lost = enter(&connection, LARGE).now_or_never().unwrap();
+        let mut next = Box::pin(enter(&connection, LARGE));
+        assert!((&mut next).now_or_never().is_none());
+        clients.begin_term(1);
+        let _running = next.now_or_never().unwrap();
+        drop(lost);
+        assert!(enter(&connection, LARGE).now_or_never().is_none());
     }
 
     #[test]

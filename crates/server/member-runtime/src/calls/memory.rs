@@ -37,15 +37,15 @@ pub(super) struct Budget {
     /// The memory in use, in units. It may be negative for a moment, because two threads can report the
     /// changes of one connection in either order.
     used: AtomicIsize,
-    /// Whether anyone has lacked memory since the last sweep.
-    is_short: AtomicBool,
+    /// The least memory held by a connection that has lacked more since the last sweep, or `usize::MAX`.
+    least_refused: AtomicUsize,
     second: AtomicUsize,
 }
 
 impl Budget {
     pub(super) fn new(limit: usize) -> Budget {
         let (used, second) = (AtomicIsize::new(0), AtomicUsize::new(0));
-        Budget { limit, used, is_short: AtomicBool::new(false), second }
+        Budget { limit, used, least_refused: AtomicUsize::new(usize::MAX), second }
     }
 }
 
@@ -154,7 +154,7 @@ impl Connection {
         };
         let allows = usage.allows(size, need);
         if !allows && need != Need::Backlog {
-            budget.is_short.store(true, Relaxed);
+            budget.least_refused.fetch_min(self.held(), Relaxed);
         }
         allows
     }
@@ -191,23 +191,37 @@ impl Connection {
         }
     }
 
-    fn is_stalled(&self, second: usize) -> bool {
+    /// Estimates the memory that stalled streams hold. The events that queue behind a stalled frame have
+    /// no age, so each stalled byte stands for up to sixteen.
+    fn stalled_bytes(&self, second: usize) -> usize {
         let of_age = |age| &self.account.by_second[(second + AGES - age) % AGES];
-        (STALLED_AGE..AGES).any(|age| of_age(age).load(Relaxed) > 0)
+        let stalled: usize = (STALLED_AGE..AGES).map(|age| of_age(age).load(Relaxed)).sum();
+        self.held().min(stalled.saturating_mul(16))
     }
 }
 
 impl Clients {
+    /// Stops counting the writes that were in flight before `term`. Those that were lost with the
+    /// previous leader would otherwise hold their turns until they time out.
+    pub(crate) fn begin_term(&self, term: u64) {
+        if let Some([writes, long_writes, _reads]) = &self.gates {
+            writes.begin_term(term);
+            long_writes.begin_term(term);
+        }
+    }
+
     /// Advances the ages, and closes stalled connections if anyone has lacked memory since the last call.
     pub(crate) fn sweep(&self, now_ms: u64) {
         let (budget, second) = (&self.budget, (now_ms / 1000) as usize);
         budget.second.store(second, Relaxed);
         self.metrics.memory_used.set(bytes(&budget.used) as i64);
-        if !budget.is_short.swap(false, Relaxed) {
+        let least_refused = budget.least_refused.swap(usize::MAX, Relaxed);
+        if least_refused == usize::MAX {
             return;
         }
-        let stalled = self.connections().into_iter().filter(|open| open.is_stalled(second));
-        let stalled = stalled.map(|connection| (connection.held(), connection)).collect();
+        // A connection is closed only for the sake of a smaller one.
+        let stalled = self.connections().into_iter().map(|open| (open.stalled_bytes(second), open));
+        let stalled = stalled.filter(|(bytes, _)| *bytes > least_refused).collect();
         for connection in to_close(budget.limit, stalled) {
             if connection.account.is_evicted.swap(true, std::sync::atomic::Ordering::SeqCst) {
                 continue;
@@ -259,8 +273,11 @@ impl Reservation {
         }
     }
 
-    /// Notes whether only the client can free this memory. Its age starts again from zero.
+    /// Notes whether only the client can free this memory. It keeps its age for as long as that is so.
     pub fn set_waits_for_client(&mut self, waits: bool) {
+        if waits == self.since.is_some() {
+            return;
+        }
         let bytes = self.bytes;
         self.count(0);
         self.since =
@@ -310,6 +327,6 @@ mod tests {
         assert_eq!([&stalled, &busy, &other].map(|open| is_evicted(open)), [true, false, false]);
         drop(held);
         assert_eq!((bytes(&clients.budget.used), stalled.held()), (0, 0));
-        assert!(!stalled.is_stalled(5));
+        assert_eq!(stalled.stalled_bytes(5), 0);
     }
 }

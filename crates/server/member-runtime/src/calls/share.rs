@@ -1,8 +1,13 @@
 //! The resources that a long response holds from when it is read until it has been sent.
 
+use std::time::{Duration, Instant};
+
 use executor::LongAnswer;
 
 use super::{gate::Turn, memory::Reservation};
+
+/// A response keeps its turn for at most this time and four times its cost, however slowly it is read.
+const SENDING_MIN: Duration = Duration::from_millis(100);
 
 /// The way in which a call's response is encoded, which determines how much memory it needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,13 +34,19 @@ impl Encoding {
 /// The memory of a response, its turn in the queue of long reads, and its connection's place on a
 /// background thread.
 pub struct Share {
-    pub(crate) memory: Reservation,
+    memory: Reservation,
     /// Further long reads wait for this, so that responses are not read faster than they are sent.
     pub(crate) turn: Option<Turn>,
-    pub(crate) long: Option<LongAnswer>,
+    turn_until: Instant,
+    long: Option<LongAnswer>,
 }
 
 impl Share {
+    pub(crate) fn new(memory: Reservation, turn: Option<Turn>, long: Option<LongAnswer>) -> Share {
+        let cost = Duration::from_micros(turn.as_ref().map_or(0, Turn::cost));
+        Share { memory, turn, turn_until: Instant::now() + SENDING_MIN + 4 * cost, long }
+    }
+
     /// Releases the part that belongs to `bytes` of the `unsent` bytes of the response.
     pub fn sent(&mut self, bytes: usize, unsent: usize) {
         let part = |whole: u64| {
@@ -43,6 +54,10 @@ impl Share {
         };
         let held = self.memory.bytes();
         self.memory.shrink_to(held - part(held as u64) as usize);
+        // The rest waits for the client from now on.
+        self.memory.set_waits_for_client(false);
+        self.memory.set_waits_for_client(true);
+        self.turn.take_if(|_| Instant::now() > self.turn_until);
         if let Some(turn) = &mut self.turn {
             turn.release(part(turn.cost()));
         }

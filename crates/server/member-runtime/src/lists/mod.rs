@@ -198,7 +198,7 @@ impl RangeReaders {
             let Some(read) = job.read(Meter::up_to(bytes), turn).await? else { continue };
             let share = memory.zip(payer).map(|(mut memory, payer)| {
                 memory.shrink_to(read.meter.bytes() * payer.encoding.copies());
-                Share { memory, turn: read.turn, long }
+                Share::new(memory, read.turn, long)
             });
             return Ok((read.answers, share));
         }
@@ -251,7 +251,7 @@ fn keep_short(meter: &Meter) -> bool {
         let Some(memory) = call.connection().try_reserve(bytes, Need::Ordinary) else {
             return false;
         };
-        call.replace_share(Some(Share { memory, turn: None, long: None }));
+        call.replace_share(Some(Share::new(memory, None, None)));
         true
     });
     kept.unwrap_or(true)

@@ -8,9 +8,10 @@ use std::{
 use api::{
     error::Error,
     etcdserverpb::{
-        DeleteRangeRequest, TxnRequest, compare::CompareTarget, request_op::Request as Op,
+        DeleteRangeRequest, PutRequest, TxnRequest, compare::CompareTarget,
+        request_op::Request as Op,
     },
-    ids::RaftIndex,
+    ids::{LeaseId, RaftIndex},
     range::KeyRange,
 };
 use bytes::Bytes;
@@ -18,13 +19,14 @@ use member_core::fair::{
     self,
     admission::{WRITE_WINDOW_MIN, is_lease_object, is_long_write, rest_after_long_write},
 };
-use mvcc::Store;
+use mvcc::{Meter, RangeQuery};
 use prost::Message as _;
 
 use super::{Proposal, Proposer};
 use crate::{
     calls::{self, Need, Queue, Turn},
     failure::Failure,
+    member_status::MemberStatus,
 };
 
 /// The memory of one decoded operation or comparison of a transaction.
@@ -32,23 +34,28 @@ const OP_BYTES: usize = 256;
 /// The work of comparing a value and of deleting a key, in visited keys.
 const VALUE_WORK: u64 = 4;
 const DELETE_WORK: u64 = 8;
-/// The number of ranges of one request whose keys are counted. Further ones are assumed to be as large
-/// as the largest of those.
-const COUNTED_MAX: usize = 32;
+/// The bytes of stored values that take as long to read as one key takes to visit.
+const BYTES_PER_KEY: usize = 200;
+/// The ranges and values that are looked up for one request, and the bytes that may be read for that.
+/// Further ones are assumed to be as large as they can be.
+const LOOKUPS_MAX: usize = 256;
+const LOOKUP_BYTES_MAX: usize = 4 << 20;
 /// A write below this cost says how fast the cluster is, and is not worth holding back.
 const SMALL_COST: u64 = WRITE_WINDOW_MIN / 32;
 /// The interval at which a large write checks whether the backend has caught up.
 const BACKEND_POLL: Duration = Duration::from_millis(2);
 
 /// The estimated size of a write.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(crate) struct Demand {
     bytes: usize,
     operations: usize,
     /// The work on ranges that must be done in log order, in visited keys.
     keys: u64,
-    /// The number of counted ranges, and the keys in the largest.
-    counted: (usize, u64),
+    lookups: usize,
+    lookup_bytes: usize,
+    /// Whether the write takes no turn at all.
+    is_exempt: bool,
     is_urgent: bool,
 }
 
@@ -58,63 +65,97 @@ impl Demand {
         Demand { bytes, ..Demand::default() }
     }
 
-    fn of(proposal: &Proposal, store: &Store) -> Demand {
+    fn of(proposal: &Proposal, member: &MemberStatus) -> Demand {
         let mut demand = Demand::default();
         match proposal {
             Proposal::Put(put) => {
-                demand.bytes = put.key.len() + put.value.len();
+                demand.add_put(put, member);
                 demand.is_urgent = is_lease_object(&put.key, demand.bytes);
             }
-            Proposal::DeleteRange(delete) => demand.add_deletion(delete, store),
+            Proposal::DeleteRange(delete) => demand.add_deletion(delete, member),
             Proposal::Txn(txn) => {
-                demand.add_txn(txn, store);
+                demand.add_txn(txn, member);
                 // Kubernetes compares the revision of the one object that it writes.
-                demand.is_urgent = matches!(&txn.compare[..], [only]
-                    if demand.keys == 0 && is_lease_object(&only.key, demand.bytes));
+                if let ([compare], [only]) = (&txn.compare[..], &txn.success[..])
+                    && let Some(Op::RequestPut(put)) = &only.request
+                {
+                    demand.is_urgent = demand.keys < VALUE_WORK
+                        && put.key == compare.key
+                        && is_lease_object(&put.key, demand.bytes);
+                }
             }
             Proposal::Other(request) => {
                 demand.bytes = request.encoded_len();
-                // Health checks list the alarms, and a revocation hands a lock to its next owner.
-                demand.is_urgent = request.alarm.is_some() || request.lease_revoke.is_some();
+                // Health checks list the alarms.
+                demand.is_exempt = request.alarm.is_some();
+                if let Some(revoke) = &request.lease_revoke {
+                    let keys = member.shared().lessor().lock().key_count(LeaseId(revoke.id));
+                    demand.keys = DELETE_WORK * keys as u64;
+                }
+                // A revocation hands a lock to its next owner.
+                demand.is_urgent = (demand.is_exempt || request.lease_revoke.is_some())
+                    && !is_long_write(demand.keys);
             }
         }
         demand
     }
 
     /// Adds both branches, because the comparisons have not chosen one yet.
-    fn add_txn(&mut self, txn: &TxnRequest, store: &Store) {
+    fn add_txn(&mut self, txn: &TxnRequest, member: &MemberStatus) {
         self.operations += txn.compare.len() + txn.success.len() + txn.failure.len();
         for compare in &txn.compare {
             self.bytes += compare.encoded_len();
-            let work = if compare.target() == CompareTarget::Value { VALUE_WORK } else { 1 };
-            self.keys += work * self.keys_in(&compare.key, &compare.range_end, store);
+            let is_of_values = compare.target() == CompareTarget::Value;
+            if is_of_values && compare.range_end.is_empty() {
+                self.keys += (self.stored_bytes(&compare.key, member) / BYTES_PER_KEY) as u64;
+            }
+            let work = if is_of_values { VALUE_WORK } else { 1 };
+            self.keys += work * self.keys_in(&compare.key, &compare.range_end, member);
         }
         for op in txn.success.iter().chain(&txn.failure).filter_map(|op| op.request.as_ref()) {
             match op {
                 Op::RequestRange(range) => self.bytes += range.key.len() + range.range_end.len(),
-                Op::RequestPut(put) => self.bytes += put.key.len() + put.value.len(),
-                Op::RequestDeleteRange(delete) => self.add_deletion(delete, store),
-                Op::RequestTxn(inner) => self.add_txn(inner, store),
+                Op::RequestPut(put) => self.add_put(put, member),
+                Op::RequestDeleteRange(delete) => self.add_deletion(delete, member),
+                Op::RequestTxn(inner) => self.add_txn(inner, member),
             }
         }
     }
 
-    fn add_deletion(&mut self, delete: &DeleteRangeRequest, store: &Store) {
-        self.bytes += delete.key.len() + delete.range_end.len();
-        self.keys += DELETE_WORK * self.keys_in(&delete.key, &delete.range_end, store);
+    fn add_put(&mut self, put: &PutRequest, member: &MemberStatus) {
+        let value =
+            if put.ignore_value { self.stored_bytes(&put.key, member) } else { put.value.len() };
+        self.bytes += put.key.len() + value;
     }
 
-    fn keys_in(&mut self, key: &Bytes, end: &Bytes, store: &Store) -> u64 {
-        let (ranges, largest) = self.counted;
+    /// Returns the size of a key's current version.
+    fn stored_bytes(&mut self, key: &Bytes, member: &MemberStatus) -> usize {
+        self.lookups += 1;
+        if self.lookups > LOOKUPS_MAX || self.lookup_bytes > LOOKUP_BYTES_MAX {
+            return member.limits().request_bytes_max;
+        }
+        let (query, mut meter) =
+            (RangeQuery::new(KeyRange::Single(key.clone())), Meter::measure(usize::MAX));
+        // The state machine reports a value that cannot be read.
+        let _unreadable = member.shared().store().range_within(&query, &mut meter);
+        self.lookup_bytes += meter.peak();
+        meter.peak()
+    }
+
+    fn add_deletion(&mut self, delete: &DeleteRangeRequest, member: &MemberStatus) {
+        self.bytes += delete.key.len() + delete.range_end.len();
+        self.keys += DELETE_WORK * self.keys_in(&delete.key, &delete.range_end, member);
+    }
+
+    fn keys_in(&mut self, key: &Bytes, end: &Bytes, member: &MemberStatus) -> u64 {
         if end.is_empty() {
             return 0;
         }
-        if ranges == COUNTED_MAX {
-            return largest;
+        self.lookups += 1;
+        if self.lookups > LOOKUPS_MAX {
+            return member.shared().store().stats().keys as u64;
         }
-        let keys = store.keys_in(&KeyRange::new(key.clone(), end.clone())) as u64;
-        self.counted = (ranges + 1, largest.max(keys));
-        keys
+        member.shared().store().keys_in(&KeyRange::new(key.clone(), end.clone())) as u64
     }
 
     fn cost(&self) -> u64 {
@@ -133,7 +174,7 @@ pub(crate) struct WriteTurn {
 impl Proposer {
     /// Returns the demand of a proposal.
     pub(crate) fn demand(&self, proposal: &Proposal) -> Demand {
-        Demand::of(proposal, self.status.shared().store())
+        Demand::of(proposal, &self.status)
     }
 
     /// Reserves the memory of the current call's write, and waits until it may be proposed. Returns
@@ -145,6 +186,9 @@ impl Proposer {
             // The request and the entry that is made of it exist at the same time.
             let need = if demand.is_urgent { Need::Urgent } else { Need::Ordinary };
             call.reserve(2 * demand.bytes + OP_BYTES * demand.operations, need)?;
+            if demand.is_exempt {
+                return Ok(None);
+            }
             let queue = if is_long { Queue::LongWrite } else { Queue::Write };
             Ok::<_, Failure>(Turn::request(call.connection(), queue, cost, demand.is_urgent))
         });

@@ -59,6 +59,7 @@ const URGENT: &[&str] = &[
     "/etcdserverpb.Lease/LeaseKeepAlive",
     "/etcdserverpb.Maintenance/Status",
     "/etcdserverpb.Maintenance/Alarm",
+    "/etcdserverpb.Lease/LeaseRevoke",
     "/oxetcdpb.Usage/Top",
     "/grpc.health.v1.Health/Check",
     "/grpc.health.v1.Health/Watch",
@@ -156,7 +157,7 @@ impl Grpc {
         if let Some(encoding) = request.extensions().get::<Encoding>() {
             record.set_encoding(*encoding);
         }
-        let received = recorded::Received::new(connection, need(path), self.receive_max);
+        let received = recorded::Received::new(connection, need(path, 0), self.receive_max);
         let request = request.map(|body| received.follow(body));
         let mut work = |request, call: Option<&Call>| -> Serving<'_, _> {
             let request = metrics.requests(call, request);
@@ -200,7 +201,7 @@ impl Grpc {
         let timeout = deadline(headers(&request));
         let admitted = self.admit(path, headers(&request));
         let admitted =
-            admitted.and_then(|version| record.reserve(bytes, need(path)).map(|()| version));
+            admitted.and_then(|version| record.reserve(bytes, need(path, bytes)).map(|()| version));
         let serving: Serving<'a, A> = match admitted {
             Err(refusal) => Box::pin(ready(Err(refusal.into()))),
             Ok(version) => {
@@ -280,8 +281,17 @@ fn method_name(path: &str) -> Cow<'static, str> {
     protojson::method(path).map_or_else(|| path.to_owned().into(), |method| method.path.into())
 }
 
-fn need(path: &str) -> Need {
-    if URGENT.contains(&path) { Need::Urgent } else { Need::Ordinary }
+/// Returns the purpose of the memory that a call of `bytes` takes first. A small write may renew a
+/// Kubernetes Lease object, which is known only later, when it reserves the memory of its entry.
+fn need(path: &str, bytes: usize) -> Need {
+    let is_write = matches!(path, "/etcdserverpb.KV/Put" | "/etcdserverpb.KV/Txn");
+    if (is_write && bytes <= TONIC_BYTES) || URGENT.contains(&path) {
+        Need::Urgent
+    } else if STREAMS.contains(&path) {
+        Need::Lasting
+    } else {
+        Need::Ordinary
+    }
 }
 
 /// Compresses a response only if the request was compressed, regardless of the encodings that the

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use http::Response;
 use http_server::{grpc::PREFIX_BYTES, payload::keeping};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use member_core::fair::memory::SMALL_BYTES;
 use member_runtime::{
     calls::{Connection, Need, Record, Reservation},
     failure::Failure,
@@ -54,7 +55,11 @@ impl Messages {
                 self.left = u32::from_be_bytes(length) as usize;
                 // The size of a compressed message is not known yet.
                 let expected = if flag == 0 { self.left } else { self.left.saturating_mul(8) };
-                self.memory.grow_to(expected.min(self.receive_max), self.need)?;
+                let is_large = self.need == Need::Urgent && expected > SMALL_BYTES;
+                let need = if is_large { Need::Ordinary } else { self.need };
+                self.memory.grow_to(expected.min(self.receive_max), need)?;
+                // The age is that of the current message, however its bytes are spread over frames.
+                self.memory.set_waits_for_client(false);
             }
         }
         self.memory.set_waits_for_client(self.left > 0);

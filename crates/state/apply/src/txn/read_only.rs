@@ -16,10 +16,6 @@ use crate::{
     outcome::header,
 };
 
-/// The number of keys that a comparison holds at a time, with and without their values.
-const PAGE_VALUES: i64 = 32;
-const PAGE_KEYS: i64 = 1000;
-
 /// Runs a transaction for which [`super::is_read_only`] holds, on this thread and at the current
 /// revision. It starts again if that revision is compacted meanwhile.
 pub fn read_only(store: &Store, request: &TxnRequest) -> Result<TxnResponse, ApplyError> {
@@ -89,25 +85,12 @@ impl Before for ReadOnly<'_> {
     ) -> Result<bool, ReadError> {
         // Answers without values are made from the index, which shows no leases.
         let whole = matches!(target, Some(CompareTarget::Value | CompareTarget::Lease));
-        let mut query = RangeQuery {
+        let query = RangeQuery {
             revision: self.revision,
             keys_only: !whole,
-            limit: if whole { PAGE_VALUES } else { PAGE_KEYS },
-            uncounted: true,
             ..RangeQuery::new(range.clone())
         };
-        loop {
-            let page = self.store.range(&query)?;
-            for raw in &page.kvs {
-                if !test(&raw.decode().expect("the store holds encoded key-values only")) {
-                    return Ok(false);
-                }
-            }
-            match page.kvs.last() {
-                Some(last) if page.more => query.continue_after(last),
-                _ => return Ok(true),
-            }
-        }
+        compare::all_in_pages(query, |page| self.store.range(page), test)
     }
 
     fn check_revision(&self, revision: i64) -> Result<(), ReadError> {

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use super::{Plan, next};
 use crate::{
     ApplyError, Response, Shared,
-    compare::Before,
+    compare::{self, Before},
     deferred::Reads,
     kv,
     outcome::{Effects, header},
@@ -58,16 +58,19 @@ impl Before for Unchanged<'_, '_> {
         target: Option<CompareTarget>,
         test: &mut dyn FnMut(&KeyValue) -> bool,
     ) -> Result<bool, ReadError> {
+        if target == Some(CompareTarget::Value) {
+            let query = RangeQuery::new(range.clone());
+            // This member would diverge from the others if it continued without the value.
+            let all = compare::all_in_pages(query, |page| self.0.range(page), test);
+            return Ok(all.unwrap_or_else(|error| {
+                panic!("apply: a write depends on what is lost: {error}")
+            }));
+        }
         Ok(self.0.all_current(range, |meta| {
-            let value = match target {
-                Some(CompareTarget::Value) => kv::value_at(self.0, meta.modified),
-                _ => bytes::Bytes::new(),
-            };
             test(&KeyValue {
                 create_revision: meta.create_revision,
                 mod_revision: meta.modified.main,
                 version: meta.version,
-                value,
                 lease: meta.lease.0,
                 ..KeyValue::default()
             })

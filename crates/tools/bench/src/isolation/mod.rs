@@ -110,9 +110,11 @@ impl Member {
             tasks = greedy.start(endpoint, args.watchers, &counts).await?;
             sleep(WARM_UP).await;
         }
-        let seen = modest::start(endpoint.clone(), args.duration, counts.clone());
+        // One of these transactions and the pause after it take several seconds.
+        let duration = args.duration * if greedy == Some(Greedy::Comparisons) { 3 } else { 1 };
+        let seen = modest::start(endpoint.clone(), duration, counts.clone());
         let (began, mut memory_kib) = (Instant::now(), 0);
-        while began.elapsed() < args.duration {
+        while began.elapsed() < duration {
             let memory = procfs::memory(self.server.pid()).unwrap_or_default();
             memory_kib = memory_kib.max(memory.rss_anon_kib);
             sleep(Duration::from_millis(50)).await;

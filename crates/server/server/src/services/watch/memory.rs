@@ -25,8 +25,7 @@ impl WatcherMemory {
     pub(super) fn reserve(&mut self, range: &KeyRange) -> Result<(), Error> {
         let Some(connection) = &self.connection else { return Ok(()) };
         let end = if let KeyRange::Span(_, end) = range { end.len() } else { 0 };
-        let reserved =
-            connection.reserve(WATCHER_BYTES + range.start().len() + end, Need::Ordinary);
+        let reserved = connection.reserve(WATCHER_BYTES + range.start().len() + end, Need::Lasting);
         self.next = Some(reserved.map_err(|_| Error::TooManyRequests)?);
         Ok(())
     }
