@@ -6,7 +6,6 @@ pub mod exposition;
 mod gauges;
 mod grpc;
 mod histogram_cache;
-pub(crate) mod isolation;
 mod network;
 mod oversight;
 mod process;
@@ -80,7 +79,7 @@ pub struct Metrics {
     pub autopilot: series::Autopilot,
     /// Calls of gRPC.
     pub grpc: GrpcMetrics,
-    pub(crate) isolation: isolation::Isolation,
+    pub(crate) isolation: series::Isolation,
     pub(crate) leases: Leases,
     pub(crate) compactions: Compactions,
     /// Timings of the responses that watch streams send.
@@ -193,7 +192,7 @@ impl Metrics {
         let r = Registry::new();
         Metrics {
             grpc: GrpcMetrics::new(&r, config.metrics() == "extensive"),
-            isolation: isolation::Isolation::new(&r),
+            isolation: series::Isolation::new(&r),
             leases: Leases::new(&r),
             compactions: Compactions::new(&r),
             sends: Sends::new(&r),

@@ -23,7 +23,7 @@ use super::{
     gate::Gate,
     memory::{Account, Budget},
 };
-use crate::{limits::Limits, metrics::isolation::Isolation};
+use crate::{limits::Limits, metrics::series::Isolation};
 
 /// The name of a client that has no address, because it uses a unix socket.
 const LOCAL: &str = "local";
@@ -65,10 +65,9 @@ impl Client {
 pub struct Connection {
     id: u64,
     ends: Ends,
-    pub(super) clients: Arc<Clients>,
-    pub(super) account: Account,
-    /// The cost of its running and waiting requests in each queue.
-    pub(super) outstanding: [AtomicU64; 3],
+    clients: Arc<Clients>,
+    account: Account,
+    outstanding: [AtomicU64; 3],
     /// The client of calls that name no user.
     anonymous: Arc<Client>,
     /// The user that was identified last.
@@ -106,6 +105,19 @@ impl Connection {
     /// Returns the user that was identified last on this connection.
     pub(super) fn last_user(&self) -> Option<Arc<Client>> {
         self.user.lock().clone()
+    }
+
+    pub(super) fn clients(&self) -> &Clients {
+        &self.clients
+    }
+
+    pub(super) fn account(&self) -> &Account {
+        &self.account
+    }
+
+    /// Returns the cost of its running and waiting requests in each queue.
+    pub(super) fn outstanding(&self) -> &[AtomicU64; 3] {
+        &self.outstanding
     }
 
     pub(super) fn consumer(&self) -> Option<&dyn Consumer> {

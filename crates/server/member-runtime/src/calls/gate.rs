@@ -107,7 +107,7 @@ impl Gate {
         // A turn whose request was cancelled is dropped below, which may take the lock again.
         drop(waiting);
         for (sender, turn) in started {
-            turn.connection.clients.metrics.waiting[turn.queue as usize].dec();
+            turn.connection.clients().metrics.waiting[turn.queue as usize].dec();
             drop(sender.send(turn));
         }
     }
@@ -133,8 +133,8 @@ impl Turn {
         cost: u64,
         is_urgent: bool,
     ) -> Option<Turn> {
-        let gate = &connection.clients.gates.as_ref()?[queue as usize];
-        let outstanding = connection.outstanding[queue as usize].fetch_add(cost, Relaxed) + cost;
+        let gate = &connection.clients().gates.as_ref()?[queue as usize];
+        let outstanding = connection.outstanding()[queue as usize].fetch_add(cost, Relaxed) + cost;
         let load = gate.load();
         let lane = load.lane(outstanding, is_urgent).map(|lane| gate.start(lane, cost));
         let is_alone = load.running == [0; 3];
@@ -152,7 +152,7 @@ impl Turn {
             return self;
         }
         let (connection, queue, began) = (self.connection.clone(), self.queue, Instant::now());
-        let (gate, metrics) = (gate(&connection, queue), &connection.clients.metrics);
+        let (gate, metrics) = (gate(&connection, queue), &connection.clients().metrics);
         let from =
             Sender { client: client.id(), weight: client.weight, connection: connection.id() };
         let (sender, receiver) = oneshot::channel();
@@ -179,7 +179,7 @@ impl Turn {
     pub(crate) fn release(&mut self, cost: u64) {
         let cost = cost.min(self.cost);
         self.cost -= cost;
-        self.connection.outstanding[self.queue as usize].fetch_sub(cost, Relaxed);
+        self.connection.outstanding()[self.queue as usize].fetch_sub(cost, Relaxed);
         let Some((slot, lane)) = self.lane else { return };
         let gate = gate(&self.connection, self.queue);
         gate.running[slot][lane as usize].fetch_sub(cost, SeqCst);
@@ -209,7 +209,7 @@ impl Drop for Turn {
 }
 
 fn gate(connection: &Connection, queue: Queue) -> &Gate {
-    &connection.clients.gates.as_ref().expect("only fair queuing creates turns")[queue as usize]
+    &connection.clients().gates.as_ref().expect("only fair queuing creates turns")[queue as usize]
 }
 
 #[cfg(test)]
@@ -275,7 +275,7 @@ mod tests {
         drop(last.now_or_never().unwrap());
         let load = gate(&connection, Queue::Write).load();
         assert_eq!((load.running, load.has_waiting), ([0; 3], false));
-        assert_eq!(connection.outstanding[0].load(Relaxed), 0);
+        assert_eq!(connection.outstanding()[0].load(Relaxed), 0);
         assert_eq!(clients.metrics.waiting[0].get(), 0);
     }
 }

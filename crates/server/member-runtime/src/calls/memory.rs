@@ -106,18 +106,18 @@ impl Connection {
 
     /// Returns the memory that the connection holds.
     pub(crate) fn held(&self) -> usize {
-        self.account.held.load(Relaxed)
+        self.account().held.load(Relaxed)
     }
 
     /// Returns the most memory that one response may need.
     pub(crate) fn response_max(&self) -> usize {
-        response_max(self.clients.budget.limit)
+        response_max(self.clients().budget.limit)
     }
 
     /// Counts and returns the error for a response that needs more than [`Connection::response_max`].
     pub(crate) fn too_large(&self) -> Failure {
-        self.clients.metrics.refused_too_large.inc();
-        let (most, limit) = (self.response_max(), self.clients.budget.limit);
+        self.clients().metrics.refused_too_large.inc();
+        let (most, limit) = (self.response_max(), self.clients().budget.limit);
         let text = format!(
             "etcdserver: the response would need more than {most} bytes of memory, which is the most \
              that one response may use with --client-memory-bytes={limit}; request fewer keys at a time"
@@ -127,14 +127,14 @@ impl Connection {
 
     /// Resolves when the connection must be closed, because it has stalled with memory that others need.
     pub async fn evicted(&self) {
-        let notified = self.account.evicted.notified();
-        if !self.account.is_evicted.load(std::sync::atomic::Ordering::SeqCst) {
+        let notified = self.account().evicted.notified();
+        if !self.account().is_evicted.load(std::sync::atomic::Ordering::SeqCst) {
             notified.await;
         }
     }
 
     fn exhausted(&self) -> Failure {
-        self.clients.metrics.refused_exhausted.inc();
+        self.clients().metrics.refused_exhausted.inc();
         Error::TooManyRequests.into()
     }
 
@@ -145,7 +145,7 @@ impl Connection {
     }
 
     fn allows(&self, size: usize, uncounted: usize, promised: usize, need: Need) -> bool {
-        let budget = &self.clients.budget;
+        let budget = &self.clients().budget;
         let usage = Usage {
             limit: budget.limit,
             total: bytes(&budget.used) + uncounted + promised,
@@ -174,19 +174,19 @@ impl Connection {
     }
 
     pub(crate) fn take(&self, bytes: usize) {
-        let before = self.account.held.fetch_add(bytes, Relaxed);
+        let before = self.account().held.fetch_add(bytes, Relaxed);
         self.report(before, before + bytes);
     }
 
     pub(crate) fn give_back(&self, bytes: usize) {
-        let before = self.account.held.fetch_sub(bytes, Relaxed);
+        let before = self.account().held.fetch_sub(bytes, Relaxed);
         self.report(before, before - bytes);
     }
 
     fn report(&self, before: usize, after: usize) {
         let change = (after / UNIT_BYTES) as isize - (before / UNIT_BYTES) as isize;
         if change != 0 {
-            self.clients.budget.used.fetch_add(change, Relaxed);
+            self.clients().budget.used.fetch_add(change, Relaxed);
             self.anonymous().memory.fetch_add(change, Relaxed);
         }
     }
@@ -194,7 +194,7 @@ impl Connection {
     /// Estimates the memory that stalled streams hold. The events that queue behind a stalled frame have
     /// no age, so each stalled byte stands for up to sixteen.
     fn stalled_bytes(&self, second: usize) -> usize {
-        let of_age = |age| &self.account.by_second[(second + AGES - age) % AGES];
+        let of_age = |age| &self.account().by_second[(second + AGES - age) % AGES];
         let stalled: usize = (STALLED_AGE..AGES).map(|age| of_age(age).load(Relaxed)).sum();
         self.held().min(stalled.saturating_mul(16))
     }
@@ -223,7 +223,7 @@ impl Clients {
         let stalled = self.connections().into_iter().map(|open| (open.stalled_bytes(second), open));
         let stalled = stalled.filter(|(bytes, _)| *bytes > least_refused).collect();
         for connection in to_close(budget.limit, stalled) {
-            if connection.account.is_evicted.swap(true, std::sync::atomic::Ordering::SeqCst) {
+            if connection.account().is_evicted.swap(true, std::sync::atomic::Ordering::SeqCst) {
                 continue;
             }
             self.metrics.closed.inc();
@@ -234,7 +234,7 @@ impl Clients {
                 "client-memory-bytes" = budget.limit,
                 "closing a stalled client connection, because other requests need the memory that it holds"
             );
-            connection.account.evicted.notify_waiters();
+            connection.account().evicted.notify_waiters();
         }
     }
 }
@@ -281,13 +281,13 @@ impl Reservation {
         let bytes = self.bytes;
         self.count(0);
         self.since =
-            waits.then(|| (self.connection.clients.budget.second.load(Relaxed) % AGES) as u8);
+            waits.then(|| (self.connection.clients().budget.second.load(Relaxed) % AGES) as u8);
         self.count(bytes);
     }
 
     fn count(&mut self, bytes: usize) {
         if let Some(since) = self.since {
-            let counter = &self.connection.account.by_second[usize::from(since)];
+            let counter = &self.connection.account().by_second[usize::from(since)];
             counter.fetch_add(bytes.wrapping_sub(self.bytes), Relaxed);
         }
         self.bytes = bytes;

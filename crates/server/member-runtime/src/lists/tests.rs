@@ -14,7 +14,7 @@ use super::{
 use crate::{
     calls::{Clients, Ends, Record},
     limits::Limits,
-    metrics::isolation::Isolation,
+    metrics::series::Isolation,
 };
 
 const STEP: i64 = STEP_PAGES * PAGE_KEYS;

@@ -1,6 +1,7 @@
 //! One connection to the server and unary calls on it.
 
 use crate::grpc::{
+    endpoint::Endpoint,
     method::{Heads, Method},
     status::{self, Failure},
     target::Target,
@@ -71,6 +72,11 @@ impl Channel {
             http_server::connect(stream, builder).await.context("HTTP/2 handshake failed")?;
         tokio::task::spawn_local(task);
         Ok(Self { sender, heads: Rc::new(heads) })
+    }
+
+    /// Connects to a member without TLS and authentication.
+    pub(crate) async fn plain(endpoint: Endpoint) -> Result<Self> {
+        Self::connect(&Target::plain(endpoint)).await
     }
 
     /// Calls `method` with one framed message and waits for answer and status.

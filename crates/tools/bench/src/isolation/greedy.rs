@@ -29,7 +29,6 @@ use crate::grpc::{
     endpoint::Endpoint,
     frame,
     method::Method,
-    target::Target,
 };
 
 /// A kind of greedy client.
@@ -188,7 +187,7 @@ impl Load<'_> {
     ) -> Result<()> {
         let mut channels = Vec::new();
         for _ in 0..connections {
-            channels.push(Channel::connect(&Target::plain(self.endpoint.clone())).await?);
+            channels.push(Channel::plain(self.endpoint.clone()).await?);
         }
         for at in 0..at_once {
             let mut channel = channels[at % connections].clone();
@@ -230,12 +229,13 @@ impl Load<'_> {
         )
     }
 
-    /// Watches `w/` on a new connection, and never reads the events.
+    /// Watches `w/` on a new connection. It waits for the response to begin, and never reads the events.
     async fn stalled_watcher(&mut self, through_gateway: bool) -> Result<()> {
         let mut socket = narrow_socket(self.endpoint).await?;
         if through_gateway {
             let body = r#"{"create_request":{"key":"dy8=","range_end":"dzA="}}"#;
             socket.write_all(self.post("watch", body).as_bytes()).await?;
+            socket.read_u8().await.context("the server closed a watcher's connection")?;
             self.tasks.spawn_local(async move {
                 let _open = socket;
                 std::future::pending::<()>().await;
@@ -251,9 +251,11 @@ impl Load<'_> {
             WatchCreateRequest { key: "w/".into(), range_end: "w0".into(), ..Default::default() };
         let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         body.send_data(framed(&request), false)?;
+        self.tasks.spawn_local(async move { drop(connection.await) });
+        let response = response.await.context("the server closed a watcher's stream")?;
         self.tasks.spawn_local(async move {
             let _open = (sender, response, body);
-            let _closed = connection.await;
+            std::future::pending::<()>().await;
         });
         Ok(())
     }

@@ -29,7 +29,6 @@ use crate::{
     grpc::{
         channel::{Channel, Keep},
         method::Method,
-        target::Target,
     },
     launch::{Home, Ports, Program, Server},
     probe::procfs,
@@ -69,7 +68,7 @@ impl Member {
 
     /// Sends every request, with `at_once` of them in flight.
     async fn send(&self, method: Method, requests: Vec<Bytes>, at_once: usize) -> Result<()> {
-        let channel = Channel::connect(&Target::plain(self.server.endpoint().clone())).await?;
+        let channel = Channel::plain(self.server.endpoint().clone()).await?;
         let mut tasks = JoinSet::new();
         for some in requests.chunks(requests.len().div_ceil(at_once).max(1)) {
             let (mut channel, some) = (channel.clone(), some.to_vec());

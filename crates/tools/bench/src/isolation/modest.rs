@@ -16,7 +16,6 @@ use crate::{
         channel::{Channel, Keep},
         endpoint::Endpoint,
         method::Method,
-        target::Target,
     },
     runtime,
 };
@@ -58,7 +57,7 @@ pub(super) fn start(
 }
 
 async fn run(endpoint: Endpoint, duration: Duration, greedy: Arc<Counts>) -> Result<Seen> {
-    let channel = Channel::connect(&Target::plain(endpoint)).await?;
+    let channel = Channel::plain(endpoint).await?;
     let get = RangeRequest { key: "m/key".into(), ..RangeRequest::default() };
     let requests =
         [(Method::Put, framed(&put("m/key".into(), 256))), (Method::Range, framed(&get))];
