@@ -12,7 +12,7 @@ import { after, before, test } from "node:test";
 import { checkAccessibility, launch, open, press, sees } from "./browser.js";
 import { base64, eventually, PATIENCE_MS, startCluster } from "./cluster.js";
 
-const MARKUP = "<img src=x onerror=alert(1)><script>alert(2)<\\script>\"'&amp;";
+const MARKUP = "<img src=x onerror=alert(1)><script>alert(2);\"'&amp;";
 /** JavaScript's numbers cannot represent it. */
 const LEASE = "9223372036854775783";
 
@@ -170,7 +170,7 @@ test("a value of 1.5 MB is cut off until all of it is requested", async (t) => {
   assert.equal((await page.textContent(".code"))?.length, 65_536);
   await press(page, "Show all");
   await page.getByText("Only the beginning").waitFor({ state: "detached" });
-  assert.ok((await page.textContent(".code")) === value);
+  assert.ok((await page.textContent(".code")) === `${value}\n`);
   await page.getByRole("link", { name: "History" }).click();
   await sees(page, ".changes", "too long to be shown in full");
 });
@@ -262,6 +262,10 @@ test("a page on a foreign host or origin can neither read, write nor frame the c
   const refusal = page.waitForEvent("console", (message) => message.text().includes("frame-ancestors"));
   await page.evaluate((src) => document.body.append(Object.assign(document.createElement("iframe"), { src })), member.url);
   await refusal;
+  const followed = page.waitForResponse(`${member.url}/api/tree`);
+  await page.evaluate((url) => location.assign(`${url}/api/tree`), member.url);
+  assert.equal((await followed).status(), 403);
+  await sees(page, "body", "pages of other sites");
 });
 
 /**
@@ -277,7 +281,7 @@ async function signIn(page, user, password = `${user}-password`) {
 
 // This test comes last, because it enables authentication.
 test("users sign in, and see only what their roles allow", async (t) => {
-  await member.put("/team/plan", "ship it");
+  await member.put("/team/plan", "ship it", (await member.call("lease/grant", { TTL: 3600 })).ID);
   for (const name of ["root", "alice", "nobody"]) await member.call("auth/user/add", { name, password: `${name}-password` });
   await member.call("auth/role/add", { name: "team" });
   await member.call("auth/role/grant", { name: "team", perm: { permType: "READ", key: base64("/team/"), range_end: base64("/team0") } });

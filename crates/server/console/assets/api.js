@@ -7,6 +7,8 @@ import { query } from "./route.js";
 const TIMEOUT_MS = 20_000;
 
 let csrfToken = "";
+/** @type {Promise<unknown>} */
+let lastSession = Promise.resolve();
 
 /** Fires `outdated` when the server no longer accepts the session. */
 export const events = new EventTarget();
@@ -66,8 +68,11 @@ export function post(path, params = {}, body = {}, signal) {
 
 /** Asks who the user is, and keeps the token that their changes need. */
 export async function session() {
+  // Requests take turns, so that an older response never overwrites a newer one.
+  const request = lastSession.then(() => get("session"));
+  lastSession = request.catch(() => undefined);
   /** @type {Session} */
-  const response = await get("session");
+  const response = await request;
   csrfToken = response.csrf_token;
   return response;
 }

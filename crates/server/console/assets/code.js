@@ -15,7 +15,7 @@ function colored(line) {
   if (line.startsWith("#")) return h("span", { class: "muted" }, line);
   const [, indent, name, value = ""] = /^([ -]*)([^\s:"']+|"[^"]*"):( .*)?$/.exec(line) ?? [];
   if (name === undefined) return line;
-  const kind = /^ (-?[\d.]+|true|false|null|\{\}|\[\])$/.test(value) ? "literal" : value.includes("(hidden") ? "muted" : undefined;
+  const kind = /^ (-?\d+(\.\d+)?|true|false|null|\{\}|\[\])$/.test(value) ? "literal" : value.includes("(hidden") ? "muted" : undefined;
   return [indent, h("span", { class: "name" }, name), ":", h("span", { class: kind }, value)];
 }
 
@@ -43,6 +43,7 @@ export function secrecy({ is_secret: isSecret, is_hidden: isHidden }, load) {
 
 /** @param {Diff} diff */
 export function diffView({ lines, is_truncated: isTruncated, is_identical: isIdentical, is_hidden: isHidden }) {
+  if (!lines.length && isTruncated) return empty("These values have too many lines to be compared.");
   if (!lines.length) {
     return empty(isIdentical ? "The value is unchanged." : isHidden ? "Any change is in the hidden data." : "Only the encoding or omitted fields changed.");
   }

@@ -74,7 +74,7 @@ function valueView(root, { params: { prefix, key = "", revision }, viewer, signa
           ["Size", bytes(entry.size_bytes)],
           ["Version", entry.version],
           ["Revision", h("a", { href: link("keys", { prefix, key, revision: modRevision }), title: "A link to exactly this version" }, modRevision)],
-          ["Created at", entry.create_revision],
+          ["Created in", entry.create_revision],
           ["Lease", entry.lease ? h("a", { class: "mono", href: link("leases", { id: entry.lease }) }, entry.lease) : "None"],
         ]),
         h("div", { class: "actions" },
@@ -104,6 +104,7 @@ async function historyView(root, { params, viewer, signal }, edited) {
   /** @type {History} */
   let page;
   let { from, to } = params;
+  let hasWriters = false;
 
   /** @param {string} [before] */
   async function load(before) {
@@ -123,7 +124,7 @@ async function historyView(root, { params, viewer, signal }, edited) {
     /** @type {History | undefined} */
     const full = await get("history", { key, before: newest ? String(BigInt(newest) + 1n) : before, writers: "true" }, signal).catch(() => undefined);
     versions = versions.map((version) => full?.versions.find(({ revision }) => revision === version.revision) ?? version);
-    page.gaps = full?.gaps ?? [];
+    [page.gaps, hasWriters] = [full?.gaps ?? [], Boolean(full)];
     drawList();
   }
 
@@ -146,6 +147,8 @@ async function historyView(root, { params, viewer, signal }, edited) {
     const older = () => load(versions.at(-1)?.revision).catch((error) => list.append(failure(error)));
     patch(list, h("ol", { "aria-label": "Revisions" }, versions.map(row)), page.has_more && button("Show older", older, "more"),
       !page.has_more && page.compact_revision !== null && h("p", { class: "hint" }, `Revisions before ${page.compact_revision} have been compacted.`),
+      hasWriters && versions.some(({ writer }) => !writer) &&
+        h("p", { class: "hint" }, "Where no writer is shown, a lease expired or the members no longer remember the write. The audit log may."),
       !viewer.is_admin && h("p", { class: "hint" }, "Only the root role can see who made a change."),
       gaps(page.gaps));
   }

@@ -8,6 +8,11 @@ import { duration, plural } from "./format.js";
 import { keyLink, label, link } from "./route.js";
 import { empty, facts, heading, meter, muted, refreshed, table } from "./widgets.js";
 
+/** @param {{ count: number }} response The API cannot read leases or their keys in pages. */
+function isCostly({ count }) {
+  return count > 2000;
+}
+
 /** @param {string | null} ttl */
 function seconds(ttl) {
   return ttl === null ? muted("Unknown") : ttl.startsWith("-") ? "Expired" : duration(Number(ttl) * 1000);
@@ -50,9 +55,9 @@ export function leasesPage(root, { params: { id, after }, signal }) {
   show(root, h("h1", {}, "Leases"), card);
   if (id) {
     const denied = `Your roles do not allow you to read all keys of lease ${label(id)}.`;
-    refreshed(card, signal, { pauseMs: 5000, load: () => get("lease", { id }, signal), draw: detail, denied });
+    refreshed(card, signal, { pauseMs: 5000, load: () => get("lease", { id }, signal), draw: detail, denied, isCostly });
   } else {
     const denied = "Listing leases needs the permission to read all of their keys.";
-    refreshed(card, signal, { pauseMs: 5000, load: () => get("leases", { after }, signal), draw: (page) => list(page, after), denied });
+    refreshed(card, signal, { pauseMs: 5000, load: () => get("leases", { after }, signal), draw: (/** @type {Leases} */ page) => list(page, after), denied, isCostly });
   }
 }

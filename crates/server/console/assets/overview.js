@@ -8,7 +8,7 @@ import { charts } from "./charts.js";
 import { h, patch, show } from "./dom.js";
 import { members, verdict } from "./health.js";
 import { load, sizes, slowRequests } from "./usage.js";
-import { empty, heading } from "./widgets.js";
+import { empty, failedWith, heading } from "./widgets.js";
 
 /** After this time, the page no longer claims to know the state of the cluster. */
 const CURRENT_MS = 10_000;
@@ -58,6 +58,7 @@ export function overviewPage(root, { viewer, signal }) {
 
   draw();
   addEventListener("resize", draw, { signal });
+  document.addEventListener("visibilitychange", draw, { signal });
   const ticks = setInterval(() => document.hidden || draw(), 1000);
   signal.addEventListener("abort", () => clearInterval(ticks));
   void poll(5000, signal, refreshCharts);
@@ -65,8 +66,9 @@ export function overviewPage(root, { viewer, signal }) {
     try {
       data = await get("overview", { partial: "true" }, signal);
       [receivedAt, hasFailed] = [Date.now(), false];
-    } catch {
-      hasFailed = true;
+    } catch (error) {
+      // The banner explains any other error.
+      hasFailed = failedWith(error, "offline");
     }
     draw();
   });

@@ -53,7 +53,7 @@ function treemap(all, width) {
     const isGrowing = (size.growth_bytes_per_second ?? 0) * 60 > size.bytes / 100;
     const shade = `--shade:${Math.round(10 + 22 * Math.sqrt(size.bytes / total))}%`;
     const kind = size.others ? "others" : isGrowing ? "growing" : "";
-    return h("a", { class: `tile ${kind}`, style: `${place};${shade}`, href: prefixLink(size.prefix), title, "aria-label": title },
+    return h("a", { class: `tile ${kind}`, style: `${place};${shade}`, href: prefixLink(size.prefix), title },
       tile.width > 52 && tile.height > 26 && h("b", {}, size.others ? "Others" : sizeName(size).replace(/^\/registry\/(.+)\/$/, "$1")),
       tile.width > 52 && tile.height > 46 && h("span", {}, bytes(size.bytes)),
       tile.width > 90 && tile.height > 66 && h("span", {}, growth(size)));
@@ -114,6 +114,7 @@ export function load(top, redraw) {
       integer(rate.watchers),
     ];
   };
+  const columns = ["Share of work", "#Requests/s", "#Traffic", "#Watchers"];
   const missing = top.members.filter(({ state }) => state !== "ok");
   return [
     heading("Load", "The last 10 to 15 s, on all members", choice("Group by", GROUPS, group, (next) => {
@@ -121,7 +122,10 @@ export function load(top, redraw) {
       redraw();
     })),
     gaps(missing.map(({ name, state, error }) => ({ member: name, error: error || state }))),
-    rates.length ? table(`Load by ${group}`, ["Name", "Share of work", "#Requests/s", "#Traffic", "#Watchers"], rates.map(row)) : empty("No client has sent a request."),
+    rates.length ? table(`Load by ${group}`, [{ Clients: "Client", Prefixes: "Prefix", Methods: "Method" }[group], ...columns], rates.map(row)) : empty("No client has sent a request."),
+    // A few clients leave space for what they use.
+    group === "Clients" && rates.length <= 3 && top.prefixes.length > 0 &&
+      table("Busiest prefixes", ["Prefix", ...columns], top.prefixes.slice(0, ROWS - 2 - rates.length).map(row)),
   ];
 }
 

@@ -5,7 +5,7 @@
 
 import { Failure, poll } from "./api.js";
 import { h, patch, svg } from "./dom.js";
-import { ago, capitalized } from "./format.js";
+import { ago, capitalized, clock } from "./format.js";
 import { keyLink, link } from "./route.js";
 
 const ICONS = {
@@ -161,16 +161,17 @@ export function keyRange({ kind, key, end }) {
  * @template T
  * @param {HTMLElement} root
  * @param {AbortSignal} signal
- * @param {{ pauseMs: number, load: () => Promise<T>, draw: (data: T) => Content, denied: string }} source
+ * @param {{ pauseMs: number, load: () => Promise<T>, draw: (data: T) => Content, denied: string, isCostly?: (data: T) => boolean }} source
  */
-export function refreshed(root, signal, { pauseMs, load, draw, denied }) {
+export function refreshed(root, signal, { pauseMs, load, draw, denied, isCostly }) {
   /** @type {{ data: T, at: number } | undefined} */
   let last;
   patch(root, loading("Loading…"));
   void poll(pauseMs, signal, async () => {
+    if (last && isCostly?.(last.data)) return;
     try {
       last = { data: await load(), at: Date.now() };
-      patch(root, draw(last.data));
+      patch(root, draw(last.data), isCostly?.(last.data) && h("p", { class: "hint" }, `As of ${clock(last.at)}. A list this long is not refreshed.`));
     } catch (error) {
       if (failedWith(error, "denied") || failedWith(error, "not-found")) last = undefined;
       const old = last && [notice("warn", `This was last updated ${ago(Date.now() - last.at)}.`), h("div", {}, draw(last.data))];

@@ -55,7 +55,7 @@ impl Attempts {
         Ok(())
     }
 
-    /// Takes back an attempt that succeeded.
+    /// Takes back an attempt that did not fail because of its password.
     pub(crate) fn forgive(&mut self, address: Option<IpAddr>, user: &str) {
         for source in self.sources(address, user) {
             self.recent.entry(source).and_modify(|(_, count)| *count = count.saturating_sub(1));

@@ -4,7 +4,7 @@
 //! asked in a task of its own, so one that does not respond delays no other.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -40,11 +40,14 @@ pub(crate) struct Peers {
     status: Arc<MemberStatus>,
     client: Arc<PeerClient>,
     own: Reporter,
+    /// The members that report their details only for a token.
+    withholding: Mutex<BTreeSet<u64>>,
 }
 
 impl Peers {
     pub(crate) fn new(handle: &Handle, own: Reporter) -> Peers {
-        Peers { status: handle.status().clone(), client: handle.peers().clone(), own }
+        let (status, client) = (handle.status().clone(), handle.peers().clone());
+        Peers { status, client, own, withholding: Mutex::default() }
     }
 
     pub(crate) fn members(&self) -> Vec<Member> {
@@ -69,8 +72,29 @@ impl Peers {
             .collect()
     }
 
-    /// Asks one member, at all of its peer URLs.
+    /// Asks one member. The token goes only to a member that has just withheld its details.
     async fn ask(
+        &self,
+        member: &Member,
+        question: Question,
+        token: Option<&str>,
+    ) -> Result<Report, Absence> {
+        let had_withheld = self.withholding.lock().contains(&member.id);
+        let mut result =
+            self.ask_once(member, question.clone(), token.filter(|_| had_withheld)).await;
+        if token.is_some() && !had_withheld && result.as_ref().is_ok_and(|it| it.withheld.is_some())
+        {
+            self.withholding.lock().insert(member.id);
+            result = self.ask_once(member, question, token).await;
+        }
+        if result.is_err() {
+            self.withholding.lock().remove(&member.id);
+        }
+        result
+    }
+
+    /// Sends a question to all peer URLs of a member, and takes the first response.
+    async fn ask_once(
         &self,
         member: &Member,
         question: Question,

@@ -86,11 +86,14 @@ async fn api(
     match (is_post, path) {
         (false, "session") => return login::session(state, connection, credentials).await,
         (true, "login") => {
+            let origin = head.headers.get(http::header::ORIGIN);
+            let is_https = origin.is_some_and(|it| it.as_bytes().starts_with(b"https:"));
             return login::login(
                 state,
                 link,
                 connection,
                 credentials,
+                is_https,
                 read(body, LOGIN_BYTES_MAX).await?,
             )
             .await;

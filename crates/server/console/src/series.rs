@@ -89,6 +89,9 @@ fn latency(old: &Latency, new: &Latency) -> Option<(f64, f64)> {
         }
         (p99, below) = (bound, through);
     }
+    // Beyond the last bucket, the mean may be the better estimate.
+    let is_beyond = new.buckets.last().is_some_and(|(bound, _)| p99 >= *bound);
+    let p99 = if is_beyond { f64::max(p99, mean) } else { p99 };
     Some((rounded(mean * 1e3), rounded(p99 * 1e3)))
 }
 

@@ -112,6 +112,11 @@ impl Viewer {
             if auth.is_enabled() && who.is_none() {
                 return Err(Refusal::signed_out());
             }
+            // A JWT is outdated by any change to users or roles, such as a new password.
+            let is_outdated = who.as_ref().is_some_and(|who| auth.check_current(who).is_err());
+            if is_outdated && credentials.token.is_some() {
+                return Err(Refusal::signed_out());
+            }
             auth.check_admin(&who.clone().unwrap_or_default()).is_ok()
         };
         let (client, user) = (credentials.client(state, connection)?, who.map(|who| who.user));

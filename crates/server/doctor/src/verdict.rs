@@ -27,7 +27,7 @@ fn healthy(visits: &Visits, is_complete: bool, has_notes: bool) -> Finding {
     let serving = visits.voters().filter(|voter| !visits.unreported.contains(&voter.id)).count();
     let mut state = format!("{serving} of {voters} voting members are serving");
     if serving < voters {
-        state += ", the others respond";
+        state += ", the others respond but may not be serving";
     }
     if let Some(leader) = visits.leader() {
         state += &format!(", {} is the leader", visits.name(leader.id));
@@ -35,7 +35,10 @@ fn healthy(visits: &Visits, is_complete: bool, has_notes: bool) -> Finding {
     if let Some(revision) = visits.comparison.equal_at {
         state += &format!(", the hashes match at revision {revision}");
     }
-    state += &format!(", and the failure tolerance is {}", voters.saturating_sub(visits.quorum()));
+    if serving == voters {
+        let tolerance = voters.saturating_sub(visits.quorum());
+        state += &format!(", and the failure tolerance is {tolerance}");
+    }
     match is_complete {
         true if has_notes => Healthy.of("healthy", state, "see the notes for suggestions"),
         true => Healthy.of("healthy", state, "no action is needed"),

@@ -1,6 +1,6 @@
 //! Connects the web console to this member: its listeners, and the gRPC services that it calls.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use api::oxetcdpb::{BackupStatusResponse, InspectResponse};
 use config::Config;
@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use http::{Request, Response};
 use member_runtime::{calls::Connection, handle::Handle, member_status::MemberStatus};
 use tls::Acceptor;
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tonic::{Status, body::Body};
 
 use crate::{
@@ -21,6 +21,8 @@ use crate::{
 
 /// The connections that one listener keeps open. A browser opens up to six.
 const CONNECTIONS_MAX: usize = 128;
+/// How many of them may come from one address of another machine.
+const OF_ADDRESS_MAX: usize = 32;
 /// How long a connection may take to send its first byte and complete its handshake.
 const ARRIVAL: Duration = Duration::from_secs(20);
 
@@ -87,6 +89,7 @@ pub(crate) fn spawn(
 /// Accepts connections. Dropping the future closes them.
 async fn accept(console: &Console, listener: &Listener, acceptor: &Acceptor) {
     let mut connections = JoinSet::new();
+    let mut remotes: Vec<(IpAddr, AbortHandle)> = Vec::new();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => accepted,
@@ -94,8 +97,14 @@ async fn accept(console: &Console, listener: &Listener, acceptor: &Acceptor) {
         };
         match accepted {
             Ok(socket) => {
-                let serving = serve(console.clone(), acceptor.clone(), socket);
-                connections.spawn(executor::guard_task(serving));
+                let ip = socket.remote_address().map(|remote| remote.ip().to_canonical());
+                let ip = ip.filter(|ip| !ip.is_loopback());
+                remotes.retain(|(_, task)| !task.is_finished());
+                if remotes.iter().filter(|(it, _)| Some(*it) == ip).count() < OF_ADDRESS_MAX {
+                    let serving = serve(console.clone(), acceptor.clone(), socket);
+                    let task = connections.spawn(executor::guard_task(serving));
+                    remotes.extend(ip.map(|ip| (ip, task)));
+                }
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a console connection");

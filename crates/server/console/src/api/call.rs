@@ -1,5 +1,7 @@
 //! One API request of an identified user.
 
+use std::time::Duration;
+
 use api::{
     error::Error as Etcd,
     etcdserverpb::{RangeRequest, RangeResponse},
@@ -7,9 +9,12 @@ use api::{
 use client::Client;
 use key_view::keyspace::Read;
 use member_runtime::{audit, failure::Failure};
+use tokio::time::timeout;
 
 use crate::{query::Query, reply::Refusal, state::State, viewer::Viewer};
 
+/// How long a request waits for its turn to decode a value.
+const DECODER_WAIT: Duration = Duration::from_secs(15);
 /// The most keys that one range request reads.
 const RANGE_KEYS_MAX: i64 = 256;
 
@@ -69,7 +74,9 @@ impl<'a> Call<'a> {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Refusal> {
         let stopped = || Refusal::from(Failure::from(Etcd::Stopped));
-        let permit = self.state.decoders.clone().acquire_owned().await.map_err(|_| stopped())?;
+        let permit = timeout(DECODER_WAIT, self.state.decoders.clone().acquire_owned()).await;
+        let permit = permit.map_err(|_| Failure::from(Etcd::TooManyRequests))?;
+        let permit = permit.map_err(|_| stopped())?;
         let work = move || {
             // The work continues even if the browser disconnects, so it holds the permit.
             let _permit = permit;

@@ -13,6 +13,8 @@ use crate::reply::{Reply, int, key, ok};
 
 /// The most revisions that one request replays. A page that is further behind skips the rest.
 const REVISIONS_MAX: i64 = 2000;
+/// The same for the bytes of the replayed values.
+const REPLAYED_BYTES_MAX: usize = 16 << 20;
 const CHANGES_MAX: usize = 100;
 const KEY_BYTES_MAX: usize = 128 << 10;
 /// The interval at which a silent watch is asked whether it has caught up.
@@ -43,7 +45,12 @@ async fn replay(call: &Call<'_>) -> Reply {
     // A refused watch has no header, and its only response is the reason.
     let mut is_done = after == end && watcher.header().revision != 0;
     let (mut changes, mut bytes, mut has_skipped) = (VecDeque::new(), 0, after > wanted);
+    let mut replayed = 0;
     while !is_done {
+        if replayed > REPLAYED_BYTES_MAX {
+            has_skipped = true;
+            break;
+        }
         let Ok(response) = timeout(ASK, watcher.next()).await else {
             watcher.progress_handle().try_request();
             continue;
@@ -56,6 +63,7 @@ async fn replay(call: &Call<'_>) -> Reply {
         for event in &response.events {
             let Some(kv) = event.kv.as_ref().and_then(|kv| kv.decode().ok()) else { continue };
             is_done |= kv.mod_revision >= end;
+            replayed += kv.value.len();
             if kv.mod_revision <= end {
                 // Copying the key releases the response, which holds the values.
                 changes.push_front((

@@ -8,7 +8,7 @@ use key_view::decode::Show;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{Call, keys::read, values::compare};
+use super::{Call, keys::read, values::compare_sources};
 use crate::reply::{Refusal, Reply, int, ok};
 
 /// The body of an edit.
@@ -33,6 +33,9 @@ async fn resolve(call: &Call<'_>, edit: Edit) -> Result<(Vec<u8>, i64, Option<By
         Refusal::invalid("The parameter `mod_revision` is required. It is 0 for a new key.")
     })?;
     let value = match edit {
+        Edit::Put { value } if value.len() > call.state().status.limits().grpc_bytes_max => {
+            return Err(Refusal::invalid("The value is larger than --max-request-bytes allows."));
+        }
         Edit::Put { value } => Some(value.into()),
         Edit::Delete {} => None,
         Edit::Restore { revision } => {
@@ -40,10 +43,14 @@ async fn resolve(call: &Call<'_>, edit: Edit) -> Result<(Vec<u8>, i64, Option<By
             let revision = revision
                 .ok_or_else(|| Refusal::invalid("`revision` must be a positive integer."))?;
             let old = read(call, &key, revision).await?;
-            Some(
-                old.ok_or_else(|| Refusal::not_found("The key did not exist at that revision."))?
-                    .value,
-            )
+            let old =
+                old.ok_or_else(|| Refusal::not_found("The key did not exist at that revision."))?;
+            if seen == 0 && old.lease != 0 {
+                let message = "That version had a lease. Restoring it would create a key that \
+                    never expires, so the console does not do that.";
+                return Err(Refusal::invalid(message));
+            }
+            Some(old.value)
         }
     };
     Ok((key, seen, value))
@@ -69,7 +76,11 @@ pub(crate) async fn preview(call: &Call<'_>, edit: Edit) -> Reply {
     let (show, own_key) =
         (Show { secrets: call.query().flag("reveal"), managed_fields: true }, key.clone());
     let work = move || {
-        compare(&own_key, [current.as_ref().map(|kv| &kv.value[..]), value.as_deref()], show)
+        compare_sources(
+            &own_key,
+            [current.as_ref().map(|kv| &kv.value[..]), value.as_deref()],
+            show,
+        )
     };
     let body = call.decode(work).await?;
     if show.secrets && body["is_secret"] == true {

@@ -62,6 +62,7 @@ pub(crate) async fn login(
     link: &Link,
     connection: &Arc<Connection>,
     old: &Credentials,
+    is_https: bool,
     login: Login,
 ) -> Reply {
     if state.status.progress().leader().0 == 0 {
@@ -85,21 +86,26 @@ pub(crate) async fn login(
                 let message = "The user name or password is incorrect.";
                 return Err(Refusal::new(StatusCode::UNAUTHORIZED, "wrong-password", message));
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => {
+                state.attempts.lock().forgive(address, &user);
+                return Err(error.into());
+            }
         };
     state.attempts.lock().forgive(address, &user);
     old.session.iter().for_each(|session| state.sessions.close(session));
-    with_cookie(state, link, &state.sessions.open(user, token, Instant::now()))
+    with_cookie(state, link, is_https, &state.sessions.open(user, token, Instant::now()))
 }
 
 /// Closes the session.
 pub(crate) fn logout(state: &State, link: &Link, credentials: &Credentials) -> Reply {
     credentials.session.iter().for_each(|session| state.sessions.close(session));
-    with_cookie(state, link, "; Max-Age=0")
+    with_cookie(state, link, false, "; Max-Age=0")
 }
 
-fn with_cookie(state: &State, link: &Link, value: &str) -> Reply {
-    let (name, secure) = (cookie_name(state, link), if link.is_tls { "; Secure" } else { "" });
+/// `is_https` says that the browser uses TLS, possibly only as far as a proxy.
+fn with_cookie(state: &State, link: &Link, is_https: bool, value: &str) -> Reply {
+    let (name, secure) =
+        (cookie_name(state, link), if link.is_tls || is_https { "; Secure" } else { "" });
     let cookie = format!("{name}={value}; Path=/; HttpOnly; SameSite=Strict{secure}");
     let mut response = ok(&json!({}))?;
     response.headers_mut().insert(header::SET_COOKIE, cookie.parse().expect("the cookie is ASCII"));

@@ -14,6 +14,10 @@ const TEXT_BYTES_MAX: usize = 64 << 10;
 /// The limit even then. A compressed value can decode to much more than its size.
 const WHOLE_BYTES_MAX: usize = 8 << 20;
 const DIFF_LINES_MAX: usize = 2000;
+/// Texts with more lines than this in total are not compared.
+const COMPARED_LINES_MAX: usize = 50_000;
+/// A line of a diff is cut to this length, around its first difference.
+const LINE_BYTES_MAX: usize = 4 << 10;
 
 /// A value as text.
 pub(super) struct Shown {
@@ -30,16 +34,24 @@ impl Shown {
     /// A Kubernetes Secret is shown without its data. Anything else whose key has the path segment
     /// `secret` or `secrets` is hidden entirely, and so is a Secret that was not fully understood.
     pub(super) fn new(key: &[u8], value: &[u8], show: Show) -> Shown {
-        let decoded = decode(value, show);
-        let (form, is_object) = (decoded.form(), decoded.kind() == Some("Secret"));
+        let mut decoded = decode(value, show);
+        let (mut form, is_object) = (decoded.form(), decoded.kind() == Some("Secret"));
         let mut segments = key.split(|byte| *byte == b'/');
         let is_named = segments
             .any(|it| it.eq_ignore_ascii_case(b"secrets") || it.eq_ignore_ascii_case(b"secret"));
         let is_secret = (is_object || is_named) && form != Form::Opaque;
         let is_hidden = is_secret && !show.secrets;
         let is_blank = is_hidden && (!is_object || decoded.note().is_some());
+        if is_hidden {
+            decoded.hide_unknown();
+        }
+        let is_huge = decoded.yaml_len() > WHOLE_BYTES_MAX;
+        if is_huge {
+            form = if is_text(value) { Form::Text } else { Form::Binary };
+        }
         let text = match form {
-            _ if is_blank => String::new(),
+            _ if is_blank || is_hidden && is_huge => String::new(),
+            Form::Text if is_huge => String::from_utf8_lossy(value).into_owned(),
             Form::Binary => hex_dump(value),
             _ => decoded.render(Style::Yaml, Paint::OFF),
         };
@@ -68,10 +80,34 @@ impl Shown {
 
 /// Compares two values of a key. `None` stands for a key that does not exist.
 pub(super) fn compare(key: &[u8], values: [Option<&[u8]>; 2], show: Show) -> Value {
-    let sides = values.map(|value| value.map(|value| Shown::new(key, value, show)));
+    compare_as(key, values, show, false)
+}
+
+/// Like [`compare`], but compares texts exactly as they are stored, so that an edit shows every byte
+/// that it changes.
+pub(super) fn compare_sources(key: &[u8], values: [Option<&[u8]>; 2], show: Show) -> Value {
+    compare_as(key, values, show, values.iter().flatten().all(|value| is_text(value)))
+}
+
+fn compare_as(key: &[u8], values: [Option<&[u8]>; 2], show: Show, as_source: bool) -> Value {
+    let mut sides = values.map(|value| value.map(|value| Shown::new(key, value, show)));
+    let is_hidden = sides.iter().flatten().any(|side| side.is_hidden);
+    for (side, value) in sides.iter_mut().zip(values) {
+        let Some((side, value)) = side.as_mut().zip(value) else { continue };
+        if is_hidden && !side.is_hidden {
+            // Another version of a secret is a secret too, even if it is malformed.
+            side.text.clear();
+        } else if as_source && !is_hidden {
+            // A final line feed then appears as an empty last line.
+            side.text = format!("{}\n", String::from_utf8_lossy(value));
+        }
+    }
     let [before, after] = sides.each_ref().map(|side| side.as_ref().map_or("", |it| &it.text));
-    let (mut lines, mut bytes, mut is_truncated) = (Vec::new(), 0, false);
-    let all = hunks(before, after);
+    let mut is_truncated = before.lines().count() + after.lines().count() > COMPARED_LINES_MAX;
+    let all = if is_truncated { Vec::new() } else { hunks(before, after) };
+    let same = before.bytes().zip(after.bytes()).take_while(|(a, b)| a == b).count();
+    let column = before.as_bytes()[..same].iter().rev().take_while(|byte| **byte != b'\n').count();
+    let (mut lines, mut bytes) = (Vec::new(), 0);
     for (hunk, line) in
         all.iter().enumerate().flat_map(|(at, it)| it.iter().map(move |line| (at, line)))
     {
@@ -79,8 +115,8 @@ pub(super) fn compare(key: &[u8], values: [Option<&[u8]>; 2], show: Show) -> Val
             is_truncated = true;
             break;
         }
-        let text = &line.text[..line.text.floor_char_boundary(TEXT_BYTES_MAX)];
-        is_truncated |= text.len() < line.text.len();
+        let text = excerpt(&line.text, column);
+        is_truncated |= line.text.len() > LINE_BYTES_MAX;
         bytes += text.len();
         let change = match line.tag {
             ChangeTag::Equal => "same",
@@ -89,7 +125,6 @@ pub(super) fn compare(key: &[u8], values: [Option<&[u8]>; 2], show: Show) -> Val
         };
         lines.push(json!({ "hunk": hunk, "change": change, "old": line.old, "new": line.new, "text": text }));
     }
-    let is_hidden = sides.iter().flatten().any(|side| side.is_hidden);
     json!({
         "lines": lines,
         "is_truncated": is_truncated,
@@ -98,6 +133,14 @@ pub(super) fn compare(key: &[u8], values: [Option<&[u8]>; 2], show: Show) -> Val
         // A preview must not let somebody test guesses at a hidden secret without a record.
         "is_identical": !is_hidden && values[0] == values[1],
     })
+}
+
+/// Cuts a long line to the part around a column.
+fn excerpt(line: &str, column: usize) -> String {
+    let start = column.saturating_sub(200).min(line.len().saturating_sub(LINE_BYTES_MAX));
+    let [start, end] = [start, start + LINE_BYTES_MAX].map(|at| line.floor_char_boundary(at));
+    let dots = |is_cut| if is_cut { "\u{2026}" } else { "" };
+    [dots(start > 0), &line[start..end], dots(end < line.len())].concat()
 }
 
 /// Formats bytes as `hexdump -C` does.
@@ -145,6 +188,36 @@ mod tests {
             }
         }
         assert!(Shown::new(b"/k", SECRET.as_bytes(), Show::default()).text.contains("name: db"));
+    }
+
+    #[test]
+    fn copies_of_a_secret_are_hidden_too() {
+        let annotated = SECRET.replace(r#""name":"db""#, r#""annotations":{"copy":"hunter22"}"#);
+        let misspelt = SECRET.replace("\"data\"", "\"date\"");
+        for other in [&annotated, &misspelt, &SECRET[1..].to_owned()] {
+            let values = [SECRET, other.as_str()].map(|value| Some(value.as_bytes()));
+            let diff = compare_sources(b"/k", values, Show::default());
+            assert!(!diff.to_string().contains("hunter22"), "{diff}");
+        }
+    }
+
+    #[test]
+    fn a_preview_shows_a_final_line_feed_and_a_change_late_in_a_long_line() {
+        let preview = |values: [&str; 2]| {
+            compare_sources(b"k", values.map(|it| Some(it.as_bytes())), Show::default())
+        };
+        assert_eq!(preview(["a", "a\n"])["lines"][1]["change"], "added");
+        let long = "x".repeat(2 * TEXT_BYTES_MAX);
+        assert!(preview([&long, &format!("{long}NEW{long}")]).to_string().contains("xNEWx"));
+    }
+
+    #[test]
+    fn values_that_would_expand_or_take_quadratic_time_stay_small() {
+        let nested = ["[".repeat(100), "0,".repeat(50_000), "0".into(), "]".repeat(100)].concat();
+        assert_eq!(Shown::new(b"k", nested.as_bytes(), Show::default()).text, nested);
+        let mut fields = Vec::new();
+        (1..5000).for_each(|number| prost::encoding::uint64::encode(number, &1, &mut fields));
+        assert_eq!(Shown::new(b"k", &fields, Show::default()).text.lines().count(), 258);
     }
 
     #[test]

@@ -22,12 +22,25 @@ pub(super) fn name(number: u32) -> String {
 pub(super) fn message(bytes: &[u8], depth: usize) -> Node {
     let mut members = Vec::new();
     for field in fields(bytes) {
+        if is_full(&mut members) {
+            break;
+        }
         match field {
             Ok((number, wire)) => add(&mut members, name(number), value(wire, depth)),
             Err(malformed) => members.push(rest(malformed)),
         }
     }
     Node::Map(members)
+}
+
+/// Ends a message that has too many different fields, because each is searched for among the others.
+pub(super) fn is_full(members: &mut Vec<(String, Node)>) -> bool {
+    const FIELDS_MAX: usize = 256;
+    let is_full = members.len() >= FIELDS_MAX;
+    if is_full {
+        members.push(("omitted".to_owned(), Node::text("the remaining fields")));
+    }
+    is_full
 }
 
 /// What is shown of bytes that are no fields.

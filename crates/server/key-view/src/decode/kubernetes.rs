@@ -116,6 +116,25 @@ pub(super) fn hide_secret(node: &mut Node) {
     }
 }
 
+/// Hides everything in a secret that is not known to be harmless, after [`hide_secret`]. Tools copy
+/// whole secrets into annotations.
+pub(super) fn hide_unknown(node: &mut Node) {
+    let hide = |node: &mut Node| *node = Node::text("(hidden)");
+    let Node::Map(members) = node else { return };
+    for (name, value) in members {
+        match (name.as_str(), value) {
+            ("apiVersion" | "kind" | "type" | "immutable", _)
+            | ("data" | "stringData", Node::Map(_)) => {}
+            ("metadata", metadata) => match metadata.get_mut("annotations") {
+                Some(Node::Map(all)) => all.iter_mut().for_each(|(_, value)| hide(value)),
+                Some(other) => hide(other),
+                None => {}
+            },
+            (_, other) => hide(other),
+        }
+    }
+}
+
 /// The number of bytes that a text in base 64 stands for.
 fn decoded_length(text: &str) -> usize {
     text.trim_end_matches('=').len() * 3 / 4

@@ -163,6 +163,18 @@ impl Decoded {
         }
     }
 
+    /// Also hides the annotations and unknown fields of a Secret whose data is hidden.
+    pub fn hide_unknown(&mut self) {
+        if let Body::Tree(node) = &mut self.body {
+            kubernetes::hide_unknown(node);
+        }
+    }
+
+    /// Estimates the length of an object as YAML, which nesting can make far larger than its value.
+    pub fn yaml_len(&self) -> usize {
+        if let Body::Tree(node) = &self.body { node.yaml_len(0) } else { 0 }
+    }
+
     /// Returns why the value was not decoded completely.
     pub fn note(&self) -> Option<&str> {
         self.note.as_deref()

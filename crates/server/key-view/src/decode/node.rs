@@ -48,6 +48,21 @@ impl Node {
         members.iter_mut().find(|(member, _)| member == name).map(|(_, node)| node)
     }
 
+    /// Estimates the length of the value as YAML that is indented by `indent`.
+    pub(super) fn yaml_len(&self, indent: usize) -> usize {
+        match self {
+            Node::Text(text) => text.len() + indent * text.lines().count().max(1),
+            Node::List(items) => {
+                indent + items.iter().map(|it| it.yaml_len(indent + 2)).sum::<usize>()
+            }
+            Node::Map(members) => {
+                let member = |(name, node): &(String, Node)| name.len() + node.yaml_len(indent + 2);
+                indent + members.iter().map(member).sum::<usize>()
+            }
+            _ => indent + 8,
+        }
+    }
+
     /// The text, if it is one.
     pub fn as_text(&self) -> Option<&str> {
         match self {

@@ -24,6 +24,9 @@ pub(super) fn object(message: &Message, bytes: &[u8], depth: usize) -> Node {
 pub(super) fn members(message: &Message, bytes: &[u8], depth: usize) -> Vec<(String, Node)> {
     let mut members = Vec::new();
     for field in fields(bytes) {
+        if dump::is_full(&mut members) {
+            break;
+        }
         let (number, wire) = match field {
             Ok(field) => field,
             Err(malformed) => {

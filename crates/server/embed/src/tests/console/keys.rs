@@ -112,6 +112,10 @@ async fn an_edit_is_conditional_and_keeps_a_lease_whose_id_needs_all_64_bits() {
         (&json!("200"), &json!("7fffffffffffffff"))
     );
     assert_eq!(browser.read("lease?id=7fffffffffffffff").await["keys"][0]["text"], "/k");
+    client.lease_revoke(LeaseRevokeRequest { id: i64::MAX }).await.unwrap();
+    let restore = json!({ "action": "restore", "revision": "2" });
+    let refused = browser.post("edit?key=/k&mod_revision=0", restore).await;
+    assert!(refused.body.contains("never expires"), "{}", refused.body);
 }
 
 #[tokio::test]
