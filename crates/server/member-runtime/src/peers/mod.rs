@@ -9,12 +9,17 @@ mod send;
 mod sink;
 
 use api::raftpb::{Message, MessageType};
+use parking_lot::Mutex;
 
 pub use member_core::transfer::received::{self, received_path, remove_temporary};
 pub use members::member_corrections;
 pub(crate) use sink::MemberSink;
 
 use crate::handle::Handle;
+
+/// Held while a received database and its checksum are replaced or compared. Two leaders can send
+/// different files for one index at the same time.
+pub(crate) static RECEIVED_FILES: Mutex<()> = Mutex::new(());
 
 /// Sends Raft messages. Each snapshot is transferred separately, so that it does not delay other
 /// messages.

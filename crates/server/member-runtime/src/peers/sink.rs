@@ -118,6 +118,7 @@ impl SnapshotReceiver for Timed {
 
     fn finish(self: Box<Self>) -> io::Result<()> {
         let syncing = Instant::now();
+        let _replacing = super::RECEIVED_FILES.lock();
         self.receiver.finish()?;
         let snapshots = &self.handle.observers().metrics().snapshots;
         snapshots.db_fsync.observe(syncing.elapsed().as_secs_f64());

@@ -186,7 +186,9 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     let broken = |error: &dyn std::fmt::Display| -> ! {
         fatal(&format!("failed to read the snapshot {}", path.display()), error)
     };
+    let comparing = crate::peers::RECEIVED_FILES.lock();
     let db = received::open(&**handle.fs(), &path).unwrap_or_else(|error| broken(&error));
+    drop(comparing);
     let bytes = std::fs::metadata(&path).map_or(0, |file| file.len());
     let mut spread = Spread::over(bytes);
     let imported = backend::image::import(&db).inspect(|op| {
