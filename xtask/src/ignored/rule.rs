@@ -58,7 +58,7 @@ fn returns_success(token: TokenTree) -> bool {
     let words = words(block.stream());
     let returned =
         words.iter().rposition(|word| word == "return").map(|at| words[at + 1..].concat());
-    returned.is_some_and(|value| matches!(value.trim_end_matches(';'), "" | "Ok(())"))
+    returned.is_some_and(|value| matches!(value.trim_end_matches([';', ',']), "" | "Ok(())"))
 }
 
 #[cfg(test)]
@@ -75,6 +75,7 @@ mod tests {
             ("#[test] fn a() { if b() { c(); return; } d(); }", "test a can pass"),
             ("mod m { #[tokio::test(x)] async fn a() -> R { if b { return Ok(()); } } }", "test a"),
             ("#[test] fn a() { let Some(b) = c() else { return }; }", "test a can pass"),
+            ("#[test] fn a() { match b() { Some(c) => c, None => return, } }", "test a can pass"),
             ("#[test] #[ignore] fn a() {}", "invalid reason \"\""),
             ("#[test] #[ignore = \"needs root and luck\"] fn a() {}", "invalid reason"),
         ] {

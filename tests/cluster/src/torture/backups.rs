@@ -146,6 +146,9 @@ impl Run<'_> {
                 self.tally.note("a restore was refused without --timeline");
                 selection.push(format!("--timeline={timeline}"));
             } else if target != Target::Latest {
+                if !output.transcript.contains("cannot restore ") {
+                    return Err(anyhow!(output.transcript).context(Claim::Restore));
+                }
                 self.tally.note("a restore to a revision or a time was refused");
                 target = Target::Latest;
             } else {
