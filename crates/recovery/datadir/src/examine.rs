@@ -69,6 +69,9 @@ pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<Standing> {
     } else {
         // A WAL that still has its first entry rebuilds the backend.
         standing.read_store(Arc::new(MemBackend::new()), first)?;
+        if standing.last.is_some_and(|last| last.index > 0) {
+            standing.note(Fault::NoBackend);
+        }
     }
     let is_behind = standing.revision > 0 && standing.applied < first;
     if is_log_sound && is_behind && snap.join(format!("{first:016x}.snap.db")).exists() {

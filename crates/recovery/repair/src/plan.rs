@@ -180,7 +180,11 @@ pub fn plan(found: &[Standing], wishes: Wishes, salt: u64) -> Result<Plan, Refus
     }
     let members = members(&found);
     let voters = || members.iter().filter(|peer| !peer.is_learner);
-    let startable = || found.iter().filter(|one| matches!(one.fault, None | Some(Fault::Unopened)));
+    let startable = || {
+        found
+            .iter()
+            .filter(|one| matches!(one.fault, None | Some(Fault::Unopened | Fault::NoBackend)))
+    };
     let present = voters().filter(|peer| startable().any(|one| one.member == peer.id)).count();
     if present > voters().count() / 2 && !wishes.force {
         return Err(Refusal::QuorumFound { found: present, voters: voters().count() });

@@ -87,6 +87,12 @@ pub enum Fault {
          require quorum"
     )]
     Unopened,
+    /// It has no backend, but its WAL still has every entry.
+    #[error(
+        "its backend is missing: start oxetcd on it once, which rebuilds the backend from the WAL \
+         and does not require quorum"
+    )]
+    NoBackend,
 }
 
 /// The report of one member. The cluster and member IDs of a member without data are 0.

@@ -91,7 +91,7 @@ pub(crate) fn list(
     let loss = loss::assess(&own, log.as_ref(), &fence.recoveries);
 
     let mut writes = Vec::new();
-    let is_readable = matches!(own.fault, None | Some(Fault::Alarm));
+    let is_readable = matches!(own.fault, None | Some(Fault::Alarm | Fault::NoBackend));
     if let Some(after) = shared_revision(&own, &fence).filter(|_| loss.is_partial && is_readable) {
         history(dir, after, &mut writes)?;
     }

@@ -70,6 +70,7 @@ fn cells(one: &Standing) -> [String; 6] {
             None => "intact",
             Some(Fault::Rows(_)) => "corrupt rows",
             Some(Fault::Unopened) => "etcd format",
+            Some(Fault::NoBackend) => "no backend",
             Some(_) => "unusable",
         }
         .to_owned(),
