@@ -3,6 +3,7 @@
 
 use std::{
     fs, io,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -33,10 +34,12 @@ fn remove_slowly(path: PathBuf) -> io::Result<()> {
     }
 }
 
-/// Truncates a file repeatedly and removes it. If that fails, the next start removes it.
+/// Truncates a file repeatedly and removes it. If that fails, the next start removes it. A file with
+/// another hard link is only removed, because its content belongs to that link too.
 fn shrink(path: &Path) {
     let file = fs::File::options().write(true).open(path);
-    let mut left = fs::metadata(path).map_or(0, |file| file.len());
+    let mut left =
+        fs::metadata(path).ok().filter(|file| file.nlink() == 1).map_or(0, |file| file.len());
     while let (Ok(file), true) = (&file, left > SHRINK_BYTES) {
         left -= SHRINK_BYTES;
         if file.set_len(left).is_err() {
@@ -61,5 +64,16 @@ mod tests {
         while fs::read_dir(dir.path()).unwrap().count() > 0 {
             std::thread::sleep(SHRINK_PAUSE);
         }
+    }
+
+    #[test]
+    fn a_hard_link_to_a_purged_file_stays_whole() {
+        let dir = tempfile::tempdir().unwrap();
+        let [path, link] = ["file", "link"].map(|name| dir.path().join(name));
+        fs::File::create(&path).unwrap().set_len(2 * SHRINK_BYTES).unwrap();
+        fs::hard_link(&path, &link).unwrap();
+        shrink(&path);
+        assert!(!path.exists());
+        assert_eq!(fs::metadata(link).unwrap().len(), 2 * SHRINK_BYTES);
     }
 }
