@@ -133,10 +133,17 @@ impl Process {
 
     /// Ends it, if it runs, and starts it again.
     pub(crate) fn restart(&mut self) {
+        self.respawn(&[]);
+        self.wait_for(self.ready);
+    }
+
+    /// Like [`Process::restart`], but adds arguments for this one start and does not wait.
+    pub(crate) fn respawn(&mut self, extra: &[&str]) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
-        self.child = run(&self.arguments, self.dir.path(), "log");
-        self.wait_for(self.ready);
+        let mut arguments = self.arguments.clone();
+        arguments.extend(extra.iter().map(|word| (*word).to_owned()));
+        self.child = run(&arguments, self.dir.path(), "log");
     }
 
     /// The port for clients.

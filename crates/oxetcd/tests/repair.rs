@@ -3,6 +3,8 @@
 
 #[path = "repair/interrupt.rs"]
 mod interrupt;
+#[path = "repair/safeguards.rs"]
+mod safeguards;
 
 use std::{
     collections::BTreeSet,

@@ -278,4 +278,25 @@ mod tests {
         assert_eq!(Wal::owner(&OsFs, dir.wal()).unwrap(), ids);
         assert_eq!(dir.roster(), roster.0);
     }
+
+    #[test]
+    fn a_swap_whose_first_rename_fails_leaves_the_member_as_it_was() {
+        let top = tempfile::tempdir().unwrap();
+        let (root, wal) = (top.path().join("data"), top.path().join("log"));
+        fill([&root.join("member/snap"), &wal], "old");
+        let dir = DataDir::new(&root, Some(&wal));
+        let held = dir.hold().unwrap();
+        let staged = held.prepare(Repair::Recover).unwrap();
+        let new = [staged.snap(), staged.wal()];
+        fill([&new[0], &new[1]], "new");
+        // No file system takes such a long name.
+        let error = staged.swap(&"x".repeat(300)).unwrap_err().to_string();
+        assert!(error.contains("the member's files are unchanged"), "{error}");
+        drop(held);
+
+        assert!(!dir.is_in_repair() && !new.iter().any(|dir| dir.exists()));
+        dir.hold().unwrap();
+        let texts = [dir.snap(), wal].map(|dir| fs::read_to_string(dir.join("file")).unwrap());
+        assert_eq!(texts, ["old", "old"]);
+    }
 }

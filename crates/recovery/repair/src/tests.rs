@@ -1,6 +1,7 @@
 //! The rules on made-up clusters. The simulator runs them on real logs and stores.
 
 mod rejoining;
+mod salvaging;
 
 use api::ids::{ClusterId, MemberId};
 use membership::{Change, Member, Membership};

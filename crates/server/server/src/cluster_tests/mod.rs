@@ -14,6 +14,7 @@ mod snapshots;
 mod start;
 mod takeover;
 mod traced;
+mod wal_files;
 
 use std::{future::Future, time::Duration};
 

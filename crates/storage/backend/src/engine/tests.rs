@@ -264,6 +264,19 @@ fn the_store_of_an_etcd_is_adopted_once() {
 }
 
 #[test]
+fn a_takeover_whose_last_rename_fails_gives_etcd_its_db_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let snap = dir.path();
+    fs::write(snap.join(DB_NAME), ETCD_3_5).unwrap();
+    let adoption = Adoption::begin(snap).unwrap().unwrap();
+    drop(adoption.import(options(), &mut |_, _| {}).unwrap());
+    fs::remove_dir_all(snap.join("oxetcd.adopting")).unwrap();
+    adoption.commit().unwrap_err();
+    assert_eq!(fs::read_dir(snap).unwrap().count(), 1);
+    assert_eq!(fs::read(snap.join(DB_NAME)).unwrap(), ETCD_3_5);
+}
+
+#[test]
 fn the_db_of_a_later_release_is_not_adopted() {
     for (version, refused) in [("3.9.0", true), ("4.0.0", true), ("3.8.0", false)] {
         let dir = tempfile::tempdir().unwrap();

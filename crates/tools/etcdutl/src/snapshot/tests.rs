@@ -414,6 +414,26 @@ fn an_interrupted_restore_blocks_a_start_and_can_be_repeated() {
     }
 }
 
+/// etcd ignores the marker of an unfinished restore, so it may have served from the data dir since.
+#[test]
+fn an_interrupted_restore_is_not_repeated_over_a_member_that_has_run() {
+    let dir = given(ETCD_3_7);
+    let config = config(dir.path());
+    restore_with_v2(&config, None, &Scratch::create(&config.data_dir).unwrap()).unwrap();
+    let (files, wal_dir) = (std::sync::Arc::new(vfs::os::OsFs), config.data_dir.join("member/wal"));
+    let options = wal::Options { zero_fill: false, ..wal::Options::default() };
+    let (mut log, found) = wal::Wal::open(files, &wal_dir, &Default::default(), options).unwrap();
+    let elected = api::raftpb::HardState { term: found.hard_state.term + 1, ..found.hard_state };
+    log.save(Some(&elected), &[]).unwrap();
+    log.close().unwrap();
+    let db = config.data_dir.join("member/snap/db");
+    fs::write(&db, "newer writes").unwrap();
+
+    let told = restore(&config).unwrap_err().to_string();
+    assert!(told.contains("not empty"), "{told}");
+    assert_eq!(fs::read(db).unwrap(), b"newer writes");
+}
+
 #[test]
 #[ignore = "needs root"]
 fn new_directories_get_the_owner_of_their_nearest_parent() {

@@ -118,6 +118,40 @@ fn a_swap_that_fails_leaves_the_store_in_use() {
 }
 
 #[test]
+fn a_copy_that_differs_from_the_store_never_replaces_it() {
+    let (_dir, backend) = thinned();
+    // The first step creates the copy, and the second copies the first rows.
+    for _ in 0..2 {
+        backend.defragment(STEP).unwrap();
+    }
+    let unnoticed = Op::Delete { bucket: Bucket::Key, key: vec![0; 4].into() };
+    backend.file().store(&[unnoticed]).unwrap();
+    let error = (0..100).find_map(|_| backend.defragment(STEP).err()).unwrap();
+    assert!(error.to_string().contains("copied 1000 of 999 rows"), "{error}");
+    assert!(!run_until(&backend, Defragmented::Done).contains(&Defragmented::Swapped));
+    assert_eq!(rows(&backend), 999);
+}
+
+#[test]
+fn a_copy_that_falls_too_far_behind_is_abandoned() {
+    let (dir, backend) = thinned();
+    drop(backend);
+    let current = Current::new(DataFile::open(dir.path(), options()).unwrap());
+    let mut defragmenter = Defragmenter::new(dir.path(), options()).unwrap();
+    for _ in 0..2 {
+        defragmenter.step(&current, STEP).unwrap();
+    }
+    let backlog = vec![(Bucket::Key, Vec::new()); CHANGED_ROWS_MAX];
+    *current.changes.lock() = Changes::Noted { rows: backlog, bytes: 0 };
+    current.commit(&[put(Bucket::Key, b"new", b"row")]).unwrap();
+    let error = defragmenter.step(&current, STEP).unwrap_err();
+    assert!(error.to_string().contains("changing faster"), "{error}");
+    assert_eq!(names(dir.path()), ["LOCK", "data.mdb", "lock.mdb"]);
+    drop((defragmenter, current));
+    assert_eq!(rows(&LmdbBackend::open(dir.path(), options()).unwrap()), 1001);
+}
+
+#[test]
 fn the_copy_overtakes_commits_larger_than_its_steps() {
     let (_dir, backend) = thinned();
     let swapped = (5000..5100_u32).any(|n| {
