@@ -125,7 +125,7 @@ async fn any_bytes_name_a_key_and_bad_parameters_are_errors() {
     for key in
         [&b"/d/"[..], b"/d/\x00", b"/d/a+b &=%", b"/d/a/1", b"/d/a/2", b"/d/\xff", b"/d/\xff/\xff"]
     {
-        kv.put(key.to_vec(), "v").await.unwrap();
+        kv.put(key, "v").await.unwrap();
     }
     let children = browser.read("tree?prefix=/d/").await["children"].as_array().unwrap().clone();
     assert_eq!(children.len(), 6);
