@@ -19,6 +19,10 @@ impl LineFile {
         LineFile { file, torn: false }
     }
 
+    pub(crate) fn metadata(&self) -> io::Result<std::fs::Metadata> {
+        self.file.metadata()
+    }
+
     /// Writes whole lines; returns how many bytes the file took.
     pub(crate) fn write(&mut self, lines: &[u8]) -> (usize, io::Result<()>) {
         if self.torn

@@ -34,6 +34,7 @@ pub struct Rotating {
     bytes: u64,
     /// Held while old files are looked after, which takes a thread of its own.
     tidying: Arc<Mutex<()>>,
+    rotation_error: Option<io::Error>,
 }
 
 /// How the files are named: `folder/stem-TIME.extension`.
@@ -101,13 +102,20 @@ impl Rotating {
     /// Opens the file, or begins a new one where it is full already.
     pub(crate) fn open(path: &Path, options: Options) -> io::Result<Rotating> {
         let names = Names::new(path);
-        DirBuilder::new().recursive(true).mode(0o755).create(&names.folder)?;
-        let file = append_to(path)?;
+        let file = append_to(&names)?;
         let bytes = file.metadata()?.len();
         let file = LineFile::new(file);
         let bytes_max = options.megabytes.saturating_mul(MEBIBYTE);
         let tidying = Arc::new(Mutex::new(()));
-        let mut log = Rotating { names: Arc::new(names), options, bytes_max, file, bytes, tidying };
+        let mut log = Rotating {
+            names: Arc::new(names),
+            options,
+            bytes_max,
+            file,
+            bytes,
+            tidying,
+            rotation_error: None,
+        };
         if bytes >= bytes_max {
             log.rotate()?;
         } else {
@@ -122,11 +130,33 @@ impl Rotating {
         let length = lines.len() as u64;
         if self.bytes > 0 && self.bytes.saturating_add(length) > self.bytes_max {
             // Where there can be no other file, this one goes on.
-            let _stays = self.rotate();
+            self.rotation_error = self.rotate().err();
         }
         let (taken, result) = self.file.write(lines);
         self.bytes = self.bytes.saturating_add(taken as u64);
         (taken, result)
+    }
+
+    /// Opens the path again if it no longer names the open file, because another program has moved or
+    /// deleted that. Returns whether it did.
+    pub fn reopen_if_moved(&mut self) -> io::Result<bool> {
+        let own = self.file.metadata()?;
+        let is_own = |found: fs::Metadata| (found.dev(), found.ino()) == (own.dev(), own.ino());
+        if fs::metadata(&self.names.path).is_ok_and(is_own) {
+            // Another program may have truncated it.
+            self.bytes = own.len();
+            return Ok(false);
+        }
+        let file = append_to(&self.names)?;
+        self.bytes = file.metadata()?.len();
+        self.file = LineFile::new(file);
+        self.rotation_error = None;
+        Ok(true)
+    }
+
+    /// Returns why the latest rotation failed, if it did.
+    pub fn rotation_error(&self) -> Option<&io::Error> {
+        self.rotation_error.as_ref()
     }
 
     fn rotate(&mut self) -> io::Result<()> {
@@ -167,8 +197,9 @@ impl Rotating {
     }
 }
 
-fn append_to(path: &Path) -> io::Result<File> {
-    OpenOptions::new().append(true).create(true).mode(MODE).open(path)
+fn append_to(names: &Names) -> io::Result<File> {
+    DirBuilder::new().recursive(true).mode(0o755).create(&names.folder)?;
+    OpenOptions::new().append(true).create(true).mode(MODE).open(&names.path)
 }
 
 fn tidy(names: &Names, options: &Options, now: SystemTime) -> io::Result<()> {
@@ -287,6 +318,40 @@ mod tests {
         Rotating::open(&path, options("{\"maxsize\": 1}")).expect("a log");
         assert_eq!(names_in(dir.path()).len(), 2);
         assert_eq!(fs::metadata(&path).expect("the log").len(), 0);
+    }
+
+    #[test]
+    fn a_file_that_was_moved_or_deleted_is_opened_again() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let (path, moved) = (dir.path().join("log"), dir.path().join("moved"));
+        let mut log = Rotating::open(&path, options("{}")).expect("a log");
+        assert!(!log.reopen_if_moved().expect("the same file"));
+        fs::rename(&path, &moved).expect("a move");
+        fs::write(&path, "new\n").expect("a file");
+        assert!(log.reopen_if_moved().expect("the new file"));
+        log.write(b"line\n").1.expect("room");
+        assert_eq!(fs::read_to_string(&path).expect("the log"), "new\nline\n");
+        fs::remove_file(&path).expect("a removal");
+        fs::create_dir(&path).expect("an obstacle");
+        assert!(log.reopen_if_moved().is_err());
+        fs::remove_dir(&path).expect("a removal");
+        assert!(log.reopen_if_moved().expect("a new file"));
+        assert_eq!(fs::metadata(&path).expect("the log").mode() & 0o777, MODE);
+    }
+
+    #[test]
+    fn a_failed_rotation_is_reported_and_loses_no_line() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let (path, moved) = (dir.path().join("log"), dir.path().join("moved"));
+        let mut log = Rotating::open(&path, options("{\"maxsize\": 1}")).expect("a log");
+        log.write(&vec![b'\n'; MEBIBYTE as usize]).1.expect("room");
+        fs::rename(&path, &moved).expect("a move");
+        log.write(b"\n").1.expect("room");
+        assert!(log.rotation_error().is_some());
+        assert_eq!(fs::metadata(&moved).expect("the log").len(), MEBIBYTE + 1);
+        fs::rename(&moved, &path).expect("a move");
+        log.write(b"\n").1.expect("room");
+        assert!(log.rotation_error().is_none());
     }
 
     #[test]
