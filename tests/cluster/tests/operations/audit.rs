@@ -17,7 +17,7 @@ use cluster::{
 use prost::Message as _;
 use serde_json::{Value, json};
 
-use crate::{Ctl, measured, options, usage::channel};
+use crate::{Ctl, logged, measured, options, usage::channel};
 
 /// Every value, password and invalid token contains this. Its length is a multiple of three, so that its
 /// base64 form is the same at the start of any value.
@@ -239,6 +239,10 @@ fn a_log_that_cannot_be_written_rejects_audited_requests_only_if_that_is_the_pol
                 let rejected =
                     c.put("k", "second").await.is_err_and(|it| it.message().contains("audit log"));
                 ensure!(rejected == (policy == "reject"));
+                if rejected {
+                    let refused = c.maintenance.clone().snapshot(pb::SnapshotRequest {}).await;
+                    ensure!(refused.is_err_and(|it| it.code() == tonic::Code::FailedPrecondition));
+                }
                 c.put("/leases/k", "").await?;
                 Ctl::at(cluster, 0)?.says("endpoint health", 0, &[]).await?;
                 ensure!(
@@ -252,4 +256,29 @@ fn a_log_that_cannot_be_written_rejects_audited_requests_only_if_that_is_the_pol
         )?;
     }
     Ok(())
+}
+
+#[test]
+fn a_deleted_log_is_created_again_and_fails_while_it_cannot_be() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let path = dir.path().join("audit.log");
+    let options = options(1)?.flag(&format!("--audit-log-path={}", path.display()));
+    Cluster::with(options, async |cluster| {
+        // A link to a directory replaces the file in one step, and cannot be opened for writing.
+        std::os::unix::fs::symlink(dir.path(), dir.path().join("link"))?;
+        fs::rename(dir.path().join("link"), &path)?;
+        cluster.connection(0).put("/kept", "").await?;
+        logged(cluster, &["failed to write the audit log", "failed to reopen"]).await?;
+        fs::remove_file(&path)?;
+        logged(cluster, &["the audit log is being written again"]).await?;
+        ensure!(fs::read_to_string(&path)?.contains("/kept"));
+        Ok(())
+    })
+}
+
+#[test]
+fn the_policy_to_reject_without_a_log_causes_a_warning() -> Result<()> {
+    Cluster::with(options(1)?.flag("--audit-log-on-failure=reject"), async |cluster| {
+        logged(cluster, &["has no effect without --audit-log-path"]).await
+    })
 }

@@ -104,10 +104,18 @@ impl Filter {
         by_class || self.methods.iter().any(|method| method == name)
     }
 
-    /// Returns whether a client is audited.
-    pub(super) fn has_client(&self, client: &str) -> bool {
-        let is_in = |names: &[String]| names.iter().any(|name| name == client);
-        (self.clients.is_empty() || is_in(&self.clients)) && !is_in(&self.exclude_clients)
+    /// Returns whether a client is audited. `origin` is the certificate or address of its connection.
+    ///
+    /// A certificate selects every user of its connections, but excludes only the user that it names,
+    /// so that nobody escapes the log by logging in through an excluded proxy.
+    pub(super) fn has_client(&self, client: &str, origin: &str) -> bool {
+        let common_name = origin.strip_prefix("cert:");
+        let is_own_user = common_name.is_some() && common_name == client.strip_prefix("user:");
+        let is_in = |names: &[String], by_origin: bool| {
+            names.iter().any(|name| name == client || by_origin && name == origin)
+        };
+        (self.clients.is_empty() || is_in(&self.clients, common_name.is_some()))
+            && !is_in(&self.exclude_clients, is_own_user)
     }
 
     /// Returns whether a call that uses these keys is audited. One that uses no keys always is.
@@ -184,6 +192,23 @@ mod tests {
             assert_eq!(filter.has_keys(&keys), audited, "{key} {end}");
         }
         assert!(filter.has_keys(&[]));
-        assert!(filter.has_client("user:alice") && !filter.has_client("user:bot"));
+        assert!(filter.has_client("user:alice", "addr:local"));
+        assert!(!filter.has_client("user:bot", "addr:local"));
+    }
+
+    #[test]
+    fn a_certificate_selects_all_of_its_users_and_excludes_only_its_own() {
+        let only = Filter { clients: words("cert:a"), ..Default::default() };
+        let except = Filter { exclude_clients: words("cert:a"), ..Default::default() };
+        for (client, origin, selected, excluded) in [
+            ("cert:a", "cert:a", true, true),
+            ("user:a", "cert:a", true, true),
+            ("user:b", "cert:a", true, false),
+            ("user:a", "cert:b", false, false),
+            ("user:a", "addr:local", false, false),
+        ] {
+            assert_eq!(only.has_client(client, origin), selected, "{client} {origin}");
+            assert_eq!(except.has_client(client, origin), !excluded, "{client} {origin}");
+        }
     }
 }

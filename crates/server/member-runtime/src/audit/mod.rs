@@ -44,6 +44,9 @@ const UNAVAILABLE_TEXT: &str =
     "oxetcd: the request was rejected because the audit log cannot be written";
 const UNAVAILABLE: Failure =
     Failure::new(api::error::Code::Unavailable, Cow::Borrowed(UNAVAILABLE_TEXT));
+/// The same error for a snapshot, which clients would retry without end if it were `Unavailable`.
+const NO_SNAPSHOT: Failure =
+    Failure::new(api::error::Code::FailedPrecondition, Cow::Borrowed(UNAVAILABLE_TEXT));
 
 /// Something that a client did outside of the API, such as revealing a secret in the console.
 #[derive(Clone, Copy, Debug)]
@@ -84,6 +87,12 @@ impl Audit {
     pub(crate) fn open(&self, member: &str, config: &Config) -> anyhow::Result<()> {
         let config = config.audit();
         if config.path.is_empty() {
+            if config.on_failure == "reject" {
+                tracing::warn!(
+                    "--audit-log-on-failure=reject has no effect without --audit-log-path, and \
+                     nothing is audited"
+                );
+            }
             return Ok(());
         }
         let filter = Filter::new(config).map_err(anyhow::Error::msg)?;
@@ -97,8 +106,10 @@ impl Audit {
             line::begin(&mut line, &name);
             format!("{line},\"method\":\"Audit/Dropped\",\"dropped\":{dropped}}}\n")
         };
-        executor::spawn_thread("audit", move || own.run(|lines| file.write(lines), gap_line))
-            .context("failed to start the thread of the audit log")?;
+        executor::spawn_thread("audit", move || {
+            own.run(|lines| writer::write_file(&mut file, lines), gap_line)
+        })
+        .context("failed to start the thread of the audit log")?;
         let (member, rejects) = (member.to_owned(), config.on_failure == "reject");
         let log = Log { member, filter, queue, rejects, rejected: AtomicU64::new(0) };
         assert!(self.0.set(log).is_ok(), "a member opens its audit log once");
@@ -123,7 +134,9 @@ impl Audit {
     /// Rejects a call to an audited method while the log cannot be written, if that is the policy.
     pub fn admit(&self, path: &str) -> Result<(), Failure> {
         match self.0.get() {
-            Some(log) if log.must_reject(path) => log.reject(),
+            Some(log) if log.must_reject(path) => log.reject().map_err(|failure| {
+                if filter::name_of(path) == "Snapshot" { NO_SNAPSHOT } else { failure }
+            }),
             _ => Ok(()),
         }
     }
@@ -137,7 +150,7 @@ impl Audit {
             let Some(details) = call.details() else { return false };
             PROPOSING.contains(&filter::name_of(call.method()))
                 && log.filter.has_method(call.method(), details.is_read)
-                && log.filter.has_client(call.client().name())
+                && log.filter.has_client(call.client().name(), call.connection().anonymous().name())
                 && log.filter.has_keys(&details.keys)
         });
         if is_audited == Some(true) { log.reject() } else { Ok(()) }
@@ -188,7 +201,10 @@ impl Audit {
         let Some(log) = self.0.get() else { return };
         let keys = [key_use("watch", range.start(), &range.end())];
         let filter = &log.filter;
-        if filter.has_method(WATCH, true) && filter.has_client(client) && filter.has_keys(&keys) {
+        if filter.has_method(WATCH, true)
+            && filter.has_client(client, connection.anonymous().name())
+            && filter.has_keys(&keys)
+        {
             log.push(&Line {
                 client,
                 remote: connection.ends().remote,
@@ -213,7 +229,7 @@ impl Audit {
         // Calls that were rejected for want of a log are only counted, so that they cannot fill the queue.
         if call.method() == WATCH
             || !log.filter.has_method(call.method(), is_read)
-            || !log.filter.has_client(call.client().name())
+            || !log.filter.has_client(call.client().name(), call.connection().anonymous().name())
             || call.error() == Some(UNAVAILABLE_TEXT)
         {
             return;

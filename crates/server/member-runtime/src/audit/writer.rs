@@ -20,6 +20,23 @@ const WRITE_BYTES: usize = 256 << 10;
 const GATHER: Duration = Duration::from_millis(20);
 const RETRY: Duration = Duration::from_millis(250);
 
+/// Writes to the file that the path names now, and returns how many bytes it took.
+pub(super) fn write_file(file: &mut logging::Rotating, lines: &[u8]) -> (usize, io::Result<()>) {
+    match file.reopen_if_moved() {
+        Ok(true) => tracing::info!("reopened the audit log, because its file was moved or deleted"),
+        Ok(false) => {}
+        Err(error) => {
+            return (0, Err(io::Error::other(format!("failed to reopen the file: {error}"))));
+        }
+    }
+    let was_rotating = file.rotation_error().is_none();
+    let written = file.write(lines);
+    if was_rotating && let Some(error) = file.rotation_error() {
+        tracing::warn!(%error, "failed to rotate the audit log, so its file keeps growing");
+    }
+    written
+}
+
 #[derive(Default)]
 struct State {
     lines: Vec<u8>,

@@ -224,10 +224,29 @@ impl Clients {
             by_name.retain(|_, client| client.strong_count() > 0);
         }
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let weight = self.weights.get(&name).copied().unwrap_or(1);
+        // Enabling authentication turns `cert:NAME` into `user:NAME`, which must not lose its weight.
+        let of_certificate = || self.weights.get(&format!("cert:{}", name.strip_prefix("user:")?));
+        let weight = self.weights.get(&name).or_else(of_certificate).copied().unwrap_or(1);
         let client =
             Arc::new(Client { id, name: name.into(), weight, memory: AtomicIsize::new(0) });
         by_name.insert(client.name.clone(), Arc::downgrade(&client));
         client
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_without_a_weight_has_that_of_the_certificate_with_its_name() {
+        let weights = [("cert:a", 10), ("cert:b", 10), ("user:b", 2)];
+        let weights = weights.into_iter().map(|(name, weight)| (name.to_owned(), weight)).collect();
+        let clients = Arc::new(Clients { weights, ..Clients::default() });
+        let connection = clients.connect(Ends::default(), Some("a"));
+        assert_eq!(
+            ["", "a", "b", "c"].map(|user| connection.client_of(user).weight),
+            [10, 10, 2, 1]
+        );
     }
 }
