@@ -1,7 +1,10 @@
 //! Merges the members' responses. Loads add up, because each request is served by one member. Sizes and
 //! the leases under a prefix are replicated, so they are taken from one member.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use api::oxetcdpb::{Load, QuotaUse, TopResponse};
 use client::{Code, error::code_name};
@@ -43,6 +46,8 @@ pub struct Report {
     pub sizes_counting: bool,
     /// The quotas, fullest first.
     pub quotas: Vec<QuotaRow>,
+    /// A sentence for each quota that is not the same on all members that reported.
+    pub quota_differences: Vec<String>,
     /// The slow requests, newest first.
     pub slow: Vec<SlowRow>,
 }
@@ -227,6 +232,7 @@ pub fn merge(samples: &[Sample], order: Order, limit: usize) -> Report {
         sizes,
         sizes_counting,
         quotas: quotas(&tops, limit),
+        quota_differences: quota_differences(samples, limit),
         slow: slow(samples, limit),
     }
 }
@@ -303,6 +309,33 @@ fn quotas(tops: &[&TopResponse], limit: usize) -> Vec<QuotaRow> {
     rows
 }
 
+fn quota_differences(samples: &[Sample], limit: usize) -> Vec<String> {
+    let mut members = Vec::new();
+    for sample in samples {
+        let Ok(top) = &sample.outcome else { continue };
+        let quotas = top.quotas.iter().filter_map(|used| used.quota.as_ref());
+        let limits: BTreeMap<&[u8], u64> = quotas.map(|it| (&it.pattern[..], it.limit)).collect();
+        members.push((text(sample.name.as_bytes()), limits));
+    }
+    let patterns: BTreeSet<&[u8]> = members.iter().flat_map(|it| it.1.keys().copied()).collect();
+    let mut differences = Vec::new();
+    for pattern in patterns {
+        let own: Vec<Option<u64>> = members.iter().map(|it| it.1.get(pattern).copied()).collect();
+        if own.iter().all(|size| *size == own[0]) {
+            continue;
+        }
+        let each = members.iter().zip(own).map(|((name, _), size)| match size {
+            None => format!("none on {name}"),
+            Some(0) => format!("unlimited on {name}"),
+            Some(size) => format!("{} on {name}", go_text::size::bytes(size)),
+        });
+        let each = each.collect::<Vec<_>>().join(", ");
+        differences.push(format!("The quota of {} differs: {each}", text(pattern)));
+    }
+    differences.truncate(limit);
+    differences
+}
+
 fn slow(samples: &[Sample], limit: usize) -> Vec<SlowRow> {
     let mut rows = Vec::new();
     for sample in samples {
@@ -324,7 +357,7 @@ fn slow(samples: &[Sample], limit: usize) -> Vec<SlowRow> {
 
 #[cfg(test)]
 mod tests {
-    use api::oxetcdpb::{PrefixSize, Sizes};
+    use api::oxetcdpb::{PrefixSize, Quota, Sizes};
 
     use super::*;
 
@@ -349,6 +382,22 @@ mod tests {
             ..TopResponse::default()
         };
         Sample { name: "m".into(), id: 1, endpoint: String::new(), outcome: Ok(top) }
+    }
+
+    #[test]
+    fn members_whose_quotas_differ_are_named() {
+        let with = |name: &str, limit: Option<u64>| {
+            let quota = limit.map(|limit| Quota { pattern: "/a/".into(), limit });
+            let quotas = vec![QuotaUse { quota, ..QuotaUse::default() }];
+            let outcome = Ok(TopResponse { quotas, ..TopResponse::default() });
+            Sample { name: name.into(), id: 1, endpoint: String::new(), outcome }
+        };
+        let samples = [with("a", Some(5000)), with("b", Some(5000)), with("c", None)];
+        assert!(merge(&samples[..2], Order::Cost, 9).quota_differences.is_empty());
+        assert_eq!(
+            merge(&samples, Order::Cost, 9).quota_differences,
+            ["The quota of /a/ differs: 5.0 kB on a, 5.0 kB on b, none on c"]
+        );
     }
 
     #[test]

@@ -138,7 +138,8 @@ fn members_that_run_etcd_ignore_quotas_and_are_listed_as_such() -> Result<()> {
     Cluster::with(Options { binaries, ..options(2)? }, async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;
         Ctl::at(cluster, 1)?.says("quota set /events/ 5kB", 1, &["it is etcd"]).await?;
-        ctl.says("quota set /events/ 5kB", 0, &["ok, set by etcdctl"]).await?;
+        ctl.says("quota set /events/ 5kB", 0, &["ok, set by etcdctl", "does not enforce quotas"])
+            .await?;
         ensure!(fill(&cluster.connection(0), "/events/k").await? == 4);
         cluster.connection(1).put("/events/k", &"v".repeat(5000)).await?;
         cluster.wait_equal(READY_LIMIT).await?;

@@ -6,7 +6,8 @@ use go_flags::{
     exit::{Failure, Outcome},
 };
 use go_text::size::{self, bytes};
-use top::QuotaRow;
+use top::{Gatherer, Order, QuotaRow};
+use tracing::subscriber::{NoSubscriber, set_default};
 
 use super::replication::failure;
 use crate::{
@@ -72,7 +73,31 @@ fn change(invocation: &Invocation, quota: Quota, remove: bool) -> Outcome {
     let response = session.run(session.timed_client()?.set_quota(request));
     let mut uses = response.map_err(|error| failure("the endpoint", &error))?.quotas;
     uses.retain(|used| used.quota.as_ref().is_some_and(|it| it.pattern == quota.pattern));
-    print(&session, &uses, &format!("Removed the quota of {}.\n", top::text(&quota.pattern)))
+    print(&session, &uses, &format!("Removed the quota of {}.\n", top::text(&quota.pattern)))?;
+    if !remove && quota.limit > 0 {
+        warn_of_other_members(&session)?;
+    }
+    Ok(())
+}
+
+/// Names the members that do not enforce quotas, or that could not be asked.
+fn warn_of_other_members(session: &Session) -> Outcome {
+    // The client's log messages would only repeat the warnings.
+    let _quiet = (!session.flags().bool("debug")).then(|| set_default(NoSubscriber::new()));
+    let spec = session.spec();
+    let mut gatherer = Gatherer::new(spec.config()?, spec.endpoints.clone(), session.timeout());
+    let samples = session.run(gatherer.gather());
+    for member in top::merge(&samples, Order::Cost, 1).members {
+        let verdict = match member.state {
+            "ok" => continue,
+            "not-supported" => "does not enforce quotas",
+            _ => "could not be asked whether it enforces quotas",
+        };
+        let name = if member.name.is_empty() { &member.endpoint } else { &member.name };
+        let name = if name.is_empty() { &member.id } else { name };
+        eprintln!("Warning: {name} {verdict}: {}", member.error);
+    }
+    Ok(())
 }
 
 fn print(session: &Session, uses: &[QuotaUse], if_none: &str) -> Outcome {

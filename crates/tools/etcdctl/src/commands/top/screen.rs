@@ -99,6 +99,9 @@ fn summary(report: &Report) -> String {
         let name = names.into_iter().find(|name| !name.is_empty()).cloned().unwrap_or_default();
         out += &format!("{name} is not included ({}): {}\n", member.state, member.error);
     }
+    for difference in &report.quota_differences {
+        out += &format!("{difference}\n");
+    }
     out
 }
 
