@@ -208,6 +208,10 @@ fn the_client_or_prefix_that_causes_trouble_is_named() {
         text.contains(r"puts under /t/\x1b/ are rejected by its 1.0 kB quota, which is 90%"),
         "{text}"
     );
+    let text = check("prefix-full", 10, |all| {
+        all[0].told.full_quotas.push(QuotaUse { bytes: 3500, ..used(true) });
+    });
+    assert!(text.contains(" 7000"), "the new quota must exceed the use: {text}");
     let busy = |cost, slow_requests| {
         let load = Some(Load { name: "user:ci".into(), cost, ..Load::default() });
         Some(BusyClient { load, total_cost: cost / 9 * 10, slow_requests, window_ms: 10_000 })

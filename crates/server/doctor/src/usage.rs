@@ -40,11 +40,12 @@ fn quotas(visits: &Visits) -> Vec<Finding> {
     worst.sort_by_key(|used| std::cmp::Reverse(severity(used)));
     let finding = |used: &QuotaUse| {
         let (prefix, quota, percent) = (escape(&used.prefix), bytes(limit(used)), percent(used));
-        let raise = format!("quota set {} {}", shell_word(&prefix), limit(used).saturating_mul(2));
+        let larger = limit(used).max(used.bytes).saturating_mul(2);
+        let raise = format!("quota set {} {larger}", shell_word(&prefix));
         let compaction =
             storage::compaction(visits).map(|it| format!(", or run {it} to discard old revisions"));
         let remedy = format!(
-            "run {} to see who writes there, and then delete keys and compact, or run {} to double \
+            "run {} to see who writes there, and then delete keys and compact, or run {} to raise \
              the quota{}",
             visits.etcdctl("top"),
             visits.etcdctl(&raise),
