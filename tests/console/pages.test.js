@@ -240,6 +240,14 @@ test("an edit shows its diff first, and fails if the key has changed", async (t)
   assert.equal(await member.get("/edit/color"), "red");
 });
 
+test("a deletion needs the revision of an existing key", async () => {
+  const session = /** @type {{ csrf_token: string }} */ (await (await fetch(`${member.url}/api/session`)).json());
+  const headers = { "Content-Type": "application/json", "X-CSRF-Token": session.csrf_token };
+  const response = await fetch(`${member.url}/api/edit?key=/missing&mod_revision=0`, { method: "POST", headers, body: '{"action":"delete"}' });
+  assert.equal(response.status, 400);
+  assert.match(await response.text(), /existing key/);
+});
+
 test("a page on a foreign host or origin can neither read, write nor frame the console", async (t) => {
   const site = createServer((_, response) => response.setHeader("Content-Type", "text/html").end("<!doctype html>")).listen(0, member.host);
   await once(site, "listening");

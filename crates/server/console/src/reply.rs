@@ -82,6 +82,11 @@ impl From<client::Error> for Refusal {
                     "This member is a learner. Use the console of a voting member for this.";
                 (StatusCode::SERVICE_UNAVAILABLE, "learner", message.to_owned())
             }
+            _ if is(Etcd::NoSpace) => {
+                let message = "Nothing was written, because the quota of this prefix or of the \
+                    backend is full. The overview shows which.";
+                (StatusCode::INSUFFICIENT_STORAGE, "no-space", message.to_owned())
+            }
             Code::DeadlineExceeded => {
                 let message = "The request timed out. If it was a change, it may still be applied.";
                 (StatusCode::GATEWAY_TIMEOUT, "timeout", message.to_owned())
@@ -117,4 +122,16 @@ pub(crate) fn int(number: impl ToString) -> Value {
 /// Formats the ID of a member, cluster or lease as etcdctl does.
 pub(crate) fn id(id: u64) -> Value {
     Value::String(format!("{id:x}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_put_beyond_a_quota_names_the_quota() {
+        let refusal = Refusal::from(Failure::from(Etcd::NoSpace));
+        assert_eq!((refusal.status, refusal.code), (StatusCode::INSUFFICIENT_STORAGE, "no-space"));
+        assert!(refusal.message.contains("quota"));
+    }
 }

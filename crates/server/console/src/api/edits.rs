@@ -37,6 +37,11 @@ async fn resolve(call: &Call<'_>, edit: Edit) -> Result<(Vec<u8>, i64, Option<By
             return Err(Refusal::invalid("The value is larger than --max-request-bytes allows."));
         }
         Edit::Put { value } => Some(value.into()),
+        Edit::Delete {} if seen == 0 => {
+            return Err(Refusal::invalid(
+                "A deletion requires the `mod_revision` of an existing key.",
+            ));
+        }
         Edit::Delete {} => None,
         Edit::Restore { revision } => {
             let revision = revision.parse().ok().filter(|revision| *revision > 0);
