@@ -16,6 +16,7 @@ pub(crate) mod client;
 pub(crate) mod exchange;
 pub(crate) mod frames;
 mod keep_alive;
+mod pause;
 mod ping_limit;
 mod resets;
 mod socket;
@@ -47,6 +48,7 @@ use crate::{
 use call::Receiving;
 use exchange::Received;
 use keep_alive::KeepAlive;
+use pause::Pause;
 use ping_limit::PingLimit;
 use socket::{Outgoing, Socket};
 
@@ -55,6 +57,8 @@ use socket::{Outgoing, Socket};
 const CALLS_MAX: usize = 2 * TURN;
 /// The number of requests that are accepted before other connections get a turn.
 const TURN: usize = 256;
+/// The number of accepted and finished requests from which a turn is followed by a [`Pause`].
+const BUSY_TURN: usize = 64;
 /// The time that a rejected client is given to close its connection.
 const FAREWELL: Duration = Duration::from_secs(1);
 
@@ -117,6 +121,8 @@ where
         calls: Vec::new(),
         work: Work::new(),
         has_more: false,
+        handled: 0,
+        pause: None,
         unsent: None,
         keep_alive,
         stopping: Some(Box::pin(stopping)),
@@ -142,6 +148,10 @@ struct Connection<S, A: Application> {
     work: Work,
     /// Whether requests are left over from the last turn.
     has_more: bool,
+    /// The number of requests that were accepted or finished in this turn.
+    handled: usize,
+    /// The pause after the last turn, if that was a busy one.
+    pause: Option<Arc<Pause>>,
     /// The memory of the write buffer while the socket is full.
     unsent: Option<Held>,
     keep_alive: Option<KeepAlive>,
@@ -158,6 +168,11 @@ where
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), Broken>> {
         let this = &mut *self;
+        if this.pause.as_ref().is_some_and(|pause| pause.holds(cx.waker())) {
+            return Poll::Pending;
+        }
+        this.pause = None;
+        this.handled = 0;
         if let Some(stopping) = &mut this.stopping
             && stopping.as_mut().poll(cx).is_ready()
         {
@@ -173,11 +188,14 @@ where
         }
         // Responses produced here wake the task again, and the library writes their frames in that
         // turn.
-        while let Poll::Ready(Some(())) = Pin::new(&mut this.work).poll_next(cx) {}
+        while let Poll::Ready(Some(())) = Pin::new(&mut this.work).poll_next(cx) {
+            this.handled += 1;
+        }
         let has_calls = !(this.calls.is_empty() && this.work.is_empty());
         let mut outgoing = this.outgoing.lock();
-        if outgoing.end_turn(this.has_more) {
-            cx.waker().wake_by_ref();
+        // The end of the pause schedules the next turn.
+        if outgoing.end_turn(this.has_more) || this.handled >= BUSY_TURN {
+            this.pause = Some(Pause::begin(cx.waker()));
         }
         if outgoing.pings_too_much(has_calls) {
             return Poll::Ready(Err(Broken::TooManyPings));
@@ -224,6 +242,7 @@ where
     }
 
     fn begin(&mut self, request: Request<RecvStream>, respond: SendResponse<Payload>) {
+        self.handled += 1;
         let (mut head, stream) = request.into_parts();
         if !self.known.is_empty() {
             head.extensions.extend(self.known.clone());
