@@ -16,7 +16,13 @@ impl Clock {
 
     /// Milliseconds since [`Clock::start`].
     pub(crate) fn now_ms(&self) -> u64 {
-        u64::try_from(self.origin.elapsed().as_millis()).expect("uptime fits 64 bits")
+        self.ms_at(Instant::now())
+    }
+
+    /// Milliseconds from [`Clock::start`] to `time`.
+    pub(crate) fn ms_at(&self, time: Instant) -> u64 {
+        let uptime = time.saturating_duration_since(self.origin);
+        u64::try_from(uptime.as_millis()).expect("uptime fits 64 bits")
     }
 }
 

@@ -16,7 +16,6 @@ mod share;
 use std::{
     borrow::Cow,
     cell::RefCell,
-    pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -100,6 +99,7 @@ pub struct Record {
     memory: Reservation,
     share: Option<Share>,
     began: Instant,
+    ended: Option<Instant>,
     key: Option<Bytes>,
     asked: Option<Asked>,
     answered: Option<Answered>,
@@ -121,6 +121,7 @@ impl Record {
             method,
             is_stream,
             began: Instant::now(),
+            ended: None,
             key: None,
             asked: None,
             answered: None,
@@ -152,9 +153,14 @@ impl Record {
         self.is_stream
     }
 
-    /// Returns the time since the call began.
+    /// Returns the time from the start of the call to its end, or to now if it has not ended.
     pub fn elapsed(&self) -> Duration {
-        self.began.elapsed()
+        self.ended_or_now().saturating_duration_since(self.began)
+    }
+
+    /// Returns the time of [`Record::end`], so that all consumers share one reading of the clock.
+    pub(crate) fn ended_or_now(&self) -> Instant {
+        self.ended.unwrap_or_else(Instant::now)
     }
 
     /// Returns the first key that the request names. It shares the buffer of the whole request, so copy
@@ -264,6 +270,7 @@ impl Record {
 
     /// Notes the outcome, which is a success if there is no `failure`.
     pub fn end(&mut self, failure: Option<&Status>) {
+        self.ended = Some(Instant::now());
         let failure = failure.filter(|status| status.code() != Code::Ok);
         self.code = failure.map_or(Code::Ok, Status::code);
         self.error = failure.map(|status| status.message().into());
@@ -292,10 +299,16 @@ tokio::task_local! {
 }
 
 /// Runs `work` as the call of `record`, and returns the record with its result.
-pub async fn within<T>(record: Record, work: impl Future<Output = T>) -> (T, Record) {
-    let mut scoped = pin!(CALL.scope(RefCell::new(record), work));
-    let done = scoped.as_mut().await;
-    (done, scoped.take_value().expect("the record is taken once").into_inner())
+pub fn within<T>(
+    record: Record,
+    work: impl Future<Output = T>,
+) -> impl Future<Output = (T, Record)> {
+    // Without the box, every enclosing future would have room for several records, and be slow to move.
+    let mut scoped = Box::pin(CALL.scope(RefCell::new(record), work));
+    async move {
+        let done = scoped.as_mut().await;
+        (done, scoped.as_mut().take_value().expect("the record is taken once").into_inner())
+    }
 }
 
 /// Reads or changes the record of the current call. Returns `None` outside of a call, as in the member's

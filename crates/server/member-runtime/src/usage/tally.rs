@@ -143,7 +143,8 @@ impl Usage {
 
     fn count(&self, call: &Record, counts: Counts) {
         let who = (call.client().name(), short_method(call.method()));
-        self.meter.add(self.clock.now_ms(), Some(who), call.key().map(prefix::group), counts);
+        let at_ms = self.clock.ms_at(call.ended_or_now());
+        self.meter.add(at_ms, Some(who), call.key().map(prefix::group), counts);
     }
 
     /// Remembers that a client created a revision.

@@ -216,9 +216,9 @@ impl Grpc {
                 }
             }
         };
+        let serving = calls::within(record, diagnostics::trace::within(span, serving));
         async move {
-            let serving = diagnostics::trace::within(span, serving);
-            let (served, record) = calls::within(record, serving).await;
+            let (served, record) = serving.await;
             (served, call, record)
         }
     }
