@@ -34,7 +34,7 @@ pub(crate) struct Nemesis<'a> {
     pub(crate) rng: SmallRng,
     clock: Clock,
     pub(crate) summary: Summary,
-    /// Whether a member that runs etcd is only killed when a fault of disks picks it.
+    /// Whether a member that runs etcd is only killed when a disk fault or a pause picks it.
     pub(crate) spares_etcd: bool,
     process: Schedule,
     network: Schedule,
@@ -215,6 +215,10 @@ impl<'a> Nemesis<'a> {
             let is_spared = self.spares_etcd && member.binary().kind() == Kind::Etcd;
             match fault {
                 _ if is_spared && fault::VOLATILE.contains(&fault) => member.kill(),
+                // When an etcd 3.5 leader resumes, it revokes leases that its successor has renewed.
+                Fault::Pause | Fault::PauseLeader | Fault::PauseMajority if is_spared => {
+                    member.kill();
+                }
                 Fault::Pause | Fault::PauseLeader | Fault::PauseMajority => member.pause()?,
                 Fault::Freeze | Fault::FreezeLeader => member.freeze_disk()?,
                 Fault::Terminate => {
