@@ -83,11 +83,10 @@ impl Run<'_> {
                     if let Some(point) = point.filter(|point| point.revision > self.plan.origin) {
                         return Ok(point);
                     }
-                    // A gap that formed while etcd was leading can look like another cluster's data.
-                    if self.has_run_etcd && status["problems"] == "conflict" {
+                    if self.may_conflict && status["problems"] == "conflict" {
                         let flags = self.cluster.client_flags(&[leader]);
                         self.tool("etcdctl backup now --accept-timeline", &flags).await?;
-                        self.tally.note("a timeline had to be accepted after etcd had run");
+                        self.tally.note("a timeline had to be accepted");
                     }
                 }
                 // Nothing is uploaded while etcd leads. A failed transfer is repeated.

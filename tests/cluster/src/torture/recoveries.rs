@@ -131,6 +131,7 @@ impl Run<'_> {
         };
         let survivor = survivor.context(transcript).context(Claim::OneCluster)?;
         self.tally.held(Claim::OneCluster);
+        self.may_conflict |= count > 1;
         self.adopt(survivor, last, last, last).await?;
         self.rejoin_all(survivor, &slots, &ids).await?;
         self.open_epoch(last);

@@ -149,7 +149,7 @@ impl Run<'_> {
             self.crash(slot)?;
             self.cluster.member(slot).install(&etcd);
         }
-        self.has_run_etcd = true;
+        self.may_conflict = true;
         self.settle().await?;
         self.idle(1000..4000).await;
         let kept = usize::from(self.chance(0.6));

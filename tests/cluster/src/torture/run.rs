@@ -48,8 +48,9 @@ pub(super) struct Run<'a> {
     pub(super) restored: Vec<(Observed, Output)>,
     /// The backup URL.
     pub(super) bucket: String,
-    /// Whether a member has run etcd, which does not upload.
-    pub(super) has_run_etcd: bool,
+    /// Whether the backup may report a conflict: a gap that formed while etcd was leading looks like another
+    /// cluster's data, and two clusters that were recovered separately have both written a timeline.
+    pub(super) may_conflict: bool,
 }
 
 impl<'a> Run<'a> {
@@ -73,7 +74,7 @@ impl<'a> Run<'a> {
             model: Model::default(),
             restored: Vec::new(),
             bucket: scenario.bucket(0),
-            has_run_etcd: scenario.config.mixed,
+            may_conflict: scenario.config.mixed,
         };
         run.nemesis.spares_etcd = true;
         run.nemesis.say(&format!("the time is {}", run.wall_time(0)));
