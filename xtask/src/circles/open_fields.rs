@@ -21,6 +21,7 @@ pub(super) const VALUES: &[(&str, &str)] = &[
     ("backup::History", "an id of two numbers"),
     ("backup::Segment", "the numbers in an object's name"),
     ("client::Endpoint", "public in the client library"),
+    ("doctor::Finding", "a line of the report"),
     ("doctor::Visits", "the responses that the checks read"),
     ("logging::Notice", "a line of the log"),
     ("membership::Member", "a message of the protocol, with a typed id"),

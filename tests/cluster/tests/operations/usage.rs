@@ -132,7 +132,7 @@ fn a_quota_set_at_run_time_counts_existing_data_and_survives_restarts_and_snapsh
 }
 
 #[test]
-#[ignore = "needs etcd 3.5 or newer: OXETCD_REFERENCE_ETCD"]
+#[ignore = "needs etcd"]
 fn members_that_run_etcd_ignore_quotas_and_are_listed_as_such() -> Result<()> {
     let binaries = vec![Binary::under_test()?, Binary::reference()?];
     Cluster::with(Options { binaries, ..options(2)? }, async |cluster| {

@@ -10,20 +10,18 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Flags, Kind},
 };
+use key_view::decode::{
+    Show, json,
+    node::Node,
+    print::{MANAGED_FIELDS, REVEAL},
+    value_node,
+};
 
 use super::{lines, revision};
-use crate::{
-    decode::{
-        Show, json,
-        node::Node,
-        print::{MANAGED_FIELDS, REVEAL},
-        value_node,
-    },
-    tree::{
-        Look,
-        keyspace::{Pages, Read, What, get},
-        ls::name_node,
-    },
+use crate::tree::{
+    Look,
+    keyspace::{Pages, Read, What, get},
+    ls::name_node,
 };
 
 /// Keys that are read at once.

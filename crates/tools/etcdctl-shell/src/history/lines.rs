@@ -2,9 +2,8 @@
 
 use std::io::{self, Write};
 
+use key_view::decode::{Show, Style, decode, paint::Paint};
 use key_view::diff::{ChangeTag, hunks};
-
-use crate::decode::{Show, Style, decode, paint::Paint};
 
 /// Shows how one value became another, as lines of what they decode to.
 pub(crate) fn changed(

@@ -9,21 +9,19 @@ use go_flags::{
     flag::{Flag, Kind},
 };
 use go_text::size;
+use key_view::decode::{
+    Show, json,
+    node::Node,
+    print::{MANAGED_FIELDS, REVEAL},
+    text, value_node,
+};
 use key_view::diff::ChangeTag;
 
 use super::{
     lines,
     replay::{Version, replay},
 };
-use crate::{
-    decode::{
-        Show, json,
-        node::Node,
-        print::{MANAGED_FIELDS, REVEAL},
-        text, value_node,
-    },
-    tree::{View, ls::REV},
-};
+use crate::tree::{View, ls::REV};
 
 /// `history`.
 pub(crate) const COMMAND: Command = Command::named(

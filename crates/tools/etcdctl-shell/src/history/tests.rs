@@ -7,18 +7,16 @@ use api::{
 };
 use client::error::Error;
 use go_flags::flag::Flags;
+use key_view::decode::{
+    Show,
+    paint::{Paint, Screen},
+};
 
 use super::{
     diff::{COMMAND, Options, diff, span},
     lines,
 };
-use crate::{
-    decode::{
-        Show,
-        paint::{Paint, Screen},
-    },
-    tree::{Look, keyspace::Read},
-};
+use crate::tree::{Look, keyspace::Read};
 
 /// Puts and deletions; the first is revision 2.
 struct Log(Vec<(&'static str, Option<&'static str>)>);

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use go_flags::Command;
+use key_view::decode::text;
 use tokio::runtime::Runtime;
 
 use super::{
@@ -14,12 +15,9 @@ use super::{
     verbs::{ALIASES, verbs},
     words::{Token, escaped, tokens},
 };
-use crate::{
-    decode::text,
-    tree::{
-        children::{Child, Children},
-        keyspace::Keyspace,
-    },
+use crate::tree::{
+    children::{Child, Children},
+    keyspace::Keyspace,
 };
 
 /// Keys that are offered.

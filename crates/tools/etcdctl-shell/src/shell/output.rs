@@ -6,8 +6,7 @@ use std::{
 };
 
 use go_flags::exit::{Failure, Outcome};
-
-use crate::decode::paint::Screen;
+use key_view::decode::paint::Screen;
 
 /// The output of one command.
 pub(super) enum Output {

@@ -3,9 +3,10 @@
 use std::rc::Rc;
 
 use go_flags::exit::{Failure, Outcome};
+use key_view::decode::text;
 
 use super::{etcdctl::Etcdctl, path::resolve};
-use crate::{decode::text, tree::View};
+use crate::tree::View;
 
 /// What the verbs work with.
 #[derive(Clone)]

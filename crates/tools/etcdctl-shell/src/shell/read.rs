@@ -7,20 +7,18 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::Flags,
 };
+use key_view::decode::{
+    Show, Style, decode,
+    paint::Paint,
+    print::{Printer, style},
+    text,
+};
 
 use super::place::Place;
-use crate::{
-    decode::{
-        Show, Style, decode,
-        paint::Paint,
-        print::{Printer, style},
-        text,
-    },
-    tree::{
-        children::prefix_of,
-        keyspace::{Pages, Read, What, count, decoded, get as get_key},
-        nothing_at,
-    },
+use crate::tree::{
+    children::prefix_of,
+    keyspace::{Pages, Read, What, count, decoded, get as get_key},
+    nothing_at,
 };
 
 /// Keys that are read at once without their values.

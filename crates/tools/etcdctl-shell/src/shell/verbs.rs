@@ -8,10 +8,10 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
+use key_view::decode::print::{MANAGED_FIELDS, REVEAL};
 
 use super::{etcdctl::child, place::Place, read, watching, write};
 use crate::{
-    decode::print::{MANAGED_FIELDS, REVEAL},
     history::{diff, log, revision},
     reading,
     tree::{

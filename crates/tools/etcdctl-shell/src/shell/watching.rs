@@ -13,10 +13,10 @@ use go_flags::{
     flag::Flags,
 };
 use go_text::size;
+use key_view::decode::Show;
 
 use super::place::Place;
 use crate::{
-    decode::Show,
     history::lines,
     tree::{
         children::SEPARATOR,

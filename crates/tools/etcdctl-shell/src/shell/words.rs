@@ -6,8 +6,7 @@
 use std::ops::Range;
 
 use go_text::quote::{quote, unquote};
-
-use crate::decode::text;
+use key_view::decode::text;
 
 /// One command of a line.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -16,16 +16,14 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::Flags,
 };
+use key_view::decode::text;
 
 use super::{path::last_part, place::Place, verbs::Step};
-use crate::{
-    decode::text,
-    tree::{
-        children::{SEPARATOR, prefix_of},
-        keyspace::{Keyspace, Pages, Read, What, count, get as get_key, range_of},
-        ls::keys_text,
-        nothing_at,
-    },
+use crate::tree::{
+    children::{SEPARATOR, prefix_of},
+    keyspace::{Keyspace, Pages, Read, What, count, get as get_key, range_of},
+    ls::keys_text,
+    nothing_at,
 };
 
 /// Keys of one transaction: two comparisons and two operations each are what etcd accepts.

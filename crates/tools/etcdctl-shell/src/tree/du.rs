@@ -12,6 +12,7 @@ use go_flags::{
     flag::{Flag, Flags, Kind},
 };
 use go_text::size;
+use key_view::decode::{json, node::Node};
 
 use super::{
     Look,
@@ -20,7 +21,6 @@ use super::{
     ls::{REV, keys_text, name_node},
     nothing_at,
 };
-use crate::decode::{json, node::Node};
 
 /// Keys of the first page.
 const FIRST_PAGE: i64 = 16;

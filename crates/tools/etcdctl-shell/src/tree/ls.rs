@@ -9,6 +9,7 @@ use go_flags::{
     flag::{Flag, Kind},
 };
 use go_text::size;
+use key_view::decode::{json, node::Node, text};
 
 use super::{
     Look,
@@ -16,7 +17,6 @@ use super::{
     keyspace::{Read, count, decoded, get},
     nothing_at,
 };
-use crate::decode::{json, node::Node, text};
 
 /// Keys whose values are measured with one read.
 const MEASURED: usize = 16;

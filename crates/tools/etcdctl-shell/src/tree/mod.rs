@@ -9,9 +9,9 @@ pub(crate) mod ls;
 pub(crate) mod walk;
 
 use go_flags::exit::Failure;
+use key_view::decode::{paint::Screen, text};
 pub(crate) use key_view::{children, keyspace};
 
-use crate::decode::{paint::Screen, text};
 use keyspace::Keyspace;
 
 /// What reading verbs work with, as commands and in the shell.

@@ -11,6 +11,7 @@ use api::{
     range::KeyRange,
 };
 use client::error::Error;
+use key_view::decode::paint::Screen;
 
 use super::{
     Look,
@@ -20,7 +21,6 @@ use super::{
     ls::ls,
     walk::tree,
 };
-use crate::decode::paint::Screen;
 
 /// A store with one revision.
 struct Store {

@@ -7,6 +7,7 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
+use key_view::decode::paint::Screen;
 
 use super::{
     children::{Below, Child, Children, prefix_of},
@@ -14,7 +15,6 @@ use super::{
     ls::{REV, keys_text},
     nothing_at,
 };
-use crate::decode::paint::Screen;
 
 /// Levels that are shown at the most.
 const MAX_DEPTH: usize = 64;
