@@ -83,7 +83,10 @@ async fn measured(addresses: &[String], texts: &[&str]) -> Result<()> {
             pages += &cluster::http::ask(address, "GET /metrics", &[], "").await?.body;
         }
         let ours: Vec<_> = pages.lines().filter(|line| line.starts_with("oxetcd_")).collect();
-        ensure!(texts.iter().all(|text| pages.contains(text)), "no {texts:?} in {ours:#?}");
+        // A help text such as "1 if ..." follows the name of its series, and would look like a value.
+        let has =
+            |text| pages.split_inclusive('\n').any(|it| !it.starts_with('#') && it.contains(text));
+        ensure!(texts.iter().all(|text| has(*text)), "no {texts:?} in {ours:#?}");
         Ok(())
     };
     until(look, READY_LIMIT).await
