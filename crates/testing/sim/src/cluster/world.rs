@@ -235,4 +235,6 @@ struct Operator {
     compacted_us: u64,
     /// The members whose removal from a cluster of two voters was requested.
     halved: Vec<u64>,
+    /// Whether requests that were pending at the same time have removed every voter.
+    has_removed_all: bool,
 }

@@ -392,6 +392,8 @@ impl World {
 
     /// A removed member stops for good.
     pub(super) fn stop_removed(&mut self, member: u64) {
+        self.operator.has_removed_all |=
+            self.slots[&member].live.is_some() && self.voters().is_empty();
         let slot = self.slot(member);
         slot.live = None;
         slot.disk = None;

@@ -65,11 +65,12 @@ impl World {
     }
 
     /// Returns whether a cluster of two voters has removed one, which has exited, while the other still
-    /// needs its vote. Raft has no way out of this state, in etcd either: it takes a quorum recovery.
+    /// needs its vote. Raft has no way out of this state, in etcd either: it takes a quorum recovery. The
+    /// same holds if the operator has removed every voter.
     pub(super) fn is_stranded(&self) -> bool {
         let voters = self.voters();
         let has_left = |id: &u64| self.operator.halved.contains(id) && self.slots[id].gone;
-        voters.len() == 2 && voters.iter().any(has_left)
+        self.operator.has_removed_all || voters.len() == 2 && voters.iter().any(has_left)
     }
 }
 

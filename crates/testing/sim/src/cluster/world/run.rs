@@ -54,7 +54,7 @@ pub fn run(seed: u64) -> Result<Report, String> {
         if !world.is_stranded() {
             return Err(told(what));
         }
-        world.count("clusters of two that lose their quorum by a removal");
+        world.count("clusters that lose their quorum by a removal");
         world.history.check().map_err(told)?;
         return Ok(world.into_report(0));
     }
