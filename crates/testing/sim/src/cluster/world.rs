@@ -233,7 +233,8 @@ struct Priorities {
 struct Operator {
     has_set_up: bool,
     compacted_us: u64,
-    /// The members whose removal from a cluster of two voters was requested.
+    /// The members whose removal from a cluster of two voters was requested, and those that have exited
+    /// after a removal. The latter can have been requested while there were more voters.
     halved: Vec<u64>,
     /// Whether requests that were pending at the same time have removed every voter.
     has_removed_all: bool,

@@ -99,7 +99,10 @@ impl World {
             Event::Heal => self.cut.clear(),
             Event::PowerLoss { member } => self.lose_power(member)?,
             Event::End { member, life } => self.end_in_order(member, life)?,
-            Event::Stop { member } => self.stop_removed(member),
+            Event::Stop { member } => {
+                self.operator.halved.push(member);
+                self.stop_removed(member);
+            }
             Event::Ship { member, life } => {
                 if self.lives(member, life) {
                     self.ship(member, life)?;
