@@ -58,13 +58,13 @@ impl World {
                 found.choose(&mut rng).map(|one| one.member).filter(|_| rng.random_bool(0.3));
             let wishes = Wishes { from, force: true, ..Wishes::default() };
             let Ok(plan) = plan::plan(&found, wishes, rng.random()) else { continue };
-            if plan.order.drop_corrupt_rows {
+            let survivor = left.iter().find(|(one, _)| one.member == plan.order.survivor.id);
+            let (survivor, disk) = survivor.expect("the survivor was found");
+            if survivor.fault.is_some() {
                 // The copy of a backend is made from a snapshot, which a corrupt one cannot produce.
-                self.count("recoveries that would drop corrupt rows and are not carried out");
+                self.count("recoveries of a corrupt survivor that are not carried out");
                 continue;
             }
-            let survivor = left.iter().find(|(one, _)| one.member == plan.order.survivor.id);
-            let (_, disk) = survivor.expect("the survivor was found");
             let new = self.recover_from(&plan, disk, rng.random())?;
             if !clusters.insert(new.cluster) {
                 return Err(format!("two clusters accept writes under the id {}", new.cluster));
