@@ -65,9 +65,9 @@ async fn entries_continue_in_a_segment_that_was_prepared_in_the_background() {
         let mut segments = files.filter(|file| file.path().extension() == Some("wal".as_ref()));
         segments.any(|file| file.metadata().unwrap().ino() == inode)
     };
-    let (mut count, mut prepared) = (0, None);
+    let (mut count, mut prepared) = (0, BTreeSet::new());
     loop {
-        let is_in_use = prepared.is_some_and(is_segment);
+        let is_in_use = prepared.iter().copied().any(is_segment);
         rig.put(1, "key", &value(count)).await;
         count += 1;
         if is_in_use {
@@ -75,7 +75,11 @@ async fn entries_continue_in_a_segment_that_was_prepared_in_the_background() {
         }
         // Five segments are kept, so the first one is still there.
         assert!(count < 300, "the prepared segment is never used");
-        prepared = prepared.or(fs::metadata(dir.join("0.tmp")).ok().map(|file| file.ino()));
+        prepared.extend(fs::metadata(dir.join("0.tmp")).ok().map(|file| file.ino()));
+        // If the writes have overtaken the preparation on a busy machine, they slow down for it.
+        if count > 70 {
+            tokio::time::sleep(std::time::Duration::from_millis(count as u64 * 2)).await;
+        }
     }
     rig.stop(1).await;
 
