@@ -69,7 +69,7 @@ impl Evidence {
         Evidence { requests, hash: hash.map_err(|error| format!("{error:#}")), history, options }
     }
 
-    /// The record, and what the checkers are told about it.
+    /// The recorded history, and the parameters for its checkers.
     pub(crate) fn parts(&mut self) -> (&mut History, &mut Options) {
         (&mut self.history, &mut self.options)
     }

@@ -70,8 +70,8 @@ async fn a_lock_goes_with_its_session() {
     let lost = Session::new(&client, 600).await.unwrap();
     Mutex::new(&lost, "l").lock().await.unwrap();
     // It learns of its revocation at its next renewal, after a third of its TTL.
-    let heir = Session::new(&client, 20).await.unwrap();
-    let mut mutex = Mutex::new(&heir, "l");
+    let successor = Session::new(&client, 20).await.unwrap();
+    let mut mutex = Mutex::new(&successor, "l");
     let (locked, ()) = tokio::join!(timeout(LONG, mutex.lock()), async {
         lost.close().await.unwrap();
     });
@@ -80,16 +80,16 @@ async fn a_lock_goes_with_its_session() {
     // A place whose lease is gone is no lock.
     let owner = Session::new(&client, 600).await.unwrap();
     Mutex::new(&owner, "m").lock().await.unwrap();
-    let mut late = Mutex::new(&heir, "m");
+    let mut late = Mutex::new(&successor, "m");
     let (locked, ()) = tokio::join!(timeout(LONG, late.lock()), async {
         while client.kv().get_prefix("m/").await.unwrap().count < 2 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        client.lease_revoke(LeaseRevokeRequest { id: heir.lease() }).await.unwrap();
+        client.lease_revoke(LeaseRevokeRequest { id: successor.lease() }).await.unwrap();
         owner.close().await.unwrap();
     });
     assert_eq!(locked.unwrap(), Err(Error::Recipe("mutex: session is expired")));
-    timeout(LONG, heir.done()).await.unwrap();
+    timeout(LONG, successor.done()).await.unwrap();
 }
 
 #[tokio::test]

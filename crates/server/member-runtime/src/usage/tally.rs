@@ -175,7 +175,7 @@ impl Usage {
         }
     }
 
-    /// Returns the quotas in effect. If they have changed, the store is told to track their prefixes.
+    /// Returns the quotas in effect. If they have changed, the store starts to track their prefixes.
     pub(super) fn rules(&self, shared: &Shared) -> Arc<Rules> {
         let membership = shared.membership();
         let current = |rules: &Option<Arc<Rules>>| {
