@@ -141,6 +141,11 @@ impl Handle {
         events::inspect(&self.inner.node_inbox).await
     }
 
+    /// Advances Raft's election timer by this many ticks, as if that time had passed.
+    pub fn advance_ticks(&self, ticks: usize) {
+        self.inner.node_inbox.push_always(NodeEvent::AdvanceTicks(ticks));
+    }
+
     /// Returns the inbox of the watch thread.
     pub fn watch(&self) -> &Arc<Inbox<WatchCommand>> {
         &self.inner.watch

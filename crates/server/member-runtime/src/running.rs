@@ -336,7 +336,7 @@ async fn advance_ticks(handle: Handle, election_ticks: usize) {
                 "active-remote-members" = active,
                 "initialized peer connections; fast-forwarding election ticks"
             );
-            handle.node_inbox().push_always(NodeEvent::AdvanceTicks(ticks));
+            handle.advance_ticks(ticks);
             return;
         }
     }
