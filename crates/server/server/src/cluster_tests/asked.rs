@@ -162,12 +162,14 @@ async fn a_learner_serves_little_and_waits_for_its_vote() {
         rig.try_start(number, rig.settings_of(number, [1, 2], "new")).await.unwrap();
     }
     rig.wait_ready().await;
+    rig.wait_for_version().await;
     let first = rig.client(1).await;
     let added = MemberAddRequest { peer_urls: vec![rig.peer_url(3)], is_learner: true };
     let added = first.member_add(added).await.unwrap();
     assert_eq!((added.member.unwrap().is_learner, added.members.len()), (true, 3));
     let another = MemberAddRequest { peer_urls: vec!["http://a:1".into()], is_learner: true };
     refused(first.member_add(another).await, Error::TooManyLearners);
+    rig.wait_for_same_membership().await;
     let learner = rig.handle(1).shared().membership().learners().next().unwrap().id;
     for number in [1, 2] {
         let promote = MemberPromoteRequest { id: learner.0 };
@@ -223,7 +225,7 @@ async fn leadership_moves_to_whom_the_leader_is_told() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_that_need_a_leader_end_without_one() {
-    let mut rig = Rig::serving(3);
+    let mut rig = Rig::serving(3).with_short_elections();
     rig.start_all().await;
     let follower = rig.follower().await;
     let client = rig.client(follower).await;
@@ -241,7 +243,8 @@ async fn streams_that_need_a_leader_end_without_one() {
     rig.leader().await;
     rig.put(follower, "a", "1").await;
     let event = tokio::time::timeout(PATIENCE, free.next()).await.expect("it goes on");
-    assert_eq!(event.expect("an event").events.len(), 1);
+    let events = event.expect("an event").events;
+    assert_eq!(events[0].kv.as_ref().unwrap().decode().unwrap().mod_revision, 2);
     rig.end().await;
 }
 
@@ -357,6 +360,8 @@ async fn members_that_come_to_one_token_become_a_cluster() {
     let settings = |number: usize| {
         let mut settings = rig.settings_of(number, [number], "new");
         settings.config.set("discovery-token", "t").unwrap();
+        settings.config.set("discovery-dial-timeout", "60s").unwrap();
+        settings.config.set("discovery-request-timeout", "60s").unwrap();
         settings.config.set("discovery-endpoints", registry.client_url(1)).unwrap();
         settings
     };
@@ -385,7 +390,7 @@ async fn members_that_come_to_one_token_become_a_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promotion_of_many_tries_ends_in_time() {
-    let mut rig = Rig::new(2);
+    let mut rig = Rig::new(2).with_short_elections();
     rig.start_all().await;
     let follower = rig.follower().await;
     rig.isolate(follower);

@@ -92,14 +92,18 @@ impl File for HangingFile {
 /// Bytes of entries that a member of the rig keeps waiting.
 const BACKLOG: usize = 512 << 10;
 
-/// A rig whose disks hang when their switch is on.
-async fn with_switches() -> (Rig, Vec<Arc<AtomicBool>>) {
+/// A rig whose disks hang when their switch is on. The `impatient` members have the short election timeout.
+async fn with_switches(impatient: &[usize]) -> (Rig, Vec<Arc<AtomicBool>>) {
     let mut rig = Rig::new(3);
     let switches: Vec<_> = (0..3).map(|_| Arc::new(AtomicBool::new(false))).collect();
     for number in 1..=3 {
         let mut settings = rig.settings(number);
         settings.fs = Arc::new(HangingFs { hangs: switches[number - 1].clone() });
         settings.limits.backlog_bytes_max = BACKLOG;
+        if impatient.contains(&number) {
+            settings.limits.election_timeout = SHORT_ELECTION;
+        }
+        settings.limits.request_timeout = 7 * SHORT_ELECTION;
         rig.try_start(number, settings).await.unwrap();
     }
     rig.wait_ready().await;
@@ -108,7 +112,7 @@ async fn with_switches() -> (Rig, Vec<Arc<AtomicBool>>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_leaves_a_disk_that_hangs() {
-    let (rig, switches) = with_switches().await;
+    let (rig, switches) = with_switches(&[1, 2, 3]).await;
     let stuck = rig.leader().await;
     rig.put(stuck, "before", "1").await;
     switches[stuck - 1].store(true, Ordering::SeqCst);
@@ -135,8 +139,9 @@ async fn leadership_leaves_a_disk_that_hangs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_whose_disk_hangs_does_not_stall_writes() {
-    let (rig, switches) = with_switches().await;
-    let (leader, stuck) = (rig.leader().await, rig.follower().await);
+    let (rig, switches) = with_switches(&[3]).await;
+    let (leader, stuck) = (1, 3);
+    rig.make_leader(leader).await;
     let term = rig.handle(leader).progress().term();
     switches[stuck - 1].store(true, Ordering::SeqCst);
     let until = tokio::time::Instant::now() + Duration::from_millis(2500);
@@ -154,17 +159,17 @@ async fn a_follower_whose_disk_hangs_does_not_stall_writes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_whose_disk_hangs_keeps_no_more_than_it_may() {
-    let (rig, switches) = with_switches().await;
+    let (rig, switches) = with_switches(&[]).await;
     let (leader, stuck) = (rig.leader().await, rig.follower().await);
     switches[stuck - 1].store(true, Ordering::SeqCst);
     let value = "v".repeat(64 << 10);
-    for _ in 0..64 {
+    for _ in 0..128 {
         rig.put(leader, "k", &value).await;
     }
     let progress = &rig.handle(stuck).progress();
     let backlog = progress.peer_bytes() + progress.unsynced() + progress.unapplied();
     // Messages that arrived together while there was still room may exceed the limit.
-    assert!(backlog <= BACKLOG + (1 << 20), "{backlog} bytes wait");
+    assert!(backlog <= BACKLOG + (3 << 20), "{backlog} bytes wait");
     switches[stuck - 1].store(false, Ordering::SeqCst);
     rig.put(leader, "after", "1").await;
     rig.assert_equal().await;

@@ -4,7 +4,8 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_majority_goes_on_without_its_leader() {
-    let rig = Rig::started(3).await;
+    let mut rig = Rig::new(3).with_short_elections();
+    rig.start_all().await;
     let old = rig.leader().await;
     rig.put(old, "a", "1").await;
     rig.isolate(old);
@@ -37,10 +38,7 @@ async fn a_follower_that_was_away_does_not_disturb() {
     let leader = rig.leader().await;
     rig.isolate(follower);
     let term = rig.handle(leader).progress().term();
-    eventually("the follower misses its leader", || {
-        rig.handle(follower).progress().leader() == MemberId(0)
-    })
-    .await;
+    rig.time_out(follower).await;
     rig.put(leader, "a", "1").await;
     rig.rejoin(follower);
     rig.assert_equal().await;

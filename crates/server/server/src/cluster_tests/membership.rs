@@ -12,17 +12,14 @@ async fn members_join_learn_vote_and_leave() {
     rig.try_start(1, rig.settings_of(1, [1], "new")).await.unwrap();
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
-    // Nobody may join before it is known which version the cluster has.
-    eventually("the version is decided", || {
-        rig.handle(1).shared().membership().cluster_version().is_some()
-    })
-    .await;
+    rig.wait_for_version().await;
 
     for number in [2, 3] {
         let learner = members::new_member(&[rig.peer_url(number)], true).unwrap();
         members::add(&rig.handle(1).into(), &learner).await.unwrap();
         rig.try_start(number, rig.settings_of(number, 1..=number, "existing")).await.unwrap();
         eventually("the learner has the key", || rig.value(number, "a").is_some()).await;
+        rig.wait_for_same_membership().await;
         assert_eq!(rig.handle(number).member(), learner.id);
         let membership = rig.handle(number).shared().membership().clone();
         assert!(membership.member(learner.id).unwrap().is_learner);

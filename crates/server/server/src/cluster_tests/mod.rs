@@ -1,4 +1,8 @@
 //! Clusters of members in one process: real threads, sockets and files, no clients but the handle.
+//!
+//! The election timeout is so long that a busy machine neither changes the leader nor lets a request time
+//! out. The rig advances the members' timers to get the first leader. A test of real timeouts uses
+//! [`SHORT_ELECTION`], and must then allow for a change of leader at any time.
 
 mod asked;
 mod corrupt;
@@ -37,6 +41,9 @@ use crate::{
 
 /// How long anything may take before a test has failed.
 const PATIENCE: Duration = Duration::from_secs(120);
+
+/// The election timeout of members whose timers are under test.
+const SHORT_ELECTION: Duration = Duration::from_secs(1);
 
 /// A running member.
 struct Running {
@@ -102,9 +109,8 @@ impl Rig {
     /// A rig with room for `size` members, none of them started.
     fn new(size: usize) -> Rig {
         let mut config = Config::default();
-        // Several tests rely on the leader staying in office while the machine is busy.
         config.set("heartbeat-interval", 50).unwrap();
-        config.set("election-timeout", 1000).unwrap();
+        config.set("election-timeout", 10_000).unwrap();
         config.set("initial-cluster-token", "rig").unwrap();
         config.set("backend-batch-interval", "10ms").unwrap();
         config.set("unsafe-no-fsync", true).unwrap();
@@ -122,6 +128,12 @@ impl Rig {
         let mut rig = Rig::new(size);
         rig.client_ports = free_ports(size);
         rig
+    }
+
+    /// Gives all members the short election timeout.
+    fn with_short_elections(mut self) -> Rig {
+        self.config.set("election-timeout", SHORT_ELECTION.as_millis()).unwrap();
+        self
     }
 
     fn client_url(&self, number: usize) -> String {
@@ -142,11 +154,53 @@ impl Rig {
         self.wait_ready().await;
     }
 
+    /// Waits until all running members serve, and each knows the names of the others.
     async fn wait_ready(&self) {
-        for running in self.members.iter().flatten() {
-            let ready = running.handle.progress().wait_ready();
-            tokio::time::timeout(PATIENCE, ready).await.expect("a member becomes ready");
-        }
+        let progress = |number: usize| self.handle(number).progress();
+        let ready = async {
+            while !self.numbers().into_iter().all(|number| progress(number).is_ready()) {
+                for number in self.numbers() {
+                    if progress(number).leader() == MemberId(0) {
+                        self.advance_timer(number).await;
+                    }
+                }
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, ready).await.expect("a member becomes ready");
+        self.wait_for_same_membership().await;
+    }
+
+    /// Lets a fortieth of a member's election timeout pass, and waits until Raft has noticed.
+    async fn advance_timer(&self, number: usize) {
+        let handle = self.handle(number);
+        let ticks = handle.limits().election_timeout.div_duration_f64(handle.limits().heartbeat);
+        handle.advance_ticks(ticks as usize / 40);
+        handle.inspect_raft().await;
+    }
+
+    /// Lets time pass for an isolated member until it has given up its leader.
+    async fn time_out(&self, number: usize) {
+        let lost = async {
+            while self.handle(number).progress().leader() != MemberId(0) {
+                self.advance_timer(number).await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, lost).await.expect("an isolated member misses its leader");
+    }
+
+    async fn wait_for_same_membership(&self) {
+        let members = |number: usize| -> Vec<_> {
+            self.handle(number).shared().membership().members().cloned().collect()
+        };
+        let agree = || self.numbers().windows(2).all(|pair| members(pair[0]) == members(pair[1]));
+        eventually("all members have the same membership", agree).await;
+    }
+
+    /// Waits until the cluster version is decided, before which no member may join.
+    async fn wait_for_version(&self) {
+        let knows = |number| self.handle(number).shared().membership().cluster_version().is_some();
+        eventually("the version is decided", || self.numbers().into_iter().all(knows)).await;
     }
 
     fn peer_url(&self, number: usize) -> String {
@@ -228,6 +282,8 @@ impl Rig {
     /// Stops what runs; each test ends with it.
     async fn end(mut self) {
         for number in self.numbers() {
+            // No member remains that could take over the leadership.
+            self.handle(number).progress().set_stopping();
             self.stop(number).await;
         }
     }
@@ -251,16 +307,28 @@ impl Rig {
             let first = seen.next()?;
             (first != MemberId(0) && seen.all(|leader| leader == first)).then_some(first)
         };
-        eventually("members agree on a leader", || leader().is_some()).await;
-        let leader = leader();
-        match leader.and_then(|leader| self.number_of(leader)) {
-            Some(number) => number,
-            None => Box::pin(self.leader_among(among)).await,
-        }
+        let mut found = None;
+        eventually("members agree on a leader", || {
+            found = leader().and_then(|leader| self.number_of(leader));
+            found.is_some()
+        })
+        .await;
+        found.expect("the wait has ended")
     }
 
     async fn leader(&self) -> usize {
         self.leader_among(&self.numbers()).await
+    }
+
+    /// Transfers leadership to a member.
+    async fn make_leader(&self, number: usize) {
+        let target = self.handle(number).member();
+        persist("transfer the leadership", || async move {
+            let leader = self.handle(self.leader().await);
+            leader.proposer().transfer_leader(target, 2 * SHORT_ELECTION).await
+        })
+        .await;
+        assert_eq!(self.leader().await, number);
     }
 
     /// A member that runs and does not lead.
@@ -298,17 +366,11 @@ impl Rig {
             applied.all(|index| Some(index) == first)
         })
         .await;
-        let hashes: Vec<_> = numbers
-            .iter()
-            .map(|number| self.handle(*number).shared().store().hash_kv(0).unwrap())
-            .collect();
-        assert!(hashes.windows(2).all(|pair| pair[0] == pair[1]), "{hashes:?}");
-        let members = |number: usize| -> Vec<_> {
-            self.handle(number).shared().membership().members().cloned().collect()
-        };
-        // A member that has just started may still be publishing its name.
-        let agree = || numbers.windows(2).all(|pair| members(pair[0]) == members(pair[1]));
-        eventually("all members have the same membership", agree).await;
+        // A put that timed out may still arrive between two hashes. A real difference stays.
+        let hash = |number: usize| self.handle(number).shared().store().hash_kv(0).unwrap();
+        let agree = || numbers.windows(2).all(|pair| hash(pair[0]) == hash(pair[1]));
+        eventually("all members have the same hash", agree).await;
+        self.wait_for_same_membership().await;
     }
 
     /// Keeps a member from hearing and being heard.

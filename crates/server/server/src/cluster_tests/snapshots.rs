@@ -77,14 +77,12 @@ async fn a_running_member_takes_the_store_in_place() {
     rig.isolate(follower);
     let others: Vec<usize> = rig.numbers().into_iter().filter(|n| *n != follower).collect();
     rig.leader_among(&others).await;
-    eventually("the follower misses its leader", || {
-        rig.handle(follower).progress().leader() == MemberId(0)
-    })
-    .await;
+    rig.time_out(follower).await;
     fill(&rig, rig.leader_among(&others).await).await;
     // As if the store were replaced while a flush is planned: the changes after it need another.
     rig.handle(follower).progress().arm_flush();
     rig.rejoin(follower);
+    rig.assert_equal().await;
     rig.put(follower, "caught", "up").await;
     let applied = rig.handle(follower).progress().applied();
     eventually("changes after the replacement reach the store", || {
@@ -113,6 +111,7 @@ async fn a_start_finishes_what_a_crash_cut_off() {
     rig.put(follower, "old", "1").await;
     rig.assert_equal().await;
     let behind = rig.handle(follower).progress().applied();
+    let follower_id = rig.handle(follower).member();
     rig.stop(follower).await;
     fill(&rig, rig.leader().await).await;
     let (leader, term) = (rig.leader().await, rig.handle(rig.leader().await).progress().term());
@@ -143,11 +142,16 @@ async fn a_start_finishes_what_a_crash_cut_off() {
     let error = rig.try_start(follower, rig.settings(follower)).await.unwrap_err();
     assert!(format!("{error:#}").contains("the snapshot file is corrupt"), "{error:#}");
     std::fs::write(&path, whole).unwrap();
+    // The leader does not know of this snapshot, and would send another one.
+    for number in rig.numbers() {
+        rig.handle(number).status().network().transport().unwrap().pause(follower_id);
+    }
     rig.start(follower).await;
     let left = std::fs::read_dir(path.parent().unwrap()).unwrap();
     let mut left = left.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     assert!(left.all(|name| !name.contains(".snap.db")), "it is the store now");
     assert!(rig.handle(follower).progress().applied() >= index);
+    rig.rejoin(follower);
     rig.wait_ready().await;
     rig.assert_equal().await;
     assert_eq!(rig.value(follower, "k49").as_deref(), Some("399"));

@@ -19,6 +19,9 @@ async fn three_members_become_one_cluster() {
         assert!(membership.members().all(|member| !member.client_urls.is_empty()));
     }
     persist("read on a follower", || rig.handle(follower).reader().linearizable()).await;
+    let transport = || rig.handle(follower).status().network().transport().unwrap();
+    let connected = || transport().active_peers() == 2;
+    eventually("the follower is connected to both other members", connected).await;
     let series =
         String::from_utf8(member_runtime::metrics::exposition::text(&rig.handle(follower).into()));
     let series = series.unwrap();

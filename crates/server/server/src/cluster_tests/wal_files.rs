@@ -18,6 +18,12 @@ fn open_wal(rig: &Rig) -> (Wal, Recovered) {
     Wal::open(settings.fs.clone(), &settings.wal_dir, &Default::default(), options).unwrap()
 }
 
+/// Returns whether this process has a thread of that name.
+fn has_thread(name: &str) -> bool {
+    let mut threads = fs::read_dir("/proc/self/task").unwrap().flatten();
+    threads.any(|it| fs::read_to_string(it.path().join("comm")).is_ok_and(|it| it.trim() == name))
+}
+
 fn put_entry(term: u64, index: u64, key: &'static str) -> Entry {
     let request = InternalRaftRequest {
         header: Some(RequestHeader { id: index, ..RequestHeader::default() }),
@@ -60,27 +66,29 @@ async fn entries_continue_in_a_segment_that_was_prepared_in_the_background() {
     let mut rig = Rig::started(1).await;
     let dir = rig.settings(1).wal_dir.clone();
     let value = |number: usize| format!("{number:08}").repeat(1 << 17);
-    let is_segment = |inode: u64| {
-        let files = fs::read_dir(&dir).unwrap().flatten();
-        let mut segments = files.filter(|file| file.path().extension() == Some("wal".as_ref()));
-        segments.any(|file| file.metadata().unwrap().ino() == inode)
+    let inode = |path: std::path::PathBuf| fs::metadata(path).ok().map(|file| file.ino());
+    let second_segment = || {
+        let mut paths = fs::read_dir(&dir).unwrap().map(|file| file.unwrap().path());
+        paths.find(|path| path.to_string_lossy().contains("/0000000000000001-"))
     };
-    let (mut count, mut prepared) = (0, BTreeSet::new());
-    loop {
-        let is_in_use = prepared.iter().copied().any(is_segment);
+    // Half of a segment starts the preparation. The writes pause, because they could overtake it.
+    let mut count = 0;
+    while count < 32 {
         rig.put(1, "key", &value(count)).await;
         count += 1;
-        if is_in_use {
-            break;
-        }
-        // Five segments are kept, so the first one is still there.
-        assert!(count < 300, "the prepared segment is never used");
-        prepared.extend(fs::metadata(dir.join("0.tmp")).ok().map(|file| file.ino()));
-        // If the writes have overtaken the preparation on a busy machine, they slow down for it.
-        if count > 70 {
-            tokio::time::sleep(std::time::Duration::from_millis(count as u64 * 2)).await;
-        }
     }
+    eventually("the preparation begins", || dir.join("0.tmp").exists()).await;
+    eventually("the preparation ends", || !has_thread("wal-next")).await;
+    let prepared = inode(dir.join("0.tmp")).unwrap();
+
+    let mut is_in_use = false;
+    while !is_in_use {
+        assert!(count < 70, "the first segment never ends");
+        is_in_use = second_segment().is_some();
+        rig.put(1, "key", &value(count)).await;
+        count += 1;
+    }
+    assert_eq!(second_segment().and_then(inode), Some(prepared));
     rig.stop(1).await;
 
     let entries = open_wal(&rig).1.entries.into_iter();
