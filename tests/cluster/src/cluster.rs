@@ -11,6 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use api::etcdserverpb as pb;
 use tempfile::TempDir;
 
 pub(crate) use self::member::NOBODY_TO_ASK;
@@ -429,6 +430,34 @@ impl Cluster {
             all.push((slot, (revision, response.compact_revision, response.hash)));
         }
         Ok(all)
+    }
+
+    /// Makes every running member discard the Raft log that it no longer needs. A member does that after a
+    /// backend commit, and only once in [`thresholds::LOG_TRIM_ENTRIES`] entries, so a member that is to
+    /// get a snapshot must have missed that many entries in addition to `--snapshot-catchup-entries`.
+    /// With authentication, `token` is that of root.
+    pub async fn trim_raft_logs(&self, token: Option<&str>) -> Result<()> {
+        fn request<T>(message: T, token: Option<&str>) -> Result<tonic::Request<T>> {
+            let mut request = tonic::Request::new(message);
+            if let Some(token) = token {
+                request.metadata_mut().insert("token", token.parse()?);
+            }
+            Ok(request)
+        }
+        // A commit that is reported before its last entry was reported as applied trims nothing, so
+        // there are several.
+        for slot in self.running().repeat(3) {
+            let commit = async || {
+                let mut connection = self.connection(slot);
+                let put = pb::PutRequest { key: "trim".into(), ..Default::default() };
+                connection.kv.put(request(put, token)?).await?;
+                // A hash commits the backend.
+                connection.maintenance.hash(request(pb::HashRequest {}, token)?).await?;
+                Ok(())
+            };
+            until(commit, READY_LIMIT).await?;
+        }
+        Ok(())
     }
 
     /// Panics or ends that nobody asked for, of all members.

@@ -181,6 +181,7 @@ fn a_member_that_was_away_too_long_gets_a_snapshot() -> Result<()> {
         for i in 0..300 {
             cluster.put_patiently(leader, &format!("key{}", i % 100), &format!("{i}")).await?;
         }
+        cluster.trim_raft_logs(None).await?;
         cluster.member(away).start()?;
         cluster.wait_member(away, Instant::now() + READY_LIMIT).await?;
         cluster.wait_equal(READY_LIMIT).await?;

@@ -140,6 +140,7 @@ fn users_come_with_a_snapshot() -> Result<()> {
         for _ in 0..200 {
             put(cluster, leader, &token, "a").await?;
         }
+        cluster.trim_raft_logs(Some(&login(cluster, leader, "root").await?)).await?;
         cluster.member(away).start()?;
         // A token that was given meanwhile is in no snapshot; the name and the password are.
         let deadline = tokio::time::Instant::now() + READY_LIMIT;

@@ -1,5 +1,7 @@
 //! The v2 API on clusters: what was acknowledged is on every member, whatever happens to one.
 
+mod patient;
+
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -8,6 +10,8 @@ use cluster::{
     cluster::{Cluster, Options, READY_LIMIT, until},
     http,
 };
+
+use crate::patient::Patient;
 
 fn options(members: usize) -> Options {
     let binary = Binary::under_test().expect("the binary under test is built");
@@ -165,6 +169,7 @@ async fn leave_behind(cluster: &mut Cluster, behind: usize) -> Result<String> {
     for i in 0..400 {
         put(cluster, writer, &format!("many/{}", i % 37), &format!("value={i}")).await?;
     }
+    cluster.trim_raft_logs(None).await?;
     cluster.restart(behind).await?;
     equal_keys(cluster).await
 }
@@ -177,6 +182,7 @@ fn a_snapshot_of_the_leader_brings_the_keys() -> Result<()> {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
         let behind = follower(cluster, leader)?;
         let keys_then = leave_behind(cluster, behind).await?;
+        cluster.wait_logged(behind, "applied snapshot").await?;
         ensure!(!keys_then.contains("gone") && keys_then.contains("/kept"), "{keys_then}");
         cluster.member(behind).kill();
         cluster.restart(behind).await?;

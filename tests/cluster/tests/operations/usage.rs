@@ -115,13 +115,14 @@ fn a_quota_set_at_run_time_counts_existing_data_and_survives_restarts_and_snapsh
         rejects(cluster, 0, "/events/new").await?;
         cluster.restart(0).await?;
         rejects(cluster, 0, "/events/new").await?;
-        for _ in 0..12 {
-            cluster.connection(0).put("/other", "").await?;
+        let c = cluster.connection(0);
+        for _ in 0..thresholds::LOG_TRIM_ENTRIES {
+            c.put("/other", "").await?;
         }
+        cluster.trim_raft_logs(None).await?;
         add_learner(cluster, 1).await?;
         cluster.member(1).start()?;
-        let id = cluster.id_of(1).await?;
-        ctl.says(&format!("member promote {id:x}"), 0, &[]).await?;
+        cluster.promote(1, READY_LIMIT).await?;
         logged(cluster, &["applied snapshot"]).await?;
         ctl.says("doctor", 10, &["/events/"]).await?;
         Ctl::at(cluster, 1)?.says("get /other", 0, &[]).await?;
