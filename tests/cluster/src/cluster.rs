@@ -91,6 +91,12 @@ impl Options {
         self
     }
 
+    /// With an election timeout that outlasts the stalls of a busy machine, for tests that keep their leader
+    /// or stop it in an orderly way. An election would fail requests that cannot be repeated.
+    pub fn steady(self) -> Options {
+        self.flag("--election-timeout=5000")
+    }
+
     /// With so many more slots.
     pub fn spare(mut self, spare: usize) -> Options {
         self.spare = spare;

@@ -14,6 +14,8 @@ use tonic::{
 
 /// How long connecting may take.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
+/// The longest limit of calls with which a connection is probed by frequent pings.
+const SHORT_LIMIT: Duration = Duration::from_secs(5);
 
 /// Where a member serves clients, and how to connect.
 #[derive(Clone)]
@@ -65,11 +67,17 @@ impl Connection {
     /// A connection whose calls take at most `limit`.
     pub fn to(server: &Server, limit: Duration) -> Result<Connection> {
         let address = &server.address;
+        // A client with a short limit detects a dead connection soon. Pings must not end the calls of a more
+        // patient one: a member may stall for seconds, and it disconnects clients that keep pinging it.
+        let [interval, timeout] = match limit > SHORT_LIMIT {
+            true => [limit; 2],
+            false => [2, 3].map(Duration::from_secs),
+        };
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .with_context(|| format!("endpoint {address}"))?
             .connect_timeout(CONNECT_LIMIT)
-            .http2_keep_alive_interval(Duration::from_secs(2))
-            .keep_alive_timeout(Duration::from_secs(3))
+            .http2_keep_alive_interval(interval)
+            .keep_alive_timeout(timeout)
             .keep_alive_while_idle(false);
         let watching = server.channel(&endpoint);
         let channel = server.channel(&endpoint.timeout(limit));

@@ -47,7 +47,11 @@ pub fn etcdutl(
 async fn fill(cluster: &mut Cluster, megabytes: u32) -> Result<(usize, i64, u32)> {
     let leader = cluster.wait_leader(READY_LIMIT).await?;
     let count = megabytes.saturating_mul((1_000_000 / VALUE_BYTES) as u32);
-    measure::fill(cluster.connection(leader), 16, count, VALUE_BYTES).await?;
+    // An election fails the puts that are in flight.
+    let fill = async || {
+        Ok(measure::fill(cluster.connection(leader), 16, count, VALUE_BYTES).await.map(drop)?)
+    };
+    until(fill, READY_LIMIT).await?;
     let (revision, hash) = cluster.wait_equal(5 * READY_LIMIT).await?;
     let survivor = (leader + 1) % cluster.configured().len();
     let roster = cluster.member(survivor).data_dir().join("member/oxetcd.members");

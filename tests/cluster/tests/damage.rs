@@ -57,7 +57,7 @@ fn etcdutl(binary: &Path, arguments: &[&str]) -> Result<(bool, String)> {
 fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
     let binary = Binary::under_test()?;
     let program: PathBuf = binary.path().to_owned();
-    let options = Options::of(binary, 3).flag("--scrub-interval=1s");
+    let options = Options::of(binary, 3).steady().flag("--scrub-interval=1s");
     Cluster::with(options, async |cluster| {
         // These rows are compressed; the dictionary has no word of their marks.
         let bulk = "x".repeat(2000);
@@ -130,7 +130,7 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
 fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
     let binary = Binary::under_test()?;
     let program: PathBuf = binary.path().to_owned();
-    Cluster::with(Options::of(binary, 3), async |cluster| {
+    Cluster::with(Options::of(binary, 3).steady(), async |cluster| {
         for number in 0..20 {
             let value = format!("<VALUE {number:03}>");
             cluster.put_patiently(0, &format!("key{number:03}"), &value).await?;

@@ -46,6 +46,7 @@ fn a_leader_that_was_replaced_promises_nothing() -> Result<()> {
                 ..Default::default()
             };
             stale.kv.clone().put(request).await?;
+            ensure!(survivor.get("leased", false).await?.is_some(), "the lease has expired");
             ensure!(renew(&stale, 7).await? == TTL as i64);
             Ok(())
         };
@@ -103,11 +104,14 @@ fn a_leader_that_was_replaced_ends_nothing() -> Result<()> {
             let mut renewed = BTreeMap::new();
             for id in 1..=40 {
                 renewed.insert(id, Instant::now());
-                stale
-                    .lease
-                    .clone()
-                    .lease_grant(pb::LeaseGrantRequest { ttl: TTL as i64, id })
-                    .await?;
+                let request = pb::LeaseGrantRequest { ttl: TTL as i64, id };
+                let grant = async || match stale.lease.clone().lease_grant(request).await {
+                    Err(status) if !status.message().contains("already exists") => {
+                        Err(status.into())
+                    }
+                    _ => Ok(()),
+                };
+                until(grant, READY_LIMIT).await?;
             }
             // A renewal that is forwarded to the suspended leader gets no response, and is sent again.
             let mut renew_all = async || -> Result<()> {

@@ -97,7 +97,7 @@ fn five_members_bear_the_loss_of_two() -> Result<()> {
 #[test]
 fn a_stopping_leader_hands_over() -> Result<()> {
     // A slow disk must not take the leadership away first.
-    Cluster::with(options(3).flag("--unsafe-no-fsync"), async |cluster| {
+    Cluster::with(options(3).steady().flag("--unsafe-no-fsync"), async |cluster| {
         let first = cluster.wait_leader(READY_LIMIT).await?;
         // A leader gives way to members it has been connected with for a moment.
         cluster.put_patiently(first, "key", "1").await?;
@@ -114,7 +114,7 @@ fn a_stopping_leader_hands_over() -> Result<()> {
 
 #[test]
 fn the_leadership_moves_on_request() -> Result<()> {
-    Cluster::with(options(3), async |cluster| {
+    Cluster::with(options(3).steady(), async |cluster| {
         let first = cluster.wait_leader(READY_LIMIT).await?;
         let wanted = follower(cluster, first);
         until(async || cluster.move_leader(wanted).await, READY_LIMIT).await?;

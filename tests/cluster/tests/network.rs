@@ -62,8 +62,11 @@ fn a_leader_that_hears_nobody_steps_down() -> Result<()> {
 #[ignore = "needs network namespaces"]
 fn a_follower_that_was_cut_off_disturbs_nobody_when_it_returns() -> Result<()> {
     // The term must not change for another reason, such as a slow disk.
-    Cluster::with(options(3)?.flag("--unsafe-no-fsync"), async |cluster| {
+    Cluster::with(options(3)?.steady().flag("--unsafe-no-fsync"), async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
+        // Only this follower campaigns soon, and it needs the vote of another to raise the term.
+        cluster.member((leader + 1) % 3).once = vec!["--election-timeout=1000".to_owned()];
+        cluster.restart((leader + 1) % 3).await?;
         cluster.put_patiently(leader, "before", "value").await?;
         let term = cluster.connection(leader).status().await?.raft_term;
         cluster.network().wire()?.partition(&[(leader + 1) % 3]);

@@ -19,10 +19,13 @@ use tonic::{
 
 use crate::patient::Patient;
 
-/// Returns three members with cheap hashes. They do not sync, because an election that a slow disk causes would fail
-/// a request that cannot be repeated.
+/// Returns three members with cheap hashes. They keep their leader and do not sync, because an election or a slow
+/// disk would fail a request that cannot be repeated.
 fn options() -> Result<Options> {
-    Ok(Options::of(Binary::under_test()?, 3).flag("--bcrypt-cost=4").flag("--unsafe-no-fsync"))
+    Ok(Options::of(Binary::under_test()?, 3)
+        .steady()
+        .flag("--bcrypt-cost=4")
+        .flag("--unsafe-no-fsync"))
 }
 
 fn auth(cluster: &Cluster, slot: usize) -> Result<AuthClient<Channel>> {

@@ -126,7 +126,7 @@ fn what_a_follower_took_survives_its_death() -> Result<()> {
 #[test]
 fn a_member_that_is_rebuilt_has_the_keys() -> Result<()> {
     let program = Binary::under_test()?.path().to_owned();
-    Cluster::with(options(3), async |cluster| {
+    Cluster::with(options(3).steady(), async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
         let follower = follower(cluster, leader)?;
         for i in 0..20 {

@@ -68,8 +68,13 @@ impl Cluster {
     /// Removes the member of a slot; its process is left alone. A removal without an answer counts
     /// when the member is no longer in the list.
     pub async fn remove(&mut self, slot: usize) -> Result<()> {
-        let id = self.id_of(slot).await?;
-        let request = pb::MemberRemoveRequest { id };
+        let members = self.members().await?;
+        let request = match self.find(&members, slot) {
+            Some(member) => pb::MemberRemoveRequest { id: member.id },
+            // An earlier call has removed it, and failed to confirm that.
+            None if self.members[slot].leaving => return Ok(()),
+            None => bail!("slot {slot} is not in the member list"),
+        };
         self.members[slot].leaving = true;
         let removed = self
             .anyone_but(Some(slot), async |connection| {
@@ -95,7 +100,8 @@ impl Cluster {
                     connection.cluster.clone().member_promote(request).await
                 })
                 .await;
-            let members = self.members().await?;
+            // The list fails during an election, and is then read again.
+            let members = self.members().await.unwrap_or_default();
             if self.find(&members, slot).is_some_and(|member| !member.is_learner) {
                 return Ok(());
             }

@@ -50,7 +50,7 @@ fn a_learner_takes_the_place_of_a_dead_member() -> Result<()> {
 fn members_of_etcd_bear_the_settings_and_are_replaced() -> Result<()> {
     let etcd = Binary::reference()?;
     let binaries = vec![Binary::under_test()?, etcd.clone(), etcd.clone(), etcd];
-    Cluster::with(Options { binaries, ..options(3)?.spare(1) }, async |cluster| {
+    Cluster::with(Options { binaries, ..options(3)?.steady().spare(1) }, async |cluster| {
         until(async || cluster.move_leader(0).await, READY_LIMIT).await?;
         Ctl::at(cluster, 1)?.says("autopilot enable", 1, &["it is etcd"]).await?;
         Ctl::at(cluster, 0)?.says("autopilot enable --dead-after=5s", 0, &["is on"]).await?;

@@ -1,6 +1,6 @@
 //! `--leader-priority` with real processes. `member_core::priority` tests the rule itself.
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use cluster::cluster::{Cluster, READY_LIMIT, until};
 
 use crate::{logged, options};
@@ -16,6 +16,7 @@ fn a_member_with_a_low_priority_gives_up_leadership_but_still_votes() -> Result<
             // An election on a busy machine can take leadership away first.
             if !cluster.member(0).log().contains("has a higher priority") {
                 cluster.move_leader(0).await?;
+                bail!("the member has not given up leadership because of its priority");
             }
             ensure!(cluster.leader().await.is_some_and(|leader| leader != 0));
             Ok(())

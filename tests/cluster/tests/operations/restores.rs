@@ -29,7 +29,7 @@ fn restore(cluster: &mut Cluster, slot: usize, file: &Path, cluster_flags: bool)
 #[test]
 fn a_member_that_was_restored_from_another_snapshot_is_found_and_rebuilt_as_printed() -> Result<()>
 {
-    Cluster::with(options(3)?.tls().flag("--bcrypt-cost=4"), async |cluster| {
+    Cluster::with(options(3)?.steady().tls().flag("--bcrypt-cost=4"), async |cluster| {
         let ctl = Ctl::at(cluster, 0)?.with(&format!("--user=root:{PASSWORD}"));
         for command in [&format!("user add root:{PASSWORD}"), "auth enable"] {
             ctl.says(command, 0, &[]).await?;

@@ -136,7 +136,7 @@ fn a_quota_set_at_run_time_counts_existing_data_and_survives_restarts_and_snapsh
 #[ignore = "needs etcd"]
 fn members_that_run_etcd_ignore_quotas_and_are_listed_as_such() -> Result<()> {
     let binaries = vec![Binary::under_test()?, Binary::reference()?];
-    Cluster::with(Options { binaries, ..options(2)? }, async |cluster| {
+    Cluster::with(Options { binaries, ..options(2)?.steady() }, async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;
         Ctl::at(cluster, 1)?.says("quota set /events/ 5kB", 1, &["it is etcd"]).await?;
         ctl.says("quota set /events/ 5kB", 0, &["ok, set by etcdctl", "does not enforce quotas"])

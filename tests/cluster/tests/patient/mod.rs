@@ -2,10 +2,12 @@
 #![allow(dead_code, reason = "not every test executable uses every method")]
 
 use anyhow::{Result, ensure};
+use api::etcdserverpb::{self as pb, request_op::Request};
+use bytes::Bytes;
 use cluster::cluster::{Cluster, READY_LIMIT, until};
 
 pub(crate) trait Patient {
-    /// Puts a key through the member in `slot`, possibly more than once, and returns the last revision.
+    /// Puts a key through the member in `slot`, exactly once, and returns a revision that has it.
     async fn put_patiently(&self, slot: usize, key: &str, value: &str) -> Result<i64>;
 
     /// Reads a key linearizably from the member in `slot`.
@@ -17,7 +19,23 @@ pub(crate) trait Patient {
 
 impl Patient for Cluster {
     async fn put_patiently(&self, slot: usize, key: &str, value: &str) -> Result<i64> {
-        patiently(async || Ok(self.connection(slot).put(key, value).await?)).await
+        if let Ok(revision) = self.connection(slot).put(key, value).await {
+            return Ok(revision);
+        }
+        // The put may have taken effect, and tests count revisions, so it is repeated only if it has not.
+        let (key, value) = (Bytes::from(key.to_owned()), Bytes::from(value.to_owned()));
+        let has_value = pb::Compare {
+            key: key.clone(),
+            target: pb::compare::CompareTarget::Value.into(),
+            target_union: Some(pb::compare::TargetUnion::Value(value.clone())),
+            ..Default::default()
+        };
+        let put = Request::RequestPut(pb::PutRequest { key, value, ..Default::default() });
+        let failure = vec![pb::RequestOp { request: Some(put) }];
+        let txn = pb::TxnRequest { compare: vec![has_value], success: Vec::new(), failure };
+        let response =
+            patiently(async || Ok(self.connection(slot).kv.txn(txn.clone()).await?)).await?;
+        Ok(response.into_inner().header.unwrap_or_default().revision)
     }
 
     async fn get_patiently(&self, slot: usize, key: &str) -> Result<Option<String>> {
