@@ -100,7 +100,8 @@ fn unix_ms() -> u64 {
 /// Runs a plan on a cluster whose members have `--backup-url`.
 pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
     until(async || is_shipped(cluster).await, READY_LIMIT).await.context("begin the backup")?;
-    let lease = grant(cluster).await?;
+    let mut lease = 0;
+    until(async || grant(cluster).await.map(|id| lease = id), READY_LIMIT).await?;
     let stop = Arc::new(AtomicBool::new(false));
     let mut clients = JoinSet::new();
     for client in 0..plan.clients {
@@ -112,6 +113,10 @@ pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
     // A whole second, as an operator would say it.
     let moment_ms = (unix_ms() / 1000 + 1) * 1000;
     tokio::time::sleep(plan.calm).await;
+    // Only the leader knows exactly when it appended an entry, and that is lost if it is killed first.
+    until(async || covers(cluster, moment_ms).await, READY_LIMIT)
+        .await
+        .context("ship the moment")?;
     kill_leader(cluster).await?;
     tokio::time::sleep(plan.calm).await;
     stop.store(true, Ordering::Relaxed);
@@ -122,7 +127,9 @@ pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
     let began = Instant::now();
     until(async || is_shipped(cluster).await, READY_LIMIT).await.context("ship the last write")?;
     let lag = began.elapsed();
-    let newest = cluster.connection(0).put("last", "").await?;
+    let mut newest = 0;
+    let put = async || Ok(cluster.connection(0).put("last", "").await.map(|at| newest = at)?);
+    until(put, READY_LIMIT).await?;
 
     let slots = cluster.configured();
     for &slot in &slots {
@@ -210,6 +217,16 @@ async fn is_shipped(cluster: &Cluster) -> Result<()> {
         }
     }
     anyhow::bail!("no member ships")
+}
+
+/// Succeeds if some member reports a restore point after `moment_ms`, which is a whole second.
+async fn covers(cluster: &Cluster, moment_ms: u64) -> Result<()> {
+    for server in cluster.servers() {
+        if metric(&server, "last_time_seconds").await? > i64::try_from(moment_ms / 1000)? {
+            return Ok(());
+        }
+    }
+    anyhow::bail!("the backup ends before the moment")
 }
 
 /// Makes the data dir of a member from the backup alone.

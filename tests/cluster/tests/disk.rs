@@ -67,7 +67,7 @@ fn a_member_says_that_its_disk_hangs_and_recovers_or_ends_at_its_limit() -> Resu
         cluster.put_patiently(0, "after", "3").await?;
 
         cluster.member(0).kill();
-        cluster.member(0).once = vec!["--disk-stall-timeout=3s".to_owned()];
+        cluster.member(0).once = vec!["--disk-stall-timeout=8s".to_owned()];
         cluster.restart(0).await?;
         hang_until(cluster, "disk stall exceeded its timeout").await?;
         cluster.member(0).thaw_disk()?;

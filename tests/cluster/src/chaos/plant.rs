@@ -2,7 +2,7 @@
 
 use history_checker::{
     History,
-    history::{Outcome, StepResult, lease, watch},
+    history::{Consistency, Operation, Outcome, Response, StepResult, lease, watch},
 };
 use rand::{Rng, rngs::SmallRng};
 
@@ -74,7 +74,7 @@ pub fn plant(what: Planted, history: &mut History, rng: &mut SmallRng) -> bool {
 fn answers(
     history: &mut History,
     rng: &mut SmallRng,
-    change: impl Fn(bool, &mut history_checker::history::Response) -> bool,
+    change: impl Fn(bool, &mut Response) -> bool,
 ) -> bool {
     let count = history.operations.len();
     let from = rng.random_range(0..count.max(1));
@@ -100,7 +100,16 @@ fn stale_read(history: &mut History, rng: &mut SmallRng) -> bool {
         let Some(response) = operation.response() else { continue };
         let [StepResult::Range(kvs)] = &response.results[..] else { continue };
         let [kv] = &kvs[..] else { continue };
-        if operation.request.may_write() {
+        // A read may miss a write that is still in flight.
+        let is_earlier_write = |other: &Operation| {
+            let is_write = |write: &Response| write.wrote() && write.revision >= kv.mod_revision;
+            other.returned < operation.invoked && other.response().is_some_and(is_write)
+        };
+        let is_linearizable = operation.request.consistency == Consistency::Linearizable;
+        if operation.request.may_write()
+            || !is_linearizable
+            || !history.operations.iter().any(is_earlier_write)
+        {
             continue;
         }
         let older = history.operations.iter().find(|other| {
@@ -111,15 +120,10 @@ fn stale_read(history: &mut History, rng: &mut SmallRng) -> bool {
         });
         if let Some(stale) = older.map(|older| older.outcome.clone()) {
             history.operations[new].outcome = stale;
-            return operation_is_linearizable(history, new);
+            return true;
         }
     }
     false
-}
-
-fn operation_is_linearizable(history: &History, index: usize) -> bool {
-    use history_checker::history::Consistency;
-    history.operations[index].request.consistency == Consistency::Linearizable
 }
 
 /// Takes an answered put out of every watcher's messages.

@@ -83,7 +83,8 @@ fn auto_tls_renews_its_certificate_at_the_start_and_while_it_serves() -> Result<
         ctl.says("doctor", 0, &["healthy"]).await?;
         issue(&authority(90)?, &pair, "old", 20)?;
         let renewed_again = async || {
-            ensure!(member.log().matches("renewed the self-signed certificate").count() == 2);
+            // A check between the writes of the key and the certificate causes one more renewal.
+            ensure!(member.log().matches("renewed the self-signed certificate").count() >= 2);
             Ok(())
         };
         until(renewed_again, READY_LIMIT).await?;

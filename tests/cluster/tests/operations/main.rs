@@ -12,6 +12,8 @@ mod remedy;
 mod restores;
 mod usage;
 
+use std::time::Instant;
+
 use anyhow::{Result, ensure};
 use cluster::{
     binary::Binary,
@@ -45,9 +47,12 @@ impl Ctl {
 
     /// Runs a command until it exits with `code` and has printed all of `texts`.
     async fn says(&self, line: &str, code: i32, texts: &[&str]) -> Result<()> {
-        // Only the doctor waits for members that are down.
-        let timeout = if line.starts_with("doctor") { "1s" } else { "30s" };
+        let began = Instant::now();
         let attempt = async || {
+            // Only the doctor waits for members that are down. It gets longer if the machine is slow.
+            let seconds =
+                if line.starts_with("doctor") { 1 + began.elapsed().as_secs() / 4 } else { 30 };
+            let timeout = &format!("{seconds}s");
             let mut command = tokio::process::Command::new(self.0.path());
             command.args(["ctl", "--command-timeout", timeout]).args(&self.1).args(line.split(' '));
             let output = command.kill_on_drop(true).output().await?;

@@ -33,9 +33,15 @@ impl Ctl {
         let environment: Vec<_> =
             variables.iter().map(|&(a, b)| (a.to_owned(), b.to_owned())).collect();
         let mut commands = Vec::new();
+        // A member that responds too late changes the remedy, so the timeout is short only where the doctor
+        // has to wait for a member that is down or cut off.
+        let timeout =
+            if ["down", "no-quorum", "removed-member"].contains(&code) { "3s" } else { "30s" };
         let attempt = async || {
             let mut doctor = Command::new(self.0.path());
-            doctor.args(["ctl", "doctor", "-w", "json", "--command-timeout=1s"]).args(&self.1);
+            doctor
+                .args(["ctl", "doctor", "-w", "json", "--command-timeout", timeout])
+                .args(&self.1);
             let output = doctor.envs(environment.clone()).kill_on_drop(true).output().await?;
             let text = String::from_utf8(output.stdout)?;
             assert!(!text.contains(PASSWORD), "{text}");
@@ -68,6 +74,10 @@ impl Remedy {
                 let mut shell = Command::new("/bin/sh");
                 shell.args(["-c", line]).current_dir(self.directory.path());
                 shell.env("PATH", self.directory.path()).envs(self.environment.clone());
+                // A command that times out may have taken effect, and would then fail when it is repeated.
+                if !line.contains("--command-timeout") {
+                    shell.env("ETCDCTL_COMMAND_TIMEOUT", "60s");
+                }
                 shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
                 let mut child = shell.kill_on_drop(true).spawn()?;
                 let mut input = child.stdin.take().context("no input")?;
