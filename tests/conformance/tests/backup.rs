@@ -272,11 +272,17 @@ async fn a_member_proves_its_backup_by_a_restore() -> Result<()> {
     let listed = shipped.from(&["backup", "ls"])?;
     ensure!(listed.contains("verified by a test restore at 2"), "{listed}");
     ensure!(shipped.http("GET /metrics").await?.contains("\noxetcd_backup_restored_age_seconds "));
-    let verified = shipped.json(&["backup", "verify", "--from", &shipped.url])?;
-    ensure!(verified["hashes"].as_u64() > Some(1), "the base alone was compared: {verified}");
+    // A hash is computed in the background, and uploaded with a later write.
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    while shipped.json(&["backup", "verify", "--from", &shipped.url])?["hashes"].as_u64() < Some(2)
+    {
+        ensure!(tokio::time::Instant::now() < deadline, "only the full backup has a hash");
+        shipped.shipped().await?;
+    }
     // Damage is found by the next proof, and a new base makes up for it.
-    fs::write(shipped.newest("base")?.join("db"), "")?;
-    let status = shipped.write_until(|status| status["bases"] == 2).await?;
+    // The file is replaced in one step, because a test restore may be reading it.
+    tempfile::NamedTempFile::new()?.persist(shipped.newest("base")?.join("db"))?;
+    let status = shipped.write_until(|status| status["bases"].as_u64() >= Some(2)).await?;
     ensure!(status["error"].to_string().contains("it is empty"), "{status}");
     shipped.from(&["backup", "verify"])?;
     Ok(())
@@ -325,15 +331,20 @@ async fn a_restore_passes_a_broken_base_and_brings_v2_keys_back() -> Result<()> 
     );
 
     fs::write(shipped.newest("base")?.join("db"), "")?;
+    // The last entry is in a merged segment and in one of its parts until the member has deleted that.
+    let newest = shipped.newest("log")?;
+    let names = fs::read_dir(newest.with_file_name(""))?.flatten().map(|entry| entry.file_name());
+    let mut last: Vec<_> =
+        names.flat_map(|name| name.into_string()).filter(|it| !it.contains('#')).collect();
+    let end = last.iter().map(|name| name[17..33].to_owned()).max().context("a segment")?;
+    last.retain(|name| name[17..33] == end);
     // A merge of all segments that has come out empty.
-    let last = shipped.newest("log")?;
-    let name = last.file_name().context("a name")?.to_string_lossy();
-    fs::write(last.with_file_name(format!("{:016x}{}", 1, &name[16..])), "")?;
+    fs::write(newest.with_file_name(format!("{:016x}{}", 1, &last[0][16..])), "")?;
     let said = shipped.restore(&data_dir, &[])?;
     ensure!(said.matches("skipped: ").count() == 2 && !said.contains("exit "), "{said}");
     assert_eq!(fs::read_dir(&data_dir)?.count(), 1);
 
-    fs::write(shipped.newest("log")?, "")?;
+    last.iter().try_for_each(|name| fs::write(newest.with_file_name(name), ""))?;
     let said = shipped.any(&["backup", "verify", "--from", &shipped.url])?;
     ensure!(said.contains("is truncated. To accept a nearby restore point"), "{said}");
 

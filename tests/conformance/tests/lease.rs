@@ -55,7 +55,8 @@ async fn attached(client: &mut Client, lease: i64) -> Result<Vec<String>> {
 /// Waits until the lease is gone.
 async fn gone(client: &mut Client, lease: i64) -> Result<()> {
     let started = Instant::now();
-    while client.time_to_live(lease).await?.ttl != -1 {
+    // A lease that has expired can report a TTL of -1 before it is revoked.
+    while client.time_to_live(lease).await?.granted_ttl != 0 {
         assert!(started.elapsed() < PATIENCE, "lease {lease} never expires");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -71,7 +72,6 @@ async fn granted_terms_have_bounds() -> Result<()> {
         assert_eq!(answer.ttl, granted, "asked for {asked}");
         assert!(answer.id > 0, "a chosen id is positive: {answer:?}");
         assert_eq!(answer.error, "");
-        client.revoke(answer.id).await?;
     }
     let longest = client.grant(1, 9_000_000_000).await?;
     assert_eq!((longest.id, longest.ttl), (1, 9_000_000_000));
@@ -239,9 +239,10 @@ async fn revoke_deletes_the_keys_in_one_revision() -> Result<()> {
     let header = client.revoke(5).await?.header;
     assert_eq!(revision(&header), 4);
     let responses = stream.until_event(4).await?;
-    let last = responses.last().unwrap();
-    let keys: Vec<_> =
-        last.events.iter().map(|event| decode_one(event.kv.as_ref().unwrap()).key).collect();
+    // The last response can also have earlier revisions.
+    let events = responses.last().unwrap().events.iter();
+    let kvs = events.map(|event| decode_one(event.kv.as_ref().unwrap()));
+    let keys: Vec<_> = kvs.filter(|kv| kv.mod_revision == 4).map(|kv| kv.key).collect();
     assert_eq!(keys, ["x", "y"]);
 
     client.grant(6, 600).await?;
@@ -348,11 +349,10 @@ async fn many_leases_expire_together() -> Result<()> {
     for id in 1..=LEASES {
         grant_with(&mut client, id, &[&format!("k/{id}")]).await?;
     }
-    let deadline = Instant::now() + PATIENCE;
-    while !client.list("k/").await?.is_empty() {
-        assert!(Instant::now() < deadline, "keys of expired leases are left");
-        tokio::time::sleep(Duration::from_millis(50)).await;
+    for id in 1..=LEASES {
+        gone(&mut client, id).await?;
     }
+    assert!(client.list("k/").await?.is_empty(), "keys of expired leases are left");
     let listed = client.lease.lease_leases(pb::LeaseLeasesRequest {}).await?.into_inner();
     assert_eq!(listed.leases.len(), 0);
     // Each lease is a revision of its own, even when they end together.

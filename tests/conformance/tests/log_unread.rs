@@ -7,10 +7,11 @@ use std::{
     io::{BufRead as _, BufReader},
     os::unix::ffi::OsStrExt as _,
     path::Path,
+    time::{Duration, Instant},
 };
 
 use anyhow::Result;
-use conformance::{member::Member, plain::ask};
+use conformance::{PATIENCE, member::Member, plain::ask};
 
 /// Longer than what a pipe and the queue before it take, in lines of such keys.
 const KEY_BYTES: usize = 20_000;
@@ -51,10 +52,20 @@ async fn a_member_serves_while_nobody_reads_its_log() -> Result<()> {
         let lines = reader.lines().map(|line| line.expect("text"));
         lines
             .map(|line| serde_json::from_str::<serde_json::Value>(&line).expect("whole lines"))
-            .find_map(|line| line["lines"].as_u64())
+            .filter_map(|line| line["lines"].as_u64())
+            // Lines are lost in several gaps if the writer stalls before the pipe is full.
+            .scan(0, |sum, lines| {
+                *sum += lines;
+                Some(*sum)
+            })
+            .find(|sum| *sum >= lost)
     });
-    let missing = missing.join().expect("a thread that read").expect("a line that tells");
-    assert!(missing >= lost, "{missing} of {lost}");
+    let deadline = Instant::now() + PATIENCE;
+    while !missing.is_finished() {
+        assert!(Instant::now() < deadline, "the log does not report all {lost} lost lines");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    assert!(missing.join().expect("the log is valid JSON").is_some());
 
     // Full again, it does not keep the member from ending.
     for number in 0..120 {

@@ -1,13 +1,17 @@
 //! The space quota as an operator meets it: writes stop, space is made, the alarm is disarmed, writes
 //! go on.
 
+use std::time::{Duration, Instant};
+
 use anyhow::Result;
 use api::etcdserverpb::{self as pb, alarm_request::AlarmAction};
 use cluster::measure::noise;
-use conformance::{client::Client, member::Member, plain::ask};
+use conformance::{PATIENCE, client::Client, member::Member, plain::ask};
 use tonic::Code;
 
 const FULL: &str = "etcdserver: mvcc: database space exceeded";
+/// A write that does not fit waits this long for a compaction, and may be rejected if that is slower.
+const COMPACTION_WAIT: Duration = Duration::from_millis(500);
 
 fn alarm(action: AlarmAction, member_id: u64) -> pb::AlarmRequest {
     let alarm =
@@ -31,8 +35,8 @@ async fn a_full_member_refuses_writes_until_there_is_room() -> Result<()> {
             Err(status) => break status,
         }
         assert!(count < 100, "the quota never bites");
-        // Sizes are read when changes are committed to the store.
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        // A hash commits the backend, which updates its size.
+        client.maintenance.hash(pb::HashRequest {}).await?;
     };
     assert_eq!((refused.code(), refused.message()), (Code::ResourceExhausted, FULL));
     assert!(count >= 20, "refused after only {count} puts");
@@ -88,10 +92,18 @@ async fn what_was_given_back_counts_at_once() -> Result<()> {
             if defragment {
                 client.maintenance.defragment(pb::DefragmentRequest {}).await?;
             }
-            for raised in alarms(&mut client).await? {
-                client.maintenance.alarm(alarm(AlarmAction::Deactivate, raised.member_id)).await?;
+            let deadline = Instant::now() + PATIENCE;
+            loop {
+                let began = Instant::now();
+                for raised in alarms(&mut client).await? {
+                    client
+                        .maintenance
+                        .alarm(alarm(AlarmAction::Deactivate, raised.member_id))
+                        .await?;
+                }
+                let Err(status) = client.put("k", noise(bytes)).await else { break };
+                assert!(began.elapsed() >= COMPACTION_WAIT && began < deadline, "{status}");
             }
-            client.put("k", noise(bytes)).await?;
             assert!(alarms(&mut client).await?.is_empty(), "quota {quota}");
         }
         // Everything is committed, and nothing comes any more.
@@ -194,7 +206,7 @@ async fn a_defragmentation_that_a_snapshot_holds_up_answers_before_the_deadline(
     let mut snapshot = other.maintenance.snapshot(pb::SnapshotRequest {}).await?.into_inner();
     assert!(snapshot.message().await?.is_some());
     let mut request = tonic::Request::new(pb::DefragmentRequest {});
-    request.set_timeout(std::time::Duration::from_secs(10));
+    request.set_timeout(Duration::from_secs(10));
     client.maintenance.defragment(request).await?;
     assert_eq!(gauge(&member, "etcd_disk_defrag_inflight").await?, 1.0);
     while snapshot.message().await?.is_some() {}
@@ -245,7 +257,7 @@ async fn later_compactions_do_not_starve_a_physical_compaction_or_a_defragmentat
         for _ in 0..2000 {
             let revision = other.put("k", "later").await?;
             other.kv.compact(pb::CompactionRequest { revision, physical: false }).await?;
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
         anyhow::bail!("no response after 2,000 later compactions")
     };
