@@ -11,6 +11,9 @@ pub const STREAM_MESSAGES_MAX: usize = 4096;
 /// Bytes of entries that wait for one stream to one peer. etcd counts messages only; a stuck peer
 /// must not keep that many megabytes of the log in memory.
 pub const STREAM_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// The sender writes a batch with at most this many bytes of entries itself. Larger ones are encoded and
+/// encrypted by the tasks of their connections, in parallel.
+pub const DIRECT_BYTES_MAX: usize = 64 * 1024;
 /// Messages that wait to be posted one by one to one peer.
 pub const PIPELINE_MESSAGES_MAX: usize = 64;
 /// Connections that post messages to one peer.

@@ -13,6 +13,7 @@
 pub mod codec;
 pub mod config;
 pub mod dial;
+mod direct;
 mod exchange;
 mod handler;
 pub mod headers;
@@ -37,6 +38,7 @@ pub mod version;
 
 pub use self::config::{Config, Timing};
 pub use dial::Dial;
+pub use direct::direct;
 pub use handler::{Body, Served};
 pub use listener::serve_connection;
 pub use sink::{JOIN_ADVICE, Sink, SnapshotReceiver, SnapshotWriter};

@@ -1,8 +1,8 @@
 //! Messages that wait for one stream of one peer, and the response body that writes them.
 //!
 //! The peer dials, so that the stream is the body of a response: the connection's own task asks it
-//! for bytes. Sending is pushing into the queue and waking that task; all messages that wait by then
-//! leave in one write.
+//! for bytes. Sending pushes into the queue and wakes that task, or polls it directly (`direct.rs`).
+//! All messages that wait by then leave in one write.
 //!
 //! **Invariant:** at most one body writes for an outbox; a newer one makes the older end.
 
@@ -209,7 +209,7 @@ impl State {
 }
 
 /// What a message keeps in memory beyond itself.
-fn payload_bytes(message: &Message) -> usize {
+pub(crate) fn payload_bytes(message: &Message) -> usize {
     let entries: usize =
         message.entries.iter().map(|entry| entry.data.len() + size_of_val(entry)).sum();
     entries + message.context.len()

@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     config::Config,
+    direct::direct,
     inbound::Inbound,
     outbox::{Outbox, Pushed, StreamBody},
     pipeline::{Pipe, Pipeline},
@@ -79,7 +80,7 @@ impl Peer {
                 quiet: Quiet::default(),
                 paused: paused.clone(),
             };
-            readers.spawn_on(reader.run(), &config.runtime);
+            readers.spawn_on(direct(reader.run()), &config.runtime);
         }
         let peer = Peer {
             msgapp: outbox(StreamKind::MsgAppV2, &pipe),

@@ -13,8 +13,9 @@ use tokio::{runtime::Handle, task::JoinHandle};
 /// on the disk.
 pub type SnapshotWriter = Pin<Box<dyn Future<Output = io::Result<u64>> + Send>>;
 
-/// The member behind a transport. Calls come from many threads, must never block, and must not call
-/// the transport back: it may hold a lock.
+/// The member behind a transport. Calls come from many threads and must never block. Only
+/// [`Sink::message`] and [`Sink::messages`] may call the transport, which may hold a lock during the
+/// others.
 pub trait Sink: Send + Sync + 'static {
     /// A raft message for this member, checked for that. `false` when there was no room for it, so
     /// that it is dropped and counted; raft sends again what matters.

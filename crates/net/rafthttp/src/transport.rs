@@ -7,9 +7,11 @@ use logging::strings;
 use parking_lot::RwLock;
 
 use crate::{
-    config::{Config, REMOTES_MAX},
+    config::{Config, DIRECT_BYTES_MAX, REMOTES_MAX},
+    direct::poll_here,
     handler::Places,
     inbound::Inbound,
+    outbox::payload_bytes,
     peer::{Peer, Remote},
     quiet::Quiet,
     sink::Sink,
@@ -147,8 +149,10 @@ impl Transport {
     }
 
     /// Sends messages, each to the member in its `to`; those to unknown members and to 0 are
-    /// dropped. Messages to one member over one stream keep their order.
+    /// dropped. Messages to one member over one stream keep their order. This thread writes a small
+    /// batch to the streams that are served within [`crate::direct()`], without blocking.
     pub fn send(&self, messages: Vec<Message>) {
+        let is_small = messages.iter().map(payload_bytes).sum::<usize>() <= DIRECT_BYTES_MAX;
         let mut wakers: Vec<Waker> = Vec::new();
         let members = self.shared.members.read();
         for message in messages {
@@ -166,7 +170,7 @@ impl Transport {
             }
         }
         drop(members);
-        wakers.into_iter().for_each(Waker::wake);
+        wakers.into_iter().for_each(if is_small { poll_here } else { Waker::wake });
     }
 
     /// Sends the store to a peer: `message` is the MsgSnap, `database` the file of `size` bytes.

@@ -86,15 +86,18 @@ async fn serve_connection(
         }
     };
     let stopping = ports.clone();
-    let answer = |request| {
+    let answer = move |request| {
         let (ports, local, reporter) = (ports.clone(), local.clone(), reporter.clone());
         async move { route(&ports, &local, &reporter, is_verified, request).await }
     };
     let shutdown = async move { stopping.status.progress().wait_peers_stopping().await };
-    if let Err(error) = rafthttp::serve_connection(stream, stalled, answer, shutdown).await {
-        http_server::refusal::log_http1(remote, &error);
-        tracing::debug!(%error, ?remote, "peer connection closed with an error");
-    }
+    rafthttp::direct(async move {
+        if let Err(error) = rafthttp::serve_connection(stream, stalled, answer, shutdown).await {
+            http_server::refusal::log_http1(remote, &error);
+            tracing::debug!(%error, ?remote, "peer connection closed with an error");
+        }
+    })
+    .await;
 }
 
 /// `None` when the other side takes too long: it may be silent for ever where TLS is not asked for.

@@ -150,7 +150,7 @@ pub fn nowhere() -> Vec<String> {
 
 /// Serves the peer routes of `transport` on one connection.
 pub async fn serve(transport: Transport, stream: impl Io + 'static, stalled: Duration) {
-    let answer = |request| {
+    let answer = move |request| {
         let transport = transport.clone();
         async move {
             match transport.serve(request).await {
@@ -159,7 +159,10 @@ pub async fn serve(transport: Transport, stream: impl Io + 'static, stalled: Dur
             }
         }
     };
-    let _ended = serve_connection(stream, stalled, answer, std::future::pending()).await;
+    rafthttp::direct(async move {
+        let _ended = serve_connection(stream, stalled, answer, std::future::pending()).await;
+    })
+    .await;
 }
 
 impl Member {

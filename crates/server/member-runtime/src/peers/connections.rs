@@ -94,7 +94,8 @@ impl Connections {
 
     /// Sends messages to the members that they name.
     pub fn send(&self, messages: Vec<Message>) {
-        if let Some(transport) = &*self.transport.read() {
+        // The lock is released first, because sending may poll a connection, which takes it too.
+        if let Some(transport) = self.transport() {
             transport.send(messages);
         }
     }
