@@ -176,6 +176,13 @@ impl Consensus {
         self.role == Role::Leader
     }
 
+    /// Returns whether other members keep this one in the threaded mode. If so, the next
+    /// [`Consensus::settle`] neither runs a job inline nor waits for one, whatever events precede it, so
+    /// any thread may call it.
+    pub fn is_threaded_for_peers(&self) -> bool {
+        self.inline.is_far_from_inline() && self.has_others()
+    }
+
     /// Advances the election timer at startup. See [`Node::advance_ticks`].
     pub fn advance_ticks(&mut self, count: usize) {
         self.node.advance_ticks(count);

@@ -4,8 +4,13 @@
 //! Taking the whole queue under one lock creates batches: the next batch accumulates while the thread
 //! works on the current one. [`Inbox::push`] respects the inbox's limit. The other push methods ignore
 //! it, and are for items that must not be lost, such as the acknowledgement of a WAL sync.
+//!
+//! A consumer may register a [`StandIn`], through which a producer handles an item itself.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::{OnceLock, Weak},
+    time::{Duration, Instant},
+};
 
 use parking_lot::{Condvar, Mutex};
 
@@ -14,9 +19,18 @@ pub struct Inbox<T> {
     state: Mutex<State<T>>,
     filled: Condvar,
     limit: usize,
+    stand_in: OnceLock<Weak<dyn StandIn<T>>>,
+}
+
+/// Does the consumer's work on the thread of a producer.
+pub(crate) trait StandIn<T>: Send + Sync {
+    /// Handles an item without waiting, or returns it.
+    fn try_handle(&self, item: T) -> Result<(), T>;
 }
 
 struct State<T> {
+    /// Whether the consumer is waiting for items, so it has handled all that it took before.
+    is_asleep: bool,
     /// The items that may be delayed to form a batch.
     queue: Vec<T>,
     /// The arrival time of the first item in `queue`.
@@ -63,6 +77,7 @@ impl<T> Inbox<T> {
     pub fn new(limit: usize) -> Inbox<T> {
         let (queue, urgent, quiet) = (Vec::new(), Vec::new(), Vec::new());
         let state = State {
+            is_asleep: false,
             queue,
             since: None,
             wake_at: 1,
@@ -72,7 +87,35 @@ impl<T> Inbox<T> {
             eager: true,
             quiet,
         };
-        Inbox { state: Mutex::new(state), filled: Condvar::new(), limit }
+        Inbox { state: Mutex::new(state), filled: Condvar::new(), limit, stand_in: OnceLock::new() }
+    }
+
+    /// Registers the consumer's stand-in. Panics if there is one already.
+    pub(crate) fn set_stand_in(&self, stand_in: Weak<dyn StandIn<T>>) {
+        assert!(self.stand_in.set(stand_in).is_ok(), "an inbox has one consumer");
+    }
+
+    /// Handles an item on this thread, or returns it if there is no stand-in or it declines.
+    pub(crate) fn try_handle(&self, item: T) -> Result<(), T> {
+        match self.stand_in.get().and_then(Weak::upgrade) {
+            Some(stand_in) => stand_in.try_handle(item),
+            None => Err(item),
+        }
+    }
+
+    /// Handles an item on this thread if possible, and otherwise works like [`Inbox::push_always`].
+    pub(crate) fn handle_or_push(&self, item: T) {
+        if let Err(item) = self.try_handle(item) {
+            self.push_always(item);
+        }
+    }
+
+    /// Takes the items from [`Inbox::push_quietly`], if the consumer is asleep and there are no others.
+    /// Handling them and a new item then changes no order, provided that the consumer is locked out.
+    pub(crate) fn take_if_asleep(&self) -> Option<Vec<T>> {
+        let mut state = self.state.lock();
+        let is_idle = state.is_asleep && state.queue.is_empty() && state.urgent.is_empty();
+        is_idle.then(|| std::mem::take(&mut state.quiet))
     }
 
     /// Adds an item that may be rejected, and that may be delayed to form a batch.
@@ -141,6 +184,7 @@ impl<T> Inbox<T> {
     pub(crate) fn drain_many(&self, deadline: Option<Instant>, gather: Gather, batch: &mut Vec<T>) {
         assert!(batch.is_empty(), "an inbox is drained into an empty batch");
         let mut state = self.state.lock();
+        state.is_asleep = true;
         state.wake_at = gather.enough();
         state.wake_first = matches!(gather, Gather::For(..));
         loop {
@@ -182,6 +226,7 @@ impl<T> State<T> {
         }
         batch.append(&mut self.urgent);
         self.woken = false;
+        self.is_asleep = false;
         batch.append(&mut self.quiet);
     }
 }
@@ -242,6 +287,33 @@ mod tests {
             let batch = waits.join().unwrap();
             assert!(batch == [5, 6] || batch == [5], "{batch:?}");
         });
+    }
+
+    #[test]
+    fn a_stand_in_overtakes_no_item_that_the_consumer_has_taken_or_will_take() {
+        let inbox = Inbox::new(1);
+        inbox.push_quietly(1);
+        assert_eq!(inbox.take_if_asleep(), None, "the consumer is at work");
+        std::thread::scope(|scope| {
+            let consumer = scope.spawn(|| {
+                let mut batch = Vec::new();
+                inbox.drain_many(None, Gather::For(2, Duration::from_secs(3600)), &mut batch);
+                batch
+            });
+            let taken = loop {
+                match inbox.take_if_asleep() {
+                    Some(taken) => break taken,
+                    None => std::thread::sleep(Duration::from_millis(1)),
+                }
+            };
+            inbox.push(2).unwrap();
+            let while_gathering = inbox.take_if_asleep();
+            inbox.push_always(3);
+            assert_eq!((taken, while_gathering), (vec![1], None));
+            assert_eq!(consumer.join().unwrap(), [3]);
+        });
+        inbox.drain(None, &mut Vec::new());
+        assert_eq!(inbox.take_if_asleep(), None, "the consumer has an item to handle");
     }
 
     #[test]

@@ -112,6 +112,10 @@ fn encode(
 /// The interval at which waiting requests are checked for timeouts.
 const EXPIRY: Duration = Duration::from_millis(100);
 
+/// While at most this many proposals are pending, the proposer's thread stands in for the node thread.
+/// With more, the node thread combines proposals into fewer messages.
+const STAND_IN_PENDING_MAX: i64 = 4;
+
 /// The outcome of a proposal: the state machine's response, or the reason why there is none.
 pub type Outcome = Result<apply::Response, Failure>;
 
@@ -287,7 +291,10 @@ impl Proposer {
     ) -> Result<Sent<'_>, Failure> {
         let (sent, size) = (self.wait_for(id), data.len());
         self.status.progress().add_unsynced(size);
-        if self.node_inbox.push(NodeEvent::Propose { id, data, as_leader_of }).is_err() {
+        let event = NodeEvent::Propose { id, data, as_leader_of };
+        let is_light = self.observers.metrics().proposals_pending.get() <= STAND_IN_PENDING_MAX;
+        let handled = if is_light { self.node_inbox.try_handle(event) } else { Err(event) };
+        if handled.or_else(|event| self.node_inbox.push(event)).is_err() {
             self.status.progress().remove_unsynced(size);
             return Err(Error::TooManyRequests.into());
         }

@@ -27,6 +27,11 @@ impl InlinePolicy {
         self.chosen == Some(true)
     }
 
+    /// Returns whether jobs run on other threads, and will still do so after the next step.
+    pub(super) fn is_far_from_inline(&self) -> bool {
+        self.chosen == Some(false) && self.calm + 1 < CALM_STEPS
+    }
+
     /// Chooses the mode for a step with `entries` new entries, and returns it if it has changed.
     /// `is_idle` means that the other threads have finished all their jobs.
     pub(super) fn choose(
@@ -59,6 +64,7 @@ mod tests {
         for _ in 1..CALM_STEPS {
             assert_eq!(policy.choose(false, 1, true), None);
         }
+        assert!(!policy.is_far_from_inline());
         assert_eq!(policy.choose(false, 1, false), None, "the others are still at work");
         assert_eq!(policy.choose(false, 1, true), Some(true));
     }

@@ -91,3 +91,13 @@ fn one_that_has_not_joined_yet_is_not_alone() {
     assert_eq!(settle(&mut member(&[])), ["inline: false"]);
     assert_eq!(settle(&mut member(&[1, 2, 3])), ["inline: false"]);
 }
+
+#[test]
+fn other_threads_may_settle_only_when_no_job_can_run_inline() {
+    let (mut alone, mut with_peers) = (member(&[1]), member(&[1, 2, 3]));
+    assert!(!with_peers.is_threaded_for_peers(), "the workers start inline");
+    settle(&mut alone);
+    settle(&mut with_peers);
+    assert!(!alone.is_threaded_for_peers());
+    assert!(with_peers.is_threaded_for_peers());
+}

@@ -67,7 +67,7 @@ impl Sink for MemberSink {
         }
         let bytes = messages.iter().map(size_of_message).sum();
         self.0.progress().add_peer_bytes(bytes);
-        self.0.node_inbox().push_always(NodeEvent::Messages { messages, bytes });
+        self.0.node_inbox().handle_or_push(NodeEvent::Messages { messages, bytes });
         dropped
     }
 

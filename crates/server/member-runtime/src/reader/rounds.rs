@@ -92,7 +92,7 @@ fn ask(reader: &Reader, unanswered: Option<u64>, now_ms: u64) {
     }
     let id = reader.ids.next();
     reader.reads.lock().asked(id, now_ms);
-    reader.node_inbox.push_always(NodeEvent::ReadIndex { id });
+    reader.node_inbox.handle_or_push(NodeEvent::ReadIndex { id });
 }
 
 /// Counts and logs a round that served nobody; returns what its readers are told.

@@ -101,6 +101,8 @@ pub(crate) enum NodeEvent {
         /// The term of that entry.
         term: Term,
     },
+    /// A lagging follower waits for the rate limit, so the thread must set its timer.
+    Paced,
     /// The thread is to finish its current batch and exit.
     Stop,
 }

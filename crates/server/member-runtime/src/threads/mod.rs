@@ -15,7 +15,8 @@
 //! ```
 //!
 //! A lightly loaded single member runs the WAL and apply jobs inline on the node thread (see
-//! [`worker`]).
+//! [`worker`]). On a member with peers, the thread that has an event for a sleeping node thread handles
+//! it itself (`stand_in.rs`).
 
 pub mod apply_loop;
 pub mod backlog;
@@ -27,6 +28,7 @@ pub mod node_loop;
 pub mod outlet;
 pub mod snapshots;
 pub mod spread;
+mod stand_in;
 pub mod storage_loop;
 pub mod wal_loop;
 pub mod watch_loop;

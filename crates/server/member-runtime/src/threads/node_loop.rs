@@ -3,11 +3,11 @@
 //! Each round of [`NodeLoop::run`] has two phases. First it drains the inbox and passes the events to
 //! [`Consensus`]. Then it calls [`Consensus::settle`], which passes each resulting [`Job`] to the
 //! `execute` method of [`Workers`], further down in this file. In a cluster of several members, this
-//! thread never waits for a disk.
+//! thread never waits for a disk, and other threads may stand in for it while it sleeps (`stand_in.rs`).
 
 use std::{
     convert::Infallible,
-    sync::mpsc,
+    sync::{Arc, mpsc},
     time::{Duration, Instant},
 };
 
@@ -20,12 +20,14 @@ use member_core::{
     consensus::{Consensus, Job, JobRunner, Ticked},
     wal_writer::WalJob,
 };
+use parking_lot::Mutex;
 use raft_node::{Input, Refusal};
 
 use super::{
     NodeEvent,
     apply_loop::{ApplyJob, ApplyLoop, size_of_entries},
     events::Inspection,
+    stand_in::SharedNode,
     wal_loop::{RestoreSignal, WalLoop},
     worker::Worker,
 };
@@ -55,32 +57,41 @@ impl NodeLoop {
     }
 
     /// Runs until [`NodeEvent::Stop`].
-    pub(crate) fn run(mut self, handle: &Handle) {
+    pub(crate) fn run(self, handle: &Handle) {
         let mut batch = Vec::new();
         let mut next_tick = Instant::now() + self.tick;
+        let mut deadline = next_tick;
+        let shared = Arc::new(SharedNode { handle: handle.clone(), node: Mutex::new(Some(self)) });
+        handle.node_inbox().set_stand_in(Arc::<SharedNode>::downgrade(&shared));
         loop {
-            let deadline = self.paced_at().map_or(next_tick, |at| at.min(next_tick));
             handle.node_inbox().drain_many(Some(deadline), Self::gather(handle), &mut batch);
+            let mut slot = shared.node.lock();
+            if executor::must_halt() {
+                // A stand-in may have failed in the middle of a step.
+                executor::halt();
+            }
+            let node = slot.as_mut().expect("only this thread takes the node");
             let now = Instant::now();
-            let now_ms = handle.status().clock().now_ms();
             if now >= next_tick {
-                self.tick(handle, now, now_ms);
+                executor::guard(|| node.tick(handle, now, handle.status().clock().now_ms()));
                 // Missed ticks are not repeated, because that would shorten Raft's timeouts.
-                next_tick = now + self.tick;
+                next_tick = now + node.tick;
             }
-            let mut stop = false;
-            for event in batch.drain(..) {
-                match event {
-                    NodeEvent::Stop => stop = true,
-                    event => self.on_event(handle, event, now_ms),
-                }
-            }
-            let Ok(()) = self.consensus.settle(now_ms, &mut self.workers);
-            if stop {
+            let stop = batch.iter().any(|event| matches!(event, NodeEvent::Stop));
+            executor::guard(|| node.run_events(handle, batch.drain(..)));
+            deadline = node.paced_at().map_or(next_tick, |at| at.min(next_tick));
+            if let Some(node) = slot.take_if(|_| stop) {
                 handle.progress().set_serves_reads(false);
-                return self.workers.stop();
+                return node.workers.stop();
             }
         }
+    }
+
+    /// Passes events to Raft, and executes the jobs that follow from them.
+    pub(super) fn run_events(&mut self, handle: &Handle, events: impl Iterator<Item = NodeEvent>) {
+        let now_ms = handle.status().clock().now_ms();
+        events.for_each(|event| self.on_event(handle, event, now_ms));
+        let Ok(()) = self.consensus.settle(now_ms, &mut self.workers);
     }
 
     /// Returns when the rate limit next allows sending entries to lagging followers.
@@ -177,7 +188,7 @@ impl NodeLoop {
             NodeEvent::Flushed { index, term } => {
                 return self.consensus.flushed((index, term), now_ms);
             }
-            NodeEvent::Stop => unreachable!("handled by the loop"),
+            NodeEvent::Paced | NodeEvent::Stop => return,
         };
         self.consensus.handle(input, now_ms);
     }

@@ -21,6 +21,9 @@ const PREPARE_AFTER_BYTES: u64 = 24 << 20;
 /// The rate of that preparation in bytes per second. The WAL would have to grow by 30 MB/s to overtake
 /// it.
 const PREPARE_RATE: f64 = (48 << 20) as f64;
+/// With more bytes than this waiting, the WAL thread starts the next sync instead of standing in for the
+/// node thread.
+const STAND_IN_BACKLOG_BYTES: usize = 16 << 10;
 /// A write and sync that takes longer than this is logged.
 const SYNC_SLOW: Duration = Duration::from_secs(1);
 
@@ -38,7 +41,12 @@ pub(crate) struct WalLoop {
 pub(crate) fn run(handle: &Handle, thread: WorkerThread<WalLoop, WalJob<RestoreSignal>>) {
     thread.run(|wal, batch| {
         wal.run_jobs(handle, batch.drain(..).flatten(), |ready| {
-            handle.node_inbox().push_always(NodeEvent::Persisted { ready });
+            let event = NodeEvent::Persisted { ready };
+            if handle.progress().unsynced() <= STAND_IN_BACKLOG_BYTES {
+                handle.node_inbox().handle_or_push(event);
+            } else {
+                handle.node_inbox().push_always(event);
+            }
         });
     });
 }
