@@ -350,7 +350,9 @@ impl Consensus {
                 }
                 self.last_requested = ready;
                 let bytes = entries.iter().map(|entry| entry.data.len()).sum();
-                Job::Persist(PersistRequest { ready, hard_state, entries, bytes })
+                // A member without peers needs every acknowledgement to return to the inline mode.
+                let can_wait = !must_sync && self.has_others();
+                Job::Persist(PersistRequest { ready, hard_state, entries, bytes, can_wait })
             }
             Output::Apply { entries } => Job::Apply(entries),
             Output::Restore { snapshot } => {

@@ -39,6 +39,9 @@ pub struct PersistRequest {
     pub entries: Vec<Entry>,
     /// The total size of the entries' data.
     pub bytes: usize,
+    /// Whether the job may stay queued until another WAL job follows it, or the WAL is closed. Such a job
+    /// changes only the commit index, which the WAL would buffer until then anyway.
+    pub can_wait: bool,
 }
 
 /// A job for the [`WalWriter`]. The token `T` is returned when a restore has finished.
@@ -152,7 +155,7 @@ struct Batch {
 
 impl Batch {
     fn add(&mut self, request: PersistRequest) {
-        let PersistRequest { ready, hard_state, entries, bytes } = request;
+        let PersistRequest { ready, hard_state, entries, bytes, .. } = request;
         self.ready = Some(ready);
         self.bytes += bytes;
         if hard_state.is_some() {

@@ -25,6 +25,7 @@ impl JobRunner for Recorder {
             Job::Persist(request) if !request.entries.is_empty() => {
                 Some(format!("persist {}", request.entries.len()))
             }
+            Job::Persist(request) if request.can_wait => Some("persist later".to_owned()),
             Job::Apply(entries) => Some(format!("apply {}", entries.len())),
             Job::ServesReads(serves) => Some(format!("reads: {serves}")),
             _ => None,
@@ -100,4 +101,19 @@ fn other_threads_may_settle_only_when_no_job_can_run_inline() {
     settle(&mut with_peers);
     assert!(!alone.is_threaded_for_peers());
     assert!(with_peers.is_threaded_for_peers());
+}
+
+#[test]
+fn only_a_change_of_the_commit_index_may_wait_for_the_next_write() {
+    let mut consensus = member(&[1, 2, 3]);
+    let mut receive = |term, index, commit, entries| {
+        let r#type = MessageType::MsgApp as i32;
+        let header = Message { r#type, from: 2, to: 1, log_term: 1, ..Message::default() };
+        consensus.handle(Input::Message(Message { term, index, commit, entries, ..header }), 0);
+        settle(&mut consensus)
+    };
+    let entries = (6..8).map(|index| Entry { term: 1, index, ..Entry::default() }).collect();
+    assert_eq!(receive(1, 5, 5, entries), ["inline: false", "persist 2"]);
+    assert_eq!(receive(1, 7, 6, Vec::new()), ["persist later"]);
+    assert_eq!(receive(2, 7, 7, Vec::new()), [""; 0], "a new term must be synced now");
 }

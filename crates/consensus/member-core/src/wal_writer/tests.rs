@@ -27,6 +27,7 @@ fn save(ready: u64, indexes: std::ops::RangeInclusive<u64>) -> WalJob<&'static s
     let entry = |index| Entry { index, term: 1, data: vec![7; 100].into(), ..Entry::default() };
     let hard_state = Some(HardState { term: 1, vote: 1, commit });
     WalJob::Persist(PersistRequest {
+        can_wait: false,
         ready,
         hard_state,
         entries: indexes.map(entry).collect(),
@@ -108,6 +109,7 @@ fn the_store_follows_the_leader_only_when_the_log_is_sure_to() {
     assert!(log.restoring.is_some());
     let hard_state = Some(HardState { term: 1, vote: 1, commit: 50 });
     let mut jobs = vec![WalJob::Persist(PersistRequest {
+        can_wait: false,
         ready: 2,
         hard_state,
         entries: Vec::new(),

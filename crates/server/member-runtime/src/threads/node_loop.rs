@@ -266,6 +266,9 @@ impl Workers {
     fn submit_to_wal(&mut self, job: WalJob<RestoreSignal>) {
         match self.wal.inline() {
             Some(wal) => wal.run_jobs(&self.handle, std::iter::once(job), |_| ()),
+            None if matches!(&job, WalJob::Persist(request) if request.can_wait) => {
+                self.wal.send_lazily(job);
+            }
             None => self.wal.send(job),
         }
     }

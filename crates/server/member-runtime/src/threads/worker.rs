@@ -33,6 +33,7 @@ impl<S, J> Worker<S, J> {
     /// Creates both sides of a worker. It starts inline.
     pub(crate) fn new(state: S) -> (Worker<S, J>, WorkerThread<S, J>) {
         let inbox = Arc::new(Inbox::new(usize::MAX));
+        inbox.set_eager(false);
         let (to_thread, from_node) = mpsc::channel();
         let (to_node, from_thread) = mpsc::channel();
         let thread = WorkerThread { from_node, to_node, inbox: inbox.clone() };
@@ -48,6 +49,12 @@ impl<S, J> Worker<S, J> {
     pub(crate) fn send(&self, job: J) {
         assert!(self.inline.is_none(), "a job was sent to a worker that runs inline");
         self.inbox.push_always(Some(job));
+    }
+
+    /// Works like [`Worker::send`], but does not wake the thread. The job runs before the next one.
+    pub(crate) fn send_lazily(&self, job: J) {
+        assert!(self.inline.is_none(), "a job was sent to a worker that runs inline");
+        self.inbox.push_lazily(Some(job));
     }
 
     /// Moves the state to the worker's thread, unless it is there already.
@@ -105,7 +112,9 @@ mod tests {
         for round in 0..100 {
             worker.move_to_thread();
             assert!(worker.inline().is_none());
-            (1..4).for_each(|n| worker.send(4 * round + n));
+            worker.send_lazily(4 * round + 1);
+            worker.send(4 * round + 2);
+            worker.send_lazily(4 * round + 3);
             worker.move_inline();
             worker.inline().expect("it is inline again").push(4 * round + 4);
         }
