@@ -4,6 +4,7 @@
 //! Most inputs only change the state. [`Node::poll_ready`] then returns all the work that has become
 //! due, so a caller that handles many inputs before it polls gets them as one batch.
 
+mod fewer;
 mod guard;
 mod leading;
 mod ready;
@@ -312,7 +313,12 @@ impl Node {
         }
         // An error means a response from an unknown member or an untimely proposal. etcd drops both
         // too.
+        let needs_response = !self.only_announces_commit(&message);
+        let queued = self.raw.raft.msgs.len();
         let _ = self.raw.step(message);
+        if !needs_response {
+            self.drop_acknowledgement(queued);
+        }
         self.fill_pipelines();
     }
 

@@ -251,3 +251,36 @@ fn a_proposal_bound_to_a_leaders_term_is_dropped_elsewhere() {
         assert_eq!(member.payloads(), ["decided"], "once, by the one leader of its term");
     }
 }
+
+#[test]
+fn each_follower_acknowledges_an_entry_once_and_applies_it_without_a_tick() {
+    let mut network = Network::led(&[1, 2, 3], 1);
+    let leader = network.leader().expect("elected");
+    network.member(leader).propose("a");
+    let mut acknowledgements = 0;
+    network.collect();
+    while let Some(message) = network.in_flight.pop_front() {
+        acknowledgements += usize::from(message.r#type() == MessageType::MsgAppResp);
+        network.arrive(message);
+        network.collect();
+    }
+    assert_eq!(acknowledgements, 2);
+    network.assert_payloads(&["a"]);
+}
+
+#[test]
+fn a_lost_acknowledgement_is_repeated_after_the_next_heartbeat() {
+    let mut network = Network::led(&[1, 2, 3], 1);
+    let (leader, follower) = (network.leader().expect("elected"), network.follower());
+    network.cut.insert((follower, leader));
+    network.propose(leader, "a");
+    network.assert_payloads(&["a"]);
+    let is_matched = |network: &Network| {
+        let node = &network.members[&leader].node;
+        node.peers().iter().all(|peer| peer.matched == node.positions().last)
+    };
+    assert!(!is_matched(&network));
+    network.heal();
+    network.tick();
+    assert!(is_matched(&network));
+}
