@@ -40,6 +40,9 @@ use crate::{
 pub enum Job {
     /// Persist entries and the hard state in the WAL, and acknowledge that with [`Input::Persisted`].
     Persist(PersistRequest),
+    /// Write the commit index that the WAL has buffered, without a sync. Offline tools discard entries
+    /// that are not known to be committed, so a killed member's WAL must not lag for long.
+    WriteCommit,
     /// Record a Raft snapshot in the WAL. The backend already contains everything up to it.
     RecordSnapshot(Box<Snapshot>),
     /// Apply entries that were committed together.
@@ -121,6 +124,8 @@ pub struct Consensus {
     last_requested: u64,
     /// The number of the last `Ready` that is durable.
     last_persisted: u64,
+    /// Whether the last `Ready` changed only the commit index, and no tick has passed since.
+    is_commit_buffered: bool,
     outputs: Vec<Output>,
     jobs: Vec<Job>,
 }
@@ -146,6 +151,7 @@ impl Consensus {
             inline: InlinePolicy::new(inline_entries_max),
             last_requested: 0,
             last_persisted: 0,
+            is_commit_buffered: false,
             outputs: Vec::new(),
             jobs: Vec::new(),
         }
@@ -207,6 +213,9 @@ impl Consensus {
     /// leader transfers leadership, and any other member does not campaign, because it could not
     /// persist its vote.
     pub fn tick(&mut self, now_ms: u64) -> Ticked {
+        if mem::take(&mut self.is_commit_buffered) {
+            self.jobs.push(Job::WriteCommit);
+        }
         let leads = self.leads();
         let verdict = self.check_disk(now_ms);
         let can_lead =
@@ -349,6 +358,7 @@ impl Consensus {
                     self.disk.begin(ready, now_ms);
                 }
                 self.last_requested = ready;
+                self.is_commit_buffered = !must_sync;
                 let bytes = entries.iter().map(|entry| entry.data.len()).sum();
                 // A member without peers needs every acknowledgement to return to the inline mode.
                 let can_wait = !must_sync && self.has_others();

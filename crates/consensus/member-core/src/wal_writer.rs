@@ -4,6 +4,7 @@
 //!
 //! ```text
 //! Persist (any number)   one write and sync -> Persisted
+//! WriteCommit            one write, if earlier jobs have left anything buffered
 //! RecordSnapshot         .snap file -> SnapshotFileWritten, WAL record -> Released
 //! Restore                .snap file -> SnapshotFileWritten, WAL record -> SnapshotRecorded
 //!   and the next Persist one write and sync -> Persisted, sync -> Restored
@@ -48,6 +49,8 @@ pub struct PersistRequest {
 pub enum WalJob<T> {
     /// Persist a ready.
     Persist(PersistRequest),
+    /// Write a buffered commit index to the file, without a sync.
+    WriteCommit,
     /// Record a local Raft snapshot. The backend already contains everything up to it.
     RecordSnapshot(Box<Snapshot>),
     /// Restart the WAL after a snapshot from the leader. Raft's next ready must follow this job.
@@ -151,6 +154,8 @@ struct Batch {
     hard_state: Option<HardState>,
     entries: Vec<Entry>,
     bytes: usize,
+    /// Whether nothing may stay buffered.
+    must_write: bool,
 }
 
 impl Batch {
@@ -190,6 +195,10 @@ impl<T> WalWriter<T> {
             let next = match job {
                 WalJob::Prepared(prepared) => {
                     self.wal.prepared(prepared);
+                    continue;
+                }
+                WalJob::WriteCommit => {
+                    self.batch.must_write = true;
                     continue;
                 }
                 WalJob::Persist(request) => {
@@ -251,11 +260,16 @@ impl<T> WalWriter<T> {
     }
 
     fn persist(&mut self) -> Result<Option<WalStep<T>>, WalError> {
-        let Some(ready) = self.batch.ready else { return Ok(None) };
-        let Batch { hard_state, entries, bytes, .. } = std::mem::take(&mut self.batch);
-        let written = self.wal.save(hard_state.as_ref(), &entries);
-        written.attempt("failed to write to the WAL")?;
-        Ok(Some(WalStep::Persisted { ready, bytes }))
+        const FAILED: &str = "failed to write to the WAL";
+        let Batch { ready, hard_state, entries, bytes, must_write } =
+            std::mem::take(&mut self.batch);
+        if ready.is_some() {
+            self.wal.save(hard_state.as_ref(), &entries).attempt(FAILED)?;
+        }
+        if must_write {
+            self.wal.write_buffered().attempt(FAILED)?;
+        }
+        Ok(ready.map(|ready| WalStep::Persisted { ready, bytes }))
     }
 
     fn resume(&mut self, next: NextStep<T>) -> Result<WalStep<T>, WalError> {

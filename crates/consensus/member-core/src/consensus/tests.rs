@@ -26,6 +26,7 @@ impl JobRunner for Recorder {
                 Some(format!("persist {}", request.entries.len()))
             }
             Job::Persist(request) if request.can_wait => Some("persist later".to_owned()),
+            Job::WriteCommit => Some("write commit".to_owned()),
             Job::Apply(entries) => Some(format!("apply {}", entries.len())),
             Job::ServesReads(serves) => Some(format!("reads: {serves}")),
             _ => None,
@@ -116,4 +117,15 @@ fn only_a_change_of_the_commit_index_may_wait_for_the_next_write() {
     assert_eq!(receive(1, 5, 5, entries), ["inline: false", "persist 2"]);
     assert_eq!(receive(1, 7, 6, Vec::new()), ["persist later"]);
     assert_eq!(receive(2, 7, 7, Vec::new()), [""; 0], "a new term must be synced now");
+}
+
+#[test]
+fn a_buffered_commit_index_is_written_at_the_next_tick() {
+    let mut consensus = member(&[1]);
+    let mut writes_commit = || {
+        consensus.tick(0);
+        settle(&mut consensus).contains(&"write commit".to_owned())
+    };
+    // The first tick elects the member, which then commits an empty entry.
+    assert_eq!([writes_commit(), writes_commit(), writes_commit()], [false, true, false]);
 }

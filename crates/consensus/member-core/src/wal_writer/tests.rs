@@ -123,3 +123,25 @@ fn the_store_follows_the_leader_only_when_the_log_is_sure_to() {
         assert_eq!(opened_at(&fs.crash_clone(seed)), 50);
     }
 }
+
+#[test]
+fn a_commit_index_reaches_the_file_on_request_and_without_a_sync() {
+    let fs = MemFs::new();
+    let mut log = log(&fs, Keep { segments: 0, snapshots: 0 });
+    run(&mut log, &fs, vec![save(1, 1..=1)]);
+    let syncs = log.stats().syncs;
+    let hard_state = Some(HardState { term: 1, vote: 1, commit: 2 });
+    let entries = vec![Entry { index: 2, term: 1, ..Entry::default() }];
+    let append = PersistRequest { ready: 2, hard_state: None, entries, bytes: 0, can_wait: false };
+    let commit =
+        PersistRequest { ready: 3, hard_state, entries: Vec::new(), bytes: 0, can_wait: true };
+    run(&mut log, &fs, vec![WalJob::Persist(append)]);
+    run(&mut log, &fs, vec![WalJob::Persist(commit)]);
+    let on_file = || {
+        let recovered = Wal::read_only(&fs, Path::new(WAL), &walpb::Snapshot::default());
+        recovered.unwrap().hard_state.commit
+    };
+    assert_eq!(on_file(), 1);
+    run(&mut log, &fs, vec![WalJob::WriteCommit]);
+    assert_eq!((on_file(), log.stats().syncs), (2, syncs + 1));
+}

@@ -228,6 +228,7 @@ impl JobRunner for Workers {
                 }
                 self.submit_to_wal(WalJob::Persist(request));
             }
+            Job::WriteCommit => self.submit_to_wal(WalJob::WriteCommit),
             Job::RecordSnapshot(snapshot) => {
                 if let Some(metadata) = &snapshot.metadata {
                     let (index, term) = (metadata.index, metadata.term);

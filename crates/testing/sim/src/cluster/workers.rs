@@ -178,6 +178,7 @@ impl consensus::JobRunner for Workers {
                 }
                 self.submit_to_wal(WalJob::Persist(request))?
             }
+            Job::WriteCommit => self.submit_to_wal(WalJob::WriteCommit)?,
             Job::RecordSnapshot(snapshot) => {
                 self.submit_to_wal(WalJob::RecordSnapshot(snapshot))?
             }
