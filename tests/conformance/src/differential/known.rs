@@ -1,4 +1,4 @@
-//! Where versions of etcd differ on purpose, and what a clock may change. All else is a fault.
+//! Where versions of etcd differ on purpose. Every other difference is a fault.
 
 use api::{etcdserverpb as pb, kv::KeyValue};
 use tonic::Code;
@@ -18,8 +18,8 @@ pub struct Known {
     pub name: &'static str,
     /// Why the answers differ.
     pub reason: &'static str,
-    /// The version that brought the change; `None`: any two servers may differ.
-    since: Option<Version>,
+    /// The version that brought the change.
+    since: Version,
     /// Makes two answers equal when they differ in just this. The first is of the older server.
     forgive: fn(&Op, &mut Answer, &mut Answer),
 }
@@ -29,33 +29,27 @@ pub const KNOWN: &[Known] = &[
     Known {
         name: "invalid sort option",
         reason: "3.6 refuses sort orders and targets that have no name; 3.5 takes them for none",
-        since: Some((3, 6)),
+        since: (3, 6),
         forgive: forgive_sort_option,
     },
     Known {
         name: "keys_only lease",
         reason: "3.7 answers keys_only from its index, which knows no lease",
-        since: Some((3, 7)),
+        since: (3, 7),
         forgive: forgive_keys_only_lease,
     },
     Known {
         name: "hash_revision",
         reason: "HashKVResponse has this field since 3.6",
-        since: Some((3, 6)),
+        since: (3, 6),
         forgive: forgive_hash_revision,
     },
     Known {
         name: "order of checks in a transaction",
         reason: "3.5 looks at all puts first and then at all ranges, 3.6 at one operation after the \
                  other, so the first error found may be another",
-        since: Some((3, 6)),
+        since: (3, 6),
         forgive: forgive_check_order,
-    },
-    Known {
-        name: "remaining time",
-        reason: "two clocks, read at different moments: seconds left may differ by 2",
-        since: None,
-        forgive: forgive_remaining_time,
     },
 ];
 
@@ -74,7 +68,7 @@ pub fn compare(
     let mut met = Vec::new();
     for known in KNOWN {
         let (older, newer) = (versions.0.min(versions.1), versions.0.max(versions.1));
-        if known.since.is_some_and(|since| older >= since || newer < since) {
+        if older >= known.since || newer < known.since {
             continue;
         }
         let before = (left.clone(), right.clone());
@@ -163,16 +157,6 @@ fn forgive_check_order(op: &Op, older: &mut Answer, newer: &mut Answer) {
     };
     if OF_PUTS.contains(&put.message.as_str()) && OF_RANGES.contains(&range.message.as_str()) {
         *older = newer.clone();
-    }
-}
-
-fn forgive_remaining_time(_: &Op, left: &mut Answer, right: &mut Answer) {
-    if let (Answer::LeaseTimeToLive(left), Answer::LeaseTimeToLive(right)) = (left, right)
-        && left.ttl.abs_diff(right.ttl) <= 2
-        && left.ttl > 0
-        && right.ttl > 0
-    {
-        left.ttl = right.ttl;
     }
 }
 

@@ -23,11 +23,8 @@ pub enum Op {
     Compact(pb::CompactionRequest),
     /// `Lease.LeaseGrant` with an id.
     LeaseGrant(pb::LeaseGrantRequest),
-    /// `Lease.LeaseGrant` without an id, and the end of that lease.
-    LeaseGrantAnonymous {
-        /// The term asked for.
-        ttl: i64,
-    },
+    /// `Lease.LeaseGrant` and at once `Lease.LeaseRevoke`, for a lease that is short or whose ID the server chooses.
+    LeaseGrantAndRevoke(pb::LeaseGrantRequest),
     /// `Lease.LeaseRevoke`.
     LeaseRevoke(pb::LeaseRevokeRequest),
     /// `Lease.LeaseKeepAlive`, one message.
@@ -70,7 +67,7 @@ impl Op {
             Op::DeleteRange(_) => "DeleteRange",
             Op::Txn(_) => "Txn",
             Op::Compact(_) => "Compact",
-            Op::LeaseGrant(_) | Op::LeaseGrantAnonymous { .. } => "LeaseGrant",
+            Op::LeaseGrant(_) | Op::LeaseGrantAndRevoke(_) => "LeaseGrant",
             Op::LeaseRevoke(_) => "LeaseRevoke",
             Op::LeaseKeepAlive(_) => "LeaseKeepAlive",
             Op::LeaseTimeToLive(_) => "LeaseTimeToLive",

@@ -1,6 +1,6 @@
 //! One of the two servers: sends steps, answers them in comparable form.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use api::etcdserverpb as pb;
@@ -22,6 +22,8 @@ pub struct Target {
     client: Client,
     identity: Identity,
     followers: BTreeMap<usize, Follower>,
+    /// For each lease, when its last grant or renewal was sent and when the response arrived.
+    renewals: BTreeMap<i64, (Instant, Instant)>,
     /// `RangeStream` exists since 3.7.
     streams_ranges: bool,
 }
@@ -45,12 +47,13 @@ impl Target {
             raft_term: header.raft_term,
         };
         let streams_ranges = version >= (3, 7);
-        let (url, followers) = (url.to_owned(), BTreeMap::new());
-        Ok(Target { url, client, identity, followers, streams_ranges })
+        let (url, followers, renewals) = (url.to_owned(), BTreeMap::new(), BTreeMap::new());
+        Ok(Target { url, client, identity, followers, renewals, streams_ranges })
     }
 
     /// Sends one step. An error is a server that does not answer, not an answer that is an error.
     pub async fn execute(&mut self, op: &Op) -> Result<Answer> {
+        let sent = Instant::now();
         let mut answer = match op {
             Op::Replay(request) => Answer::Watched(self.replay(request.clone()).await?),
             Op::Follow { slot, request } => self.follow(*slot, request.clone()).await?,
@@ -61,8 +64,49 @@ impl Target {
                 Err(status) => failure(status)?,
             },
         };
+        self.normalise_ttl(op, sent, &mut answer);
         self.identity.normalise(op, &mut answer);
         Ok(answer)
+    }
+
+    /// Replaces a remaining TTL by the granted one if it agrees with the time that has passed on this server.
+    /// The other server handles the same requests at other moments, so its figure can differ by any amount.
+    fn normalise_ttl(&mut self, op: &Op, sent: Instant, answer: &mut Answer) {
+        match (op, answer) {
+            (Op::LeaseGrant(pb::LeaseGrantRequest { id, .. }), Answer::LeaseGrant(_))
+            | (Op::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id }), Answer::LeaseKeepAlive(_)) => {
+                self.renewals.insert(*id, (sent, Instant::now()));
+            }
+            (_, Answer::LeaseTimeToLive(lease)) if lease.ttl > 0 => {
+                let Some(&(earliest, latest)) = self.renewals.get(&lease.id) else { return };
+                // The server rounds the remaining TTL down.
+                let possible = (sent - latest).as_secs()..=earliest.elapsed().as_secs() + 1;
+                let passed = u64::try_from(lease.granted_ttl.saturating_sub(lease.ttl));
+                if passed.is_ok_and(|passed| possible.contains(&passed)) {
+                    lease.ttl = lease.granted_ttl;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    async fn grant_and_revoke(
+        &mut self,
+        request: pb::LeaseGrantRequest,
+    ) -> Result<pb::LeaseGrantResponse, Status> {
+        let sent = Instant::now();
+        let mut granted = self.client.grant(request.id, request.ttl).await?;
+        if let Err(status) = self.client.revoke(granted.id).await {
+            let is_due = sent.elapsed().as_secs() >= granted.ttl.unsigned_abs();
+            if !is_due || status.code() != Code::NotFound {
+                return Err(status);
+            }
+        }
+        if request.id == 0 {
+            // The server may choose any positive ID.
+            granted.id = granted.id.signum();
+        }
+        Ok(granted)
     }
 
     async fn call(&mut self, op: &Op) -> Result<Answer, Status> {
@@ -82,12 +126,8 @@ impl Target {
             Op::LeaseGrant(request) => {
                 Answer::LeaseGrant(lease.lease_grant(request).await?.into_inner())
             }
-            Op::LeaseGrantAnonymous { ttl } => {
-                let mut granted = self.client.grant(0, ttl).await?;
-                self.client.revoke(granted.id).await?;
-                // Which id it is, is the server's choice; that it is positive is not.
-                granted.id = granted.id.signum();
-                Answer::LeaseGrant(granted)
+            Op::LeaseGrantAndRevoke(request) => {
+                Answer::LeaseGrant(self.grant_and_revoke(request).await?)
             }
             Op::LeaseRevoke(request) => {
                 Answer::LeaseRevoke(lease.lease_revoke(request).await?.into_inner())

@@ -16,7 +16,10 @@ impl Generator {
         match self.rng.random_range(0..20) {
             0..5 if self.leases.len() < LEASES => self.grant(),
             5 => self.grant_short(),
-            6 => Op::LeaseGrantAnonymous { ttl: self.rng.random_range(-3..5000) },
+            6 => {
+                let ttl = self.rng.random_range(-3..5000);
+                Op::LeaseGrantAndRevoke(pb::LeaseGrantRequest { ttl, id: 0 })
+            }
             7..10 => Op::LeaseRevoke(pb::LeaseRevokeRequest { id: self.lease_or_not() }),
             10..13 => Op::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id: self.lease_or_not() }),
             13 => Op::LeaseLeases,
@@ -44,12 +47,11 @@ impl Generator {
         Op::LeaseGrant(pb::LeaseGrantRequest { ttl, id })
     }
 
-    /// A term that is raised to the shortest one, and the lease's end before that is over.
+    /// A TTL that the server raises to its minimum.
     fn grant_short(&mut self) -> Op {
         let id = self.rng.random_range(1 << 50..1 << 51);
         let ttl = *[0, -1, 1, i64::MIN].choose(&mut self.rng).expect("not empty");
-        self.queue.push_back(Op::LeaseRevoke(pb::LeaseRevokeRequest { id }));
-        Op::LeaseGrant(pb::LeaseGrantRequest { ttl, id })
+        Op::LeaseGrantAndRevoke(pb::LeaseGrantRequest { ttl, id })
     }
 
     fn lease_or_not(&mut self) -> i64 {
