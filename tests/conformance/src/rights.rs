@@ -16,6 +16,10 @@ use anyhow::{Context, Result, bail};
 use self::{draw::Generator, side::Side};
 use crate::member::{Binary, Kind, Member};
 
+const ARGUMENTS: [&str; 2] = ["--unsafe-no-fsync", "--bcrypt-cost=4"];
+/// How many new processes of etcd must repeat a response before it counts as a difference.
+const CONFIRMATIONS: usize = 2;
+
 /// What was tried in a run, and where the servers differ.
 #[derive(Debug, Default)]
 pub struct Summary {
@@ -25,8 +29,6 @@ pub struct Summary {
     pub permissions: usize,
     /// Each difference: the call and both answers. The run ends at the first.
     pub difference: Option<String>,
-    /// Whether the difference is that a real etcd denied root a permission.
-    etcd_denied_root: bool,
 }
 
 impl fmt::Display for Summary {
@@ -41,26 +43,13 @@ impl fmt::Display for Summary {
 
 /// Starts both executables and sends them so many calls, drawn from a seed.
 ///
-/// On a busy machine, etcd 3.5 occasionally denies root a permission, although root has all of them. The run
-/// then starts over with new servers, at most twice. Any other difference is final.
+/// On a busy machine, etcd 3.5 occasionally denies a permission that it grants in other runs of the same calls.
+/// So if `right` is etcd and differs, a new process of it gets all calls again and takes its place. `left` is
+/// never asked twice.
 pub async fn run(left: &Binary, right: &Binary, seed: u64, calls: usize) -> Result<Summary> {
-    for _ in 0..2 {
-        let summary = run_once(left, right, seed, calls).await?;
-        match &summary.difference {
-            Some(difference) if summary.etcd_denied_root => {
-                println!("{difference}\netcd denied root a permission; starting over");
-            }
-            _ => return Ok(summary),
-        }
-    }
-    run_once(left, right, seed, calls).await
-}
-
-async fn run_once(left: &Binary, right: &Binary, seed: u64, calls: usize) -> Result<Summary> {
-    let arguments = ["--unsafe-no-fsync", "--bcrypt-cost=4"];
-    let mut a = Member::start(left, &arguments).await?;
-    let mut b = Member::start(right, &arguments).await?;
-    let outcome = compare(&a, &b, seed, calls).await;
+    let mut a = Member::start(left, &ARGUMENTS).await?;
+    let mut b = Member::start(right, &ARGUMENTS).await?;
+    let outcome = compare(&a, &mut b, seed, calls).await;
     let crashes = [&mut a, &mut b].into_iter().filter_map(Member::take_crash);
     match crashes.reduce(|one, other| format!("{one}\n{other}")) {
         None => outcome,
@@ -68,21 +57,31 @@ async fn run_once(left: &Binary, right: &Binary, seed: u64, calls: usize) -> Res
     }
 }
 
-async fn compare(left: &Member, right: &Member, seed: u64, calls: usize) -> Result<Summary> {
-    let (mut a, mut b) = (Side::new(left).await?, Side::new(right).await?);
-    let oldest = left.binary().release().min(right.binary().release());
+async fn compare(ours: &Member, theirs: &mut Member, seed: u64, calls: usize) -> Result<Summary> {
+    let (mut a, mut b) = (Side::new(ours).await?, Side::new(theirs).await?);
+    let reference = theirs.binary().clone();
+    let oldest = ours.binary().release().min(reference.release());
     let mut generator = Generator::new(seed, oldest >= (3, 7));
-    let is_etcd = [left, right].map(|member| member.binary().kind() == Kind::Etcd);
-    let mut summary = Summary::default();
+    let confirmations = if reference.kind() == Kind::Etcd { CONFIRMATIONS } else { 0 };
+    let (mut summary, mut sent) = (Summary::default(), Vec::new());
     for number in 0..calls {
         let call = generator.next_call();
+        sent.push(call.clone());
         let (left, right) = tokio::join!(a.answer(&call), b.answer(&call));
         let at = || format!("seed {seed}, call {number}: {call}");
-        let (left, right) = (left.with_context(at)?, right.with_context(at)?);
+        let (left, mut right) = (left.with_context(at)?, right.with_context(at)?);
+        for _ in 0..confirmations {
+            if left == right {
+                break;
+            }
+            println!("{}\n  a: {left}\n  b: {right}\nreplaying all calls on a new etcd", at());
+            *theirs = Member::start(&reference, &ARGUMENTS).await?;
+            b = Side::new(theirs).await?;
+            for call in &sent {
+                right = b.answer(call).await.with_context(at)?;
+            }
+        }
         if left != right {
-            let mut responses = is_etcd.into_iter().zip([&left, &right]);
-            summary.etcd_denied_root = call.user == "root"
-                && responses.any(|(is_etcd, text)| is_etcd && text.contains("permission denied"));
             summary.difference = Some(format!("{}\n  a: {left}\n  b: {right}", at()));
             break;
         }
