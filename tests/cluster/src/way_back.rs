@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 
 use crate::{
     binary::Binary,
@@ -80,7 +80,12 @@ impl Programs {
         let options = Options::of(self.oxetcd.clone(), members);
         Cluster::with(options.flag(&format!("--quota-backend-bytes={quota}")), async |cluster| {
             let count = megabytes * (1_000_000 / VALUE_BYTES);
-            measure::fill(cluster.connection(0), 64, count, VALUE_BYTES as usize).await?;
+            // An election can fail a put, and repeating the puts does no harm.
+            let fill = async || {
+                measure::fill(cluster.connection(0), 64, count, VALUE_BYTES as usize).await?;
+                Ok(())
+            };
+            until(fill, READY_LIMIT).await?;
             wait_version(cluster, self.oxetcd.release()).await?;
             let before = cluster.wait_equal(READY_LIMIT).await?;
             for slot in 0..members {
@@ -97,7 +102,9 @@ impl Programs {
             cluster.wait_ready(READY_LIMIT).await?;
             let after = cluster.wait_equal(READY_LIMIT).await?;
             ensure!(before == after, "revision and hash: {before:?} before, {after:?} after");
-            cluster.connection(0).put("after", "the export").await?;
+            let put =
+                async || Ok(cluster.connection(0).put("after", "the export").await.map(drop)?);
+            until(put, READY_LIMIT).await?;
             ensure_no_crash(cluster)?;
             let file = cluster.connection(0).status().await?.db_size / 1_000_000;
             println!(
@@ -114,15 +121,17 @@ impl Programs {
         let mut way = Way::StoppedAndExported;
         for minor in (self.etcd.release().1..self.oxetcd.release().1).rev() {
             let (url, target) = (cluster.member(0).client_url().to_owned(), format!("3.{minor}"));
-            tool(
-                &self.oxetcd,
-                &["ctl", "--endpoints", &url, "downgrade", "enable"],
-                target.as_ref(),
-            )?;
+            // After a timeout, the request may have taken effect all the same. The members' logs decide.
+            let words = ["ctl", "--endpoints", &url, "downgrade", "enable"];
+            let mut enabled = Err(anyhow!("the downgrade was not requested"));
             let ready = format!(r#"ready to downgrade","target-version":"{target}.0""#);
             for slot in 0..3 {
                 let told = async || {
-                    ensure!(cluster.member(slot).log().contains(&ready), "{slot} is not ready");
+                    if enabled.is_err() {
+                        enabled = tool(&self.oxetcd, &words, target.as_ref());
+                    }
+                    let is_ready = cluster.member(slot).log().contains(&ready);
+                    ensure!(is_ready, "{slot} is not ready; the command returned {enabled:?}");
                     Ok(())
                 };
                 until(told, READY_LIMIT).await?;
@@ -154,8 +163,13 @@ impl Programs {
         cluster.wait_member(slot, Instant::now() + READY_LIMIT).await?;
         let away = began.elapsed();
         tokio::time::sleep(CALM).await;
-        let revision = load.newest();
-        cluster.wait_equal_at(revision, READY_LIMIT).await?;
+        // The load compacts a revision within seconds, so each attempt takes a new one.
+        let mut revision = 0;
+        let compare = async || {
+            revision = load.newest();
+            cluster.wait_equal_at(revision, CALM).await
+        };
+        until(compare, READY_LIMIT).await?;
         println!(
             "  {slot}: {way:?}, {} serves after {away:.1?}; equal at {revision}",
             by.describe()

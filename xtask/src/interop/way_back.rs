@@ -6,6 +6,9 @@ use anyhow::Result;
 
 use crate::shell::{run as sh, test_program};
 
+/// Requests per second. Three unoptimized members must keep up with them on two cores.
+const RATE: &str = "150";
+
 /// Runs the journey with this etcd 3.5, and with the binaries that `LATER_ETCD` lists like `PATH`:
 /// Debian carries no later release.
 pub(super) fn run(etcd_35: &Path, oxetcd: &Path) -> Result<()> {
@@ -15,5 +18,6 @@ pub(super) fn run(etcd_35: &Path, oxetcd: &Path) -> Result<()> {
 }
 
 fn journey(etcd: &Path, oxetcd: &Path) -> Result<()> {
-    sh(test_program("way_back")?.arg("--etcd").arg(etcd).arg("--oxetcd").arg(oxetcd))
+    let mut journey = test_program("way_back")?;
+    sh(journey.args(["--rate", RATE, "--etcd"]).arg(etcd).arg("--oxetcd").arg(oxetcd))
 }
