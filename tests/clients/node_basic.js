@@ -27,7 +27,7 @@ async function transactions() {
 }
 
 async function leases() {
-  const lease = client.lease(5, { autoKeepAlive: false });
+  const lease = client.lease(1000, { autoKeepAlive: false });
   await lease.put('/js/l').value('leased');
   await lease.keepaliveOnce();
   assert.strictEqual(await client.get('/js/l').string(), 'leased');

@@ -8,6 +8,9 @@ import threading
 import time
 
 import etcd3
+import grpc
+
+PATIENCE_SECONDS = 120
 
 
 def keys(client):
@@ -43,20 +46,26 @@ def transactions(client):
 
 
 def leases(client):
-    lease = client.lease(3)
+    lease = client.lease(1000)
     client.put("/py/l", "leased", lease=lease)
-    assert lease.remaining_ttl >= 1 and lease.granted_ttl == 3
+    assert 1 <= lease.remaining_ttl <= 1000 and lease.granted_ttl == 1000
     assert list(lease.keys) == [b"/py/l"], lease.keys
-    assert list(lease.refresh())[0].TTL == 3
+    assert list(lease.refresh())[0].TTL == 1000
     lease.revoke()
     assert client.get("/py/l") == (None, None)
-    short = client.lease(2)
-    client.put("/py/short", "gone soon", lease=short)
-    for _ in range(100):
-        if client.get("/py/short") == (None, None):
-            return
+
+
+def expiry(client):
+    began = time.monotonic()
+    try:
+        client.put("/py/short", "gone soon", lease=client.lease(2))
+    except grpc.RpcError as error:
+        assert error.code() == grpc.StatusCode.NOT_FOUND and time.monotonic() - began >= 2, error
+        # The lease has expired before the put arrived.
+        return expiry(client)
+    while client.get("/py/short") != (None, None):
+        assert time.monotonic() - began < PATIENCE_SECONDS, "the lease does not expire"
         time.sleep(0.1)
-    raise AssertionError("the lease did not expire in 10 s")
 
 
 def watches(client):
@@ -74,7 +83,7 @@ def watches(client):
 
 
 def locks(client):
-    with client.lock("py-lock", ttl=5) as lock:
+    with client.lock("py-lock", ttl=1000) as lock:
         assert lock.is_acquired()
         assert client.get(lock.key)[0] == lock.uuid
     assert client.get(lock.key) == (None, None)
@@ -92,9 +101,9 @@ def maintenance(client):
 
 
 def main():
-    client = etcd3.client(host=sys.argv[1], port=int(sys.argv[2]), timeout=10)
+    client = etcd3.client(host=sys.argv[1], port=int(sys.argv[2]), timeout=PATIENCE_SECONDS)
     client.delete_prefix("/py/")
-    for check in (keys, transactions, leases, watches, locks, maintenance):
+    for check in (keys, transactions, leases, expiry, watches, locks, maintenance):
         check(client)
         print(f"python etcd3: {check.__name__} ok")
 

@@ -5,7 +5,6 @@ Usage: python_gateway.py HOST PORT. Exits non-zero at the first difference.
 
 import base64
 import sys
-import threading
 import time
 
 import etcd3gw
@@ -42,27 +41,31 @@ def transactions(client):
 
 
 def leases(client):
-    lease = client.lease(ttl=30)
+    began = time.monotonic()
+    lease = client.lease(ttl=1000)
     assert client.put("/gw/l", "leased", lease)
-    assert lease.ttl() >= 28 and lease.keys() == [b"/gw/l"], lease.keys()
-    assert lease.refresh() == 30
+    assert 1000 >= lease.ttl() >= 999 - (time.monotonic() - began)
+    assert lease.keys() == [b"/gw/l"], lease.keys()
+    assert lease.refresh() == 1000
     assert lease.revoke()
     assert client.get("/gw/l") == []
-    with client.lock("gw-lock", ttl=10) as lock:
+    with client.lock("gw-lock", ttl=1000) as lock:
         assert lock.is_acquired()
     assert not lock.is_acquired()
 
 
 def watches(client):
-    events, cancel = client.watch_prefix("/gw/w/")
-    threading.Timer(0.5, lambda: client.put("/gw/w/1", "one")).start()
+    # This client does not wait until a watch is created, so the watches name their first revision.
+    start = int(client.status()["header"]["revision"]) + 1
+    events, cancel = client.watch_prefix("/gw/w/", start_revision=start)
+    client.put("/gw/w/1", "one")
     first = next(events)
     assert first["kv"]["key"] == b"/gw/w/1" and first["kv"]["value"] == b"one", first
     client.delete("/gw/w/1")
     assert next(events)["type"] == "DELETE"
     cancel()
-    threading.Timer(0.5, lambda: client.put("/gw/once", "x")).start()
-    assert client.watch_once("/gw/once", timeout=10)["kv"]["value"] == b"x"
+    client.put("/gw/once", "x")
+    assert client.watch_once("/gw/once", timeout=120, start_revision=start)["kv"]["value"] == b"x"
 
 
 def members(client):

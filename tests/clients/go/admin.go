@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -40,19 +39,10 @@ func members(e *env) error {
 	if err != nil {
 		return err
 	}
+	if err := e.settle(); err != nil {
+		return err
+	}
 	for _, endpoint := range e.endpoints {
-		// A member may not have applied it yet: reading there waits for that.
-		config := e.config()
-		config.Endpoints = []string{endpoint}
-		c, err := clientv3.New(config)
-		if err != nil {
-			return err
-		}
-		_, err = c.Get(e.ctx, e.p+"a")
-		c.Close()
-		if err != nil {
-			return err
-		}
 		hash, err := e.c.HashKV(e.ctx, endpoint, put.Header.Revision)
 		if err != nil {
 			return err
@@ -121,7 +111,7 @@ func snapshots(e *env) error {
 	if err := e.put("a", marker); err != nil {
 		return err
 	}
-	if err := e.untilAllHave("a"); err != nil {
+	if err := e.settle(); err != nil {
 		return err
 	}
 	answer, err := e.c.SnapshotWithVersion(e.ctx)
@@ -143,26 +133,6 @@ func snapshots(e *env) error {
 		want("hash", bytes.Equal(hash[:], sum), true),
 		want("content", bytes.Contains(file, []byte(marker)), true),
 	)
-}
-
-// untilAllHave waits until every member has applied the last change of a key: what is not asked of a
-// quorum, a snapshot for one, comes from any of them.
-func (e *env) untilAllHave(key string) error {
-	answer, err := e.c.Get(e.ctx, e.p+key)
-	if err != nil {
-		return err
-	}
-	for _, endpoint := range e.endpoints {
-		status, err := e.c.Status(e.ctx, endpoint)
-		for err == nil && status.Header.Revision < answer.Header.Revision {
-			time.Sleep(20 * time.Millisecond)
-			status, err = e.c.Status(e.ctx, endpoint)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func auth(e *env) (err error) {

@@ -50,7 +50,7 @@ func keys(e *env) error {
 }
 
 func ranges(e *env) error {
-	if err := e.put("a", "3", "b", "2", "c", "1", "d", "0"); err != nil {
+	if err := errors.Join(e.put("a", "3", "b", "2", "c", "1", "d", "0"), e.settle()); err != nil {
 		return err
 	}
 	list := func(key string, opts ...clientv3.OpOption) string {

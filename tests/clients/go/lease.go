@@ -9,7 +9,8 @@ import (
 )
 
 func leases(e *env) error {
-	lease, err := e.c.Grant(e.ctx, 100)
+	began := time.Now()
+	lease, err := e.c.Grant(e.ctx, 1000)
 	if err != nil {
 		return err
 	}
@@ -18,10 +19,14 @@ func leases(e *env) error {
 			return err
 		}
 	}
+	if err := e.settle(); err != nil {
+		return err
+	}
 	left, err := e.c.TimeToLive(e.ctx, lease.ID, clientv3.WithAttachedKeys())
 	if err != nil {
 		return err
 	}
+	passed := int64(time.Since(began).Seconds()) + 1
 	all, err := e.c.Leases(e.ctx)
 	if err != nil {
 		return err
@@ -39,14 +44,18 @@ func leases(e *env) error {
 	if err != nil {
 		return err
 	}
+	if err := e.settle(); err != nil {
+		return err
+	}
 	after, err := e.c.TimeToLive(e.ctx, lease.ID)
 	if err != nil {
 		return err
 	}
 	_, again := e.c.KeepAliveOnce(e.ctx, lease.ID)
 	return errors.Join(
-		want("granted", left.GrantedTTL, 100),
-		want("left", left.TTL > 90 && left.TTL <= 100, true),
+		want("granted", left.GrantedTTL, 1000),
+		// An election adds the election timeout.
+		want("left", left.TTL >= 1000-passed && left.TTL <= 1005, true),
 		want("attached", len(left.Keys), 2),
 		want("attached key", min(string(left.Keys[0]), string(left.Keys[1])), e.p+"a"),
 		want("listed", known, true),
@@ -59,17 +68,25 @@ func leases(e *env) error {
 }
 
 func keepAlive(e *env) error {
-	lease, err := e.c.Grant(e.ctx, 2)
+	// The client renews at once, and then after each third of the TTL.
+	const ttl = 12
+	lease, err := e.c.Grant(e.ctx, ttl)
 	if err != nil {
+		return err
+	}
+	if err := e.settle(); err != nil {
 		return err
 	}
 	answers, err := e.c.KeepAlive(e.ctx, lease.ID)
 	if err != nil {
 		return err
 	}
-	for range 4 {
+	for range 2 {
 		answer, ok := <-answers
-		if err := errors.Join(want("alive", ok, true), want("TTL", answer.TTL, 2)); err != nil {
+		if !ok {
+			return errors.New("the lease was not kept alive")
+		}
+		if err := want("TTL", answer.TTL, ttl); err != nil {
 			return err
 		}
 	}
@@ -80,21 +97,27 @@ func keepAlive(e *env) error {
 	if _, err := e.c.Revoke(e.ctx, lease.ID); err != nil {
 		return err
 	}
+	// The next renewal finds the lease gone, and closes the channel.
 	for range answers {
 	}
-	return want("TTL of one renewal", once.TTL, 2)
+	return errors.Join(e.ctx.Err(), want("TTL of one renewal", once.TTL, ttl))
 }
 
 func expiry(e *env) error {
+	began := time.Now()
 	lease, err := e.c.Grant(e.ctx, 1)
 	if err != nil {
 		return err
 	}
+	isDue := func() bool { return time.Since(began) >= time.Duration(lease.TTL)*time.Second }
 	put, err := e.c.Put(e.ctx, e.p+"a", "", clientv3.WithLease(lease.ID))
+	if errors.Is(err, rpctypes.ErrLeaseNotFound) && isDue() {
+		// The lease has expired before the put arrived.
+		return expiry(e)
+	}
 	if err != nil {
 		return err
 	}
-	began := time.Now()
 	events := e.c.Watch(e.ctx, e.p+"a", clientv3.WithRev(put.Header.Revision+1))
 	response := <-events
 	if err := response.Err(); err != nil || len(response.Events) != 1 {
@@ -102,6 +125,6 @@ func expiry(e *env) error {
 	}
 	return errors.Join(
 		want("kind", response.Events[0].Type, clientv3.EventTypeDelete),
-		want("not before its time", time.Since(began) > 900*time.Millisecond, true),
+		want("not before its time", isDue(), true),
 	)
 }

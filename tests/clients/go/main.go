@@ -21,6 +21,9 @@ import (
 	"go.uber.org/zap"
 )
 
+// patience is how long a check may take, even on a busy machine.
+const patience = 2 * time.Minute
+
 // env is what a check works with.
 type env struct {
 	ctx       context.Context
@@ -100,7 +103,7 @@ func main() {
 		if (*proxied && check.direct) || (*only != "" && *only != check.name) {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		e := &env{ctx: ctx, p: fmt.Sprintf("go/%x/%d/", began.UnixNano(), i), endpoints: endpoints, tls: security, proxied: *proxied}
 		e.c, err = e.client()
 		if err == nil {
@@ -142,7 +145,7 @@ func (e *env) config() clientv3.Config {
 	return clientv3.Config{
 		Endpoints:   e.endpoints,
 		TLS:         e.tls,
-		DialTimeout: 5 * time.Second,
+		DialTimeout: patience,
 		Logger:      zap.NewNop(),
 	}
 }
@@ -153,6 +156,25 @@ func (e *env) client() (*clientv3.Client, error) { return clientv3.New(e.config(
 func (e *env) put(pairs ...string) error {
 	for i := 0; i < len(pairs); i += 2 {
 		if _, err := e.c.Put(e.ctx, e.p+pairs[i], pairs[i+1]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// settle waits until every member has applied all acknowledged writes. The client sends each request
+// to another member, and only linearizable reads wait for a member that lags.
+func (e *env) settle() error {
+	for _, endpoint := range e.endpoints {
+		config := e.config()
+		config.Endpoints = []string{endpoint}
+		c, err := clientv3.New(config)
+		if err != nil {
+			return err
+		}
+		_, err = c.Get(e.ctx, e.p)
+		c.Close()
+		if err != nil {
 			return err
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
@@ -27,7 +26,7 @@ func mutex(e *env) error {
 		wait.Add(1)
 		go func() {
 			defer wait.Done()
-			session, err := concurrency.NewSession(e.c, concurrency.WithTTL(10))
+			session, err := concurrency.NewSession(e.c)
 			if err != nil {
 				failures <- err
 				return
@@ -81,7 +80,7 @@ func mutex(e *env) error {
 func election(e *env) error {
 	sessions := make([]*concurrency.Session, 2)
 	for i := range sessions {
-		session, err := concurrency.NewSession(e.c, concurrency.WithTTL(10))
+		session, err := concurrency.NewSession(e.c)
 		if err != nil {
 			return err
 		}
@@ -181,7 +180,7 @@ func namespaced(e *env) error {
 	kv := namespace.NewKV(e.c.KV, e.p)
 	watcher := namespace.NewWatcher(e.c.Watcher, e.p)
 	lessor := namespace.NewLease(e.c.Lease, e.p)
-	lease, err := lessor.Grant(e.ctx, 60)
+	lease, err := lessor.Grant(e.ctx, 1000)
 	if err != nil {
 		return err
 	}
@@ -201,6 +200,9 @@ func namespaced(e *env) error {
 	if err != nil {
 		return err
 	}
+	if err := e.settle(); err != nil {
+		return err
+	}
 	left, err := lessor.TimeToLive(e.ctx, lease.ID, clientv3.WithAttachedKeys())
 	if err != nil {
 		return err
@@ -214,7 +216,9 @@ func namespaced(e *env) error {
 }
 
 func ordered(e *env) error {
-	kv := ordering.NewKV(e.c.KV, ordering.NewOrderViolationSwitchEndpointClosure(e.c))
+	// The wrapper repeats a read that a lagging member has served. The library's own callback limits
+	// the number of such reads.
+	kv := ordering.NewKV(e.c.KV, func(clientv3.Op, clientv3.OpResponse, int64) error { return e.ctx.Err() })
 	for i := range 20 {
 		if _, err := kv.Put(e.ctx, e.p+"a", fmt.Sprint(i)); err != nil {
 			return err
@@ -239,7 +243,7 @@ func ordered(e *env) error {
 }
 
 func leased(e *env) error {
-	kv, closeKV, err := leasing.NewKV(e.c, e.p+"leases/", concurrency.WithTTL(10))
+	kv, closeKV, err := leasing.NewKV(e.c, e.p+"leases/")
 	if err != nil {
 		return err
 	}
@@ -249,7 +253,7 @@ func leased(e *env) error {
 		return err
 	}
 	defer other.Close()
-	second, closeSecond, err := leasing.NewKV(other, e.p+"leases/", concurrency.WithTTL(10))
+	second, closeSecond, err := leasing.NewKV(other, e.p+"leases/")
 	if err != nil {
 		return err
 	}
@@ -286,7 +290,7 @@ func leased(e *env) error {
 }
 
 func mirrored(e *env) error {
-	if err := e.put("a", "1", "b", "2"); err != nil {
+	if err := errors.Join(e.put("a", "1", "b", "2"), e.settle()); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(e.ctx)
@@ -325,12 +329,10 @@ func naming(e *env) error {
 	if err := manager.AddEndpoint(e.ctx, key, endpoints.Endpoint{Addr: "1.2.3.4:5"}); err != nil {
 		return err
 	}
-	// The list is of one member, which may not have applied the change yet.
-	all, err := manager.List(e.ctx)
-	for err == nil && len(all) == 0 {
-		time.Sleep(20 * time.Millisecond)
-		all, err = manager.List(e.ctx)
+	if err := e.settle(); err != nil {
+		return err
 	}
+	all, err := manager.List(e.ctx)
 	if err != nil {
 		return err
 	}

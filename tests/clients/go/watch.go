@@ -131,23 +131,14 @@ func watchCompacted(e *env) error {
 	if _, err := e.c.Compact(e.ctx, at); err != nil {
 		return err
 	}
-	response := e.watchOnce(at - 1)
-	// A member that lags has not compacted yet, and sends events.
-	for try := 0; try < 100 && response.Err() == nil; try++ {
-		time.Sleep(50 * time.Millisecond)
-		response = e.watchOnce(at - 1)
+	if err := e.settle(); err != nil {
+		return err
 	}
+	response := <-e.c.Watch(e.ctx, e.p+"a", clientv3.WithRev(at-1))
 	return errors.Join(
 		wantErr("from before", response.Err(), rpctypes.ErrCompacted),
 		want("compact revision", response.CompactRevision, at),
 	)
-}
-
-// watchOnce gives what a watch of key "a" says first.
-func (e *env) watchOnce(from int64) clientv3.WatchResponse {
-	ctx, cancel := context.WithCancel(e.ctx)
-	defer cancel()
-	return <-e.c.Watch(ctx, e.p+"a", clientv3.WithRev(from))
 }
 
 func watchProgress(e *env) error {

@@ -18,7 +18,8 @@ pub(super) fn run(oxetcd: &Path) -> Result<()> {
     let proxy = one.proxied(oxetcd, &[])?;
     check(&program, &["-through-proxy"], &[&proxy]).context("Go client, through a proxy")?;
     drop((proxy, one));
-    let three = Server::start_three(oxetcd, &["server"])?;
+    // The client does not repeat a write that an election has interrupted.
+    let three = Server::start_three(oxetcd, &["server", "--election-timeout=5000"])?;
     check(&program, &[], &three.iter().collect::<Vec<_>>()).context("Go client, three members")?;
     drop(three);
     let secure = Server::start_with_tls(oxetcd, &["server"])?;

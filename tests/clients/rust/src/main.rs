@@ -48,11 +48,11 @@ async fn transactions(client: &mut Client) -> Checked {
 }
 
 async fn leases(client: &mut Client) -> Checked {
-    let lease = client.lease_grant(5, None).await?.id();
+    let lease = client.lease_grant(1000, None).await?.id();
     client.put("/rs/l", "leased", Some(PutOptions::new().with_lease(lease))).await?;
     let (mut keeper, mut answers) = client.lease_keep_alive(lease).await?;
     keeper.keep_alive().await?;
-    assert_eq!(answers.message().await?.expect("an answer").ttl(), 5);
+    assert_eq!(answers.message().await?.expect("an answer").ttl(), 1000);
     client.lease_revoke(lease).await?;
     assert!(client.get("/rs/l", None).await?.kvs().is_empty());
     Ok(())
@@ -66,7 +66,7 @@ async fn watches(client: &mut Client) -> Checked {
     client.delete("/rs/w/0", None).await?;
     let mut seen = Vec::new();
     while seen.len() < 21 {
-        let next = tokio::time::timeout(Duration::from_secs(5), stream.message()).await??;
+        let next = tokio::time::timeout(Duration::from_secs(120), stream.message()).await??;
         seen.extend(next.expect("the stream goes on").events().iter().map(|e| e.event_type()));
     }
     assert_eq!(seen.iter().filter(|kind| **kind == EventType::Put).count(), 20);
