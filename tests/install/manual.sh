@@ -61,6 +61,8 @@ ends 1 . etcdctl --cert pki/m1-peer.crt --key pki/m1-peer.key --command-timeout 
 
 . "$(blocks security)"
 issue shop ca
+# A member that lags does not know yet that authentication is enabled.
+eventually etcdctl endpoint health
 prints '^OK$' env ETCDCTL_CERT=pki/shop.crt ETCDCTL_KEY=pki/shop.key etcdctl put /shop/a 1
 ends 1 'permission denied' env ETCDCTL_CERT=pki/shop.crt ETCDCTL_KEY=pki/shop.key etcdctl put /other 1
 
@@ -98,6 +100,7 @@ for n in 1 2 3; do
 done
 cluster_version_is() { curl -fsS "http://$ETCDCTL_ENDPOINTS/version" | grep -F "\"etcdcluster\":\"$1"; }
 eventually cluster_version_is 3.7
+eventually etcdctl doctor
 . "$(blocks migrate '-_4_')"
 value_is written-by etcd
 run etcdctl put written-by oxetcd
@@ -153,7 +156,9 @@ eventually curl -fsS http://127.0.0.1:2381/health
 
 . "$(blocks migrate-kubeadm '-_[12]_')"
 run etcdctl put written-by etcd
-. "$(blocks migrate-kubeadm '-_[34]_')"
+. "$(blocks migrate-kubeadm '-_3_')"
+eventually etcdctl doctor
+. "$(blocks migrate-kubeadm '-_4_')"
 versions "$VERSION" 1
 value_is written-by etcd
 run etcdctl put written-by oxetcd

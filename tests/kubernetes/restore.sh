@@ -87,7 +87,6 @@ second_restore_is_shown() {
 
 prepare "$@" || { echo "FAIL: kubeadm's phases"; exit 1; }
 trap stop_all EXIT
-export ETCDCTL_COMMAND_TIMEOUT=$((10 * SCALE))s ETCDCTL_DIAL_TIMEOUT=$((10 * SCALE))s
 BACKUP=file://$W/backup
 RESTORE=(etcdctl backup restore-namespace shop --from "$BACKUP")
 passed=0

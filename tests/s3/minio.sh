@@ -23,6 +23,7 @@ WORK=$(mktemp -d); cd "$WORK" || exit 2
 export MC_HOST_admin=http://admin:admin-secret@127.0.0.1:9000 MC_HOST_member=http://member:member-secret@127.0.0.1:9000
 export AWS_ACCESS_KEY_ID=member AWS_SECRET_ACCESS_KEY=member-secret
 export ETCDCTL_ENDPOINTS=127.0.0.1:2010,127.0.0.1:2020,127.0.0.1:2030 ETCDCTL_COMMAND_TIMEOUT=$((30 * TIME_SCALE))s
+export ETCDCTL_DIAL_TIMEOUT=$((30 * TIME_SCALE))s
 declare -A PIDS
 CHECKS=0
 
@@ -48,7 +49,9 @@ member() {
 }
 contents() { etcdctl get '' --prefix -w json | jq -ce '.kvs[]'; }
 revision() { etcdctl get x -w json | jq -e .header.revision; }
-put_keys() { local number; for number in $(seq 10); do etcdctl put "/$1/$number" "$1 $number" || return 1; done; }
+put_file() { etcdctl put "$1" <"$2"; }
+put_keys() { local number; for number in $(seq 10); do within 30 etcdctl put "/$1/$number" "$1 $number" || return 1; done; }
+leader() { etcdctl endpoint status -w json | jq -r 'first(.[] | select(.Status.leader == .Status.header.member_id)).Endpoint' | grep .; }
 # restores_to FILE FLAGS...: a member that is restored with these flags serves exactly the keys in FILE.
 restores_to() {
   rm -rf restored.etcd && restore --data-dir restored.etcd "${@:2}" && member restored 2040 || return 1
@@ -66,7 +69,9 @@ minio_starts() {
   MINIO_ROOT_USER=admin MINIO_ROOT_PASSWORD=admin-secret MINIO_UPDATE=off MINIO_BROWSER=off MINIO_CALLHOME_ENABLE=off HOME=$WORK \
     start minio "$TOOLS/minio" server --quiet --address 127.0.0.1:9000 --certs-dir certs minio
   start proxy python3 "$HERE/require_checksums.py" 9001 9000
-  within 30 mc mb --with-lock admin/backups && mc retention set --default compliance 1d admin/backups &&
+  # MinIO serves buckets before it has loaded its users.
+  within 30 mc mb --ignore-existing --with-lock admin/backups && mc retention set --default compliance 1d admin/backups &&
+    within 30 mc admin user list admin &&
     user member . && user blind '.Statement[].Action -= ["s3:GetObject"]'
 }
 three_members_start() {
@@ -80,7 +85,7 @@ three_members_start() {
 }
 a_full_backup_is_uploaded_in_parts() {
   local number
-  for number in $(seq 6); do head -c 1000000 /dev/urandom | etcdctl put "/large/$number" || return 1; done
+  for number in $(seq 6); do head -c 1000000 /dev/urandom >large && within 30 put_file "/large/$number" large || return 1; done
   within 30 etcdctl backup now && grep -E '/db\?partNumber=2.* 200 ' proxy.log && grep -E '"PUT .* 400 ' proxy.log
 }
 full_backups_are_encrypted() {
@@ -89,13 +94,13 @@ full_backups_are_encrypted() {
 }
 is_uploaded() { etcdctl backup status -w json | jq -e --argjson wanted "$1" 'any(.[]; (.revision | tonumber) >= $wanted)' | grep true; }
 writes_continue_after_the_leader_is_killed() {
-  put_keys before && contents >before.json && BEFORE_REVISION=$(revision) || return 1
+  put_keys before && within 30 contents >before.json && BEFORE_REVISION=$(within 30 revision) || return 1
   sleep 1; BEFORE_TIME=$(date -u +%Y-%m-%dT%H:%M:%S.%3NZ); sleep 1
-  etcdctl del --prefix /before/ && within 30 is_uploaded "$(revision)" || return 1
-  local leader; leader=$(etcdctl endpoint status -w json | jq -er '.[] | select(.Status.leader == .Status.header.member_id) | .Endpoint') || return 1
+  within 30 etcdctl del --prefix /before/ && within 30 is_uploaded "$(within 30 revision)" || return 1
+  local leader; leader=$(within 30 leader) || return 1
   stop "m${leader: -2:1}"
   ETCDCTL_ENDPOINTS=$(tr , '\n' <<<"$ETCDCTL_ENDPOINTS" | grep -vF "$leader" | paste -sd,)
-  within 30 etcdctl endpoint health && within 30 put_keys after && contents >latest.json && within 60 is_uploaded "$(revision)"
+  within 30 etcdctl endpoint health && put_keys after && within 30 contents >latest.json && within 60 is_uploaded "$(within 30 revision)"
 }
 the_backup_is_verified() { etcdctl backup verify --from "$URL" --encryption-key "$KEY"; }
 every_member_is_lost() { local name; for name in m1 m2 m3; do [ -z "${PIDS[$name]:-}" ] || stop "$name"; done; rm -r m?.etcd; }
