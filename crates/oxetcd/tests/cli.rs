@@ -124,6 +124,22 @@ fn bench_scale_has_every_figure_at_every_size() {
 }
 
 #[test]
+fn bench_runs_the_kubernetes_workload_and_profiles_the_server() {
+    let workload = "k=tls kubernetes --total 200 --initial-pods 30 --compact-interval 0";
+    let dir = env!("CARGO_TARGET_TMPDIR");
+    let mut words = vec!["bench", "compare", "--workloads=first-write", "--workload", workload];
+    words.extend(["--rounds=1", "--warmup=0", "--profile", "--allow-tmpfs", "--dir", dir]);
+    words.extend(["--oxetcd", env!("CARGO_BIN_EXE_oxetcd")]);
+    let output = oxetcd(&words);
+    let table = text(&output.stdout);
+    assert!(output.status.success(), "{table}{}", text(&output.stderr));
+    for figure in ["to first write", "write p99", "read p99", "watch p99", "leader switches/write"]
+    {
+        assert!(table.contains(figure), "{table}");
+    }
+}
+
+#[test]
 fn bench_brings_clients_back_over_mutual_tls() {
     let output = bench("compare --workloads=tls-reconnect --reconnect-clients=5 --rounds=1");
     assert!(output.status.success(), "{}", text(&output.stderr));

@@ -8,14 +8,15 @@ use crate::{
     grpc::{
         channel::{Channel, Keep},
         endpoint::Endpoint,
-        frame,
+        frame::framed,
         method::Method,
         target::Target,
     },
+    load::timer::Timer,
 };
 use anyhow::{Context as _, Result, bail, ensure};
-use api::etcdserverpb::RangeRequest;
-use bytes::{Bytes, BytesMut};
+use api::etcdserverpb::{PutRequest, RangeRequest};
+use bytes::Bytes;
 use client::endpoint::Security;
 use std::{
     fs::{self, File},
@@ -33,6 +34,10 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time between two attempts to read.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(5);
+/// Time between two attempts to write, where the start of a new member is measured.
+const WRITE_INTERVAL: Duration = Duration::from_micros(500);
+/// The key of these attempts.
+const KEY: Bytes = Bytes::from_static(b"oxetcd-bench/ready");
 /// How long one attempt may take.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Lines of a server's log that an error shows.
@@ -217,6 +222,7 @@ fn is_in_memory(dir: &Path) -> Result<bool> {
 pub(crate) struct Ports {
     client: u16,
     peer: u16,
+    peer_scheme: &'static str,
 }
 
 impl Ports {
@@ -228,13 +234,18 @@ impl Ports {
     /// Reserves two ports, which stay a server's own across its restarts.
     pub(crate) fn free() -> Result<Self> {
         let port = || anyhow::Ok(test_ports::reserve().context("failed to reserve a port")?.port());
-        Ok(Self { client: port()?, peer: port()? })
+        Ok(Self { client: port()?, peer: port()?, peer_scheme: "http" })
+    }
+
+    /// Returns the same ports, with TLS on that of the peers.
+    pub(crate) fn with_peer_tls(self) -> Self {
+        Self { peer_scheme: "https", ..self }
     }
 }
 
 /// The flags of the `index`-th of the members at `ports`.
 fn flags(data: &Path, ports: &[Ports], index: usize) -> Vec<String> {
-    let peer_of = |ports: &Ports| format!("http://127.0.0.1:{}", ports.peer);
+    let peer_of = |ports: &Ports| format!("{}://127.0.0.1:{}", ports.peer_scheme, ports.peer);
     let members = ports.iter().enumerate();
     let members = members.map(|(at, ports)| format!("bench{at}={}", peer_of(ports)));
     let members = members.collect::<Vec<_>>().join(",");
@@ -340,9 +351,24 @@ impl Server {
 
     /// Waits for the answer to a linearizable read; returns the time since the start.
     pub(crate) async fn ready(&mut self, home: &Home) -> Result<Duration> {
+        self.first_success(home, ATTEMPT_INTERVAL, read_once).await
+    }
+
+    /// Waits until a put succeeds; returns the time since the start.
+    pub(crate) async fn first_write(&mut self, home: &Home) -> Result<Duration> {
+        self.first_success(home, WRITE_INTERVAL, write_once).await
+    }
+
+    async fn first_success(
+        &mut self,
+        home: &Home,
+        interval: Duration,
+        attempt: impl AsyncFn(&Target) -> Result<Channel>,
+    ) -> Result<Duration> {
         let target = Target::plain(self.endpoint.clone());
+        let timer = Timer::start().context("failed to create a timer")?;
         loop {
-            if let Ok(Ok(_)) = timeout(ATTEMPT_TIMEOUT, read_once(&target)).await {
+            if let Ok(Ok(_)) = timeout(ATTEMPT_TIMEOUT, attempt(&target)).await {
                 return Ok(self.started.elapsed());
             }
             if let Some(status) = self.child.try_wait().context("failed to wait for the server")? {
@@ -351,7 +377,7 @@ impl Server {
             if self.started.elapsed() > START_TIMEOUT {
                 bail!("the server did not respond within {START_TIMEOUT:?}:\n{}", home.log_tail());
             }
-            sleep(ATTEMPT_INTERVAL).await;
+            timer.wait_until(Instant::now() + interval).await;
         }
     }
 
@@ -389,10 +415,15 @@ impl Drop for Server {
 /// Connects, and makes one linearizable read of a key that need not exist.
 pub(crate) async fn read_once(target: &Target) -> Result<Channel> {
     let mut channel = Channel::connect(target).await?;
-    let key = Bytes::from_static(b"oxetcd-bench/ready");
-    let mut message = BytesMut::new();
-    frame::encode(&RangeRequest { key, ..RangeRequest::default() }, &mut message);
-    channel.unary(Method::Range, message.freeze(), Keep::Nothing).await?;
+    let request = framed(&RangeRequest { key: KEY, ..RangeRequest::default() });
+    channel.unary(Method::Range, request, Keep::Nothing).await?;
+    Ok(channel)
+}
+
+async fn write_once(target: &Target) -> Result<Channel> {
+    let mut channel = Channel::connect(target).await?;
+    let request = framed(&PutRequest { key: KEY, ..PutRequest::default() });
+    channel.unary(Method::Put, request, Keep::Nothing).await?;
     Ok(channel)
 }
 
@@ -402,7 +433,8 @@ mod tests {
 
     #[test]
     fn flags_name_every_address_once() {
-        let flags = flags(Path::new("/d"), &[Ports { client: 1001, peer: 1002 }], 0);
+        let flags =
+            flags(Path::new("/d"), &[Ports { client: 1001, peer: 1002, peer_scheme: "http" }], 0);
         assert!(flags.contains(&"--data-dir=/d".to_owned()));
         assert!(flags.contains(&"--advertise-client-urls=http://127.0.0.1:1001".to_owned()));
         assert!(flags.contains(&"--initial-cluster=bench0=http://127.0.0.1:1002".to_owned()));

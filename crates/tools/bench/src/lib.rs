@@ -35,7 +35,7 @@ use tokio::signal::unix::{SignalKind, signal};
 ///
 /// Exit codes: 0 when the load ran to its end, even if the server refused some of it; 1 when it did
 /// not run, lost its connections, or had no operation go well, or a comparison had such a run; 2 for
-/// a command line that makes no sense.
+/// a command line that makes no sense. For `kubernetes`, any refused request or missing event gives 1.
 pub fn main(args: Vec<OsString>) -> ExitCode {
     let cli = match Cli::try_parse_from(args) {
         Ok(cli) => cli,
@@ -66,7 +66,7 @@ async fn run(command: Command) -> Result<ExitCode> {
             let report = verbs::run(&verb).await?;
             report.outcome.answered()?;
             report::emit(&report, &report::text::report(&report), verb.load().json.as_deref())?;
-            let worked = report.outcome.broken().is_none();
+            let worked = report.failure().is_none();
             Ok(if worked { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         }
         Command::Mvcc(command) => verbs::mvcc::run(&command).map(|()| ExitCode::SUCCESS),

@@ -7,7 +7,8 @@ use std::{path::PathBuf, time::Duration};
 /// How a server is started, and where.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct HostArgs {
-    /// Directory in which to create data directories; must not be on an in-memory file system.
+    /// Directory in which to create data directories; must not be on an in-memory file system. Use
+    /// an otherwise empty file system to count only the servers' writes to the device.
     #[arg(long, default_value = "/var/tmp")]
     pub(crate) dir: PathBuf,
     /// Directory in which to create WAL directories, to put them on another disk [default: inside
@@ -174,10 +175,14 @@ pub(crate) struct CompareArgs {
     /// Comma-separated names of the workloads to run [default: all].
     #[arg(long, value_delimiter = ',')]
     pub(crate) workloads: Vec<String>,
-    /// Custom workload, as `name=command --option ...`; may be repeated. Put `cluster` before the
-    /// command to run it on three members, or `tls` to use mutual TLS.
+    /// Custom workload, as `name=command --option ...`; may be repeated. Before the command, put
+    /// `cluster` to run it on three members, `follower` to connect to a follower first instead of
+    /// the leader, or `tls` to use mutual TLS, in any combination.
     #[arg(long = "workload")]
     pub(crate) own: Vec<String>,
+    /// Also print the CPU time and context switches of each kind of server thread.
+    #[arg(long)]
+    pub(crate) profile: bool,
     /// List the built-in workloads and their command lines.
     #[arg(long)]
     pub(crate) list: bool,

@@ -41,6 +41,9 @@ pub(crate) struct LoadArgs {
     /// How long to run the workload before measuring.
     #[arg(long, default_value = "0s", value_parser = duration)]
     pub(crate) warmup: Duration,
+    /// Number of other keys, with values of 3,000 bytes, to write before the benchmark starts.
+    #[arg(long, value_name = "COUNT", default_value_t = 0)]
+    pub(crate) preload: u64,
     /// Stop the benchmark if no request completes for this long.
     #[arg(long, default_value = "30s", value_parser = duration)]
     pub(crate) stall_timeout: Duration,
@@ -50,8 +53,8 @@ pub(crate) struct LoadArgs {
     /// Write the report as JSON to this file; - prints JSON to standard output instead of text.
     #[arg(long)]
     pub(crate) json: Option<PathBuf>,
-    /// Comma-separated process IDs of the servers; the report includes their total CPU time, disk
-    /// writes and memory usage.
+    /// Comma-separated process IDs of the servers, in the order of the endpoints; the report includes
+    /// their CPU time, context switches, disk writes and memory usage.
     #[arg(long, value_delimiter = ',')]
     pub(crate) server_pid: Vec<u32>,
     /// Background activity to run; the workload is measured once without it and once with it.

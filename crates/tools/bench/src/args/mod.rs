@@ -3,6 +3,7 @@
 //! Names follow etcd's `benchmark` tool where it has one; its spelling is kept as an alias.
 
 pub(crate) mod compare;
+pub(crate) mod kubernetes;
 pub(crate) mod load;
 pub(crate) mod mvcc;
 pub(crate) mod page;
@@ -51,6 +52,9 @@ pub(crate) enum Command {
 /// A load on a running server.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum Verb {
+    /// Benchmark the requests, watchers and compactions of a Kubernetes control plane, at a fixed
+    /// rate. This compacts the cluster, and replaces all keys under /oxetcd-bench/kubernetes/.
+    Kubernetes(kubernetes::KubernetesArgs),
     /// Benchmark puts.
     Put(load::PutArgs),
     /// Benchmark reads of a single key or a range of keys.
@@ -82,6 +86,7 @@ impl Verb {
     /// The name of the verb.
     pub(crate) fn name(&self) -> &'static str {
         match self {
+            Self::Kubernetes(_) => "kubernetes",
             Self::Put(_) => "put",
             Self::Range(_) => "range",
             Self::RangeStream(_) => "range-stream",
@@ -107,6 +112,7 @@ impl Verb {
             Self::Watch(args) | Self::WatchLatency(args) => &args.load,
             Self::WatchGet(args) => &args.load,
             Self::Stm(args) => &args.load,
+            Self::Kubernetes(args) => &args.load,
             Self::LeaseGrant(args) | Self::LeaseKeepalive(args) => &args.load,
         }
     }
@@ -121,6 +127,7 @@ impl Verb {
             Self::Watch(args) | Self::WatchLatency(args) => &mut args.load,
             Self::WatchGet(args) => &mut args.load,
             Self::Stm(args) => &mut args.load,
+            Self::Kubernetes(args) => &mut args.load,
             Self::LeaseGrant(args) | Self::LeaseKeepalive(args) => &mut args.load,
         }
     }

@@ -59,6 +59,13 @@ fn a_load_is_always_bounded() {
 }
 
 #[test]
+fn only_kubernetes_is_an_open_loop_by_default() {
+    let defaults = |line| (verb(line).load().rate, verb(line).load().clients);
+    assert_eq!(defaults("kubernetes"), (Some(500.0), 300));
+    assert_eq!(defaults("put"), (None, 1));
+}
+
+#[test]
 fn a_slow_open_loop_is_no_stall() {
     assert_eq!(verb("put --rate 0.01").load().stall(), Duration::from_secs(200));
     assert_eq!(verb("put --rate 100").load().stall(), Duration::from_secs(30));
@@ -81,6 +88,7 @@ fn spellings_of_etcds_tool_are_taken() {
 #[test]
 fn every_verb_is_named_as_typed() {
     for name in [
+        "kubernetes",
         "put",
         "range",
         "txn-put",

@@ -1,4 +1,5 @@
-//! Mutual TLS between the load generator and a server that it starts, as Kubernetes has it.
+//! Mutual TLS between the load generator and the members that it starts, and among them, as
+//! Kubernetes has it.
 
 use std::{fs, path::PathBuf};
 
@@ -11,43 +12,48 @@ use crate::{
     launch::{Ports, Program},
 };
 
-/// A port for TLS, and one certificate that both sides show and trust.
+/// One certificate that all sides present and trust.
 pub(crate) struct MutualTls {
-    url: String,
     cert: PathBuf,
     key: PathBuf,
     _folder: TempDir,
 }
 
 impl MutualTls {
-    /// Picks the port and makes the certificate.
+    /// Creates the certificate.
     pub(crate) fn new() -> Result<Self> {
         let folder =
             tempfile::tempdir().context("failed to create a directory for certificates")?;
-        let url = format!("https://{}", test_ports::reserve().context("failed to reserve a port")?);
         let (cert, key) = (folder.path().join("cert.pem"), folder.path().join("key.pem"));
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
         fs::write(&cert, made.cert.pem())?;
         fs::write(&key, made.signing_key.serialize_pem())?;
-        Ok(Self { url, cert, key, _folder: folder })
+        Ok(Self { cert, key, _folder: folder })
     }
 
-    /// Has a server listen on the port, too. Its plain port stays, for the wait until it serves.
-    pub(crate) fn serve(&self, program: &mut Program, ports: Ports) {
-        program.args.extend([
-            format!("--listen-client-urls=http://127.0.0.1:{},{}", ports.client(), self.url),
-            format!("--cert-file={}", self.cert.display()),
-            format!("--key-file={}", self.key.display()),
-            format!("--trusted-ca-file={}", self.cert.display()),
-            "--client-cert-auth".to_owned(),
-        ]);
+    /// Makes a server listen on a new port with TLS, and returns that endpoint. The plain port stays,
+    /// for the wait until the server is ready.
+    pub(crate) fn serve(&self, program: &mut Program, ports: Ports) -> Result<Endpoint> {
+        let url = format!("https://{}", test_ports::reserve().context("failed to reserve a port")?);
+        let plain = ports.client();
+        program.args.push(format!("--listen-client-urls=http://127.0.0.1:{plain},{url}"));
+        program.args.extend(self.flags(""));
+        Endpoint::parse(&url).map_err(|why| anyhow!("{why}"))
     }
 
-    /// Returns the endpoints and options by which a client reaches the port.
-    pub(crate) fn access(&self) -> Result<(Vec<Endpoint>, SecurityArgs)> {
-        let endpoint = Endpoint::parse(&self.url).map_err(|why| anyhow!("{why}"))?;
+    /// Returns the flags for clients, or with the `prefix` `peer-` those for peers.
+    pub(crate) fn flags(&self, prefix: &str) -> [String; 4] {
+        [
+            format!("--{prefix}cert-file={}", self.cert.display()),
+            format!("--{prefix}key-file={}", self.key.display()),
+            format!("--{prefix}trusted-ca-file={}", self.cert.display()),
+            format!("--{prefix}client-cert-auth"),
+        ]
+    }
+
+    /// Returns the options of a client.
+    pub(crate) fn security(&self) -> SecurityArgs {
         let (cert, key) = (Some(self.cert.clone()), Some(self.key.clone()));
-        let security = SecurityArgs { cacert: cert.clone(), cert, key, ..SecurityArgs::default() };
-        Ok((vec![endpoint], security))
+        SecurityArgs { cacert: cert.clone(), cert, key, ..SecurityArgs::default() }
     }
 }

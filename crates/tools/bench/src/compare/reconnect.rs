@@ -26,9 +26,8 @@ pub(crate) async fn measure(program: &Program, host: &HostArgs, clients: usize) 
     test_ports::raise_open_files().context("failed to raise the open file limit")?;
     let (home, ports, tls) = (Home::create(host)?, Ports::free()?, MutualTls::new()?);
     let mut program = program.clone();
-    tls.serve(&mut program, ports);
-    let (endpoints, security) = tls.access()?;
-    let target = target::open(&endpoints, &security).await?.remove(0);
+    let endpoint = tls.serve(&mut program, ports)?;
+    let target = target::open(&[endpoint], &tls.security()).await?.remove(0);
     let mut server = Server::start(&program, &home, ports)?;
     server.ready(&home).await?;
 

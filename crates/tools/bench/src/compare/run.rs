@@ -6,15 +6,17 @@ use crate::{
         machine,
         mutual_tls::MutualTls,
         quiet, reconnect, table,
-        workloads::{self, Kind, Workload},
+        workloads::{self, Kind, Layout, Workload},
     },
+    grpc::target::Target,
     launch::{Home, Ports, Program, Server},
+    probe::{self, threads::Role},
     report::{Report, emit, figures::Figures},
     single, verbs,
 };
 use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 /// Rest of `idle` and `restart` before memory is read.
 pub(crate) const REST: Duration = Duration::from_secs(3);
@@ -67,6 +69,18 @@ pub(crate) struct Comparison {
     pub(crate) medians: Vec<table::Row>,
 }
 
+impl Comparison {
+    /// Returns the medians of one figure of one workload.
+    pub(crate) fn row(&self, workload: &str, figure: &str) -> Option<&table::Row> {
+        self.medians.iter().find(|row| row.workload == workload && row.figure == figure)
+    }
+
+    /// Returns the caveats that apply to its figures, each once.
+    pub(crate) fn notes(&self) -> BTreeSet<&'static str> {
+        self.runs.iter().filter_map(|run| run.report.as_ref()?.costs.disk_caveat()).collect()
+    }
+}
+
 /// Runs the verb. `Ok(false)` when a run failed.
 pub(crate) async fn run(args: &CompareArgs) -> Result<bool> {
     if args.list {
@@ -102,11 +116,12 @@ pub(crate) async fn run(args: &CompareArgs) -> Result<bool> {
     let (rounds, seconds) = (args.rounds, args.duration.as_secs_f64());
     let comparison =
         Comparison { servers: names, cores, machine, versions, rounds, seconds, runs, medians };
+    text.extend(comparison.notes().iter().map(|note| format!("note: {note}\n")));
     emit(&comparison, &text, args.json.as_deref())?;
     Ok(!failed)
 }
 
-/// A line per kind of error of a run.
+/// Returns a line for each kind of error of a run, and one if it did not reach its rate.
 pub(crate) fn complaints(run: &RunResult) -> String {
     let place = format!("{} on {}, round {}", run.workload, run.server, run.round + 1);
     let errors = run.report.iter().flat_map(|report| &report.outcome.errors);
@@ -114,7 +129,8 @@ pub(crate) fn complaints(run: &RunResult) -> String {
         format!("request errors: {place}: {} x {}: {}\n", error.count, error.code, error.text)
     });
     let failed = run.error.iter().map(|error| format!("FAILED: {place}: {error}\n"));
-    refused.chain(failed).collect()
+    let shortfall = run.report.as_ref().and_then(Report::shortfall);
+    refused.chain(failed).chain(shortfall.map(|note| format!("note: {place}: {note}\n"))).collect()
 }
 
 /// The servers in the order of one round.
@@ -131,13 +147,15 @@ async fn run_once(
 ) -> RunResult {
     let mut result = RunResult::new(&workload.name, &server.name, round);
     let outcome = match &workload.kind {
-        Kind::Load(verb) | Kind::Cluster(verb) | Kind::Tls(verb) => {
-            load(args, verb, server, &workload.kind).await.map(|report| {
-                let figures = Figures::of_report(&report);
-                result.report = Some(report);
-                figures
-            })
-        }
+        Kind::Load(verb, layout) => load(args, verb, server, *layout).await.map(|report| {
+            let mut figures = Figures::of_report(&report);
+            if args.profile {
+                figures.push_profile(&report.costs);
+            }
+            result.report = Some(report);
+            figures
+        }),
+        Kind::FirstWrite => single::first_write::measure(server, &args.host).await,
         Kind::Reconnect => reconnect::measure(server, &args.host, args.reconnect_clients).await,
         Kind::Idle => single::idle::measure(server, &args.host, REST).await,
         Kind::Restart { revisions, cold } => {
@@ -167,40 +185,52 @@ async fn load(
     args: &CompareArgs,
     verb: &crate::args::Verb,
     program: &Program,
-    kind: &Kind,
+    layout: Layout,
 ) -> Result<Report> {
-    let members = if matches!(kind, Kind::Cluster(_)) { 3 } else { 1 };
+    let members = if layout.cluster { 3 } else { 1 };
     let mut program =
         if verb.load().beside.is_some() { program.with_room() } else { program.clone() };
-    let ports = (0..members).map(|_| Ports::free()).collect::<Result<Vec<_>>>()?;
-    let tls = matches!(kind, Kind::Tls(_)).then(MutualTls::new).transpose()?;
-    if let Some(tls) = &tls {
-        tls.serve(&mut program, ports[0]);
+    let mut ports = (0..members).map(|_| Ports::free()).collect::<Result<Vec<_>>>()?;
+    let tls = layout.tls.then(MutualTls::new).transpose()?;
+    if let Some(tls) = tls.as_ref().filter(|_| layout.cluster) {
+        ports = ports.into_iter().map(Ports::with_peer_tls).collect();
+        program.args.extend(tls.flags("peer-"));
     }
     let mut servers = Vec::new();
     for index in 0..members {
-        let home = Home::create(&args.host)?;
-        servers.push((Server::start_member(&program, &home, &ports, index)?, home));
+        let (home, mut program) = (Home::create(&args.host)?, program.clone());
+        let secure = tls.as_ref().map(|tls| tls.serve(&mut program, ports[index])).transpose()?;
+        let server = Server::start_member(&program, &home, &ports, index)?;
+        let endpoint = secure.unwrap_or_else(|| server.endpoint().clone());
+        servers.push((server, home, endpoint));
     }
-    for (server, home) in &mut servers {
+    for (server, home, _) in &mut servers {
         server.ready(home).await?;
+    }
+    // A workload with one connection must not depend on which member has won the election.
+    let first = if layout.follower { Role::Follower } else { Role::Leader };
+    for index in 0..members {
+        if probe::role(&Target::plain(servers[index].0.endpoint().clone())).await == first {
+            servers.swap(0, index);
+            break;
+        }
     }
     let mut verb = verb.clone();
     let load = verb.load_mut();
-    load.endpoints = servers.iter().map(|(server, _)| server.endpoint().clone()).collect();
+    load.endpoints = servers.iter().map(|(_, _, endpoint)| endpoint.clone()).collect();
     if let Some(tls) = &tls {
-        (load.endpoints, load.security) = tls.access()?;
+        load.security = tls.security();
     }
-    load.server_pid = servers.iter().map(|(server, _)| server.pid()).collect();
-    load.warmup = args.warmup;
+    load.server_pid = servers.iter().map(|(server, ..)| server.pid()).collect();
+    load.warmup = load.warmup.max(args.warmup);
     if load.total.is_none() && load.duration.is_none() {
         load.duration = Some(args.duration);
     }
     let report = verbs::run(&verb).await?;
-    if let Some(error) = report.outcome.broken() {
+    if let Some(error) = report.failure() {
         bail!("{} x {}: {}", error.count, error.code, error.text);
     }
-    for (server, _home) in servers {
+    for (server, _home, _) in servers {
         server.stop().await?;
     }
     Ok(report)

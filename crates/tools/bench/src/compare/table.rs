@@ -122,7 +122,8 @@ impl Row {
 
 /// The table as text. The spread is the distance between the rounds' extremes as a share of the median.
 pub(crate) fn text(servers: &[String], rows: &[Row]) -> String {
-    let mut out = format!("{:<16} {:<28}", "workload", "metric (median of rounds)");
+    let width = rows.iter().map(|row| row.figure.len()).fold(28, usize::max);
+    let mut out = format!("{:<16} {:<width$}", "workload", "metric (median of rounds)");
     for server in servers {
         let _ = write!(out, " {server:>12} {:>6}", "spread");
     }
@@ -137,7 +138,7 @@ pub(crate) fn text(servers: &[String], rows: &[Row]) -> String {
             out.push('\n');
         }
         last = &row.workload;
-        let _ = write!(out, "{name:<16} {:<28}", row.figure);
+        let _ = write!(out, "{name:<16} {:<width$}", row.figure);
         for cell in &row.cells {
             let _ = match cell {
                 Some(cell) => {

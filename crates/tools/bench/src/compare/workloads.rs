@@ -17,7 +17,9 @@ pub(crate) struct Workload {
 #[derive(Clone, Debug)]
 pub(crate) enum Kind {
     /// A load.
-    Load(Box<Verb>),
+    Load(Box<Verb>, Layout),
+    /// The start of a new single member.
+    FirstWrite,
     /// A server at rest.
     Idle,
     /// A kill and a restart.
@@ -27,17 +29,37 @@ pub(crate) enum Kind {
         /// Whether the page cache is cold.
         cold: bool,
     },
-    /// A load on three members.
-    Cluster(Box<Verb>),
-    /// A load over mutual TLS.
-    Tls(Box<Verb>),
     /// Clients over mutual TLS that come back after a restart.
     Reconnect,
 }
 
+/// The servers of a load, as the words before its command choose them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Layout {
+    /// Whether there are three members instead of one.
+    pub(crate) cluster: bool,
+    /// Whether the first connection goes to a follower instead of the leader.
+    pub(crate) follower: bool,
+    /// Whether clients and peers use mutual TLS.
+    pub(crate) tls: bool,
+}
+
+/// The workloads that are closest to a real cluster.
+const KUBERNETES: [(&str, &str); 3] = [
+    ("kubernetes-50", "cluster tls kubernetes --rate 50"),
+    ("kubernetes-500", "cluster tls kubernetes --rate 500"),
+    ("kubernetes-5000", "cluster tls kubernetes --rate 5000"),
+];
+
 /// Names and command lines of the loads. Numbers of clients and connections of `put` are those of
 /// etcd's own published benchmarks.
 const LOADS: &[(&str, &str)] = &[
+    // Like the leader elections of a control plane at rest. The times are long, so that backend
+    // commits that are seconds apart are counted fairly.
+    (
+        "quiet",
+        "put --preload 1000 --key-space-size 2 --val-size 500 --rate 2 --warmup 15s --duration 40s",
+    ),
     ("put-10", "put --clients 10 --connections 10 --val-size 256"),
     ("put-300", "put --clients 300 --connections 30 --val-size 256"),
     ("put-1", "put --clients 1 --connections 1 --val-size 256"),
@@ -139,6 +161,7 @@ const LOADS: &[(&str, &str)] = &[
 
 /// Names of the workloads that are no loads.
 const IDLE: &str = "idle";
+const FIRST_WRITE: &str = "first-write";
 const RECONNECT: &str = "tls-reconnect";
 const RESTART: &str = "restart";
 const RESTARTS: [(&str, &str); 4] = [
@@ -148,20 +171,22 @@ const RESTARTS: [(&str, &str); 4] = [
     ("restart-2rev-cold", "restart --revisions 2 --cold"),
 ];
 /// Loads on three members, as their command lines.
-const CLUSTERS: [(&str, &str); 3] = [
+const CLUSTERS: [(&str, &str); 4] = [
     ("cluster-put-1000", "cluster put --clients 1000 --connections 99 --val-size 256"),
-    // These two are not saturated. A busy Kubernetes control plane writes at about this rate.
+    // These are not saturated. A busy Kubernetes control plane writes at about this rate.
     (
         "cluster-txn-500",
         "cluster txn-k8s --key-prefix /registry/pods/default/ --key-size 48 --key-space-size 5000 \
          --val-size 3400 --clients 50 --connections 3 --rate 500",
     ),
     ("cluster-get-1", "cluster range --fill --key-space-size 1000 --clients 1 --connections 1"),
+    ("follower-get-1", "follower range --fill --key-space-size 1000 --clients 1 --connections 1"),
 ];
 
 /// All workloads with the command lines they stand for.
 pub(crate) fn list() -> Vec<(&'static str, &'static str)> {
-    let mut all = vec![(IDLE, "idle")];
+    let mut all = KUBERNETES.to_vec();
+    all.extend([(IDLE, IDLE), (FIRST_WRITE, FIRST_WRITE)]);
     all.extend(LOADS);
     all.push((RECONNECT, RECONNECT));
     all.extend(CLUSTERS);
@@ -196,18 +221,25 @@ pub(crate) fn select(names: &[String], own: &[String]) -> Result<Vec<Workload>> 
 fn workload(name: &str, line: &str) -> Result<Workload> {
     let kind = match line {
         "idle" => Kind::Idle,
+        FIRST_WRITE => Kind::FirstWrite,
         RECONNECT => Kind::Reconnect,
         line if line.starts_with(RESTART) => Kind::Restart {
             revisions: if line.contains("--revisions 2") { 2 } else { 1 },
             cold: line.contains("--cold"),
         },
-        line => {
-            let (kind, line): (fn(_) -> _, _) = match line.split_once(' ') {
-                Some(("cluster", line)) => (Kind::Cluster, line),
-                Some(("tls", line)) => (Kind::Tls, line),
-                _ => (Kind::Load, line),
-            };
-            kind(Box::new(verb(line).with_context(|| format!("invalid workload {name:?}"))?))
+        mut line => {
+            let mut layout = Layout::default();
+            while let Some((word, rest)) = line.split_once(' ') {
+                match word {
+                    "cluster" => layout.cluster = true,
+                    "follower" => (layout.cluster, layout.follower) = (true, true),
+                    "tls" => layout.tls = true,
+                    _ => break,
+                }
+                line = rest;
+            }
+            let verb = verb(line).with_context(|| format!("invalid workload {name:?}"))?;
+            Kind::Load(Box::new(verb), layout)
         }
     };
     Ok(Workload { name: name.to_owned(), kind })
@@ -235,7 +267,7 @@ mod tests {
         names.dedup();
         assert_eq!(names.len(), all.len());
         for workload in &all {
-            if let Kind::Load(verb) = &workload.kind {
+            if let Kind::Load(verb, _) = &workload.kind {
                 verb.load().check().expect("valid options");
             }
         }
@@ -244,11 +276,12 @@ mod tests {
     #[test]
     fn names_and_own_workloads_are_chosen() {
         let names = ["restart".to_owned(), "put-1".to_owned()];
-        let own = ["x=put --clients 7".to_owned()];
+        let own = ["x=tls cluster put --clients 7".to_owned()];
         let chosen = select(&names, &own).expect("valid");
         let names: Vec<_> = chosen.iter().map(|workload| workload.name.as_str()).collect();
         assert_eq!(names, ["restart", "put-1", "x"]);
-        let Kind::Load(verb) = &chosen[2].kind else { panic!("a load") };
+        let Kind::Load(verb, layout) = &chosen[2].kind else { panic!("a load") };
+        assert_eq!(*layout, Layout { cluster: true, follower: false, tls: true });
         assert_eq!(verb.load().clients, 7);
     }
 

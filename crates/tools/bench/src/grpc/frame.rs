@@ -1,10 +1,17 @@
 //! Requests as gRPC frames them.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use prost::Message;
 
 /// Appends `message` with its prefix to `out`.
 pub(crate) fn encode(message: &impl Message, out: &mut BytesMut) {
     http_server::framing::begin(message.encoded_len(), out);
     message.encode(out).expect("room was reserved");
+}
+
+/// Returns `message` with its prefix.
+pub(crate) fn framed(message: &impl Message) -> Bytes {
+    let mut out = BytesMut::new();
+    encode(message, &mut out);
+    out.freeze()
 }

@@ -29,11 +29,13 @@ pub(crate) enum Method {
     LeaseKeepAlive,
     /// `Lease.LeaseTimeToLive`
     LeaseTimeToLive,
+    /// `Maintenance.Status`
+    Status,
 }
 
 impl Method {
     /// All methods, in the order of their discriminants.
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::Put,
         Self::Range,
         Self::RangeStream,
@@ -46,6 +48,7 @@ impl Method {
         Self::LeaseGrant,
         Self::LeaseKeepAlive,
         Self::LeaseTimeToLive,
+        Self::Status,
     ];
 
     /// The `:path` of the method.
@@ -63,6 +66,7 @@ impl Method {
             Self::LeaseGrant => "/etcdserverpb.Lease/LeaseGrant",
             Self::LeaseKeepAlive => "/etcdserverpb.Lease/LeaseKeepAlive",
             Self::LeaseTimeToLive => "/etcdserverpb.Lease/LeaseTimeToLive",
+            Self::Status => "/etcdserverpb.Maintenance/Status",
         }
     }
 }

@@ -1,6 +1,8 @@
-//! Plots of finished runs: latency over time, throughput against clients.
+//! Plots of finished runs: latency over time, throughput against clients, latency against load.
 
 mod bars;
+mod cells;
+mod kubernetes;
 pub(crate) mod page;
 mod svg;
 
@@ -64,6 +66,8 @@ pub(crate) fn of_comparison(comparison: &Comparison, dir: &Path) -> Result<Vec<P
             x: Axis { label: "clients".into(), logarithmic: true },
             y: Axis { label: "operations per second".into(), logarithmic: false },
             lines,
+            lines_per_server: 1,
+            marks: Vec::new(),
         };
         let path = dir.join(format!("{verb}-throughput.svg"));
         write(&path, &chart)?;
@@ -82,6 +86,8 @@ fn latency_chart(name: &str, lines: Vec<Line>) -> Chart {
         x: Axis { label: "seconds".into(), logarithmic: false },
         y: Axis { label: "milliseconds".into(), logarithmic: true },
         lines,
+        lines_per_server: 3,
+        marks: Vec::new(),
     }
 }
 

@@ -26,12 +26,22 @@ pub(super) struct Line {
     pub(super) points: Vec<(f64, f64)>,
 }
 
+/// A point that is drawn as a circle, in the colour of the line with that index.
+pub(super) struct Mark {
+    pub(super) line: usize,
+    pub(super) at: (f64, f64),
+    pub(super) filled: bool,
+}
+
 /// A chart.
 pub(super) struct Chart {
     pub(super) title: String,
     pub(super) x: Axis,
     pub(super) y: Axis,
     pub(super) lines: Vec<Line>,
+    /// How many consecutive lines belong to one server and have related colours, from 1 to 3.
+    pub(super) lines_per_server: usize,
+    pub(super) marks: Vec<Mark>,
 }
 
 /// An axis with the values it spans, mapped to a length in pixels.
@@ -130,7 +140,7 @@ impl Chart {
             );
         }
         for (index, line) in self.lines.iter().enumerate() {
-            let colour = COLOURS[index % COLOURS.len()];
+            let colour = self.colour(index);
             let path = line.points.iter().map(|(x, y)| format!("{:.1},{:.1}", px(*x), py(*y)));
             let path = path.collect::<Vec<_>>().join(" ");
             let stroke = format!("fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\"");
@@ -140,8 +150,22 @@ impl Chart {
             let _ =
                 writeln!(out, "<line x1=\"{from}\" y1=\"{at}\" x2=\"{to}\" y2=\"{at}\" {stroke}/>");
         }
+        for mark in &self.marks {
+            let (x, y, colour) = (px(mark.at.0), py(mark.at.1), self.colour(mark.line));
+            let fill = if mark.filled { colour } else { "white" };
+            let _ = writeln!(
+                out,
+                "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"4\" fill=\"{fill}\" stroke=\"{colour}\" \
+                 stroke-width=\"2\"/>"
+            );
+        }
         out.push_str("</svg>\n");
         out
+    }
+
+    fn colour(&self, line: usize) -> &'static str {
+        let (server, within) = (line / self.lines_per_server, line % self.lines_per_server);
+        COLOURS[(server * COLOURS.len() / 2 + within) % COLOURS.len()]
     }
 }
 
@@ -176,7 +200,14 @@ mod tests {
 
     #[test]
     fn a_chart_of_nothing_is_a_chart() {
-        let chart = Chart { title: "t".into(), x: axis(false), y: axis(true), lines: Vec::new() };
+        let chart = Chart {
+            title: "t".into(),
+            x: axis(false),
+            y: axis(true),
+            lines: Vec::new(),
+            lines_per_server: 1,
+            marks: Vec::new(),
+        };
         let drawn = chart.draw();
         assert!(drawn.starts_with("<svg") && drawn.ends_with("</svg>\n"));
         assert!(drawn.contains("a&lt;b") && !drawn.contains("NaN"));

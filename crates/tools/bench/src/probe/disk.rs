@@ -1,31 +1,74 @@
-//! What the disk of a server was given to write, from `/proc/diskstats` (proc(5)).
+//! The bytes written to the block devices that hold the servers' data, from `/proc/diskstats`.
 
-use std::{fs, os::unix::fs::MetadataExt as _};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
 
 /// Bytes of a sector in these figures, whatever the disk has.
 const SECTOR_BYTES: u64 = 512;
 
-/// A disk, or a part of one.
+/// A disk or a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Device {
+struct Device {
     major: u32,
     minor: u32,
 }
 
-/// The disk that the write-ahead log of process `pid` is on.
-pub(crate) fn of_log(pid: u32) -> Option<Device> {
-    let files = fs::read_dir(format!("/proc/{pid}/fd")).ok()?;
-    let log = files.filter_map(Result::ok).find(|file| {
-        let target = fs::read_link(file.path()).unwrap_or_default();
-        target.extension().is_some_and(|extension| extension == "wal")
-    })?;
-    let device = fs::metadata(log.path()).ok()?.dev();
-    Some(Device { major: rustix::fs::major(device), minor: rustix::fs::minor(device) })
+/// The devices of some servers' WALs and backends.
+#[derive(Clone, Debug)]
+pub(crate) struct Disks {
+    /// Each device with the root of its file system, if that holds only the servers' directories.
+    devices: Vec<(Device, Option<PathBuf>)>,
 }
 
-/// Bytes written to `device` since the machine started.
-pub(crate) fn written(device: Device) -> Option<u64> {
-    parse(&fs::read_to_string("/proc/diskstats").ok()?, device)
+impl Disks {
+    /// Finds the devices through the files that the processes `pids` have open.
+    pub(crate) fn of(pids: &[u32]) -> Option<Self> {
+        let mut files: BTreeMap<u64, Vec<PathBuf>> = BTreeMap::new();
+        for pid in pids {
+            for link in fs::read_dir(format!("/proc/{pid}/fd")).ok()?.filter_map(Result::ok) {
+                let path = fs::read_link(link.path()).unwrap_or_default();
+                let is_data = path.extension().is_some_and(|extension| extension == "wal")
+                    || path.parent().is_some_and(|parent| parent.ends_with("member/snap"));
+                if is_data && let Ok(metadata) = fs::metadata(link.path()) {
+                    files.entry(metadata.dev()).or_default().push(path);
+                }
+            }
+        }
+        let device = |(id, files): (&u64, &Vec<PathBuf>)| {
+            let on_device = |path: &&Path| path.metadata().is_ok_and(|found| found.dev() == *id);
+            let root = files[0].ancestors().skip(1).take_while(on_device).last();
+            let root = root.filter(|root| holds_only(root, files)).map(Path::to_owned);
+            (Device { major: rustix::fs::major(*id), minor: rustix::fs::minor(*id) }, root)
+        };
+        (!files.is_empty()).then(|| Self { devices: files.iter().map(device).collect() })
+    }
+
+    /// Returns whether a device holds other files too, so that other processes may write to it.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.devices.iter().any(|(_, root)| root.is_none())
+    }
+
+    /// Returns the bytes written since the machine started, or `None` if a file system has no block
+    /// device. The servers' own file systems are synced first, so that cached writes are counted.
+    pub(crate) fn written(&self) -> Option<u64> {
+        for root in self.devices.iter().filter_map(|(_, root)| root.as_ref()) {
+            rustix::fs::syncfs(File::open(root).ok()?).ok()?;
+        }
+        let text = fs::read_to_string("/proc/diskstats").ok()?;
+        self.devices.iter().map(|(device, _)| parse(&text, *device)).sum()
+    }
+}
+
+/// Returns whether every entry of `root`, apart from `lost+found`, leads to one of `files`.
+fn holds_only(root: &Path, files: &[PathBuf]) -> bool {
+    let is_known = |entry: fs::DirEntry| {
+        entry.file_name() == "lost+found" || files.iter().any(|file| file.starts_with(entry.path()))
+    };
+    fs::read_dir(root).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(is_known)))
 }
 
 fn parse(text: &str, device: Device) -> Option<u64> {
@@ -58,7 +101,19 @@ mod tests {
     }
 
     #[test]
-    fn a_process_without_a_log_has_no_disk() {
-        assert_eq!(of_log(std::process::id()), None);
+    fn a_process_without_data_files_has_no_disk() {
+        assert!(Disks::of(&[std::process::id()]).is_none());
+    }
+
+    #[test]
+    fn a_file_system_with_other_directories_is_shared() {
+        let root = tempfile::tempdir().expect("a directory");
+        let create = |name| fs::create_dir(root.path().join(name)).expect("created");
+        let files = [root.path().join("a/member/snap/db")];
+        create("a");
+        create("lost+found");
+        assert!(holds_only(root.path(), &files));
+        create("other");
+        assert!(!holds_only(root.path(), &files));
     }
 }

@@ -8,50 +8,89 @@
 pub(crate) mod disk;
 pub(crate) mod metrics;
 pub(crate) mod procfs;
+pub(crate) mod threads;
 
-use crate::load::record::ratio;
+use crate::{
+    grpc::{
+        channel::{Channel, Keep},
+        frame::framed,
+        method::Method,
+        target::Target,
+    },
+    load::record::ratio,
+};
+use api::etcdserverpb::{StatusRequest, StatusResponse};
+use disk::Disks;
 use procfs::{CpuTime, MachineTime, Memory};
+use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use threads::{MemberCosts, Role, Threads};
+use tokio::time::timeout;
+
+/// How long a member may take to report its status.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Where the figures of a server come from.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Probe {
-    /// Its process, when it runs on this machine; of a cluster, those of its members: their figures
-    /// are summed up.
-    pub(crate) pids: Vec<u32>,
-    /// `host:port` of its `/metrics`, when that is plain HTTP. Of a cluster the first member's.
-    pub(crate) authority: Option<String>,
+    /// The processes of the members, if they run on this machine. Their figures are summed up.
+    pids: Vec<u32>,
+    /// The members, which are matched with the processes if there are as many.
+    targets: Vec<Target>,
+    disks: Option<Disks>,
+}
+
+/// Asks a member whether it is the leader or a follower.
+pub(crate) async fn role(target: &Target) -> Role {
+    let ask = async {
+        let mut channel = Channel::connect(target).await.ok()?;
+        let request = framed(&StatusRequest::default());
+        let response = channel.unary(Method::Status, request, Keep::Message).await.ok()?;
+        let status = StatusResponse::decode(response.message).ok()?;
+        Some(if status.leader == status.header?.member_id { Role::Leader } else { Role::Follower })
+    };
+    timeout(STATUS_TIMEOUT, ask).await.ok().flatten().unwrap_or(Role::Member)
 }
 
 /// One reading.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Reading {
     server_cpu: Option<CpuTime>,
     client_cpu: Option<CpuTime>,
     machine: Option<MachineTime>,
     write_bytes: Option<u64>,
     disk_bytes: Option<u64>,
+    disk_shared: bool,
+    threads: Vec<Threads>,
+    roles: Vec<Role>,
     memory: Option<Memory>,
     metrics: Option<metrics::DiskMetrics>,
 }
 
 impl Probe {
+    /// Probes the processes `pids`, and the members at `targets`.
+    pub(crate) fn new(pids: &[u32], targets: &[Target]) -> Self {
+        Self { pids: pids.to_vec(), targets: targets.to_vec(), disks: Disks::of(pids) }
+    }
+
     /// Reads before a load. The peak of memory counts from here.
     pub(crate) async fn before(&self) -> Reading {
-        let metrics = self.scrape().await;
+        let (metrics, roles) = (self.scrape().await, self.roles().await);
+        let disk_bytes = self.disks.as_ref().and_then(Disks::written);
         for pid in &self.pids {
             // Without the rights, the peak is that since the start.
             let _allowed = procfs::reset_peak(*pid);
         }
-        Reading { metrics, ..self.processes() }
+        Reading { metrics, roles, disk_bytes, ..self.processes() }
     }
 
     /// Reads after a load.
     pub(crate) async fn after(&self) -> Reading {
         let reading = self.processes();
-        let metrics = self.scrape().await;
-        Reading { metrics, ..reading }
+        let disk_bytes = self.disks.as_ref().and_then(Disks::written);
+        let (metrics, roles) = (self.scrape().await, self.roles().await);
+        Reading { metrics, roles, disk_bytes, ..reading }
     }
 
     /// Memory of the server now.
@@ -59,8 +98,20 @@ impl Probe {
         self.sum(procfs::memory)
     }
 
+    /// Reads the metrics of the first member, unless it uses TLS.
     async fn scrape(&self) -> Option<metrics::DiskMetrics> {
-        metrics::scrape(self.authority.as_deref()?).await.ok()
+        let first = self.targets.first().filter(|first| first.scheme() == tls::Scheme::Plain)?;
+        metrics::scrape(&first.endpoint.authority).await.ok()
+    }
+
+    async fn roles(&self) -> Vec<Role> {
+        let mut roles = Vec::new();
+        if self.pids.len() == self.targets.len() {
+            for target in &self.targets {
+                roles.push(role(target).await);
+            }
+        }
+        roles
     }
 
     /// A figure of all processes; `None` unless every one has it.
@@ -71,14 +122,16 @@ impl Probe {
     }
 
     fn processes(&self) -> Reading {
+        let threads: Option<_> = self.pids.iter().map(|pid| Threads::read(*pid)).collect();
         Reading {
             server_cpu: self.sum(|pid| procfs::cpu_time(pid).map(|time| time.0)).map(CpuTime),
             memory: self.memory(),
             client_cpu: procfs::cpu_time(std::process::id()),
             machine: procfs::machine_time(),
             write_bytes: self.sum(procfs::write_bytes),
-            disk_bytes: self.pids.first().and_then(|pid| disk::written(disk::of_log(*pid)?)),
-            metrics: None,
+            disk_shared: self.disks.as_ref().is_some_and(Disks::is_shared),
+            threads: threads.unwrap_or_default(),
+            ..Reading::default()
         }
     }
 }
@@ -96,11 +149,17 @@ pub(crate) struct Costs {
     pub(crate) other_cores: Option<f64>,
     /// Bytes the server sent to the block layer, per operation.
     pub(crate) write_bytes_per_op: Option<f64>,
-    /// Bytes that the disk with the server's log was given by everybody, the file system's own journal
-    /// included, per operation. Where the page cache keeps pages in large pieces, the figure before
-    /// counts a whole piece for each page that is changed in it; this one counts what is written.
+    /// Bytes written to the devices of the WALs and backends per operation, including the file
+    /// system's journal. The previous figure counts a whole folio of the page cache for each changed
+    /// page, whereas this one counts what is written.
     #[serde(default)]
     pub(crate) disk_bytes_per_op: Option<f64>,
+    /// Whether those devices hold other files too, so that other processes' writes are included.
+    #[serde(default)]
+    pub(crate) disk_shared: bool,
+    /// The profile of each member.
+    #[serde(default)]
+    pub(crate) members: Vec<MemberCosts>,
     /// Syncs of the write-ahead log.
     pub(crate) wal_syncs: Option<f64>,
     /// Operations per sync of the write-ahead log; unknown when there was none.
@@ -113,6 +172,34 @@ pub(crate) struct Costs {
     pub(crate) memory: Option<Memory>,
     /// How far its peak during the load was above what it had before, KiB.
     pub(crate) peak_rise_kib: Option<u64>,
+}
+
+impl Costs {
+    /// Returns what a reader must know about the bytes at the device, if the servers were probed.
+    pub(crate) fn disk_caveat(&self) -> Option<&'static str> {
+        self.server_cores?;
+        match self.disk_bytes_per_op {
+            None => Some(
+                "the bytes at the device are unavailable: no block device was found for the data",
+            ),
+            Some(_) if self.disk_shared => Some(
+                "the bytes at the device include other processes' writes, because it holds other files too",
+            ),
+            Some(_) => None,
+        }
+    }
+
+    /// Returns the thread that bounds the throughput on a machine with many cores.
+    pub(crate) fn busiest_serial_thread(&self) -> Option<&threads::KindCosts> {
+        let kinds = self.members.iter().flat_map(|member| &member.threads);
+        kinds.filter(|kind| kind.serial).max_by(|a, b| a.cpu_us_per_op.total_cmp(&b.cpu_us_per_op))
+    }
+
+    /// Returns the mean of a figure over the members that have `role`.
+    pub(crate) fn mean(&self, role: Role, of: impl Fn(&MemberCosts) -> f64) -> Option<f64> {
+        let values: Vec<_> = self.members.iter().filter(|m| m.role == role).map(of).collect();
+        (!values.is_empty()).then(|| values.iter().sum::<f64>() / values.len() as f64)
+    }
 }
 
 /// The costs of `ops` operations between two readings that lie `elapsed` apart.
@@ -133,7 +220,13 @@ pub(crate) fn costs(
     let on_disk = before.disk_bytes.zip(after.disk_bytes).map(|(a, b)| b.saturating_sub(a));
     let disk = before.metrics.zip(after.metrics).map(|(a, b)| b.since(a));
     let syncs = disk.map(|d| d.wal_syncs);
+    let members = before.threads.iter().zip(&after.threads).enumerate().map(|(at, (a, b))| {
+        let role = before.roles.get(at).filter(|role| after.roles.get(at) == Some(*role));
+        b.since(a, ops, role.copied().unwrap_or(Role::Member))
+    });
     Costs {
+        members: members.collect(),
+        disk_shared: after.disk_shared,
         server_cpu_ms_per_1000_ops: server.map(|cpu| ratio(cpu.as_secs_f64() * 1e6, ops)),
         server_cores: server.map(|cpu| ratio(cpu.as_secs_f64(), seconds)),
         client_cpu_ms_per_1000_ops: client.map(|cpu| ratio(cpu.as_secs_f64() * 1e6, ops)),
@@ -166,12 +259,12 @@ mod tests {
             machine: Some(MachineTime { busy: Duration::from_millis(busy) }),
             write_bytes: Some(written),
             disk_bytes: Some(2 * written),
-            memory: None,
             metrics: Some(DiskMetrics {
                 wal_syncs: syncs,
                 wal_sync_seconds: syncs / 1000.0,
                 backend_commits: syncs / 10.0,
             }),
+            ..Reading::default()
         }
     }
 
@@ -202,16 +295,19 @@ mod tests {
     }
 
     #[test]
-    fn nothing_known_is_nothing_reported() {
-        let none = Reading {
-            server_cpu: None,
-            client_cpu: None,
-            machine: None,
-            write_bytes: None,
-            disk_bytes: None,
-            memory: None,
-            metrics: None,
+    fn a_shared_or_unknown_device_is_pointed_out() {
+        let caveat = |disk_bytes, disk_shared| {
+            let reading = Reading { disk_bytes, disk_shared, ..reading(0, 0, 0, 0, 0.0) };
+            costs(&reading, &reading, 1, Duration::from_secs(1), None).disk_caveat()
         };
+        assert_eq!(caveat(Some(1), false), None);
+        assert!(caveat(Some(1), true).is_some_and(|text| text.contains("other processes")));
+        assert!(caveat(None, false).is_some_and(|text| text.contains("unavailable")));
+    }
+
+    #[test]
+    fn nothing_known_is_nothing_reported() {
+        let none = Reading::default();
         let costs = costs(&none, &none, 10, Duration::from_secs(1), None);
         assert_eq!(costs, Costs::default());
     }

@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use std::{fs, time::Duration};
 
+/// Linux has no higher process ID, and a much higher one would wrap around in the ID of a clock.
+const PID_MAX: libc::pid_t = 1 << 22;
+
 /// Processor time of a process, user and system, its ended threads included.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CpuTime(pub(crate) Duration);
@@ -51,9 +54,19 @@ impl std::ops::Add for Memory {
     }
 }
 
-/// Processor time of process `pid`.
+/// Returns the CPU time of process `pid` from its clock. The ticks of `/proc/PID/stat` are too coarse
+/// for a server under a light load.
 pub(crate) fn cpu_time(pid: u32) -> Option<CpuTime> {
-    parse_cpu_ticks(&read(pid, "stat")?).map(|ticks| CpuTime(of_ticks(ticks)))
+    let pid = libc::pid_t::try_from(pid).ok().filter(|pid| (1..=PID_MAX).contains(pid))?;
+    let mut clock = 0;
+    // SAFETY: zeros are a valid `timespec`, and both calls only write to the variables given to them.
+    let time = unsafe {
+        let mut time: libc::timespec = std::mem::zeroed();
+        let read = libc::clock_getcpuclockid(pid, &raw mut clock) == 0
+            && libc::clock_gettime(clock, &raw mut time) == 0;
+        read.then_some(time)?
+    };
+    Some(CpuTime(Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?)))
 }
 
 /// Bytes process `pid` sent to the block layer; needs the rights of its owner.
@@ -91,16 +104,6 @@ fn of_ticks(ticks: u64) -> Duration {
     Duration::from_secs_f64(ticks as f64 / per_second as f64)
 }
 
-/// `utime + stime` of `/proc/PID/stat`. The second field, the name, may hold spaces and brackets:
-/// counting starts after its last bracket.
-fn parse_cpu_ticks(stat: &str) -> Option<u64> {
-    let (_, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_ascii_whitespace().skip(11);
-    let utime: u64 = fields.next()?.parse().ok()?;
-    let stime: u64 = fields.next()?.parse().ok()?;
-    Some(utime + stime)
-}
-
 fn parse_io(io: &str, name: &str) -> Option<u64> {
     io.lines().find_map(|line| line.strip_prefix(name))?.trim().parse().ok()
 }
@@ -131,14 +134,6 @@ fn parse_busy_ticks(stat: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn reads_cpu_past_a_hostile_name() {
-        let stat = "4242 (a) b (c)) S 1 4242 4242 0 -1 4194560 10 0 0 0 150 27 0 0 20 0 9 0 99";
-        assert_eq!(parse_cpu_ticks(stat), Some(177));
-        assert_eq!(parse_cpu_ticks("4242 (short) S 1"), None);
-        assert_eq!(parse_cpu_ticks(""), None);
-    }
 
     #[test]
     fn reads_io_and_memory() {

@@ -1,6 +1,13 @@
 //! A run as named numbers: what a comparison sets side by side.
 
-use crate::{probe::procfs::Memory, report::Report};
+use crate::{
+    probe::{
+        Costs,
+        procfs::Memory,
+        threads::{KindCosts, MemberCosts, Role},
+    },
+    report::Report,
+};
 use serde::{Deserialize, Serialize};
 
 /// Which of two values of a figure is the better one.
@@ -51,6 +58,25 @@ impl Figures {
         self.push("RSS peak, MiB", mib(memory.peak_rss_kib), Better::Lower);
     }
 
+    /// Appends the CPU time and context switches of each kind of thread, for each role.
+    pub(crate) fn push_profile(&mut self, costs: &Costs) {
+        for member in &costs.members {
+            for kind in &member.threads {
+                let mut push = |unit: &str, of: fn(&KindCosts) -> f64| {
+                    let name = format!("{}: {}, {unit}", member.role.name(), kind.name);
+                    let mean = costs.mean(member.role, |member| {
+                        member.threads.iter().find(|other| other.name == kind.name).map_or(0.0, of)
+                    });
+                    if self.get(&name).is_none() {
+                        self.push_known(&name, mean, Better::Neither);
+                    }
+                };
+                push("us/op", |kind| kind.cpu_us_per_op);
+                push("switches/op", |kind| kind.voluntary_switches_per_op);
+            }
+        }
+    }
+
     /// The figure `name`.
     pub(crate) fn get(&self, name: &str) -> Option<&Figure> {
         self.0.iter().find(|figure| figure.name == name)
@@ -89,6 +115,17 @@ impl Figures {
         for (name, value, better) in known {
             figures.push_known(name, value, better);
         }
+        for role in [Role::Leader, Role::Follower] {
+            let switches = costs.mean(role, MemberCosts::switches_per_op);
+            let per_write = switches.zip(report.ops_per_write()).map(|(each, ops)| each * ops);
+            let cpu = costs.mean(role, MemberCosts::cpu_us_per_op);
+            let role = role.name();
+            figures.push_known(&format!("{role} CPU, us/op"), cpu, Better::Lower);
+            figures.push_known(&format!("{role} switches/op"), switches, Better::Lower);
+            figures.push_known(&format!("{role} switches/write"), per_write, Better::Lower);
+        }
+        let serial = costs.busiest_serial_thread().map(|kind| kind.cpu_us_per_op);
+        figures.push_known("busiest serial thread, us/op", serial, Better::Lower);
         if let Some(memory) = &costs.memory {
             figures.push_memory(memory);
         }

@@ -2,7 +2,7 @@
 
 use crate::{
     load::record::{Outcome, Summary},
-    probe::{Costs, procfs::Memory},
+    probe::{Costs, procfs::Memory, threads::MemberCosts},
     report::Report,
 };
 use std::fmt::Write as _;
@@ -77,7 +77,7 @@ fn cost_lines(out: &mut String, costs: &Costs) {
         server.push(format!("written {bytes:.0} B/op"));
     }
     if let Some(bytes) = costs.disk_bytes_per_op {
-        server.push(format!("written to its disk by all processes {bytes:.0} B/op"));
+        server.push(format!("at the device {bytes:.0} B/op"));
     }
     if let Some(memory) = &costs.memory {
         server.push(memory_text(memory));
@@ -107,6 +107,23 @@ fn cost_lines(out: &mut String, costs: &Costs) {
     }
 }
 
+fn member_lines(out: &mut String, member: &MemberCosts, ops_per_write: Option<f64>) {
+    let (role, cpu) = (member.role.name(), member.cpu_us_per_op());
+    let switches = member.switches_per_op();
+    let _ = write!(out, "  {role:<12} CPU {cpu:.1} us/op, {switches:.2} context switches/op");
+    if let Some(ops) = ops_per_write {
+        let _ = write!(out, " ({:.2} per write)", switches * ops);
+    }
+    out.push('\n');
+    for kind in &member.threads {
+        let _ = writeln!(
+            out,
+            "    {:>3} x {:<16} {:>9.1} us/op {:>7.2} switches/op",
+            kind.threads, kind.name, kind.cpu_us_per_op, kind.voluntary_switches_per_op
+        );
+    }
+}
+
 /// The text of one report.
 pub(crate) fn report(report: &Report) -> String {
     let rate = report.rate.map_or("closed loop".to_owned(), |rate| format!("{rate} requests/s"));
@@ -116,6 +133,12 @@ pub(crate) fn report(report: &Report) -> String {
     );
     outcome_lines(&mut out, &report.outcome);
     cost_lines(&mut out, &report.costs);
+    for member in &report.costs.members {
+        member_lines(&mut out, member, report.ops_per_write());
+    }
+    for note in report.shortfall().as_deref().into_iter().chain(report.costs.disk_caveat()) {
+        let _ = writeln!(out, "  note         {note}");
+    }
     out
 }
 
@@ -161,5 +184,11 @@ mod tests {
         let text = report(&value);
         assert!(text.contains("CPU 20.0 ms/1000 ops (0.50 cores)"), "{text}");
         assert!(text.contains("other processes used 0.10 cores"), "{text}");
+
+        value.rate = Some(2000.0);
+        assert!(report(&value).contains("the rate was not reached"));
+        assert_eq!(value.failure(), None);
+        value.verb = crate::report::KUBERNETES.into();
+        assert_eq!(value.failure().map(|error| error.text.as_str()), Some("no leader"));
     }
 }

@@ -5,7 +5,7 @@ use crate::{
     grpc::{
         channel::{Channel, Keep},
         endpoint::Endpoint,
-        frame,
+        frame::framed,
         method::Method,
         target::Target,
     },
@@ -19,7 +19,7 @@ use crate::{
 };
 use anyhow::{Context as _, Result};
 use api::etcdserverpb::{PutRequest, RangeRequest};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use std::time::Duration;
 
 /// Keys of a small use, each put once and read once.
@@ -84,12 +84,6 @@ fn requests() -> Result<impl Iterator<Item = (Method, Bytes)>> {
     let reads = keys.into_iter().map(|key| RangeRequest { key, ..RangeRequest::default() });
     let reads = reads.chain([list]).map(|read| (Method::Range, framed(&read)));
     Ok(puts.chain(reads))
-}
-
-fn framed(message: &impl prost::Message) -> Bytes {
-    let mut framed = BytesMut::new();
-    frame::encode(message, &mut framed);
-    framed.freeze()
 }
 
 #[cfg(test)]

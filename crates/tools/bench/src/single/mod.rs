@@ -1,5 +1,6 @@
 //! Verbs that start one server and measure it once.
 
+pub(crate) mod first_write;
 pub(crate) mod idle;
 pub(crate) mod restart;
 

@@ -1,6 +1,7 @@
 //! The loads, one file per family, and the one way they are all measured.
 
 pub(crate) mod beside;
+mod kubernetes;
 pub(crate) mod lease;
 pub(crate) mod mvcc;
 pub(crate) mod put;
@@ -23,6 +24,7 @@ use crate::{
     load::{
         fleet::Fleet,
         pace::{Limit, Pacer},
+        payload::{KeySpace, Values},
         record::ratio,
         run::{Load, Run, drive},
         unary::UnaryLoad,
@@ -37,13 +39,23 @@ use std::time::{Duration, Instant};
 
 /// Clients that fill a key space.
 const FILL_CLIENTS: usize = 128;
+/// The keys and values of `--preload`.
+const PRELOAD_PREFIX: &str = "/oxetcd-bench/preload/";
+const PRELOAD_KEY_BYTES: usize = 48;
+const PRELOAD_VALUE_BYTES: usize = 3000;
 
 /// Runs `verb` and reports.
 pub(crate) async fn run(verb: &Verb) -> Result<Report> {
     let load = verb.load();
     load.check()?;
     let name = verb.name();
+    if load.preload > 0 {
+        preload(load).await?;
+    }
     match verb {
+        Verb::Kubernetes(args) => {
+            measure(name, load, kubernetes::ControlPlane::new(args).await?).await
+        }
         Verb::Put(args) => measure(name, load, unary(put::Puts::new(args)?, load)).await,
         Verb::Range(args) => {
             let ranges = range::Ranges::new(args, Method::Range)?;
@@ -114,11 +126,7 @@ async fn measure(name: &str, args: &LoadArgs, mut load: impl Load) -> Result<Rep
     if let Some(disturbance) = &disturbance {
         disturbance.arm().await.context("failed to prepare the background activity")?;
     }
-    let first = targets.first().filter(|first| first.scheme() == tls::Scheme::Plain);
-    let probe = Probe {
-        pids: args.server_pid.clone(),
-        authority: first.map(|first| first.endpoint.authority.clone()),
-    };
+    let probe = Probe::new(&args.server_pid, &targets);
     let before = probe.before().await;
     let begun = Instant::now();
     let run = Run::new(Pacer::begin(args.limit(), args.rate)?);
@@ -155,8 +163,17 @@ fn names(endpoints: &[Endpoint]) -> String {
 
 /// Puts every key of a command line's key space once; an error is fatal.
 async fn fill(args: &PutArgs) -> Result<()> {
-    let puts = put::Puts::filling(args.keys.space()?, args.values());
-    let (total, args) = (puts.len(), &args.load);
+    put_all(put::Puts::filling(args.keys.space()?, args.values()), &args.load).await
+}
+
+/// Writes the keys of `--preload`.
+async fn preload(args: &LoadArgs) -> Result<()> {
+    let space = KeySpace::new(PRELOAD_PREFIX, PRELOAD_KEY_BYTES, args.preload)?;
+    put_all(put::Puts::filling(space, Values::new(PRELOAD_VALUE_BYTES, args.seed)), args).await
+}
+
+async fn put_all(puts: put::Puts, args: &LoadArgs) -> Result<()> {
+    let total = puts.len();
     let targets = target::open(&args.endpoints, &args.security).await?;
     let filling =
         Filling { targets: &targets, connections: args.connections, stall: args.stall_timeout };

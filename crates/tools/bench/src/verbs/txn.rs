@@ -12,7 +12,7 @@ use crate::{
 };
 use anyhow::{Result, ensure};
 use api::etcdserverpb::{
-    Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
     compare::{CompareResult, CompareTarget, TargetUnion},
     request_op::Request,
     response_op::Response,
@@ -22,11 +22,34 @@ use prost::Message as _;
 use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
 
 fn put(key: Bytes, value: Bytes) -> RequestOp {
-    let put = PutRequest { key, value, ..PutRequest::default() };
+    put_with_lease(key, value, 0)
+}
+
+/// Returns a put; lease 0 is none.
+pub(super) fn put_with_lease(key: Bytes, value: Bytes, lease: i64) -> RequestOp {
+    let put = PutRequest { key, value, lease, ..PutRequest::default() };
     RequestOp { request: Some(Request::RequestPut(put)) }
 }
 
-fn range(key: Bytes, range_end: Bytes) -> RequestOp {
+/// Returns a deletion; an empty end stands for one key.
+pub(super) fn delete(key: Bytes, range_end: Bytes) -> RequestOp {
+    let delete = DeleteRangeRequest { key, range_end, prev_kv: false };
+    RequestOp { request: Some(Request::RequestDeleteRange(delete)) }
+}
+
+/// Returns the comparison of a key's `mod_revision` with `revision`, which is 0 for an absent key.
+pub(super) fn unchanged(key: Bytes, revision: i64) -> Compare {
+    Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Mod.into(),
+        key,
+        target_union: Some(TargetUnion::ModRevision(revision)),
+        ..Compare::default()
+    }
+}
+
+/// Returns a read; an empty end stands for one key.
+pub(super) fn range(key: Bytes, range_end: Bytes) -> RequestOp {
     let range = RangeRequest { key, range_end, ..RangeRequest::default() };
     RequestOp { request: Some(Request::RequestRange(range)) }
 }
@@ -104,15 +127,8 @@ impl Requests for Updates {
     fn next(&mut self, message: &mut BytesMut) -> Call {
         let ticket = self.picker.pick();
         let key = self.space.key(ticket);
-        let compare = Compare {
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Mod.into(),
-            key: key.clone(),
-            target_union: Some(TargetUnion::ModRevision(self.seen[ticket as usize])),
-            ..Compare::default()
-        };
         let txn = TxnRequest {
-            compare: vec![compare],
+            compare: vec![unchanged(key.clone(), self.seen[ticket as usize])],
             success: vec![put(key.clone(), self.values.next())],
             failure: vec![range(key, Bytes::new())],
         };

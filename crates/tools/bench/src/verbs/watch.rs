@@ -111,7 +111,9 @@ impl Load for WatchLoad {
                 .context("failed to open a watch stream")?;
             for watcher in (index..self.watchers).step_by(self.streams) {
                 let number = if self.spread == Spread::OneKey { 0 } else { watcher as u64 };
-                let created = watch(&mut sender, &mut receiver, self.space.key(number));
+                let key = self.space.key(number);
+                let create = WatchCreateRequest { key, ..WatchCreateRequest::default() };
+                let created = watch(&mut sender, &mut receiver, create);
                 timeout(stall, created).await.context("timed out creating a watcher")??;
             }
             let deliveries = Rc::clone(&self.deliveries);
@@ -138,8 +140,11 @@ impl Load for WatchLoad {
 }
 
 /// Creates one watcher and waits until the server says it is there.
-async fn watch(sender: &mut Sender, receiver: &mut Receiver, key: Bytes) -> Result<()> {
-    let create = WatchCreateRequest { key, ..WatchCreateRequest::default() };
+pub(super) async fn watch(
+    sender: &mut Sender,
+    receiver: &mut Receiver,
+    create: WatchCreateRequest,
+) -> Result<()> {
     let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     let mut framed = BytesMut::new();
     frame::encode(&request, &mut framed);

@@ -1,0 +1,205 @@
+//! The headline of the performance page: the `kubernetes` workload at each of its rates.
+
+use super::{
+    cells::{cell, number},
+    svg::{Axis, Chart, Line, Mark},
+};
+use crate::{
+    compare::{run::Comparison, table::Row},
+    report::{KUBERNETES, reached},
+};
+use std::fmt::Write as _;
+
+/// The charts, by their latency series, with their titles.
+const CHARTS: [(&str, &str); 3] = [
+    ("write", "Latency of writes"),
+    ("read", "Latency of linearizable reads"),
+    ("watch", "Latency from a write to its watch events"),
+];
+/// The rows of the table: the label, the figure, and the factor to the label's unit.
+const ROWS: [(&str, &str, f64); 12] = [
+    ("Requests/s reached", "ops/s", 1.0),
+    ("CPU per request, all members, ms", "server CPU, ms/1000 ops", 1e-3),
+    ("Context switches per write, leader", "leader switches/write", 1.0),
+    ("Context switches per write, follower", "follower switches/write", 1.0),
+    ("Written to the device per request, kB", "on the disk by all, B/op", 1e-3),
+    ("Private memory, all members, MiB", "private memory, MiB", 1.0),
+    ("Write p50, ms", "write p50, us", 1e-3),
+    ("Write p99, ms", "write p99, us", 1e-3),
+    ("Read p50, ms", "read p50, us", 1e-3),
+    ("Read p99, ms", "read p99, us", 1e-3),
+    ("Watch delivery p50, ms", "watch p50, us", 1e-3),
+    ("Watch delivery p99, ms", "watch p99, us", 1e-3),
+];
+
+/// The workload at one rate.
+pub(super) struct Step<'a> {
+    pub(super) workload: &'a str,
+    rate: f64,
+    comparison: &'a Comparison,
+}
+
+impl Step<'_> {
+    fn row(&self, figure: &str) -> Option<&Row> {
+        self.comparison.row(self.workload, figure)
+    }
+
+    fn median(&self, figure: &str, server: &str) -> Option<f64> {
+        let at = self.comparison.servers.iter().position(|name| name == server)?;
+        Some(self.row(figure)?.cells.get(at)?.as_ref()?.median)
+    }
+}
+
+/// Returns the workloads that ran the verb `kubernetes`, in the order of their rates.
+pub(super) fn steps(comparisons: &[Comparison]) -> Vec<Step<'_>> {
+    let mut steps = Vec::new();
+    for comparison in comparisons {
+        for run in &comparison.runs {
+            let report = run.report.as_ref().filter(|report| report.verb == KUBERNETES);
+            if let Some(rate) = report.and_then(|report| report.rate) {
+                steps.push(Step { workload: &run.workload, rate, comparison });
+            }
+        }
+    }
+    steps.sort_by(|a, b| a.rate.total_cmp(&b.rate));
+    steps.dedup_by(|a, b| a.rate == b.rate);
+    steps
+}
+
+/// Returns the section with the table, and with links to the charts named `STEM-SERIES.svg`.
+pub(super) fn section(steps: &[Step], stem: &str) -> String {
+    let Some(first) = steps.first() else { return String::new() };
+    let rates: Vec<_> = steps.iter().map(|step| rate(step.rate)).collect();
+    let mut out = format!(
+        "\n## Kubernetes workload\n\nEach cell shows {} (ratio).\n\n\
+         | Requests/s offered | {} |\n|---|{}\n",
+        first.comparison.servers.join(" / "),
+        rates.join(" | "),
+        "---|".repeat(steps.len()),
+    );
+    for (label, figure, factor) in ROWS {
+        let cells: Vec<_> = steps.iter().map(|step| cell(step.row(figure), factor)).collect();
+        let _ = writeln!(out, "| {label} | {} |", cells.join(" | "));
+    }
+    for step in steps {
+        for server in &step.comparison.servers {
+            if step.median("ops/s", server).is_some_and(|ops| !reached(ops, step.rate)) {
+                let _ = writeln!(
+                    out,
+                    "\n{server} did not reach {} requests/s, so its latencies at that rate grow \
+                     with the length of the run.",
+                    rate(step.rate)
+                );
+            }
+        }
+    }
+    for (series, title) in CHARTS {
+        let _ = writeln!(out, "\n![{title}, by request rate]({stem}-{series}.svg)");
+    }
+    out
+}
+
+fn rate(rate: f64) -> String {
+    number(rate).trim_end_matches(".0").to_owned()
+}
+
+/// Returns each series with its chart of latency against load.
+pub(super) fn charts(steps: &[Step]) -> Vec<(&'static str, Chart)> {
+    let Some(first) = steps.first() else { return Vec::new() };
+    let chart = |(series, title): (&'static str, &str)| {
+        let (mut lines, mut marks) = (Vec::new(), Vec::new());
+        for server in &first.comparison.servers {
+            for quantile in ["p50", "p99"] {
+                let mut points = Vec::new();
+                for step in steps {
+                    let figure = format!("{series} {quantile}, us");
+                    let Some(us) = step.median(&figure, server) else { continue };
+                    let filled =
+                        step.median("ops/s", server).is_some_and(|o| reached(o, step.rate));
+                    points.push((step.rate, us / 1e3));
+                    marks.push(Mark { line: lines.len(), at: (step.rate, us / 1e3), filled });
+                }
+                lines.push(Line { name: format!("{server} {quantile}"), points });
+            }
+        }
+        let label = "requests per second offered (hollow points: the rate was not reached)".into();
+        let chart = Chart {
+            title: format!("{title}, under the Kubernetes workload"),
+            x: Axis { label, logarithmic: true },
+            y: Axis { label: "milliseconds".into(), logarithmic: true },
+            lines,
+            lines_per_server: 2,
+            marks,
+        };
+        (series, chart)
+    };
+    CHARTS.into_iter().map(chart).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        compare::{run::RunResult, table},
+        load::record::Recorder,
+        report::{Report, figures::Figures},
+    };
+    use std::time::{Duration, Instant};
+
+    fn run(server: &str, rate: f64, ops_per_second: f64, write_ms: u64) -> RunResult {
+        let mut recorder = Recorder::new(Instant::now());
+        recorder.beside("write", Duration::from_millis(write_ms));
+        let mut report = Report {
+            verb: KUBERNETES.into(),
+            endpoint: String::new(),
+            clients: 1,
+            connections: 1,
+            rate: Some(rate),
+            outcome: recorder.outcome(),
+            costs: Default::default(),
+        };
+        report.outcome.ops_per_second = ops_per_second;
+        let figures = Figures::of_report(&report);
+        RunResult {
+            figures,
+            report: Some(report),
+            ..RunResult::new(&format!("k{rate}"), server, 0)
+        }
+    }
+
+    #[test]
+    fn rates_are_in_order_and_one_that_was_not_reached_is_marked() {
+        let servers = vec!["a".to_owned(), "b".to_owned()];
+        let runs = vec![
+            run("a", 5000.0, 4990.0, 4),
+            run("b", 5000.0, 2000.0, 40),
+            run("a", 50.0, 50.0, 2),
+            run("b", 50.0, 50.0, 4),
+        ];
+        let comparisons = [Comparison {
+            medians: table::medians(&servers, &runs),
+            servers,
+            cores: 1,
+            machine: String::new(),
+            versions: Vec::new(),
+            rounds: 1,
+            seconds: 1.0,
+            runs,
+        }];
+        let steps = steps(&comparisons);
+        let text = section(&steps, "page");
+        assert!(text.contains("| Requests/s offered | 50 | 5,000 |"), "{text}");
+        assert!(
+            text.contains("| Write p50, ms | 2.0 / 4.0 (0.50x) | 4.0 / 40.0 (0.10x) |"),
+            "{text}"
+        );
+        assert!(
+            text.contains("\nb did not reach 5,000") && !text.contains("\na did not"),
+            "{text}"
+        );
+        let (series, chart) = charts(&steps).remove(0);
+        assert!(text.contains(&format!("(page-{series}.svg)")), "{text}");
+        let hollow = chart.marks.iter().filter(|mark| !mark.filled).map(|mark| mark.line);
+        assert_eq!(hollow.collect::<Vec<_>>(), [2, 3]);
+    }
+}

@@ -1,0 +1,285 @@
+//! `kubernetes`: the requests, watchers and compactions of one API server for each member.
+//!
+//! Invariant: the first failure stops the workload and is reported, even if it happened during the
+//! warm-up. A run that has no failure has received every event on every member.
+
+mod deliveries;
+mod mix;
+
+use crate::{
+    args::kubernetes::KubernetesArgs,
+    grpc::{
+        channel::{Channel, Keep},
+        frame::framed,
+        method::Method,
+        status::Failure,
+        stream::{self, Receiver, Sender},
+        target::{self, Target},
+    },
+    load::{
+        fleet::Fleet,
+        run::{Load, Run},
+    },
+    verbs::{txn, watch},
+};
+use anyhow::{Context as _, Result, ensure};
+use api::etcdserverpb::{
+    CompactionRequest, TxnRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest,
+    watch_request::RequestUnion,
+};
+use deliveries::Deliveries;
+use mix::{Action, Mix, Request};
+use std::{
+    cell::{Cell, RefCell},
+    rc::Rc,
+    time::{Duration, Instant},
+};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+
+/// Watchers on each member. Those that [`mix::watched`] does not name receive no events.
+const WATCHERS: usize = 55;
+/// How often the last client checks whether all events have arrived.
+const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The workload.
+pub(crate) struct ControlPlane {
+    args: KubernetesArgs,
+    targets: Vec<Target>,
+    state: Rc<RefCell<State>>,
+    /// The watchers and the compactor, which run until the workload is dropped.
+    background: JoinSet<()>,
+}
+
+/// What all tasks share.
+struct State {
+    mix: Mix,
+    deliveries: Deliveries,
+    /// The sending sides of the watch streams, and the number of progress requests so far.
+    streams: Vec<Sender>,
+    progress_requests: usize,
+    run: Option<Rc<Run>>,
+    failure: Option<Failure>,
+}
+
+impl State {
+    fn fail(&mut self, failure: Failure) {
+        self.failure.get_or_insert(failure);
+    }
+
+    fn record(&self, series: &'static str, latencies: impl IntoIterator<Item = Duration>) {
+        if let Some(run) = &self.run {
+            let mut recorder = run.recorder.borrow_mut();
+            latencies.into_iter().for_each(|latency| recorder.beside(series, latency));
+        }
+    }
+
+    /// Returns the next call. Progress requests, which may have no response, are sent in passing.
+    fn next_request(&mut self) -> Result<Request, Failure> {
+        loop {
+            let action = self.mix.draw();
+            if let Some(request) = self.mix.request(action) {
+                return Ok(request);
+            }
+            let progress = RequestUnion::ProgressRequest(WatchProgressRequest::default());
+            let stream = self.progress_requests % self.streams.len();
+            self.progress_requests += 1;
+            self.streams[stream].send(framed(&WatchRequest { request_union: Some(progress) }))?;
+        }
+    }
+}
+
+impl ControlPlane {
+    /// Returns the workload of a command line.
+    pub(crate) async fn new(args: &KubernetesArgs) -> Result<Self> {
+        ensure!(args.initial_pods > 0, "--initial-pods must be greater than zero");
+        let targets = target::open(&args.load.endpoints, &args.load.security).await?;
+        let state = State {
+            mix: Mix::new(args.load.seed),
+            deliveries: Deliveries::new(targets.len()),
+            streams: Vec::new(),
+            progress_requests: 0,
+            run: None,
+            failure: None,
+        };
+        let state = Rc::new(RefCell::new(state));
+        Ok(Self { args: args.clone(), targets, state, background: JoinSet::new() })
+    }
+
+    /// Deletes the keys of an earlier run, and creates the objects and the first lease.
+    async fn fill(&self, mut channel: Channel, stall: Duration) -> Result<()> {
+        let (key, end) = mix::bounds("");
+        let clear = TxnRequest { success: vec![txn::delete(key, end)], ..TxnRequest::default() };
+        timeout(stall, channel.unary(Method::Txn, framed(&clear), Keep::Nothing)).await??;
+        let grant = self.state.borrow_mut().mix.request(Action::Grant);
+        let creates = Mix::initial(self.args.initial_pods)
+            .map(|(resource, count)| self.state.borrow_mut().mix.create(resource, count));
+        for request in grant.into_iter().chain(creates) {
+            let call = channel.unary(request.method, request.message.clone(), Keep::Message);
+            let response = timeout(stall, call).await??;
+            self.state.borrow_mut().mix.responded(&request, response.message)?;
+        }
+        Ok(())
+    }
+
+    /// Starts a watcher on a connection of its own.
+    async fn watch(&mut self, target: &Target, directory: &str) -> Result<()> {
+        let mut channel = Channel::connect(target).await?;
+        let (mut sender, mut receiver) = stream::open(&mut channel, Method::Watch).await?;
+        let (key, range_end) = mix::bounds(directory);
+        let create = WatchCreateRequest {
+            key,
+            range_end,
+            // A member that is behind must not send the initial objects.
+            start_revision: self.state.borrow().mix.revision() + 1,
+            progress_notify: true,
+            prev_kv: true,
+            ..WatchCreateRequest::default()
+        };
+        watch::watch(&mut sender, &mut receiver, create).await?;
+        self.state.borrow_mut().streams.push(sender);
+        let state = Rc::clone(&self.state);
+        self.background.spawn_local(async move {
+            let _connection = channel;
+            let failure = receive(receiver, &state).await;
+            state.borrow_mut().fail(failure);
+        });
+        Ok(())
+    }
+}
+
+impl Load for ControlPlane {
+    async fn prepare(&mut self, fleet: &Fleet, stall: Duration) -> Result<()> {
+        self.fill(fleet.channel(0), stall).await.context("failed to create the initial objects")?;
+        for target in self.targets.clone() {
+            let unused = (0..).map(|number| format!("unused-{number}"));
+            for directory in mix::watched().map(str::to_owned).chain(unused).take(WATCHERS) {
+                timeout(stall, self.watch(&target, &directory))
+                    .await
+                    .context("timed out creating a watcher")??;
+            }
+        }
+        let (state, interval) = (Rc::clone(&self.state), self.args.compact_interval);
+        if !interval.is_zero() {
+            let channel = fleet.channel(0);
+            self.background.spawn_local(async move {
+                let failure = compact(channel, interval, &state).await;
+                state.borrow_mut().fail(failure);
+            });
+        }
+        Ok(())
+    }
+
+    fn spawn(&mut self, fleet: &Fleet, run: &Rc<Run>, clients: &mut JoinSet<()>) {
+        self.state.borrow_mut().run = Some(Rc::clone(run));
+        let running = Rc::new(Cell::new(self.args.load.clients));
+        // Missing events must be reported as such, before the run counts as stalled.
+        let patience = self.args.load.stall() / 2;
+        for index in 0..self.args.load.clients {
+            let (state, run) = (Rc::clone(&self.state), Rc::clone(run));
+            let (channel, running) = (fleet.channel(index), Rc::clone(&running));
+            clients.spawn_local(async move {
+                if let Err(failure) = client(channel, &run, &state).await {
+                    state.borrow_mut().fail(failure);
+                }
+                running.set(running.get() - 1);
+                if running.get() == 0
+                    && let Err(failure) = drain(&state, patience).await
+                {
+                    run.failed(failure);
+                }
+            });
+        }
+    }
+}
+
+/// Sends requests until the run is over or anything has failed.
+async fn client(mut channel: Channel, run: &Run, state: &RefCell<State>) -> Result<(), Failure> {
+    while let Some(start) = run.pacer.next_start().await {
+        if state.borrow().failure.is_some() {
+            break;
+        }
+        let request = state.borrow_mut().next_request()?;
+        let response =
+            channel.unary(request.method, request.message.clone(), Keep::Message).await?;
+        let mut state = state.borrow_mut();
+        if let Some(revision) = state.mix.responded(&request, response.message)? {
+            let latencies = state.deliveries.written(revision, start);
+            state.record("watch", latencies);
+        }
+        if let Some(series) = request.action.series() {
+            state.record(series, [start.elapsed()]);
+        }
+        run.done(start, response.bytes);
+    }
+    Ok(())
+}
+
+/// Waits for the outstanding events, and returns the first failure of the workload.
+async fn drain(state: &RefCell<State>, patience: Duration) -> Result<(), Failure> {
+    let begun = Instant::now();
+    loop {
+        if let Some(failure) = &state.borrow().failure {
+            return Err(failure.clone());
+        }
+        let missing = state.borrow().deliveries.missing();
+        if missing == 0 {
+            return Ok(());
+        }
+        if begun.elapsed() >= patience {
+            let text = format!("{missing} watch events did not arrive within {patience:?}");
+            state.borrow_mut().fail(Failure::Transport(text));
+        }
+        sleep(DRAIN_INTERVAL).await;
+    }
+}
+
+/// Receives the events of one watcher until it fails.
+async fn receive(mut receiver: Receiver, state: &RefCell<State>) -> Failure {
+    let mut last = 0;
+    loop {
+        let message = match receiver.next().await {
+            Ok(Some(message)) => message,
+            Ok(None) => return Failure::Transport("the watch stream was closed".into()),
+            Err(failure) => return failure,
+        };
+        let now = Instant::now();
+        let revisions = match deliveries::revisions(message, &mut last) {
+            Ok(revisions) => revisions,
+            Err(failure) => return failure,
+        };
+        let mut state = state.borrow_mut();
+        for revision in revisions {
+            let latencies = state.deliveries.arrived(revision, now);
+            state.record("watch", latencies);
+        }
+    }
+}
+
+/// Compacts to the revision of one interval ago, as the API server does, until that fails. The
+/// interval is far shorter than a real one, so the revisions that a watcher still needs are kept.
+async fn compact(mut channel: Channel, interval: Duration, state: &RefCell<State>) -> Failure {
+    let mut compacted = 0;
+    loop {
+        let earlier = state.borrow().mix.revision();
+        sleep(interval).await;
+        let oldest = state.borrow().deliveries.oldest();
+        let revision = oldest.map_or(earlier, |oldest| earlier.min(oldest - 1));
+        if revision <= compacted {
+            continue;
+        }
+        let request = framed(&CompactionRequest { revision, physical: false });
+        if let Err(failure) = channel.unary(Method::Compact, request, Keep::Nothing).await {
+            return failure;
+        }
+        compacted = revision;
+        if let Some(run) = &state.borrow().run {
+            run.recorder.borrow_mut().count("compactions", 1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
