@@ -20,7 +20,7 @@ use std::sync::{
 };
 
 use api::ids::LeaseId;
-use backend::Backend;
+use backend::{Backend, schema::revision::RowBuilder};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
@@ -58,7 +58,7 @@ pub struct Store {
     /// Those of the newest compactions, by revision.
     hashes: Mutex<Vec<HashKv>>,
     /// Held while something is written: there is one writer.
-    writer: Mutex<()>,
+    writer: Mutex<RowBuilder>,
     generations: replace::Generations,
     pins: pins::Pins,
     origin: Origin,

@@ -73,7 +73,7 @@ impl Store {
             compaction: compact::State::resume(unfinished_compaction),
             hash_compactions: true.into(),
             hashes: Mutex::default(),
-            writer: Mutex::new(()),
+            writer: Mutex::default(),
             pins: Default::default(),
             generations: Default::default(),
             origin,

@@ -11,8 +11,8 @@ use api::{
 use backend::{
     Op,
     schema::{
-        key::{self, RevisionKey},
-        revision::{self, Record},
+        key::RevisionKey,
+        revision::{Record, RowBuilder},
     },
 };
 use bytes::Bytes;
@@ -31,7 +31,7 @@ impl Store {
     pub fn write<'a>(&'a self, ops: &'a mut Vec<Op>) -> WriteTxn<'a> {
         let writer = self.writer.try_lock().expect("the store has one writer at a time");
         let main = self.revision() + 1;
-        WriteTxn { store: self, ops, main, events: Vec::new(), _writer: writer }
+        WriteTxn { store: self, ops, main, events: Vec::new(), writer }
     }
 }
 
@@ -43,7 +43,7 @@ pub struct WriteTxn<'a> {
     /// The main revision of its changes.
     main: i64,
     events: Vec<Event>,
-    _writer: MutexGuard<'a, ()>,
+    writer: MutexGuard<'a, RowBuilder>,
 }
 
 /// A key that a range deletion removed.
@@ -149,9 +149,7 @@ impl WriteTxn<'_> {
             version: version.version,
             lease: lease.0,
         };
-        let stored = RevisionKey::new(revision, false).to_bytes();
-        self.ops.push(key::put(&stored, kv.0.clone()));
-        self.ops.push(revision::put(&stored, &record));
+        self.ops.extend(self.writer.rows(RevisionKey::new(revision, false), kv.0.clone(), &record));
         self.events.push(Event {
             kind: EventKind::Put,
             // The key shares the buffer of `kv`, so that the event does not keep the request alive.
@@ -203,11 +201,9 @@ impl WriteTxn<'_> {
     fn delete(&mut self, key: &[u8]) -> Option<KeyMeta> {
         let revision = self.next_revision();
         let before = self.store.index.write().delete(key, revision)?;
-        let stored = RevisionKey::new(revision, true).to_bytes();
         let tombstone = Parts { key, ..Parts::default() }.encode();
         let record = Record { key, create_revision: 0, version: 0, lease: 0 };
-        self.ops.push(key::put(&stored, tombstone.0));
-        self.ops.push(revision::put(&stored, &record));
+        self.ops.extend(self.writer.rows(RevisionKey::new(revision, true), tombstone.0, &record));
         let kv = Parts { key, mod_revision: revision.main, ..Parts::default() }.encode();
         let prev = self.replaced(key, revision, before);
         self.events.push(Event {

@@ -5,10 +5,16 @@
 //! `create_revision`, `version`, `lease`, then the user key to the end. Of a delete the three
 //! numbers are 0.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use prost::encoding::{decode_varint, encode_varint};
 
+use super::key::{self, RevisionKey};
 use crate::{Bucket, Op};
+
+/// The most bytes that the three numbers of a record take.
+const NUMBERS_BYTES_MAX: usize = 30;
+/// The size of a buffer that the rows of consecutive revisions share.
+const SHARED_BYTES: usize = 8 << 10;
 
 /// The index's view of one revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,12 +32,41 @@ pub struct Record<'a> {
 impl Record<'_> {
     /// The stored form.
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(24 + self.key.len());
-        encode_varint(self.create_revision as u64, &mut out);
-        encode_varint(self.version as u64, &mut out);
-        encode_varint(self.lease as u64, &mut out);
-        out.extend_from_slice(self.key);
-        out.into()
+        [self.numbers(&mut [0; NUMBERS_BYTES_MAX]), self.key].concat().into()
+    }
+
+    /// Encodes the part that precedes the key.
+    fn numbers<'b>(&self, buffer: &'b mut [u8; NUMBERS_BYTES_MAX]) -> &'b [u8] {
+        let mut unused = &mut buffer[..];
+        for number in [self.create_revision, self.version, self.lease] {
+            encode_varint(number as u64, &mut unused);
+        }
+        let length = NUMBERS_BYTES_MAX - unused.len();
+        &buffer[..length]
+    }
+}
+
+/// Builds the two rows of each new revision. Their revision keys and records share buffers, so that a
+/// write allocates nothing for them. Rows are dropped in order once they are committed, so none keeps
+/// a buffer alive for long.
+#[derive(Debug, Default)]
+pub struct RowBuilder(BytesMut);
+
+impl RowBuilder {
+    /// Returns the operations that store the encoded key-value `kv` and its record at `revision`.
+    pub fn rows(&mut self, revision: RevisionKey, kv: Bytes, record: &Record<'_>) -> [Op; 2] {
+        let mut numbers = [0; NUMBERS_BYTES_MAX];
+        let parts = [&revision[..], record.numbers(&mut numbers), record.key];
+        let length: usize = parts.iter().map(|part| part.len()).sum();
+        if self.0.capacity() < length {
+            self.0 = BytesMut::with_capacity(length.max(SHARED_BYTES));
+        }
+        for part in parts {
+            self.0.extend_from_slice(part);
+        }
+        let mut value = self.0.split().freeze();
+        let key = value.split_to(revision.len());
+        [key::put(&key, kv), Op::Put { bucket: Bucket::Revision, key, value }]
     }
 }
 
@@ -60,6 +95,20 @@ mod tests {
         for bytes in bytes {
             assert_eq!(decode(bytes), None);
         }
+    }
+
+    #[test]
+    fn rows_in_shared_buffers_equal_those_built_separately() {
+        let (mut builder, mut shared, mut separate) = (RowBuilder::default(), vec![], vec![]);
+        for (main, bytes) in (1..).zip([0, 5, 3000, 3000, 3000, 3 * SHARED_BYTES, 1]) {
+            let key = vec![main as u8; bytes];
+            let record = Record { key: &key, create_revision: -1, version: -main, lease: i64::MIN };
+            let revision = RevisionKey::new(api::ids::Revision { main, sub: 7 }, main % 2 == 0);
+            shared.extend(builder.rows(revision, "kv".into(), &record));
+            let stored = revision.to_bytes();
+            separate.extend([key::put(&stored, "kv".into()), put(&stored, &record)]);
+        }
+        assert_eq!(shared, separate);
     }
 
     proptest! {
