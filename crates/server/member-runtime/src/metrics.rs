@@ -338,7 +338,7 @@ impl Metrics {
         let (mut count, mut bytes) = (0, 0);
         for put in puts {
             count += 1;
-            bytes += put.kv.decode().map_or(0, |kv| kv.key.len() + kv.value.len());
+            bytes += mvcc::key_and_value_bytes(&put.kv);
         }
         self.store.put_bytes.add(bytes as i64);
         if request == RequestKind::Txn {

@@ -74,6 +74,20 @@ pub(crate) fn key(raw: &RawKeyValue) -> Option<Bytes> {
     (len <= rest.len()).then(|| raw.0.slice(start..start + len))
 }
 
+/// Returns the length of the key and the value together, without decoding the message.
+pub fn key_and_value_bytes(raw: &RawKeyValue) -> usize {
+    let (mut rest, mut total) = (&raw.0[..], 0);
+    // Each field is a tag of one byte and a number, which is a length for the key and the value.
+    while let Some(tag) = rest.split_off_first()
+        && let Ok(number) = decode_varint(&mut rest)
+    {
+        if *tag & 7 == WireType::LengthDelimited as u8 {
+            total += rest.split_off(..number as usize).map_or(0, <[u8]>::len);
+        }
+    }
+    total
+}
+
 /// The key of a key-value that was encoded here: cheaper, for its place is known.
 pub(crate) fn key_of_encoded(raw: &RawKeyValue, key_len: usize) -> Bytes {
     if key_len == 0 {
@@ -114,6 +128,7 @@ mod tests {
                 assert_eq!(raw, message.to_raw());
                 assert_eq!(super::key(&raw).unwrap(), key);
                 assert_eq!(key_of_encoded(&raw, key.len()), key);
+                assert_eq!(key_and_value_bytes(&raw), key.len() + value.len());
             }
         }
         let odd = RawKeyValue(Bytes::from_static(b"\x10\x05\x0a\x01k"));
