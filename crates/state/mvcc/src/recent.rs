@@ -1,17 +1,29 @@
-//! The ring of recent revisions: what the backend does not have yet, and some of what it has, for
-//! watchers that are a little behind and for reads of what was just written.
+//! The ring of recent revisions. It holds those that the backend does not have yet, and caches older
+//! ones for watchers that are a little behind and for reads of what was just written.
+//!
+//! A cache is useless to a member that mostly writes. Whenever as much has been written as the limits
+//! allow, the ring therefore compares the reads of that period with its writes. If reads were rare, it
+//! keeps only a part of its limits during the next period.
 //!
 //! Invariants:
-//! - Main revisions in it are consecutive and end with the current one.
-//! - Nothing leaves it before the backend has it; beyond that, it holds to its limits.
+//! - Its main revisions are consecutive and end with the current one.
+//! - Nothing leaves it before the backend has it. After a commit, nothing else exceeds the limits.
 
-use std::collections::VecDeque;
+use std::{
+    collections::VecDeque,
+    sync::atomic::{AtomicUsize, Ordering},
+};
 
 use api::{
     event::{Changes, EventKind},
     ids::Revision,
     kv::RawKeyValue,
 };
+
+/// Reads are rare if there is less than one for this many revisions.
+const REVISIONS_PER_READ: usize = 8;
+/// The limits are divided by this while reads are rare.
+const SHRINKAGE: usize = 16;
 
 /// How much of what the backend has stays in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,24 +36,42 @@ pub struct RecentLimits {
 
 impl Default for RecentLimits {
     fn default() -> RecentLimits {
-        // One commit of the largest size. With twice as much a busy member takes more memory than etcd.
         RecentLimits { bytes: 16 << 20, revisions: 10_000 }
     }
 }
 
 /// See the module.
 pub(crate) struct Recent {
-    transactions: VecDeque<Changes>,
+    /// The transactions, each with its [`cost`].
+    transactions: VecDeque<(Changes, usize)>,
     bytes: usize,
     limits: RecentLimits,
+    period: Period,
+    /// Whether reads were rare in the previous period.
+    is_rarely_read: bool,
     /// The backend holds everything up to this main revision.
     committed: i64,
+}
+
+/// The writes and reads since the ring last chose its size.
+#[derive(Default)]
+struct Period {
+    revisions: usize,
+    bytes: usize,
+    reads: AtomicUsize,
 }
 
 impl Recent {
     /// An empty ring over a backend that holds everything up to `committed`.
     pub(crate) fn new(committed: i64, limits: RecentLimits) -> Recent {
-        Recent { transactions: VecDeque::new(), bytes: 0, limits, committed }
+        Recent {
+            transactions: VecDeque::new(),
+            bytes: 0,
+            limits,
+            period: Period::default(),
+            is_rarely_read: false,
+            committed,
+        }
     }
 
     /// How much stays in memory.
@@ -51,31 +81,44 @@ impl Recent {
 
     /// Adds the newest revision.
     pub(crate) fn push(&mut self, changes: Changes) {
-        if let Some(last) = self.transactions.back() {
+        if let Some((last, _)) = self.transactions.back() {
             assert_eq!(changes.revision, last.revision + 1, "recent revisions are consecutive");
         }
-        self.bytes += cost(&changes);
-        self.transactions.push_back(changes);
-        // Not only at commits: the ring would hold its limit and all that waits for the next one.
-        self.trim();
-    }
-
-    /// Notes what the backend has, and lets go of what is beyond the limits.
-    pub(crate) fn committed(&mut self, revision: i64) {
-        self.committed = self.committed.max(revision);
-        self.trim();
-    }
-
-    fn trim(&mut self) {
-        while self.bytes > self.limits.bytes || self.transactions.len() > self.limits.revisions {
-            match self.transactions.front() {
-                Some(oldest) if oldest.revision <= self.committed => {
-                    self.bytes -= cost(oldest);
-                    self.transactions.pop_front();
-                }
-                _ => break,
-            }
+        let bytes = cost(&changes);
+        self.bytes += bytes;
+        self.transactions.push_back((changes, bytes));
+        let period = &mut self.period;
+        period.revisions += 1;
+        period.bytes += bytes;
+        if period.revisions > self.limits.revisions || period.bytes > self.limits.bytes {
+            let Period { revisions, reads, .. } = std::mem::take(period);
+            self.is_rarely_read = reads.into_inner().saturating_mul(REVISIONS_PER_READ) < revisions;
         }
+    }
+
+    /// Counts values or revisions that a reader wants, whether or not the ring has them.
+    pub(crate) fn count_reads(&self, reads: usize) {
+        // Beyond this the count decides nothing, and readers need not write to shared memory.
+        if self.period.reads.load(Ordering::Relaxed) <= self.limits.revisions {
+            self.period.reads.fetch_add(reads, Ordering::Relaxed);
+        }
+    }
+
+    /// Records that the backend has everything up to `revision`, and removes what exceeds the limits.
+    /// That is returned, so that the caller can free it without delaying the writer.
+    pub(crate) fn committed(&mut self, revision: i64) -> Vec<Changes> {
+        self.committed = self.committed.max(revision);
+        let part = if self.is_rarely_read { SHRINKAGE } else { 1 };
+        let mut removed = Vec::new();
+        while (self.bytes > self.limits.bytes / part
+            || self.transactions.len() > self.limits.revisions / part)
+            && self.first().is_some_and(|first| self.is_committed(first))
+            && let Some((oldest, bytes)) = self.transactions.pop_front()
+        {
+            self.bytes -= bytes;
+            removed.push(oldest);
+        }
+        removed
     }
 
     /// Whether the backend holds everything up to this main revision.
@@ -85,13 +128,16 @@ impl Recent {
 
     /// The oldest main revision in it.
     pub(crate) fn first(&self) -> Option<i64> {
-        self.transactions.front().map(|changes| changes.revision)
+        self.transactions.front().map(|(changes, _)| changes.revision)
     }
 
     /// The transactions from main revision `from` on.
     pub(crate) fn since(&self, from: i64) -> impl Iterator<Item = &Changes> {
         let skip = self.first().map_or(0, |first| from.saturating_sub(first).max(0));
-        self.transactions.iter().skip(usize::try_from(skip).unwrap_or(usize::MAX))
+        self.transactions
+            .iter()
+            .skip(usize::try_from(skip).unwrap_or(usize::MAX))
+            .map(|(changes, _)| changes)
     }
 
     /// The transactions that the backend may lack. Sharing them is cheap.
@@ -102,7 +148,7 @@ impl Recent {
     /// The value of a put; `None` when the revision is not in the ring.
     pub(crate) fn value(&self, revision: Revision) -> Option<RawKeyValue> {
         let at = usize::try_from(revision.main.checked_sub(self.first()?)?).ok()?;
-        let event = self.transactions.get(at)?.events.get(usize::try_from(revision.sub).ok()?)?;
+        let event = self.transactions.get(at)?.0.events.get(usize::try_from(revision.sub).ok()?)?;
         (event.kind == EventKind::Put).then(|| event.kv.clone())
     }
 
@@ -141,6 +187,7 @@ mod tests {
         let limits = RecentLimits { bytes: 32 << 20, revisions: 35 };
         let mut recent = Recent::new(1, limits);
         for revision in 2..100 {
+            recent.count_reads(1);
             recent.push(changes(revision, 1 << 20));
         }
         assert_eq!(recent.first(), Some(2));
@@ -158,9 +205,31 @@ mod tests {
         assert_eq!(since(100), []);
         assert_eq!(since(0).len(), (100 - first) as usize);
         for revision in 100..200 {
+            recent.count_reads(1);
             recent.push(changes(revision, 1));
             recent.committed(revision - 1);
         }
         assert_eq!(recent.first(), Some(165));
+    }
+
+    #[test]
+    fn the_cache_shrinks_while_it_is_rarely_read() {
+        let mut recent = Recent::new(1, RecentLimits { bytes: usize::MAX, revisions: 160 });
+        let mut revision = 1;
+        let mut held_after = |writes: usize, reads| {
+            recent.count_reads(reads);
+            for _ in 0..writes {
+                revision += 1;
+                recent.push(changes(revision, 1));
+                recent.committed(revision);
+            }
+            recent.since(0).count()
+        };
+        assert_eq!(held_after(160, 0), 160, "everything fits");
+        assert_eq!(held_after(1, 0), 10);
+        assert_eq!(held_after(161, 19), 10);
+        assert_eq!(held_after(161, 21), 11);
+        assert_eq!(held_after(161, 21), 160);
+        assert_eq!(held_after(161, 0), 10);
     }
 }

@@ -119,6 +119,7 @@ impl Store {
                 break;
             }
         }
+        self.recent.read().count_reads(piece.transactions.len());
         self.still_readable(from)?;
         Ok(piece.transactions)
     }

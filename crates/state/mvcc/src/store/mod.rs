@@ -106,7 +106,9 @@ impl Store {
 
     /// Tells that the backend holds everything up to this main revision.
     pub fn committed(&self, revision: i64) {
-        self.recent.write().committed(revision);
+        let removed = self.recent.write().committed(revision);
+        // The lock is no longer held.
+        drop(removed);
     }
 
     /// Numbers about the store.

@@ -286,7 +286,7 @@ impl View<'_> {
         keeps: bool,
         meter: &mut Meter,
     ) -> Result<bool, Stop> {
-        let mut missing = Vec::new();
+        let (mut missing, mut uncounted) = (Vec::new(), piece.len());
         // Older revisions have left the ring for good.
         let mut oldest = i64::MIN;
         for few in piece.chunks_mut(RING_KEYS) {
@@ -296,6 +296,7 @@ impl View<'_> {
                 continue;
             }
             let recent = self.store.recent.read();
+            recent.count_reads(std::mem::take(&mut uncounted));
             oldest = recent.first().unwrap_or(i64::MAX);
             for chosen in few {
                 let revision = chosen.version.revision();
@@ -325,8 +326,11 @@ impl View<'_> {
 
     /// The key-value that was put at `revision`.
     pub(super) fn value(&self, revision: Revision) -> Result<Option<RawKeyValue>, ReadError> {
-        let in_memory =
-            self.own_value(revision).or_else(|| self.store.recent.read().value(revision));
+        let in_memory = self.own_value(revision).or_else(|| {
+            let recent = self.store.recent.read();
+            recent.count_reads(1);
+            recent.value(revision)
+        });
         if in_memory.is_some() || revision.main < 0 || revision.sub < 0 {
             return Ok(in_memory);
         }
