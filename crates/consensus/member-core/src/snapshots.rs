@@ -224,7 +224,11 @@ impl Snapshots {
         }
         self.offered = index;
         let whole = now_ms < self.whole_until_ms;
-        Some((!whole).then(|| RaftIndex(index.0.saturating_sub(self.limits.catchup))))
+        // A member that joins needs the Raft log from its first entry, or else a snapshot. Without
+        // peers, a log that has lost its beginning is therefore of no use.
+        let is_alone = self.members.0.voters.len() == 1 && self.members.0.learners.is_empty();
+        let kept = if is_alone && index.0 > self.limits.catchup { 0 } else { self.limits.catchup };
+        Some((!whole).then(|| RaftIndex(index.0.saturating_sub(kept))))
     }
 }
 

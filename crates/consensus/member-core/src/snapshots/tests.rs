@@ -74,6 +74,18 @@ fn entries_stay_in_memory_while_a_member_installs_the_store() {
 }
 
 #[test]
+fn a_member_without_peers_keeps_its_whole_log_or_nothing() {
+    let alone = ConfState { voters: vec![1], ..ConfState::default() };
+    let mut snapshots =
+        Snapshots::new(Limits { catchup: 15, ..LIMITS }, alone.clone(), RaftIndex(0));
+    snapshots.applied(RaftIndex(100));
+    assert_eq!(snapshots.trim(RaftIndex(15), 0), Some(Some(RaftIndex(0))));
+    assert_eq!(snapshots.trim(RaftIndex(30), 0), Some(Some(RaftIndex(30))));
+    snapshots.members_changed(ConfState { learners: vec![2], ..alone }, RaftIndex(31));
+    assert_eq!(snapshots.trim(RaftIndex(50), 0), Some(Some(RaftIndex(35))));
+}
+
+#[test]
 fn nothing_is_trimmed_beyond_what_is_known_to_be_applied() {
     let mut snapshots = snapshots();
     snapshots.applied(RaftIndex(19));
