@@ -5,7 +5,7 @@ use std::{borrow::Cow, ops::ControlFlow};
 use bytes::Bytes;
 use mutants::{Mutant, is_on};
 
-use crate::{Bucket, Damage, Error, KEY_BYTES_MAX, Op};
+use crate::{Bucket, Damage, Error, KEY_BYTES_MAX, Op, Stored};
 
 /// A store of buckets. Readers never wait for writers, and see one commit as a whole.
 pub trait Backend: Send + Sync {
@@ -84,6 +84,11 @@ pub fn to_bytes(value: Cow<'_, [u8]>) -> Bytes {
 pub trait ReadTx {
     /// The value of a key: as it lies in the store, or decompressed, or put together from pieces.
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error>;
+
+    /// Works like [`ReadTx::get`], but may leave a value compressed.
+    fn get_stored(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Stored<'_>>, Error> {
+        Ok(self.get(bucket, key)?.map(Stored::Plain))
+    }
 
     /// Visits keys and values in ascending order, starting at `from` (inclusive), until the visitor
     /// breaks.

@@ -29,7 +29,7 @@ mod error;
 mod freed;
 mod layout;
 mod limits;
-mod lz4;
+pub(crate) mod lz4;
 mod pages;
 mod seal;
 mod signals;

@@ -20,6 +20,7 @@ pub mod image;
 pub mod mem;
 pub mod schema;
 pub mod scrub;
+mod stored;
 mod window;
 
 pub use backend::{Backend, Defragmented, ReadTx, Size, Visit, to_bytes};
@@ -28,6 +29,7 @@ pub use damage::Damage;
 pub use db_sum::{DbSum, SUM_SUFFIX};
 pub use error::Error;
 pub use hash::hash_all;
+pub use stored::{Compressed, Stored};
 pub use window::{Flushed, Window};
 
 /// The longest key that a backend takes, which is the longest of etcd's file. Revision keys have 18

@@ -137,6 +137,9 @@ impl Reading {
         self.is_done = !read.more || page.limit == left;
         match &mut self.answer {
             Some(answer) => {
+                let before = answer.kvs.len();
+                let compressed = read.compressed.into_iter();
+                answer.compressed.extend(compressed.map(|(at, value)| (before + at, value)));
                 answer.kvs.extend(read.kvs);
                 answer.more = read.more;
             }

@@ -82,7 +82,7 @@ fn encoded<A: Outgoing>(served: Result<Response<A>, Status>, record: &mut Record
         Ok(response) => response.into_parts(),
         Err(status) => return Answer::Failure(status),
     };
-    let length = message.encoded_len();
+    let length = message.length();
     // Calls through tonic have the same limit.
     let Ok(prefixed) = i32::try_from(length) else {
         let limit = i32::MAX;

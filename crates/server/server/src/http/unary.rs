@@ -70,7 +70,7 @@ pub(super) fn method(router: &Router, head: &Parts) -> Option<Method> {
 pub(super) fn answer(router: &Router, method: Method, call: Call) -> Next {
     match method {
         Method::Range => serve(router, method, call, |kv, request| {
-            Box::pin(async move { kv.serve_range(request).await })
+            Box::pin(async move { kv.serve_range(request, true).await })
         }),
         Method::Put => serve(router, method, call, |kv, request| {
             Box::pin(async move { kv.serve_put(request).await })
@@ -166,7 +166,16 @@ async fn send(respond: &mut SendResponse<Payload>, answer: Answer) -> Result<(),
         }
         Answer::Long(mut pieces, headers, connection) => {
             let mut stream = begin(respond, headers)?;
-            while let Some(mut piece) = pieces.next() {
+            while let Some(piece) = pieces.next() {
+                let mut piece = match piece {
+                    Ok(piece) => piece,
+                    Err(error) => {
+                        // The message stays shorter than its prefix says, so no client accepts it.
+                        tracing::error!(%error, "failed to send a range response");
+                        stream.send_reset(h2::Reason::INTERNAL_ERROR);
+                        return Ok(());
+                    }
+                };
                 piece.keep(connection.hold_unsent(piece.remaining()));
                 if !has_room_in_time(&mut stream, piece.remaining(), &mut pieces).await {
                     return Ok(());

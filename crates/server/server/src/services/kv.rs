@@ -1,6 +1,7 @@
 //! The KV service. Reads use the shared key space, and writes are proposed to Raft
 //! (`docs/internals/spec/grpc.md`, section 4).
 
+mod list;
 mod range_stream;
 
 use std::{sync::Arc, time::Instant};
@@ -20,9 +21,11 @@ use apply::{
     validate,
 };
 use bytes::Bytes;
+use mvcc::RangeQuery;
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
+pub(crate) use self::list::List;
 use self::range_stream::RangeStream;
 use member_runtime::{
     auth::{Authenticator, Caller},
@@ -65,11 +68,12 @@ impl From<&Handle> for KvService {
 
 /// The methods that both tonic and the fast path (`http/unary.rs`) call.
 impl KvService {
-    /// Reads a range.
+    /// Reads a range. Its values may stay compressed only if the caller `accepts_compressed`.
     pub(crate) async fn serve_range(
         &self,
         request: Request<RangeRequest>,
-    ) -> Result<Response<RangeResponse>, Status> {
+        accepts_compressed: bool,
+    ) -> Result<Response<List>, Status> {
         let began = Instant::now();
         let (caller, request) = Caller::split(request);
         if !request.serializable && self.status.is_learner() {
@@ -82,7 +86,11 @@ impl KvService {
             call.asks(Asked::Range(request.clone()));
         });
         let span = diagnostics::trace::child("range", || diagnostics::trace::range(&request));
-        let answer = diagnostics::trace::within(span, read(self, &caller, &request, began)).await;
+        let answer = diagnostics::trace::within(
+            span,
+            read(self, &caller, &request, accepts_compressed, began),
+        )
+        .await;
         let error = answer.as_ref().err().map(|failure| failure.message());
         slow::warn_of_apply(
             self.observers.slow_apply(),
@@ -91,14 +99,14 @@ impl KvService {
             error,
             || {
                 let answer = answer.as_ref().map_or(String::new(), |answer| {
-                    let (count, bytes) = (answer.kvs.len(), answer.encoded_len());
+                    let (count, bytes) = (answer.response.kvs.len(), answer.encoded_len());
                     format!("range_response_count:{count} size:{bytes}")
                 });
                 (describe::range(&request), answer)
             },
         );
         let answer = answer?;
-        note_response(answer.count, true, answer.header);
+        note_response(answer.response.count, true, answer.response.header);
         Ok(Response::new(answer))
     }
 
@@ -213,7 +221,7 @@ impl Kv for KvService {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
-        self.serve_range(request).await
+        Ok(self.serve_range(request, false).await?.map(|list| list.response))
     }
 
     async fn range_stream(
@@ -314,14 +322,15 @@ async fn read(
     ports: &KvService,
     caller: &Caller,
     request: &RangeRequest,
+    accepts_compressed: bool,
     began: Instant,
-) -> Result<RangeResponse, Failure> {
+) -> Result<List, Failure> {
     if !request.serializable {
         ports.reader.linearizable().await?;
     }
     let who = ports.auth.permitted(caller, |permit| permit.range(request)).await?;
     let reading = Instant::now();
-    let answer = range(ports, request).await;
+    let answer = range(ports, request, accepts_compressed).await;
     let requests = &ports.observers.metrics().requests;
     requests.observe_range(answer.is_ok(), reading.elapsed());
     ports.observers.metrics().observe_request("Range", answer.is_ok(), began.elapsed());
@@ -343,14 +352,20 @@ fn sizes_of_reads(answer: &TxnResponse) -> String {
 
 /// Reads a range from the current state. If a compaction overtakes a read of the current revision, the
 /// read is repeated, so that the client sees it as having happened after the compaction.
-async fn range(ports: &KvService, request: &RangeRequest) -> Result<RangeResponse, Failure> {
-    let answer = ports.lists.range(ports.status.shared().store(), request.into()).await?;
-    Ok(RangeResponse {
+async fn range(
+    ports: &KvService,
+    request: &RangeRequest,
+    accepts_compressed: bool,
+) -> Result<List, Failure> {
+    let query = RangeQuery { accepts_compressed, ..request.into() };
+    let answer = ports.lists.range(ports.status.shared().store(), query).await?;
+    let response = RangeResponse {
         header: Some(ports.status.header(answer.revision)),
         kvs: answer.kvs,
         more: answer.more,
         count: answer.count,
-    })
+    };
+    Ok(List { response, compressed: answer.compressed })
 }
 
 async fn read_only_txn(
@@ -408,7 +423,7 @@ mod tests {
     #[test]
     fn futures_of_busy_methods_are_small() {
         for (name, bytes) in [
-            ("range", bytes_of(KvService::serve_range)),
+            ("range", bytes_of(|kv: &'static KvService, request| kv.serve_range(request, true))),
             ("put", bytes_of(KvService::serve_put)),
             ("delete", bytes_of(KvService::serve_delete_range)),
             ("txn", bytes_of(KvService::serve_txn)),

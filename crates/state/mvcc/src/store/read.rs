@@ -1,5 +1,7 @@
 //! Range reads: keys are chosen in the index, then values are fetched, and only those answered.
 
+mod fetch;
+
 use std::ops::ControlFlow;
 
 use api::{event::Event, ids::Revision, kv::RawKeyValue, range::KeyRange};
@@ -13,12 +15,8 @@ use crate::{
     raw::Parts,
 };
 
-/// Values that are taken out of the ring under one lock, which whoever writes waits for.
-const RING_KEYS: usize = 8;
 /// The work of starting a read, in visited keys.
 const START_KEYS: usize = 4;
-/// The number of values from which a trial read estimates the size of the others.
-const SAMPLE_KEYS: usize = 16;
 
 impl Store {
     /// Reads a range. Safe on any thread, beside writes and compactions.
@@ -132,7 +130,7 @@ impl View<'_> {
         match (query.keys_only, query.target) {
             (true, SortTarget::Value) => clear_values(&mut chosen)?,
             (true, _) | (false, SortTarget::Value) => {}
-            (false, _) => self.fetch(query, at, &mut chosen, meter)?,
+            (false, _) => answer.compressed = self.fetch(query, at, &mut chosen, meter)?,
         }
         answer.kvs = chosen.into_iter().map(|chosen| chosen.raw).collect();
         Ok(answer)
@@ -248,80 +246,6 @@ impl View<'_> {
             false => self.count(query, at, meter)?,
         };
         Ok((chosen, count))
-    }
-
-    /// Fills in the values of what a read at main revision `at` has chosen.
-    fn fetch(
-        &self,
-        query: &RangeQuery,
-        at: i64,
-        chosen: &mut [Chosen],
-        meter: &mut Meter,
-    ) -> Result<(), Stop> {
-        let keeps = !meter.measures() || query.target == SortTarget::Value;
-        let sampled = if meter.is_trial() { SAMPLE_KEYS.min(chosen.len()) } else { 0 };
-        let (sample, others) = chosen.split_at_mut(sampled);
-        let fetch = |chosen: &mut [Chosen], meter: &mut Meter| {
-            for piece in chosen.chunks_mut(PIECE_KEYS) {
-                if !self.fetch_piece(piece, keeps, meter)? {
-                    self.still_readable(query, at)?;
-                    let what = "a revision of the index has no value";
-                    return Err(backend::Error::Corrupt { bucket: Bucket::Key.name(), what }.into());
-                }
-            }
-            Ok::<(), Stop>(())
-        };
-        let held = meter.bytes();
-        fetch(sample, meter)?;
-        meter.expect((meter.bytes() - held) / sampled.max(1) * others.len())?;
-        fetch(others, meter)
-    }
-
-    /// Counts the values of a piece, and fills them in if `keeps` is set. Returns whether all were
-    /// found. The ring is asked first, because whatever has left it is in a read transaction that is
-    /// opened afterwards.
-    fn fetch_piece(
-        &self,
-        piece: &mut [Chosen],
-        keeps: bool,
-        meter: &mut Meter,
-    ) -> Result<bool, Stop> {
-        let (mut missing, mut uncounted) = (Vec::new(), piece.len());
-        // Older revisions have left the ring for good.
-        let mut oldest = i64::MIN;
-        for few in piece.chunks_mut(RING_KEYS) {
-            let is_gone = |chosen: &Chosen| chosen.version.main < oldest;
-            if self.own.is_empty() && few.iter().all(is_gone) {
-                missing.extend(few);
-                continue;
-            }
-            let recent = self.store.recent.read();
-            recent.count_reads(std::mem::take(&mut uncounted));
-            oldest = recent.first().unwrap_or(i64::MAX);
-            for chosen in few {
-                let revision = chosen.version.revision();
-                match self.own_value(revision).or_else(|| recent.value(revision)) {
-                    Some(raw) => {
-                        meter.add(0, raw.0.len())?;
-                        chosen.raw = raw;
-                    }
-                    None => missing.push(chosen),
-                }
-            }
-        }
-        if missing.is_empty() {
-            return Ok(true);
-        }
-        let tx = self.store.backend.read()?;
-        for chosen in missing {
-            let key = RevisionKey::new(chosen.version.revision(), false);
-            let Some(value) = tx.get(Bucket::Key, &key)? else { return Ok(false) };
-            meter.add(0, value.len())?;
-            if keeps {
-                chosen.raw = RawKeyValue(backend::to_bytes(value));
-            }
-        }
-        Ok(true)
     }
 
     /// The key-value that was put at `revision`.

@@ -6,6 +6,7 @@
 
 use std::{ffi::c_int, sync::LazyLock};
 
+use bytes::BufMut;
 use lzzzz::lz4;
 
 /// Bytes in front of a block.
@@ -53,22 +54,29 @@ impl Compressor {
 }
 
 /// The length of the value that was compressed.
-pub(super) fn length(compressed: &[u8]) -> Option<usize> {
+pub(crate) fn length(compressed: &[u8]) -> Option<usize> {
     let length = usize::try_from(i32::from_le_bytes(*compressed.first_chunk()?)).ok()?;
     (length <= compressed.len().saturating_mul(EXPANSION_MAX)).then_some(length)
 }
 
 /// Restores a value; `None` for bytes that [`Compressor::compress`] cannot have made.
 pub(super) fn decompress(compressed: &[u8]) -> Option<Vec<u8>> {
+    let mut value = Vec::with_capacity(length(compressed)?);
+    append_decompressed(compressed, &mut value)?;
+    Some(value)
+}
+
+/// Works like `decompress`, but appends the value to `out`, which must have reserved its [`length`].
+/// After a failure, `out` is unchanged.
+pub(crate) fn append_decompressed(compressed: &[u8], out: &mut impl BufMut) -> Option<()> {
     let (length, block) = (length(compressed)?, &compressed[LENGTH_BYTES..]);
     let [block_bytes, room, known] =
         [block.len(), length, DICTIONARY.len()].map(|bytes| c_int::try_from(bytes).ok());
-    let mut value = Vec::with_capacity(length);
     // SAFETY: each pointer comes with its length, within which this function stays for any input.
     let made = unsafe {
         LZ4_decompress_safe_usingDict(
             block.as_ptr(),
-            value.as_mut_ptr(),
+            out.chunk_mut()[..length].as_mut_ptr(),
             block_bytes?,
             room?,
             DICTIONARY.as_ptr(),
@@ -79,8 +87,8 @@ pub(super) fn decompress(compressed: &[u8]) -> Option<Vec<u8>> {
         return None;
     }
     // SAFETY: it has written so many bytes.
-    unsafe { value.set_len(length) };
-    Some(value)
+    unsafe { out.advance_mut(length) };
+    Some(())
 }
 
 // The crate's wrapper needs memory that was filled before, which takes a seventh of a list's reading.

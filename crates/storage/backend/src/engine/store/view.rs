@@ -3,7 +3,10 @@
 use std::{borrow::Cow, ops::Bound, sync::atomic::Ordering};
 
 use super::{LmdbRead, long};
-use crate::{Bucket, Error, KEY_BYTES_MAX, ReadTx, Visit, backend::start_of};
+use crate::{
+    Bucket, Compressed, Error, KEY_BYTES_MAX, ReadTx, Stored, Visit, backend::start_of,
+    engine::seal::Encoding,
+};
 
 impl ReadTx for LmdbRead<'_> {
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error> {
@@ -16,6 +19,25 @@ impl ReadTx for LmdbRead<'_> {
         let row = self.buckets[bucket as usize].get(&self.txn, key);
         let row = row.map_err(|error| self.backend.read_error(bucket, key, error))?;
         row.map(|row| self.open(bucket, key, row)).transpose()
+    }
+
+    fn get_stored(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Stored<'_>>, Error> {
+        if key.is_empty() || long::is_long(key) || self.plain.has(bucket, key) {
+            return Ok(self.get(bucket, key)?.map(Stored::Plain));
+        }
+        let row = self.buckets[bucket as usize].get(&self.txn, key);
+        let Some(row) = row.map_err(|error| self.backend.read_error(bucket, key, error))? else {
+            return Ok(None);
+        };
+        let whole = match self.backend.seals.open_encoded(bucket, key, row) {
+            Some((value, Encoding::Plain)) => Some(Stored::Plain(Cow::Borrowed(value))),
+            Some((value, Encoding::Compressed)) => {
+                Compressed::copy_of(value).map(Stored::Compressed)
+            }
+            None => None,
+        };
+        // Any other row is in pieces, or corrupt.
+        whole.map_or_else(|| self.open(bucket, key, row).map(Stored::Plain), Ok).map(Some)
     }
 
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {

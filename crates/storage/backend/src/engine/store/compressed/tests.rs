@@ -7,7 +7,7 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    Backend, Bucket, Defragmented, Op,
+    Backend, Bucket, Defragmented, Op, Stored,
     engine::{LmdbBackend, LmdbOptions, limits::WHOLE_BYTES_MAX, store::format::FORMAT_KEY},
     hash_all,
     image::Image,
@@ -75,6 +75,30 @@ fn hashes_images_and_the_count_hold_through_every_kind_of_change() {
 }
 
 #[test]
+fn values_that_are_left_compressed_decompress_to_what_was_stored() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), true);
+    let ops = [put(1, 2100, 30), put(2, 2100, 100), put(3, 90_000, 30), put(4, 90_000, 0)];
+    store.commit(&ops).unwrap();
+    let view = store.read().unwrap();
+    for (op, is_compressed) in ops.iter().zip([true, false, false, true]) {
+        let Op::Put { key, value, .. } = op else { unreachable!() };
+        let mut out = bytes::BytesMut::from("before");
+        let stored = view.get_stored(Bucket::Key, key).unwrap().unwrap();
+        assert_eq!(matches!(stored, Stored::Compressed(_)), is_compressed);
+        match stored {
+            Stored::Plain(plain) => out.extend_from_slice(&plain),
+            Stored::Compressed(compressed) => {
+                assert_eq!(compressed.length(), value.len());
+                compressed.append_to(&mut out).unwrap();
+            }
+        }
+        assert!(out == [&b"before"[..], &value[..]].concat());
+    }
+    assert!(view.get_stored(Bucket::Key, &key(5)).unwrap().is_none());
+}
+
+#[test]
 fn the_file_shrinks_and_the_quota_counts_as_before() {
     for (bytes, percent) in [(1000, 0), (2100, 30), (4000, 35), (8100, 26), (100_000, 30)] {
         let ops: Vec<_> = (1..=1_000_000 / bytes).map(|n| put(n as i64, bytes, percent)).collect();
@@ -115,6 +139,7 @@ fn a_changed_byte_of_a_compressed_row_is_damage() {
             changed[at] ^= 1;
             file.write(|txn| rows.put(txn, &key, &changed)).unwrap();
             assert!(store.read().unwrap().get(Bucket::Key, &key).unwrap_err().is_damage());
+            assert!(store.read().unwrap().get_stored(Bucket::Key, &key).unwrap_err().is_damage());
         }
     }
 }
