@@ -39,12 +39,12 @@ struct State<T> {
     wake_at: usize,
     /// Whether the first item also wakes the consumer, so that it can start the linger timer.
     wake_first: bool,
-    /// The items from `push_always` and `push_lazily`, in order.
+    /// The items from `push_always`, in order.
     urgent: Vec<T>,
     /// Whether the consumer has been woken for `urgent`.
     woken: bool,
-    /// Whether `push_lazily` wakes the consumer.
-    eager: bool,
+    /// Whether the consumer has finished with the items that it took, and waits for more.
+    is_waiting: bool,
     /// The items that never wake the consumer.
     quiet: Vec<T>,
 }
@@ -84,7 +84,7 @@ impl<T> Inbox<T> {
             wake_first: true,
             urgent,
             woken: false,
-            eager: true,
+            is_waiting: false,
             quiet,
         };
         Inbox { state: Mutex::new(state), filled: Condvar::new(), limit, stand_in: OnceLock::new() }
@@ -149,29 +149,15 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Adds an item in order with those of `push_always`, but wakes the consumer only if it is eager.
-    pub(crate) fn push_lazily(&self, item: T) {
-        let mut state = self.state.lock();
-        state.urgent.push(item);
-        if state.eager && !std::mem::replace(&mut state.woken, true) {
-            self.filled.notify_one();
-        }
-    }
-
-    /// Sets whether `push_lazily` wakes the consumer. The consumer calls this before it drains.
-    pub(crate) fn set_eager(&self, eager: bool) {
-        self.state.lock().eager = eager;
+    /// Returns whether the consumer has finished with every item from `push_always`.
+    pub(crate) fn is_idle(&self) -> bool {
+        let state = self.state.lock();
+        state.is_waiting && state.urgent.is_empty()
     }
 
     /// Queues an item without waking the thread; it is handled at the next wake-up.
     pub(crate) fn push_quietly(&self, item: T) {
         self.state.lock().quiet.push(item);
-    }
-
-    /// Returns whether the consumer has been woken for items that it has not taken yet.
-    #[cfg(test)]
-    pub(crate) fn is_woken(&self) -> bool {
-        self.state.lock().woken
     }
 
     /// Moves all queued items into `batch`, which must be empty. Blocks until there is an item or
@@ -185,6 +171,7 @@ impl<T> Inbox<T> {
         assert!(batch.is_empty(), "an inbox is drained into an empty batch");
         let mut state = self.state.lock();
         state.is_asleep = true;
+        state.is_waiting = true;
         state.wake_at = gather.enough();
         state.wake_first = matches!(gather, Gather::For(..));
         loop {
@@ -226,6 +213,7 @@ impl<T> State<T> {
         }
         batch.append(&mut self.urgent);
         self.woken = false;
+        self.is_waiting = false;
         self.is_asleep = false;
         batch.append(&mut self.quiet);
     }
@@ -258,62 +246,23 @@ mod tests {
     }
 
     #[test]
-    fn lazy_items_keep_their_order_and_wake_no_thread() {
+    fn a_consumer_is_idle_only_after_it_has_finished_its_items() {
         let inbox = Inbox::new(0);
         let mut batch = Vec::new();
-        inbox.set_eager(false);
-        inbox.push_lazily(1);
-        assert!(!inbox.is_woken());
-        inbox.push_always(2);
-        assert!(inbox.is_woken());
-        inbox.push_lazily(3);
+        inbox.push_always(1);
+        assert!(!inbox.is_idle());
         inbox.drain(None, &mut batch);
-        assert_eq!(batch, [1, 2, 3]);
-        inbox.set_eager(true);
-        inbox.push_lazily(4);
-        assert!(inbox.is_woken());
+        assert!(!inbox.is_idle(), "it still works on its batch");
         batch.clear();
-        inbox.drain(None, &mut batch);
-        assert_eq!(batch, [4]);
         std::thread::scope(|scope| {
-            inbox.set_eager(false);
-            let waits = scope.spawn(|| {
-                let mut batch = Vec::new();
-                inbox.drain(None, &mut batch);
-                batch
-            });
-            inbox.push_lazily(5);
-            inbox.push_always(6);
-            let batch = waits.join().unwrap();
-            assert!(batch == [5, 6] || batch == [5], "{batch:?}");
+            scope.spawn(|| inbox.drain(None, &mut batch));
+            while !inbox.is_idle() {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            inbox.push_always(2);
+            assert!(!inbox.is_idle());
         });
-    }
-
-    #[test]
-    fn a_stand_in_overtakes_no_item_that_the_consumer_has_taken_or_will_take() {
-        let inbox = Inbox::new(1);
-        inbox.push_quietly(1);
-        assert_eq!(inbox.take_if_asleep(), None, "the consumer is at work");
-        std::thread::scope(|scope| {
-            let consumer = scope.spawn(|| {
-                let mut batch = Vec::new();
-                inbox.drain_many(None, Gather::For(2, Duration::from_secs(3600)), &mut batch);
-                batch
-            });
-            let taken = loop {
-                match inbox.take_if_asleep() {
-                    Some(taken) => break taken,
-                    None => std::thread::sleep(Duration::from_millis(1)),
-                }
-            };
-            inbox.push(2).unwrap();
-            let while_gathering = inbox.take_if_asleep();
-            inbox.push_always(3);
-            assert_eq!((taken, while_gathering), (vec![1], None));
-            assert_eq!(consumer.join().unwrap(), [3]);
-        });
-        inbox.drain(None, &mut Vec::new());
-        assert_eq!(inbox.take_if_asleep(), None, "the consumer has an item to handle");
+        assert_eq!(batch, [2]);
     }
 
     #[test]

@@ -46,6 +46,13 @@ impl Group {
         }
     }
 
+    /// Counts the watchers of `key` without visiting each.
+    pub(crate) fn count(&self, key: &[u8]) -> usize {
+        let mut count = self.exact.get(key).map_or(0, BTreeSet::len);
+        self.ranges.stab(key, &mut |slots: &BTreeSet<Slot>| count += slots.len());
+        count
+    }
+
     /// Shows every watcher of `key`, each once.
     pub(crate) fn matching(&self, key: &[u8], mut visit: impl FnMut(Slot)) {
         if let Some(slots) = self.exact.get(key) {
@@ -64,6 +71,7 @@ mod tests {
     fn matching(group: &Group, key: &[u8]) -> Vec<u32> {
         let mut slots = Vec::new();
         group.matching(key, |slot| slots.push(slot.0));
+        assert_eq!(group.count(key), slots.len());
         slots.sort_unstable();
         slots
     }

@@ -225,8 +225,11 @@ impl ApplyHooks for MemberHooks<'_> {
     }
 
     fn notify_watchers(&mut self, changes: Vec<Changes>) {
-        let bytes_max = self.handle.limits().watch_backlog_bytes_max;
-        self.handle.watch_backlog().hand_over(self.handle.watch(), changes, bytes_max);
+        let handle = self.handle;
+        let (backlog, inbox) = (handle.watch_backlog(), handle.watch());
+        if !backlog.try_deliver(inbox, &changes, handle.shared().store(), handle.watch_stats()) {
+            backlog.hand_over(inbox, changes, handle.limits().watch_backlog_bytes_max);
+        }
     }
 
     fn respond(&mut self, results: impl ExactSizeIterator<Item = RequestResult>) {

@@ -1,19 +1,65 @@
-//! Bounds the changes that are queued between the state machine and the watch thread.
+//! Passes applied changes to the watchers, and bounds those that are queued for the watch thread.
+//!
+//! Waking that thread costs more than delivering a few events. While it is idle, the thread that has
+//! applied them therefore delivers them itself. It does so only if every earlier command has been
+//! executed, so watchers see the same order either way.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+};
 
 use api::event::Changes;
+use member_core::history::StoreHistory;
+use mvcc::Store;
+use parking_lot::{Mutex, MutexGuard};
+use watch::{
+    delivery::{Delivery, Full, Sink, StreamId},
+    hub::{Budget, Stats, WatchHub},
+};
 
-use super::WatchCommand;
-use crate::inbox::Inbox;
+use super::{WatchCommand, outlet::Outlet};
+use crate::{fatal::fatal, inbox::Inbox};
 
-/// While there is no watch stream, the watch thread is woken only when more than this many bytes are
-/// queued.
-const LAZY_BYTES_MAX: usize = 256 << 10;
+/// The outlets of all streams, as the hub's sink.
+#[derive(Default)]
+pub(super) struct Outlets {
+    pub(super) open: BTreeMap<StreamId, Arc<Outlet>>,
+    /// The streams that lack memory, in the order in which they were refused.
+    pub(super) starved: Vec<StreamId>,
+}
 
-/// Counts the bytes of changes that the watch thread has not taken yet.
+impl Sink for Outlets {
+    fn offer(&mut self, stream: StreamId, delivery: Delivery) -> Result<(), Full> {
+        let Some(outlet) = self.open.get(&stream) else { return Ok(()) };
+        let was_starved = outlet.lacks_memory();
+        let offered = outlet.offer(delivery);
+        if !was_starved && outlet.lacks_memory() {
+            self.starved.push(stream);
+        }
+        offered
+    }
+}
+
+/// Returns the key space as the hub reads it.
+pub(super) fn history(store: &Store) -> StoreHistory<'_> {
+    StoreHistory::new(store, |error| fatal("failed to read a previous value for watchers", error))
+}
+
+/// All watchers and their streams.
+pub(super) struct Watchers {
+    pub(super) hub: WatchHub,
+    pub(super) outlets: Outlets,
+}
+
+/// The watchers, and the count of the changes that the watch thread has not taken yet.
 #[derive(Default)]
 pub(crate) struct Backlog {
+    /// It is `None` while the watch thread does not run.
+    watchers: Mutex<Option<Watchers>>,
     bytes: AtomicUsize,
     lagged: AtomicBool,
 }
@@ -24,6 +70,40 @@ fn bytes_of(changes: &[Changes]) -> usize {
 }
 
 impl Backlog {
+    /// Creates the hub, which will be notified of every change after `revision`.
+    pub(super) fn open(&self, revision: i64) {
+        let hub = WatchHub::new(revision, Budget::ETCD);
+        *self.lock() = Some(Watchers { hub, outlets: Outlets::default() });
+    }
+
+    /// Locks the watchers for the watch thread.
+    pub(super) fn lock(&self) -> MutexGuard<'_, Option<Watchers>> {
+        self.watchers.lock()
+    }
+
+    /// Delivers changes on this thread, if the watch thread is idle and they are little work, and then
+    /// updates `stats`. Returns whether it did so. It never waits for the watch thread.
+    pub(crate) fn try_deliver(
+        &self,
+        inbox: &Inbox<WatchCommand>,
+        changes: &[Changes],
+        store: &Store,
+        stats: &Mutex<Option<Stats>>,
+    ) -> bool {
+        let Some(mut watchers) = self.watchers.try_lock() else { return false };
+        let Some(Watchers { hub, outlets }) = &mut *watchers else { return false };
+        if !inbox.is_idle() || !hub.is_light(changes) {
+            return false;
+        }
+        let starved = outlets.starved.len();
+        hub.notify(changes, &history(store), outlets);
+        *stats.lock() = Some(hub.stats());
+        if hub.needs_sync() || outlets.starved.len() > starved {
+            inbox.push_always(WatchCommand::Resume);
+        }
+        true
+    }
+
     /// Queues changes for the watch thread. If more than `bytes_max` are already queued, it drops them
     /// and sends a single [`WatchCommand::Lagged`] instead.
     pub(crate) fn hand_over(
@@ -32,16 +112,9 @@ impl Backlog {
         changes: Vec<Changes>,
         bytes_max: usize,
     ) {
-        let bytes = bytes_of(&changes);
-        let before = self.bytes.load(Ordering::SeqCst);
-        if before <= bytes_max {
-            self.bytes.fetch_add(bytes, Ordering::SeqCst);
-            let changed = WatchCommand::Changed(changes);
-            if before + bytes > LAZY_BYTES_MAX {
-                inbox.push_always(changed);
-            } else {
-                inbox.push_lazily(changed);
-            }
+        if self.bytes.load(Ordering::SeqCst) <= bytes_max {
+            self.bytes.fetch_add(bytes_of(&changes), Ordering::SeqCst);
+            inbox.push_always(WatchCommand::Changed(changes));
         } else if !self.lagged.swap(true, Ordering::SeqCst) {
             inbox.push_always(WatchCommand::Lagged);
         }
@@ -60,40 +133,68 @@ impl Backlog {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use api::{
-        event::{Event, EventKind},
-        ids::Revision,
-        kv::RawKeyValue,
+        etcdserverpb::{WatchCreateRequest, WatchRequest, watch_request::RequestUnion},
+        ids::LeaseId,
+    };
+    use backend::mem::MemBackend;
+    use watch::{
+        delivery::WatcherKey,
+        request::{Action, StreamState},
     };
 
     use super::*;
 
-    fn changes(bytes: usize) -> Vec<Changes> {
-        let event = Event {
-            kind: EventKind::Put,
-            key: "k".into(),
-            kv: RawKeyValue(vec![0; bytes].into()),
-            revision: Revision { main: 2, sub: 0 },
-            prev: None,
-        };
-        vec![Changes { revision: 2, events: [event].into() }]
+    /// Creates a stream with one watcher of the key `k`.
+    fn watch(backlog: &Backlog, outlet: Arc<Outlet>) {
+        let mut watchers = backlog.lock();
+        let (Watchers { hub, outlets }, stream) = (watchers.as_mut().unwrap(), StreamId(1));
+        outlets.open.insert(stream, outlet);
+        hub.open_stream(stream);
+        let create = WatchCreateRequest { key: "k".into(), ..WatchCreateRequest::default() };
+        let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        for action in StreamState::new().handle(request, hub.revision(), |_| Ok(())) {
+            if let Action::Create { watch_id, spec } = action {
+                assert!(hub.create(WatcherKey { stream, watch_id }, spec));
+            }
+        }
     }
 
     #[test]
-    fn small_changes_do_not_wake_an_idle_watch_thread() {
-        let (inbox, backlog) = (Inbox::new(usize::MAX), Backlog::default());
-        inbox.set_eager(false);
-        for _ in 0..3 {
-            backlog.hand_over(&inbox, changes(1 << 10), usize::MAX);
-        }
-        assert!(!inbox.is_woken());
-        backlog.hand_over(&inbox, changes(LAZY_BYTES_MAX), usize::MAX);
-        assert!(inbox.is_woken());
-        let mut batch = Vec::new();
-        inbox.drain(None, &mut batch);
-        assert_eq!(batch.len(), 4);
-        inbox.set_eager(true);
-        backlog.hand_over(&inbox, changes(1), usize::MAX);
-        assert!(inbox.is_woken());
+    fn light_changes_are_delivered_without_the_watch_thread_while_it_is_idle() {
+        let store = Store::open(Arc::new(MemBackend::new())).unwrap().store;
+        let (inbox, backlog, stats) = (Inbox::new(0), Backlog::default(), Mutex::default());
+        let (outlet, items) = Outlet::new(8);
+        backlog.open(store.revision());
+        watch(&backlog, outlet);
+        let put = |bytes: usize| {
+            let mut ops = Vec::new();
+            let mut txn = store.write(&mut ops);
+            txn.put("k".into(), vec![0; bytes].into(), LeaseId(0));
+            Vec::from_iter(txn.end())
+        };
+        let deliver = |changes: &[Changes]| backlog.try_deliver(&inbox, changes, &store, &stats);
+        let [small, large, later] = [1, 1 << 20, 1].map(put);
+        assert!(!deliver(&small), "the watch thread does not wait yet");
+        let (delivered, commands) = std::thread::scope(|scope| {
+            let thread = scope.spawn(|| {
+                let mut commands = Vec::new();
+                inbox.drain(None, &mut commands);
+                commands
+            });
+            while !inbox.is_idle() {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            let mut delivered = vec![deliver(&small), deliver(&large)];
+            backlog.hand_over(&inbox, large, usize::MAX);
+            delivered.push(deliver(&later));
+            (delivered, thread.join().unwrap())
+        });
+        assert_eq!(delivered, [true, false, false]);
+        assert!(matches!(commands[..], [WatchCommand::Changed(_)]));
+        assert_eq!(items.len(), 1);
+        assert_eq!(stats.lock().unwrap().delivered_events, 1);
     }
 }

@@ -141,6 +141,8 @@ pub enum WatchCommand {
     Progress(StreamId, oneshot::Sender<()>),
     /// A stream that was full has capacity again.
     Room(StreamId),
+    /// Changes were delivered by another thread, and have left work for this one.
+    Resume,
     /// A task asks for a list of all watchers.
     Survey(oneshot::Sender<Vec<Surveyed>>),
     /// Stop the thread.

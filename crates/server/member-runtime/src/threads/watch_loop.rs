@@ -1,9 +1,9 @@
-//! The watch thread: owns the hub, feeds it with what apply changed and with requests of streams, and
-//! lets watchers that fell behind catch up between the two.
+//! The watch thread. It passes applied changes and the requests of streams to the hub, and lets watchers
+//! that are behind catch up in between. While it is idle, the apply thread may use the hub (see
+//! [`backlog`](super::backlog)).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -11,42 +11,23 @@ use member_core::history::StoreHistory;
 use mvcc::ReadError;
 use rand::Rng;
 use watch::{
-    delivery::{Delivery, Full, Sink, StreamId},
+    delivery::StreamId,
     history::{History as _, HistoryError},
-    hub::{Budget, WatchHub},
+    hub::WatchHub,
 };
 
-use super::{WatchCommand, events::Surveyed, outlet::Outlet};
+use super::{
+    WatchCommand,
+    backlog::{Outlets, Watchers},
+    events::Surveyed,
+};
 use crate::{fatal::fatal, handle::Handle};
 
 /// The interval at which streams that lack memory check the budget again.
 const MEMORY_RETRY: Duration = Duration::from_millis(20);
 
-/// The outlets of all streams, as the hub's sink.
-#[derive(Default)]
-struct Outlets {
-    open: BTreeMap<StreamId, Arc<Outlet>>,
-    /// The streams that lack memory, in the order in which they were refused.
-    starved: Vec<StreamId>,
-}
-
-impl Sink for Outlets {
-    fn offer(&mut self, stream: StreamId, delivery: Delivery) -> Result<(), Full> {
-        let Some(outlet) = self.open.get(&stream) else { return Ok(()) };
-        let was_starved = outlet.lacks_memory();
-        let offered = outlet.offer(delivery);
-        if !was_starved && outlet.lacks_memory() {
-            self.starved.push(stream);
-        }
-        offered
-    }
-}
-
-/// The store as the hub reads it.
 fn history(handle: &Handle) -> StoreHistory<'_> {
-    StoreHistory::new(handle.shared().store(), |error| {
-        fatal("failed to read a previous value for watchers", error)
-    })
+    super::backlog::history(handle.shared().store())
 }
 
 /// Whether history could not be read because stored rows are damaged.
@@ -55,32 +36,43 @@ fn is_damage(error: &(dyn std::error::Error + Send + Sync + 'static)) -> bool {
     matches!(error, Some(ReadError::Storage(error)) if error.is_damage())
 }
 
-struct WatchLoop<'a> {
-    handle: &'a Handle,
-    hub: WatchHub,
-    outlets: Outlets,
-    /// When each stream is next told of progress.
+/// The times at which the thread has work without a command.
+struct Timers {
+    /// The time of each stream's next progress notification.
     ticks: BTreeSet<(Instant, StreamId)>,
     tick_of: BTreeMap<StreamId, Instant>,
     /// When streams that lack memory are next checked.
     retry_at: Instant,
 }
 
+/// The thread's state while it has locked the watchers.
+struct WatchLoop<'a> {
+    handle: &'a Handle,
+    hub: &'a mut WatchHub,
+    outlets: &'a mut Outlets,
+    timers: &'a mut Timers,
+}
+
 /// Runs until [`WatchCommand::Stop`].
 pub fn run(handle: &Handle) {
-    let hub = WatchHub::new(handle.shared().store().revision(), Budget::ETCD);
-    let (outlets, ticks, tick_of) = (Outlets::default(), BTreeSet::new(), BTreeMap::new());
-    let mut watch = WatchLoop { handle, hub, outlets, ticks, tick_of, retry_at: Instant::now() };
-    let mut batch = Vec::new();
-    let mut more = false;
-    let mut eager = true;
-    loop {
-        let deadline = if more { Some(Instant::now()) } else { watch.next_deadline() };
-        let has_streams = !watch.outlets.open.is_empty();
-        if std::mem::replace(&mut eager, has_streams) != has_streams {
-            handle.watch().set_eager(has_streams);
+    /// Closes all streams when the thread exits, also if the member halts.
+    struct Close<'a>(&'a Handle);
+    impl Drop for Close<'_> {
+        fn drop(&mut self) {
+            *self.0.watch_backlog().lock() = None;
         }
+    }
+
+    handle.watch_backlog().open(handle.shared().store().revision());
+    let _close = Close(handle);
+    let mut timers =
+        Timers { ticks: BTreeSet::new(), tick_of: BTreeMap::new(), retry_at: Instant::now() };
+    let (mut batch, mut deadline) = (Vec::new(), None);
+    loop {
         handle.watch().drain(deadline, &mut batch);
+        let mut watchers = handle.watch_backlog().lock();
+        let Watchers { hub, outlets } = watchers.as_mut().expect("the hub was created above");
+        let mut watch = WatchLoop { handle, hub, outlets, timers: &mut timers };
         for command in batch.drain(..) {
             if matches!(command, WatchCommand::Stop) {
                 return;
@@ -90,8 +82,8 @@ pub fn run(handle: &Handle) {
         let now = Instant::now();
         watch.tick(now);
         watch.retry_starved(now);
-        let history = history(handle);
-        more = watch.hub.needs_sync() && watch.sync(&history);
+        let has_more = watch.hub.needs_sync() && watch.sync(&history(handle));
+        deadline = if has_more { Some(now) } else { watch.next_deadline() };
         *handle.watch_stats().lock() = Some(watch.hub.stats());
     }
 }
@@ -99,7 +91,7 @@ pub fn run(handle: &Handle) {
 impl WatchLoop<'_> {
     /// Lets watchers catch up for a while; whether there is more to do now.
     fn sync(&mut self, history: &StoreHistory<'_>) -> bool {
-        match self.hub.sync(history, &mut self.outlets) {
+        match self.hub.sync(history, self.outlets) {
             Ok(state) => state.more,
             Err(HistoryError::Failed(error)) if is_damage(&*error) => {
                 let Some(stream) = self.hub.unreadable() else {
@@ -118,17 +110,17 @@ impl WatchLoop<'_> {
     }
 
     fn next_deadline(&self) -> Option<Instant> {
-        let retry = (!self.outlets.starved.is_empty()).then_some(self.retry_at);
-        self.ticks.first().map(|(at, _)| *at).into_iter().chain(retry).min()
+        let retry = (!self.outlets.starved.is_empty()).then_some(self.timers.retry_at);
+        self.timers.ticks.first().map(|(at, _)| *at).into_iter().chain(retry).min()
     }
 
     /// Resumes the streams for which the memory budget has capacity again.
     fn retry_starved(&mut self, now: Instant) {
-        if now < self.retry_at {
+        if now < self.timers.retry_at {
             return;
         }
-        self.retry_at = now + MEMORY_RETRY;
-        let (Outlets { open, starved }, mut promised) = (&mut self.outlets, 0);
+        self.timers.retry_at = now + MEMORY_RETRY;
+        let (Outlets { open, starved }, mut promised) = (&mut *self.outlets, 0);
         starved.retain(|stream| {
             let Some(outlet) = open.get(stream) else { return false };
             let resumes = outlet.has_memory(&mut promised);
@@ -144,7 +136,7 @@ impl WatchLoop<'_> {
         match command {
             WatchCommand::Changed(changes) => {
                 self.handle.watch_backlog().taken(&changes);
-                self.hub.notify(&changes, &history, &mut self.outlets);
+                self.hub.notify(&changes, &history, self.outlets);
             }
             WatchCommand::Lagged => {
                 self.handle.watch_backlog().caught_up();
@@ -158,8 +150,8 @@ impl WatchLoop<'_> {
             WatchCommand::Close(stream) => {
                 self.outlets.open.remove(&stream);
                 self.hub.close_stream(stream);
-                if let Some(at) = self.tick_of.remove(&stream) {
-                    self.ticks.remove(&(at, stream));
+                if let Some(at) = self.timers.tick_of.remove(&stream) {
+                    self.timers.ticks.remove(&(at, stream));
                 }
             }
             WatchCommand::Create(key, spec) => {
@@ -170,10 +162,11 @@ impl WatchLoop<'_> {
                 let _gone = done.send(());
             }
             WatchCommand::Progress(stream, done) => {
-                self.hub.progress(stream, &history, &mut self.outlets);
+                self.hub.progress(stream, &history, self.outlets);
                 let _gone = done.send(());
             }
             WatchCommand::Room(stream) => self.hub.stream_has_room(stream),
+            WatchCommand::Resume => {}
             WatchCommand::Survey(reply) => drop(reply.send(self.survey())),
             WatchCommand::Stop => unreachable!("handled by the loop"),
         }
@@ -195,18 +188,18 @@ impl WatchLoop<'_> {
         let interval = self.handle.limits().watch_progress_interval;
         let jitter = interval / 10 * rand::rng().random_range(0..1000) / 1000;
         let at = Instant::now() + interval + jitter;
-        self.ticks.insert((at, stream));
-        self.tick_of.insert(stream, at);
+        self.timers.ticks.insert((at, stream));
+        self.timers.tick_of.insert(stream, at);
     }
 
     fn tick(&mut self, now: Instant) {
-        while let Some((at, stream)) = self.ticks.first().copied() {
+        while let Some((at, stream)) = self.timers.ticks.first().copied() {
             if at > now {
                 return;
             }
-            self.ticks.remove(&(at, stream));
+            self.timers.ticks.remove(&(at, stream));
             let history = history(self.handle);
-            self.hub.progress_tick(stream, &history, &mut self.outlets);
+            self.hub.progress_tick(stream, &history, self.outlets);
             self.schedule(stream);
         }
     }

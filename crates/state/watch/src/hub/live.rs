@@ -14,6 +14,11 @@ use crate::{
     watcher::{Slot, State},
 };
 
+/// The most events and matches with watchers, counted together, that are little work.
+const LIGHT_WORK_MAX: usize = 16;
+/// The most bytes of such events. It limits the previous values that are read only roughly.
+const LIGHT_BYTES_MAX: usize = 64 << 10;
+
 impl WatchHub {
     /// Changes that were applied, oldest first. Those that the hub has seen are passed over; when
     /// others are missing before them, all are left to be read from history.
@@ -28,6 +33,24 @@ impl WatchHub {
         let next = next.count();
         self.behind = next < news.len();
         self.hand_out(&news[..next], history, sink);
+    }
+
+    /// Returns whether [`WatchHub::notify`] has little work with these changes: there are no watchers,
+    /// or a few small events concern a few of them.
+    pub fn is_light(&self, changes: &[Changes]) -> bool {
+        if !self.has_watchers() {
+            return true;
+        }
+        let (mut work, mut bytes) = (0, 0);
+        changes.iter().flat_map(|change| change.events.iter()).all(|event| {
+            work += 1 + self.synced.count(&event.key);
+            bytes += event.kv.0.len();
+            work <= LIGHT_WORK_MAX && bytes <= LIGHT_BYTES_MAX
+        })
+    }
+
+    fn has_watchers(&self) -> bool {
+        self.watchers.len() > self.free.len()
     }
 
     /// The store is at `revision`, and not everything up to there will come through `notify`: the queue
@@ -82,6 +105,10 @@ impl WatchHub {
 
     /// Hands changes that follow the hub's revision out, in runs that fit one delivery.
     fn hand_out(&mut self, changes: &[Changes], history: &dyn History, sink: &mut dyn Sink) {
+        if !self.has_watchers() {
+            self.revision = changes.last().map_or(self.revision, |last| last.revision);
+            return;
+        }
         let mut rest = changes;
         while !rest.is_empty() {
             let (run, after) = rest.split_at(self.run_length(rest));
