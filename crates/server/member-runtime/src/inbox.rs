@@ -155,6 +155,11 @@ impl<T> Inbox<T> {
         state.is_waiting && state.urgent.is_empty()
     }
 
+    /// Adds an item in order with those of `push_always`, but without waking the consumer.
+    pub(crate) fn push_lazily(&self, item: T) {
+        self.state.lock().urgent.push(item);
+    }
+
     /// Queues an item without waking the thread; it is handled at the next wake-up.
     pub(crate) fn push_quietly(&self, item: T) {
         self.state.lock().quiet.push(item);

@@ -33,7 +33,6 @@ impl<S, J> Worker<S, J> {
     /// Creates both sides of a worker. It starts inline.
     pub(crate) fn new(state: S) -> (Worker<S, J>, WorkerThread<S, J>) {
         let inbox = Arc::new(Inbox::new(usize::MAX));
-        inbox.set_eager(false);
         let (to_thread, from_node) = mpsc::channel();
         let (to_node, from_thread) = mpsc::channel();
         let thread = WorkerThread { from_node, to_node, inbox: inbox.clone() };
