@@ -10,7 +10,7 @@ import { execFileSync } from "node:child_process";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
 
-import { PATIENCE_MS } from "./cluster.js";
+import { eventually, PATIENCE_MS } from "./cluster.js";
 
 /** @param {string[]} rules Further rules for the browser's resolver, which otherwise knows no name. */
 export function launch(rules = []) {
@@ -69,12 +69,15 @@ export function press(page, name) {
 
 /**
  * Checks the page against the automatic rules of WCAG 2.1 AA, and that it does not scroll sideways.
+ * The page may still be fading in or adapting to its size, so only a lasting violation fails.
  * @param {Page} page
  */
 export async function checkAccessibility(page) {
   await page.evaluate(axe.source);
-  /** @type {axe.AxeResults} */
-  const { violations } = await page.evaluate('axe.run({ runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa"], resultTypes: ["violations"], preload: false })');
-  assert.deepEqual(violations.map(({ id, nodes }) => `${id}: ${nodes[0]?.html} ${nodes[0]?.failureSummary}`), []);
-  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth), 0);
+  await eventually(async () => {
+    /** @type {axe.AxeResults} */
+    const { violations } = await page.evaluate('axe.run({ runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa"], resultTypes: ["violations"], preload: false })');
+    assert.deepEqual(violations.map(({ id, nodes }) => `${id}: ${nodes[0]?.html} ${nodes[0]?.failureSummary}`), []);
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth), 0);
+  });
 }

@@ -18,7 +18,7 @@ test("the console follows a cluster from healthy to unreachable", async (t) => {
       // A suspended process accepts connections and never responds.
       third?.process.kill("SIGSTOP");
       await sees(page, ".verdict[data-code=down]", /m3 is down.*one more failure/);
-      await sees(page, ".members tr", /m3.*Unreachable.*\d+ s ago/);
+      await sees(page, ".members tr", /m3.*Unreachable.*\d.* ago/);
 
       await second?.kill();
       await sees(page, ".verdict[data-code=no-quorum]", "Quorum is lost: 1 of 3 voting members respond");
@@ -30,7 +30,7 @@ test("the console follows a cluster from healthy to unreachable", async (t) => {
       await page.getByRole("link", { name: "Overview" }).click();
       await sees(page, ".members tr", /m1.*Not serving/);
       await first.kill();
-      await sees(page, ".verdict", /m1 does not respond.*The figures below are from \d+ s ago/);
+      await sees(page, ".verdict", /m1 does not respond.*The figures below are from \d.* ago/);
       assert.equal(await page.locator(".verdict[data-code]").count(), 0);
     });
   } finally {

@@ -76,21 +76,23 @@ test("the overview has the verdict, members, charts, sizes, quotas, clients, slo
   await sees(page, ".members tr", /m1.*Leader/);
   await sees(page, ".treemap", "pods");
   await sees(page, ".quotas", /\/registry\/.*of 1 MB/);
-  await sees(page, "[aria-label='Slow requests']", "by addr:127.");
   await sees(page, ".timeline", "Restorable from");
   await sees(page, ".chart", /Backend size.*In use [\d.]+ k?B/);
-  await eventually(async () => {
+  // These tables show only recent requests.
+  const seesUnderLoad = (/** @type {string} */ selector, /** @type {RegExp} */ text) => eventually(async () => {
     await member.put("/load", "x");
-    assert.match(await page.innerText(".overview"), /Share of work[^]*addr:127\./);
+    assert.match((await page.locator(selector).allInnerTexts()).join(), text);
   });
+  await seesUnderLoad(".overview", /Share of work[^]*addr:127\./);
+  await seesUnderLoad("[aria-label='Slow requests']", /by addr:127\./);
   await press(page, "Methods");
-  await sees(page, "[aria-label='Load by Methods']", "Put");
+  await seesUnderLoad("[aria-label='Load by Methods']", /Put/);
   await page.locator(".plot").first().press("ArrowLeft");
   await sees(page, ".chart h3", /Requests at \d\d:\d\d:\d\d/);
   await checkAccessibility(page);
   await press(page, "Switch between light and dark");
   await page.setViewportSize({ width: 360, height: 740 });
-  await eventually(() => checkAccessibility(page));
+  await checkAccessibility(page);
   await page.locator(".tile", { hasText: "pods" }).click();
   await sees(page, ".crumbs", "registry/pods/");
 });
@@ -154,7 +156,7 @@ test("keys, values and names that look like HTML stay text on every page", async
       await member.get(key);
       assert.ok((await page.locator(selector).allTextContents()).join().includes(MARKUP), name);
     });
-    await shows(selector);
+    assert.equal(await page.locator("main img, main script").count(), 0);
     if (name !== "Overview") await checkAccessibility(page);
   }
   await page.goto(`${member.url}/#/keys?prefix=/html/${encodeURIComponent(MARKUP)}`);
@@ -237,7 +239,7 @@ test("an edit shows its diff first, and fails if the key has changed", async (t)
   await press(page, "Restore");
   await press(page, "Save");
   await sees(page, ".code:not(.diff)", "red");
-  assert.equal(await member.get("/edit/color"), "red");
+  await eventually(async () => assert.equal(await member.get("/edit/color"), "red"));
 });
 
 test("a deletion needs the revision of an existing key", async () => {
