@@ -29,8 +29,6 @@ pub(crate) trait StandIn<T>: Send + Sync {
 }
 
 struct State<T> {
-    /// Whether the consumer is waiting for items, so it has handled all that it took before.
-    is_asleep: bool,
     /// The items that may be delayed to form a batch.
     queue: Vec<T>,
     /// The arrival time of the first item in `queue`.
@@ -77,7 +75,6 @@ impl<T> Inbox<T> {
     pub fn new(limit: usize) -> Inbox<T> {
         let (queue, urgent, quiet) = (Vec::new(), Vec::new(), Vec::new());
         let state = State {
-            is_asleep: false,
             queue,
             since: None,
             wake_at: 1,
@@ -114,7 +111,7 @@ impl<T> Inbox<T> {
     /// Handling them and a new item then changes no order, provided that the consumer is locked out.
     pub(crate) fn take_if_asleep(&self) -> Option<Vec<T>> {
         let mut state = self.state.lock();
-        let is_idle = state.is_asleep && state.queue.is_empty() && state.urgent.is_empty();
+        let is_idle = state.is_waiting && state.queue.is_empty() && state.urgent.is_empty();
         is_idle.then(|| std::mem::take(&mut state.quiet))
     }
 
@@ -175,7 +172,6 @@ impl<T> Inbox<T> {
     pub(crate) fn drain_many(&self, deadline: Option<Instant>, gather: Gather, batch: &mut Vec<T>) {
         assert!(batch.is_empty(), "an inbox is drained into an empty batch");
         let mut state = self.state.lock();
-        state.is_asleep = true;
         state.is_waiting = true;
         state.wake_at = gather.enough();
         state.wake_first = matches!(gather, Gather::For(..));
@@ -219,7 +215,6 @@ impl<T> State<T> {
         batch.append(&mut self.urgent);
         self.woken = false;
         self.is_waiting = false;
-        self.is_asleep = false;
         batch.append(&mut self.quiet);
     }
 }
