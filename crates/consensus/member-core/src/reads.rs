@@ -15,6 +15,10 @@
 use api::ids::{MemberId, RaftIndex};
 use mutants::{Mutant, is_on};
 
+/// The time after which a leader asks all members to confirm a read. It is far above the round trip within
+/// a data centre, and far below a heartbeat interval.
+pub const HURRY_MS: u64 = 3;
+
 /// How long rounds take at most.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -22,6 +26,8 @@ pub struct Limits {
     pub timeout_ms: u64,
     /// An attempt without an answer is followed by another one after this time.
     pub retry_ms: u64,
+    /// An attempt without an answer leads to [`Step::Hurry`] after this time.
+    pub hurry_ms: u64,
 }
 
 /// The next thing to do for the readers.
@@ -32,6 +38,8 @@ pub enum Step<R> {
         /// The attempt before, if it got no answer in time.
         unanswered: Option<u64>,
     },
+    /// Pass [`raft_node::Input::HurryReads`] to Raft, because the followers that it asked first are late.
+    Hurry,
     /// Nothing, unless something happens or this time comes.
     Wait {
         /// When to call again at the latest.
@@ -76,6 +84,8 @@ struct Round<R> {
     ids: Vec<u64>,
     /// When the last attempt counts as unanswered; `None` when raft is to be asked at once.
     retry_at_ms: Option<u64>,
+    /// When the last attempt is hurried; `None` once that has happened.
+    hurry_at_ms: Option<u64>,
     deadline_ms: u64,
     index: Option<RaftIndex>,
     outcome: Option<Result<(), Failed>>,
@@ -104,6 +114,7 @@ impl<R> Reads<R> {
                 readers: std::mem::take(&mut self.waiting),
                 ids: Vec::new(),
                 retry_at_ms: None,
+                hurry_at_ms: None,
                 deadline_ms: now_ms + self.limits.timeout_ms,
                 index: None,
                 outcome: None,
@@ -126,7 +137,11 @@ impl<R> Reads<R> {
         match round.retry_at_ms {
             None => Step::Ask { unanswered: None },
             Some(at) if at <= now_ms => Step::Ask { unanswered: round.ids.last().copied() },
-            Some(at) => Step::Wait { until_ms: at.min(round.deadline_ms), index: None },
+            Some(_) if round.hurry_at_ms.take_if(|at| *at <= now_ms).is_some() => Step::Hurry,
+            Some(at) => {
+                let at = round.hurry_at_ms.map_or(at, |hurry_at| hurry_at.min(at));
+                Step::Wait { until_ms: at.min(round.deadline_ms), index: None }
+            }
         }
     }
 
@@ -136,6 +151,7 @@ impl<R> Reads<R> {
         assert!(!round.ids.contains(&id), "raft could take an older answer for one to {id}");
         round.ids.push(id);
         round.retry_at_ms = Some(now_ms + self.limits.retry_ms);
+        round.hurry_at_ms = Some(now_ms + self.limits.hurry_ms);
     }
 
     /// Raft's answer to the attempt `id`: what is read is linearizable from `index` on.

@@ -55,6 +55,9 @@ pub enum Input {
         /// An ID that is never reused anywhere in the cluster.
         id: u64,
     },
+    /// A read index is overdue. A leader that has asked only a quorum to confirm it now asks all members.
+    /// The next heartbeat does the same.
+    HurryReads,
     /// A message has arrived from another member. A malformed one is rejected.
     Message(Message),
     /// A message could not be delivered to the given member.

@@ -70,6 +70,8 @@ pub struct Node {
     stuck: (u64, usize),
     /// The number of heartbeats that each member has acknowledged.
     heartbeats: BTreeMap<u64, u64>,
+    /// The members that a leader asks first to confirm a read.
+    responders: fewer::Responders,
     /// The state that was last reported.
     reported: (Term, MemberId, Role),
 }
@@ -116,6 +118,7 @@ impl Node {
             turn: 0,
             stuck: (0, 0),
             heartbeats: BTreeMap::new(),
+            responders: fewer::Responders::default(),
             reported: Default::default(),
             config,
             raw,
@@ -150,6 +153,7 @@ impl Node {
                 self.propose(ticket, entry, true, now_ms, out);
             }
             Input::ReadIndex { id } => self.read(reads::request(id)),
+            Input::HurryReads => self.ask_all(),
             Input::Message(message) => self.message(message, now_ms, out),
             Input::Unreachable(member) => self.raw.report_unreachable(member.0),
             Input::SnapshotStatus { to, delivered } => self.snapshot_status(to, delivered),
@@ -183,6 +187,7 @@ impl Node {
 
     fn raft_tick(&mut self) {
         self.watch_commits();
+        self.responders.clear();
         if self.must_not_campaign() {
             return;
         }
@@ -261,7 +266,9 @@ impl Node {
             self.reads.defer(read);
         } else {
             // Without a leader the request is lost. That is not an error, because the caller retries.
+            let (queued, from) = (raft.msgs.len(), read.from);
             let _ = raft.step(read);
+            self.ask_quorum_only(queued, from);
         }
     }
 

@@ -107,6 +107,8 @@ fn leases_port() -> (Leases, Arc<Proposer>, Arc<Reader>) {
 fn drain(proposer: &Proposer) -> Vec<NodeEvent> {
     let mut events = Vec::new();
     proposer.node_inbox().drain(Some(Instant::now()), &mut events);
+    // Whether a read is hurried depends on how fast the test runs.
+    events.retain(|event| !matches!(event, NodeEvent::HurryReads));
     events
 }
 

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use api::ids::RaftIndex;
 use executor::ThreadQueue;
-use member_core::reads::{Limits, Reads};
+use member_core::reads::{HURRY_MS, Limits, Reads};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
@@ -45,7 +45,7 @@ impl Reader {
         let ids = RequestIds::new(status.member(), clock::unix_ms());
         let timeout = status.limits().request_timeout;
         let (timeout_ms, retry_ms) = (timeout.as_millis() as u64, RETRY.as_millis() as u64);
-        let reads = Mutex::new(Reads::new(Limits { timeout_ms, retry_ms }));
+        let reads = Mutex::new(Reads::new(Limits { timeout_ms, retry_ms, hurry_ms: HURRY_MS }));
         Reader { status, observers, node_inbox, ids, reads, answers: Mutex::new(None) }
     }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 
-const LIMITS: Limits = Limits { timeout_ms: 5_000, retry_ms: 500 };
+const LIMITS: Limits = Limits { timeout_ms: 5_000, retry_ms: 500, hurry_ms: 500 };
 
 fn reads() -> Reads<&'static str> {
     Reads::new(LIMITS)
@@ -89,4 +89,13 @@ fn reads_fail_when_their_index_is_not_applied_in_time() {
     begin(&mut reads, "a", 1, 0);
     reads.confirmed(1, RaftIndex(5));
     assert_eq!(reads.step(5_000), Step::Ended(vec!["a"], Err(Failed::Unapplied)));
+}
+
+#[test]
+fn an_unanswered_attempt_is_hurried_once() {
+    let mut reads = Reads::new(Limits { hurry_ms: 3, ..LIMITS });
+    begin(&mut reads, "a", 1, 100);
+    assert_eq!(reads.step(102), Step::Wait { until_ms: 103, index: None });
+    assert_eq!(reads.step(103), Step::Hurry);
+    assert_eq!(reads.step(103), Step::Wait { until_ms: 600, index: None });
 }

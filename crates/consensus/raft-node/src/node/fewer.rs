@@ -4,7 +4,66 @@
 use super::Node;
 use crate::convert::{Message, MessageType};
 
+/// The members that have responded since the leader last sent a heartbeat to all of them.
+#[derive(Debug, Default)]
+pub(super) struct Responders {
+    /// Their IDs, in the order of their first responses.
+    fastest: Vec<u64>,
+    /// Whether the heartbeats for the last read went to only some of the members.
+    asked_few: bool,
+}
+
+impl Responders {
+    pub(super) fn add(&mut self, id: u64) {
+        if !self.fastest.contains(&id) {
+            self.fastest.push(id);
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.fastest.clear();
+        self.asked_few = false;
+    }
+}
+
 impl Node {
+    /// Reduces the heartbeats that follow the first `queued` outgoing messages to a quorum. They confirm a
+    /// read that the member `from` has requested, which is 0 for this member.
+    ///
+    /// A local read is confirmed by the fastest followers, and its caller sends
+    /// [`Input::HurryReads`](crate::Input::HurryReads) if they are late. A forwarded read has no such
+    /// fallback, so it may depend only on its own sender. All members are asked if another read is
+    /// pending, or if too few have the whole log: a follower does not respond during a sync.
+    pub(super) fn ask_quorum_only(&mut self, queued: usize, from: u64) {
+        let raft = &mut self.raw.raft;
+        if raft.pending_read_count() > 1 {
+            // All members are being asked, and an earlier choice may be the reason for the wait.
+            return self.responders.clear();
+        }
+        if raft.pending_read_count() == 0 || raft.msgs.len() <= queued + 1 {
+            return;
+        }
+        let (prs, last) = (raft.prs(), raft.raft_log.last_index());
+        let is_voter = |id: u64| prs.conf().voters().contains(id);
+        let needed = prs.iter().filter(|(id, _)| is_voter(**id)).count() / 2;
+        let is_idle = |id: &u64| is_voter(*id) && prs.get(*id).is_some_and(|p| p.matched == last);
+        let candidates = if from == 0 { &self.responders.fastest[..] } else { &[from] };
+        let chosen: Vec<u64> = candidates.iter().copied().filter(is_idle).take(needed).collect();
+        self.responders.asked_few = chosen.len() == needed;
+        if self.responders.asked_few {
+            let heartbeats = raft.msgs.split_off(queued);
+            raft.msgs.extend(heartbeats.into_iter().filter(|message| chosen.contains(&message.to)));
+        }
+    }
+
+    /// Asks all members to confirm the pending read, if only some have been asked.
+    pub(super) fn ask_all(&mut self) {
+        if self.responders.asked_few && self.raw.raft.pending_read_count() > 0 {
+            self.responders.clear();
+            self.raw.ping();
+        }
+    }
+
     /// Returns whether a message is an append without entries that newly commits everything up to the
     /// entry that it names, and that entry came from the same leader.
     ///

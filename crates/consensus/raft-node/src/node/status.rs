@@ -73,6 +73,7 @@ impl Node {
             && self.raw.raft.prs().get(message.from).is_some()
         {
             *self.heartbeats.entry(message.from).or_default() += 1;
+            self.responders.add(message.from);
         }
     }
 

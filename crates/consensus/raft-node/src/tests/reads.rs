@@ -58,3 +58,60 @@ fn reads_of_followers_wait_for_the_first_commit_of_the_term() {
     assert_eq!(network.reads(heir), [(7, index)]);
     assert_eq!(network.reads(follower), [(8, index)]);
 }
+
+/// Requests a read at a member, and returns the recipients of the heartbeats that it causes.
+fn read(network: &mut Network, member: u64, input: Input) -> Vec<u64> {
+    network.member(member).step(input);
+    let mut asked = Vec::new();
+    network.collect();
+    while let Some(message) = network.in_flight.pop_front() {
+        asked.extend((message.r#type() == MessageType::MsgHeartbeat).then_some(message.to));
+        network.arrive(message);
+        network.collect();
+    }
+    asked
+}
+
+#[test]
+fn a_read_is_confirmed_by_no_more_members_than_a_quorum_needs() {
+    for (ids, needed) in [(&[1, 2, 3][..], 1), (&[1, 2, 3, 4], 2), (&[1, 2, 3, 4, 5], 2)] {
+        let mut network = Network::led(ids, 5);
+        let (leader, follower) = (network.leader().expect("elected"), network.follower());
+        network.tick();
+        assert_eq!(read(&mut network, leader, Input::ReadIndex { id: 7 }).len(), needed);
+        assert_eq!(read(&mut network, leader, Input::HurryReads), [0; 0], "nothing is pending");
+        let asked = read(&mut network, follower, Input::ReadIndex { id: 8 });
+        assert!(asked.contains(&follower));
+        assert_eq!(asked.len(), if needed == 1 { 1 } else { ids.len() - 1 });
+        assert_eq!((network.reads(leader).len(), network.reads(follower).len()), (1, 1));
+    }
+}
+
+#[test]
+fn a_silent_follower_delays_one_read_until_all_are_asked() {
+    for fallback in [Input::HurryReads, Input::Tick, Input::ReadIndex { id: 3 }] {
+        let mut network = Network::led(&[1, 2, 3], 6);
+        let leader = network.leader().expect("elected");
+        network.tick();
+        let silent = read(&mut network, leader, Input::ReadIndex { id: 1 })[0];
+        network.isolate(silent);
+        assert_eq!(read(&mut network, leader, Input::ReadIndex { id: 2 }), [silent]);
+        assert_eq!(network.reads(leader).len(), 1);
+        assert_eq!(read(&mut network, leader, fallback).len(), 2);
+        assert_eq!(network.reads(leader)[1].0, 2);
+        read(&mut network, leader, Input::ReadIndex { id: 4 });
+        assert_eq!(network.reads(leader).last().expect("there are reads").0, 4);
+    }
+}
+
+#[test]
+fn a_follower_that_is_syncing_is_not_chosen_to_confirm_a_read() {
+    let mut network = Network::led(&[1, 2, 3], 7);
+    let leader = network.leader().expect("elected");
+    network.tick();
+    let slow = read(&mut network, leader, Input::ReadIndex { id: 1 })[0];
+    network.member(slow).disk_stalls = true;
+    network.propose(leader, "a");
+    assert!(!read(&mut network, leader, Input::ReadIndex { id: 2 }).contains(&slow));
+    assert_eq!(network.reads(leader).len(), 2);
+}

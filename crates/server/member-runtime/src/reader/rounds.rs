@@ -68,6 +68,7 @@ async fn run_rounds(reader: Arc<Reader>) {
         let step = reader.reads.lock().step(now_ms);
         match step {
             Step::Ask { unanswered } => ask(&reader, unanswered, now_ms),
+            Step::Hurry => reader.node_inbox.handle_or_push(NodeEvent::HurryReads),
             Step::Wait { until_ms, index } => {
                 let at_most = Duration::from_millis(until_ms.saturating_sub(now_ms));
                 events.next(&reader, at_most, index).await;

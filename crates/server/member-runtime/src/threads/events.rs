@@ -77,6 +77,8 @@ pub(crate) enum NodeEvent {
         /// An ID that is unique to this attempt.
         id: u64,
     },
+    /// A read index is overdue. See [`raft_node::Input::HurryReads`].
+    HurryReads,
     /// The next WAL segment has been prepared.
     Prepared(wal::Prepared),
     /// The WAL thread has persisted everything up to this ready.

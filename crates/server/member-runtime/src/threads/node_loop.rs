@@ -179,6 +179,7 @@ impl NodeLoop {
                 return self.consensus.snapshot_created(snapshot);
             }
             NodeEvent::ReadIndex { id } => Input::ReadIndex { id },
+            NodeEvent::HurryReads => Input::HurryReads,
             NodeEvent::Prepared(segment) => {
                 return self.workers.submit_to_wal(WalJob::Prepared(segment));
             }

@@ -2,14 +2,14 @@
 
 use api::ids::Term;
 use member_core::{
-    reads::{Limits, Reads},
+    reads::{HURRY_MS, Limits, Reads},
     renewals::{Renewals, Renewed},
 };
 
 use super::{boot::ELECTION_MS, history::Renewal};
 
 /// As the server has them, but for the election timeouts in the first.
-const LIMITS: Limits = Limits { timeout_ms: 5_000, retry_ms: 500 };
+const LIMITS: Limits = Limits { timeout_ms: 5_000, retry_ms: 500, hurry_ms: HURRY_MS };
 
 /// Who waits for a round.
 pub(super) enum Waits {

@@ -42,6 +42,7 @@ impl World {
                     self.slot(member).readers.reads.asked(id, now_ms);
                     self.feed(member, Input::ReadIndex { id })?;
                 }
+                Step::Hurry => self.feed(member, Input::HurryReads)?,
                 Step::Wait { until_ms, .. } => {
                     if std::mem::replace(&mut slot.readers.due_ms, until_ms) != until_ms {
                         let delay_us = until_ms * 1000 - self.now_us;
