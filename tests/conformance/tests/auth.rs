@@ -346,7 +346,8 @@ async fn no_password_reaches_the_disk() -> Result<()> {
 /// A storm of logins after a lost connection: one comparison serves all who bring one password.
 #[tokio::test]
 async fn thousands_of_clients_come_back() -> Result<()> {
-    let (_member, client) = guarded(&[]).await?;
+    // A login waits for its turn for 5 s and two election timeouts.
+    let (_member, client) = guarded(&["--election-timeout=20000", "--unsafe-no-fsync"]).await?;
     let mut logins = tokio::task::JoinSet::new();
     for _ in 0..2000 {
         let mut client = client.clone();

@@ -226,7 +226,20 @@ async fn dashboards_and_alerts_find_what_they_read() -> Result<()> {
     member.client().await.put("a", "b").await?;
     let refused = call(&member, "/v3/kv/range", "{}").await?;
     assert_eq!(refused.status, 400);
-    let found = scrape(&member).await?;
+    // A call is counted a moment after its response.
+    let deadline = tokio::time::Instant::now() + conformance::PATIENCE;
+    let found = loop {
+        let found = scrape(&member).await?;
+        let handled = found["grpc_server_handled_total"].samples.iter();
+        let ours =
+            handled.filter(|(labels, _)| ["Put", "Range"].contains(&&*labels["grpc_method"]));
+        if ours.map(|(_, value)| value).sum::<f64>() >= 2.0
+            || deadline < tokio::time::Instant::now()
+        {
+            break found;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    };
     for (name, labels) in MIXIN {
         let family = found.get(*name).unwrap_or_else(|| panic!("no {name}"));
         assert!(!family.samples.is_empty(), "{name}");

@@ -5,6 +5,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
@@ -16,6 +17,7 @@ use backend::{
 };
 use cluster::kept;
 use conformance::{
+    PATIENCE,
     client::Client,
     member::{Binary, Member},
     plain::ask,
@@ -130,7 +132,16 @@ fn every_bucket_of_a_store_of_format_2_is_as_it_was() -> Result<()> {
     kept.unpack(dir.path())?;
     let store = dir.path().join("member/snap").join(STORE_NAME);
     for _again in 0..2 {
-        let backend = LmdbBackend::open(&store, LmdbOptions::default())?;
+        // A process that another test starts holds our lock until it executes its program.
+        let deadline = Instant::now() + PATIENCE;
+        let backend = loop {
+            match LmdbBackend::open(&store, LmdbOptions::default()) {
+                Err(backend::Error::Locked(_)) if Instant::now() < deadline => {
+                    std::thread::sleep(Duration::from_millis(10))
+                }
+                opened => break opened?,
+            }
+        };
         assert_eq!(i64::from(backend::hash_all(&*backend.read()?)?), kept.number("hash")?);
         assert!(backend.take_damage().is_empty());
     }

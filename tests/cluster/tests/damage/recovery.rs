@@ -213,7 +213,7 @@ fn damaged_members_heal_but_not_while_the_quorum_needs_them() -> Result<()> {
 
 #[test]
 fn a_replacement_goes_on_after_the_removal_and_after_the_addition() -> Result<()> {
-    Cluster::with(members(3)?, async |cluster| {
+    Cluster::with(members(3)?.steady(), async |cluster| {
         spread(cluster, "key", VALUE).await?;
         for (slot, was_added) in [(1, false), (2, true)] {
             let roster = cluster.member(slot).data_dir().join("member/oxetcd.members");
