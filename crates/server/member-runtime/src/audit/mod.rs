@@ -33,7 +33,7 @@ use crate::{
 };
 
 /// How long a member that stops waits for the last records to be written.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
+const CLOSE_PATIENCE: Duration = Duration::from_secs(10);
 /// The methods that are never rejected, because an operator needs them to find out what is wrong.
 const DIAGNOSTIC: &[&str] = &["Inspect", "Status", "Check", "Top", "Authenticate"];
 /// The methods that are rejected only at their proposal, when all filters can be applied.
@@ -116,7 +116,7 @@ impl Audit {
         Ok(())
     }
 
-    /// Writes the queued records. It blocks, for two seconds at most.
+    /// Writes the queued records. It blocks until they are written or a write fails, for ten seconds at most.
     pub fn close(&self) {
         let bytes = self.0.get().map_or(0, |log| log.queue.close(CLOSE_PATIENCE));
         if bytes > 0 {

@@ -46,6 +46,8 @@ struct State {
     gap: u64,
     error: Option<String>,
     closed: bool,
+    /// A write has failed after the queue was closed, and the thread has exited.
+    abandoned: bool,
 }
 
 /// See the module.
@@ -93,7 +95,8 @@ impl Queue {
         let mut state = self.state.lock();
         state.closed = true;
         self.changed.notify_all();
-        self.changed.wait_while_for(&mut state, |it| it.lines.len() + it.taken > 0, patience);
+        let is_writing = |it: &mut State| it.lines.len() + it.taken > 0 && !it.abandoned;
+        self.changed.wait_while_for(&mut state, is_writing, patience);
         state.lines.len() + state.taken
     }
 
@@ -135,6 +138,7 @@ impl Queue {
             }
             if state.error.is_some() {
                 if state.closed {
+                    state.abandoned = true;
                     return;
                 }
                 self.changed.wait_while_for(&mut state, |it| !it.closed, RETRY);
@@ -202,6 +206,16 @@ mod tests {
         thread.join().unwrap();
         let text = String::from_utf8(file.lock().take().unwrap()).unwrap();
         (text, queue.dropped.load(Ordering::Relaxed))
+    }
+
+    #[test]
+    fn closing_waits_only_until_a_write_fails() {
+        let queue = Arc::new(Queue::default());
+        let (own, write) = (queue.clone(), |_: &[u8]| (0, Err(io::ErrorKind::StorageFull.into())));
+        let thread = thread::spawn(move || own.run(write, |_| String::new()));
+        queue.push("record\n", false);
+        assert_eq!(queue.close(Duration::from_secs(3600)), 7);
+        thread.join().unwrap();
     }
 
     #[test]
