@@ -151,8 +151,11 @@ async fn a_snapshot_taken_too_slowly_is_given_up() -> Result<()> {
     let mut other = member.client().await;
     let mut snapshot = other.maintenance.snapshot(pb::SnapshotRequest {}).await?.into_inner();
     assert!(snapshot.message().await?.is_some());
-    // Five times the quota.
-    fill(&mut client, 13).await?;
+    // More than the quota is pinned now. The member notices that in the background.
+    fill(&mut client, 3).await?;
+    member.log_with("aborted sending a database snapshot").await;
+    // Five times the quota in all.
+    fill(&mut client, 10).await?;
     assert!(file_bytes(&member) < 2 * QUOTA + 5_000_000, "{}", file_bytes(&member));
     assert!(alarms(&mut client).await?.is_empty());
     let refused = loop {

@@ -134,9 +134,10 @@ impl Session {
             assert!(time.ends_with('Z') && time.len() >= 20, "a time in UTC: {time}");
             "TIME".to_owned()
         });
-        // What is left of a long time, as if none had passed.
+        // The remaining time, as if none had passed.
         replaced(&text, "\"ttl\":", |left| match left.parse::<u64>() {
             Ok(left) if left > 400 => left.next_multiple_of(500).to_string(),
+            Ok(1..=3) => "3".to_owned(),
             _ => left.to_owned(),
         })
     }
@@ -189,7 +190,7 @@ fn base64(text: &str) -> String {
 
 #[tokio::test]
 async fn the_transcript_is_that_of_etcd_3_4() -> Result<()> {
-    // Some keys live for one second, in which the next requests must arrive, so nothing waits for the disk.
+    // Some keys live for three seconds, in which the next requests must arrive, so nothing waits for the disk.
     let member = Member::under_test(&["--enable-v2", "--unsafe-no-fsync"]).await;
     let mut session = Session::new(member).await?;
     let requests = std::fs::read_to_string(transcript("v2-requests.txt"))?;
