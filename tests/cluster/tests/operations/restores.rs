@@ -134,6 +134,8 @@ fn a_removed_member_refuses_to_force_a_new_cluster_or_serves() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
         until(async || cluster.remove(2).await, READY_LIMIT).await?;
         cluster.member(2).wait_end(READY_LIMIT).await?;
+        // They could tell it again that it was removed, before it has applied their removal.
+        (0..2).for_each(|slot| cluster.member(slot).kill());
         cluster.member(2).once = vec!["--force-new-cluster".to_owned()];
         cluster.member(2).start()?;
         // It can exit on the others' word, before its WAL records that the removal was committed.
