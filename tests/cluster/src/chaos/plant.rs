@@ -129,6 +129,11 @@ fn stale_read(history: &mut History, rng: &mut SmallRng) -> bool {
 /// Takes an answered put out of every watcher's messages.
 fn lost_write(history: &mut History, rng: &mut SmallRng) -> bool {
     let Some((_, _, revision)) = pick_event(history, rng) else { return false };
+    // Nothing else would reveal an expiry, or a write without a response.
+    let mut responses = history.operations.iter().filter_map(Operation::response);
+    if !responses.any(|response| response.wrote() && response.revision == revision) {
+        return false;
+    }
     for record in &mut history.watches {
         for message in &mut record.messages {
             message.events.retain(|watched| watched.event.revision() != revision);
