@@ -18,6 +18,6 @@ pub(crate) struct KubernetesArgs {
     #[arg(long, default_value_t = 3000)]
     pub(crate) initial_pods: u64,
     /// How often to compact the history of all keys in the cluster; 0 disables compaction.
-    #[arg(long, default_value = "5s", value_parser = duration)]
+    #[arg(long, default_value = "3s", value_parser = duration)]
     pub(crate) compact_interval: Duration,
 }

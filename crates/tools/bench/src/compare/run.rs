@@ -230,7 +230,10 @@ async fn load(
     if let Some(error) = report.failure() {
         bail!("{} x {}: {}", error.count, error.code, error.text);
     }
-    for (server, _home, _) in servers {
+    // The members of a cluster are killed when they are dropped. Stopping them one by one would
+    // spend seconds on leadership transfers.
+    if !layout.cluster {
+        let (server, _home, _) = servers.remove(0);
         server.stop().await?;
     }
     Ok(report)

@@ -185,8 +185,10 @@ mod tests {
         assert!(text.contains("CPU 20.0 ms/1000 ops (0.50 cores)"), "{text}");
         assert!(text.contains("other processes used 0.10 cores"), "{text}");
 
-        value.rate = Some(2000.0);
-        assert!(report(&value).contains("the rate was not reached"));
+        (value.rate, value.outcome.ops_per_second) = (Some(2000.0), 1990.0);
+        assert_eq!(value.shortfall(), None);
+        value.outcome.ops_per_second = 1500.0;
+        assert!(report(&value).contains("the rate was not reached: 1500 of 2000 requests/s"));
         assert_eq!(value.failure(), None);
         value.verb = crate::report::KUBERNETES.into();
         assert_eq!(value.failure().map(|error| error.text.as_str()), Some("no leader"));

@@ -258,13 +258,14 @@ async fn receive(mut receiver: Receiver, state: &RefCell<State>) -> Failure {
     }
 }
 
-/// Compacts to the revision of one interval ago, as the API server does, until that fails. The
+/// Compacts once in each interval, to the revision of half an interval ago, until that fails. The
 /// interval is far shorter than a real one, so the revisions that a watcher still needs are kept.
 async fn compact(mut channel: Channel, interval: Duration, state: &RefCell<State>) -> Failure {
     let mut compacted = 0;
     loop {
+        sleep(interval / 2).await;
         let earlier = state.borrow().mix.revision();
-        sleep(interval).await;
+        sleep(interval / 2).await;
         let oldest = state.borrow().deliveries.oldest();
         let revision = oldest.map_or(earlier, |oldest| earlier.min(oldest - 1));
         if revision <= compacted {
