@@ -89,7 +89,10 @@ impl Pacer {
         if self.limit.total.is_some_and(|total| slot >= total) {
             return None;
         }
-        if self.limit.duration.is_some_and(|duration| at >= self.begun + duration) {
+        // Even a load that was stalled for its whole duration makes one request.
+        let is_over =
+            |duration: Duration| at >= self.begun + duration && (slot > 0 || duration.is_zero());
+        if self.limit.duration.is_some_and(is_over) {
             return None;
         }
         self.issued.set(slot + 1);
