@@ -40,6 +40,14 @@ async fn fill(rig: &Rig, leader: usize) {
     tokio::time::timeout(PATIENCE, trimmed).await.expect("the log is cut");
 }
 
+/// Starts a member that will get a snapshot. If that contains the member's first proposal, the proposal
+/// has to time out before the member is ready.
+async fn start_behind(rig: &mut Rig, number: usize) {
+    let mut settings = rig.settings(number);
+    settings.limits.request_timeout = Duration::from_secs(2);
+    rig.try_start(number, settings).await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_far_behind_gets_the_store() {
     let mut rig = forgetful();
@@ -49,7 +57,8 @@ async fn a_member_far_behind_gets_the_store() {
     rig.assert_equal().await;
     rig.stop(follower).await;
     fill(&rig, rig.leader().await).await;
-    rig.start(follower).await;
+
+    start_behind(&mut rig, follower).await;
     rig.wait_ready().await;
     rig.assert_equal().await;
     assert!(has_snapshot_file(&rig, follower), "it came as a snapshot");
@@ -146,7 +155,7 @@ async fn a_start_finishes_what_a_crash_cut_off() {
     for number in rig.numbers() {
         rig.handle(number).status().network().transport().unwrap().pause(follower_id);
     }
-    rig.start(follower).await;
+    start_behind(&mut rig, follower).await;
     let left = std::fs::read_dir(path.parent().unwrap()).unwrap();
     let mut left = left.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     assert!(left.all(|name| !name.contains(".snap.db")), "it is the store now");
