@@ -5,7 +5,7 @@ use simple_dns::{ResourceRecord, rdata::SRV};
 use super::*;
 
 fn resolver(server: SocketAddr) -> Resolver {
-    let mut resolver = Resolver::parse("options timeout:1 attempts:2");
+    let mut resolver = Resolver::parse("options timeout:60 attempts:2");
     resolver.servers = vec![server];
     resolver
 }

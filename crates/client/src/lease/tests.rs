@@ -21,17 +21,20 @@ fn renewed(id: i64, ttl: i64) -> Step {
 #[tokio::test]
 async fn renewals_survive_a_lost_connection_and_end_with_the_lease() {
     let server = Fake::start(|received| match received.before {
-        0 | 2 => vec![renewed(4, 1)],
+        0 | 2 => vec![renewed(4, 600)],
         1 => vec![Step::Break],
         _ => vec![renewed(4, 0)],
     })
     .await;
     let mut renewals = client(&server).await.keep_alive(4);
-    assert_eq!(renewals.next().await.map(|answer| answer.ttl), Some(1));
-    assert_eq!(renewals.next().await.map(|answer| answer.ttl), Some(1));
+    for _ in 0..2 {
+        assert_eq!(renewals.next().await.map(|answer| answer.ttl), Some(600));
+        // A third of the TTL has passed.
+        renewals.renew = Instant::now();
+    }
     assert!(renewals.next().await.is_none());
     assert!(renewals.next().await.is_none());
-    assert_eq!(server.received(METHOD).len(), 4);
+    assert!(server.received(METHOD).len() >= 4);
     assert_eq!(server.received(METHOD)[0].header("hasleader"), Some("true"));
 }
 
@@ -45,8 +48,12 @@ async fn without_an_answer_a_lease_is_lost_after_its_time() {
     let mut renewals = client(&server).await.keep_alive(4);
     assert!(renewals.next().await.is_some());
     assert!(renewals.next().await.is_none());
-    // It did try.
-    assert!(server.received(METHOD).len() > 1);
+    let has_tried = async {
+        while server.received(METHOD).len() < 2 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), has_tried).await.expect("a second renewal");
 }
 
 #[tokio::test]

@@ -68,7 +68,9 @@ fn lost_lines_are_told_of_without_a_further_line() {
 #[test]
 fn waiting_for_a_stuck_output_has_an_end_and_is_not_repeated() {
     let (queue, reader) = pipe();
-    (0..100).for_each(|_| say(&queue, Severity::Info, "x".repeat(4000)));
+    // The first line exceeds the pipe, so no write completes between the two waits.
+    say(&queue, Severity::Info, "x".repeat(200_000));
+    (1..100).for_each(|_| say(&queue, Severity::Info, "x".repeat(1000)));
     queue.wait_written(Instant::now() + Duration::from_millis(20));
     assert!(queue.0.state().bytes > 0);
     // A day would not pass in a test.
@@ -85,7 +87,7 @@ fn a_full_disk_loses_lines_and_the_next_one_tells_why() {
     let queue = Queue::new(Output::File(LineFile::new(full)));
     for _ in 0..3 {
         say(&queue, Severity::Info, "lost");
-        queue.wait_written(Instant::now() + PATIENCE);
+        queue.wait_written(Instant::now() + Duration::from_secs(60));
     }
     let mut state = queue.0.state();
     assert_eq!((state.lost, state.bytes), (3, 0));

@@ -75,7 +75,7 @@ async fn a_server_that_hangs_is_given_up() {
 #[tokio::test]
 async fn nobody_at_the_address_is_named() {
     let address = test_ports::reserve().unwrap();
-    let url = format!("s3://b?endpoint=http://{address}&timeout=2s");
+    let url = format!("s3://b?endpoint=http://{address}");
     let bucket = Bucket::open(&url, &options()).unwrap();
     let error = bucket.list("").await.unwrap_err();
     let text = format!("dial tcp {address}: connect: connection refused");
@@ -86,7 +86,7 @@ async fn nobody_at_the_address_is_named() {
 #[tokio::test]
 async fn a_server_without_tls_is_named() {
     let server = Server::start().await;
-    let url = format!("s3://b?endpoint=https://{}&timeout=5s", server.address());
+    let url = format!("s3://b?endpoint=https://{}", server.address());
     let bucket = Bucket::open(&url, &options()).unwrap();
     let error = bucket.list("").await.unwrap_err();
     assert!(error.to_string().contains("set endpoint=http://"), "{error}");
