@@ -79,7 +79,7 @@ fn an_endpoint_without_a_host_is_this_machine() {
         let seen = cluster.run(&format!("--endpoints={endpoint} get a"));
         assert_eq!(seen.stdout, "a\n1\n", "{endpoint}: {}", seen.stderr);
         let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
-        command.args(["ctl", "get", "a"]).env("ETCDCTL_ENDPOINTS", &endpoint);
+        command.args(["ctl", "get", "a"]).env("ETCDCTL_ENDPOINTS", &endpoint).envs(PATIENT_ETCDCTL);
         assert_eq!(command.output().unwrap().stdout, b"a\n1\n", "{endpoint}");
         let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
         command.args(["bench", "put", "--total=3", "--endpoints", &endpoint]);

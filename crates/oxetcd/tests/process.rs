@@ -104,9 +104,9 @@ impl Process {
         Process::listening(&[&urls, extra].concat())
     }
 
-    /// A cluster of two members.
+    /// A cluster of two members. They do not sync, so that a slow disk causes no election.
     pub(crate) fn pair() -> [Process; 2] {
-        Process::pair_with("http", &[])
+        Process::pair_with("http", &["--unsafe-no-fsync"])
     }
 
     /// A cluster of two members whose URLs have this scheme, with further arguments.

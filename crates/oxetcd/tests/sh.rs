@@ -9,11 +9,12 @@ use std::{
     ptr::null_mut,
 };
 
-use crate::process::Process;
+use crate::process::{PATIENT_ETCDCTL, Process};
 
 fn sh(folder: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
     command.arg0("/bin/sh").env_clear().env("PATH", folder).current_dir(folder);
+    command.envs(PATIENT_ETCDCTL);
     command
 }
 

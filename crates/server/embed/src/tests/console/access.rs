@@ -4,7 +4,10 @@ use client::{Client, Config, proto::*};
 use serde_json::json;
 
 use super::browser::{Browser, READS, builder, enable_auth};
-use crate::{Member, tests::kv};
+use crate::{
+    Member,
+    tests::{eventually, kv},
+};
 
 fn refusal(status: u16, code: &str) -> (u16, String) {
     (status, code.to_owned())
@@ -142,8 +145,13 @@ async fn a_user_has_exactly_their_own_permissions() {
     let edit =
         browser.post("edit?key=/team/plan&mod_revision=3", json!({ "action": "delete" })).await;
     assert_eq!(edit.refusal(), refusal(403, "denied"));
-    // The console's calls are accounted to the user.
-    root.until("overview", |body| body["top"]["clients"].to_string().contains("user:alice")).await;
+    // The console's calls are accounted to the user, but only for some seconds.
+    eventually(async || {
+        browser.read("key?key=/team/plan").await;
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        root.read("overview").await["top"]["clients"].to_string().contains("user:alice")
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -145,7 +145,9 @@ impl Browser {
 
 /// Returns the settings of a member with a console.
 pub(super) fn builder() -> Builder {
-    Member::builder().flag("listen-console-urls", "http://127.0.0.1:0").flag("bcrypt-cost", 4)
+    let builder = Member::builder().flag("listen-console-urls", "http://127.0.0.1:0");
+    // A slow disk would cause elections, and findings that hide those under test.
+    builder.flag("bcrypt-cost", 4).flag("unsafe-no-fsync", true)
 }
 
 /// Adds `root`, `alice` who may read `/team/`, and `nobody`. A user's password is their name.

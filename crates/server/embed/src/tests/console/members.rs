@@ -34,7 +34,8 @@ fn tls_of(dir: &Path, user: Option<&str>) -> TlsOptions {
 /// Requires certificates on these kinds of listeners.
 fn with_tls(dir: &Path, kinds: &[&str]) -> Builder {
     write_certificates(dir);
-    let mut builder = builder();
+    // The tests send writes only once, so a short stall must not change the leader.
+    let mut builder = builder().flag("election-timeout", 3000);
     for kind in kinds {
         let side = if *kind == "peer" { "peer-" } else { "" };
         builder = builder
