@@ -80,6 +80,19 @@ async fn follow(watcher: &mut Watcher, first: i64, last: i64) {
     }
 }
 
+/// Creates a watch that requires a leader. A new proxy refuses it until a member has responded.
+async fn watch_with_leader(client: &Client, request: &WatchCreateRequest) -> Watcher {
+    let until = Instant::now() + PATIENCE;
+    loop {
+        let watcher = client.require_leader().watch(request.clone()).await;
+        if watcher.header().revision != 0 {
+            return watcher;
+        }
+        assert!(Instant::now() < until, "the proxy never finds the leader");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
 /// Requests a health check of the proxy until it succeeds. Its own read times out after one second.
 fn healthy(port: u16, path: &str) -> (u16, String) {
     let until = Instant::now() + PATIENCE;
@@ -306,7 +319,7 @@ async fn streams_that_want_a_leader_end_without_one() {
     let proxy = proxy_of(&one.address(), &[]);
     let client = client_of(&proxy).await;
     let request = WatchCreateRequest { key: "a".into(), ..WatchCreateRequest::default() };
-    let mut wanting = client.require_leader().watch(request.clone()).await;
+    let mut wanting = watch_with_leader(&client, &request).await;
     let mut patient = client.watch(request).await;
     client.put(put("a", "1")).await.unwrap();
     for watcher in [&mut wanting, &mut patient] {
@@ -329,7 +342,7 @@ async fn a_proxy_that_begins_with_authentication_on_knows_the_leader() {
     let proxy = proxy_of(&one.address(), &[]);
     let client = root_of(&proxy).await;
     let request = WatchCreateRequest { key: "a".into(), ..WatchCreateRequest::default() };
-    let mut watcher = client.require_leader().watch(request).await;
+    let mut watcher = watch_with_leader(&client, &request).await;
     client.put(put("a", "1")).await.unwrap();
     let response = tokio::time::timeout(PATIENCE, watcher.next()).await;
     let response = response.expect("an event comes").expect("the watch goes on");
