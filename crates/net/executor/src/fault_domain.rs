@@ -245,7 +245,7 @@ mod tests {
         for start in kinds {
             let domain = domain();
             let work = move || {
-                let cores = Cores::start().unwrap();
+                let cores = Cores::start(2).unwrap();
                 start(&cores);
                 while !must_halt() {
                     thread::sleep(Duration::from_millis(1));

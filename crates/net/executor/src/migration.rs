@@ -21,7 +21,10 @@ use std::{
 
 use tokio::runtime::Handle;
 
-use crate::{fault_domain, priority, threads::Task};
+use crate::{
+    fault_domain, priority,
+    threads::{Away, Task},
+};
 
 thread_local! {
     /// The long answers of the connection that this thread is polling.
@@ -54,13 +57,13 @@ pub(crate) struct MigratingConnection {
     answers: Arc<AtomicUsize>,
     /// The thread that it belongs to, and that for long answers.
     home: Handle,
-    away: Handle,
+    away: Arc<Away>,
     is_away: bool,
 }
 
 impl MigratingConnection {
     /// A connection that is polled at home first.
-    pub(crate) fn new(work: Task, home: Handle, away: Handle) -> MigratingConnection {
+    pub(crate) fn new(work: Task, home: Handle, away: Arc<Away>) -> MigratingConnection {
         MigratingConnection { work, answers: Arc::default(), home, away, is_away: false }
     }
 }
@@ -85,6 +88,9 @@ impl Future for MigratingConnection {
         if has_long == self.is_away {
             return Poll::Pending;
         }
+        let there = if has_long { self.away.runtime(&self.home) } else { Some(self.home.clone()) };
+        // Without a background thread, the response is sent from here.
+        let Some(there) = there else { return Poll::Pending };
         let next = MigratingConnection {
             work: std::mem::replace(&mut self.work, Box::pin(async {})),
             answers: self.answers.clone(),
@@ -92,7 +98,6 @@ impl Future for MigratingConnection {
             away: self.away.clone(),
             is_away: has_long,
         };
-        let there = if has_long { &self.away } else { &self.home };
         // After its end a runtime drops what it is given.
         drop(there.spawn(next));
         Poll::Ready(())

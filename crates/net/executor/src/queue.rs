@@ -105,8 +105,8 @@ mod tests {
 
     #[test]
     fn items_are_handled_on_their_thread() {
-        let cores = Cores::start().unwrap();
-        let count = std::thread::available_parallelism().map_or(1, usize::from);
+        let count = 3;
+        let cores = Cores::start(count).unwrap();
         let (told, heard) = std::sync::mpsc::channel();
         let (queues_told, queues) = std::sync::mpsc::channel();
         for _ in 0..count {

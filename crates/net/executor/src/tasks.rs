@@ -59,7 +59,7 @@ mod tests {
     #[test]
     fn work_begun_during_a_large_response_runs_at_home_and_nothing_is_niced() {
         let (_, usual) = thread();
-        let cores = Cores::start().unwrap();
+        let cores = Cores::start(2).unwrap();
         let (told, heard) = mpsc::channel();
         cores.spawn(move || async move {
             for is_long in [false, true] {

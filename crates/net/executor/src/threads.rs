@@ -1,7 +1,7 @@
 //! Threads that serve clients: each has a runtime of its own and owns the connections it was given.
 //!
 //! What a connection's task wakes is on the same thread; nothing is stolen, and a batch of answers is
-//! written by one thread in one go.
+//! written by one thread in one go. A thread starts when a connection arrives while all others have one.
 
 use std::{
     future::Future,
@@ -14,7 +14,11 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use tokio::{runtime::Handle, sync::mpsc};
+use parking_lot::Mutex;
+use tokio::{
+    runtime::{Handle, Runtime},
+    sync::mpsc,
+};
 
 use crate::{fault_domain, migration::MigratingConnection, priority, queue, tasks};
 
@@ -27,21 +31,49 @@ type MakeTask = Box<dyn FnOnce() -> Task + Send>;
 /// it. The library's own numbers, 61 and 31, are long waits when each task has much to send.
 const TURNS: u32 = 8;
 
-/// The threads. They end with this; connections have ended before.
+/// The connection threads. They exit when this is dropped, which must be after their connections have
+/// closed.
 #[derive(Debug)]
 pub struct Cores {
-    cores: Vec<Core>,
-    /// Threads for connections with a long answer.
-    away: Vec<Core>,
+    threads_max: usize,
+    /// The threads that have been started. There is at least one.
+    homes: Mutex<Vec<Home>>,
 }
 
+/// A thread that serves connections.
+#[derive(Debug)]
+struct Home {
+    core: Core,
+    /// The number of its connections.
+    load: Arc<AtomicUsize>,
+    away: Arc<Away>,
+}
+
+/// The background thread for the large responses of one [`Home`]. It starts with the first of them.
+#[derive(Debug)]
+pub(crate) struct Away {
+    number: usize,
+    core: Mutex<Option<Core>>,
+}
+
+/// A thread with a runtime of its own.
 #[derive(Debug)]
 struct Core {
-    new: Option<mpsc::UnboundedSender<MakeTask>>,
+    new: mpsc::UnboundedSender<MakeTask>,
     runtime: Handle,
-    /// Number of its tasks.
-    load: Arc<AtomicUsize>,
-    thread: Option<JoinHandle<()>>,
+    thread: JoinHandle<()>,
+}
+
+/// Shuts a runtime down without waiting for its blocking work. Unlike dropping the runtime itself, that
+/// is allowed within a task.
+struct Detached(Option<Runtime>);
+
+impl Drop for Detached {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
 }
 
 /// Counts a task while it is there.
@@ -54,34 +86,28 @@ impl Drop for Counted {
 }
 
 impl Cores {
-    /// Starts one thread per CPU, and as many background threads for large responses.
-    pub fn start() -> Result<Cores> {
-        let count = std::thread::available_parallelism().map_or(1, usize::from);
-        let start = |number| Core::start(format!("client-{number}"), priority::set_short_slice);
-        let cores = (0..count).map(start).collect::<Result<Vec<_>>>()?;
-        let start = |(number, core): (usize, &Core)| {
-            let home = core.runtime.clone();
-            Core::start(format!("long-{number}"), move || {
-                priority::set_background();
-                tasks::send_home(home);
-            })
-        };
-        let away = cores.iter().enumerate().map(start).collect::<Result<_>>()?;
-        Ok(Cores { cores, away })
+    /// Starts the first of at most `threads_max` connection threads.
+    pub fn start(threads_max: usize) -> Result<Cores> {
+        Ok(Cores { threads_max, homes: Mutex::new(vec![Home::start(0)?]) })
     }
 
-    /// Has the thread with the fewest tasks run another, which `make` makes there.
+    /// Runs a task on the thread that has the fewest, or on a new one. That thread calls `make`.
     pub fn spawn<F>(&self, make: impl FnOnce() -> F + Send + 'static)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let cores = self.cores.iter().enumerate();
-        let least = cores.min_by_key(|(_, core)| core.load.load(Ordering::Relaxed));
-        let (number, core) = least.expect("a machine has a core");
-        core.load.fetch_add(1, Ordering::Relaxed);
-        let counted = Counted(core.load.clone());
-        let home = core.runtime.clone();
-        let away = self.away[number % self.away.len()].runtime.clone();
+        let load = |home: &Home| home.load.load(Ordering::Relaxed);
+        let mut homes = self.homes.lock();
+        if homes.len() < self.threads_max && homes.iter().all(|home| load(home) > 0) {
+            // If the system refuses another thread, an existing one takes the connection.
+            let started = Home::start(homes.len());
+            homes.extend(started.ok());
+        }
+        let least =
+            homes.iter().min_by_key(|home| load(home)).expect("the first thread has started");
+        least.load.fetch_add(1, Ordering::Relaxed);
+        let counted = Counted(least.load.clone());
+        let (home, away) = (least.core.runtime.clone(), least.away.clone());
         let task: MakeTask = Box::new(move || {
             let work = make();
             let work = async move {
@@ -90,9 +116,32 @@ impl Cores {
             };
             Box::pin(MigratingConnection::new(Box::pin(work), home, away))
         });
-        let new = core.new.as_ref().expect("taken only when dropped");
         // A thread that has ended has ended the process with it.
-        let _ended = new.send(task);
+        let _ended = least.core.new.send(task);
+    }
+}
+
+impl Home {
+    fn start(number: usize) -> Result<Home> {
+        let core = Core::start(format!("client-{number}"), priority::set_short_slice)?;
+        let away = Arc::new(Away { number, core: Mutex::new(None) });
+        Ok(Home { core, load: Arc::default(), away })
+    }
+}
+
+impl Away {
+    /// Returns the runtime of the thread, or `None` if it cannot be started.
+    pub(crate) fn runtime(&self, home: &Handle) -> Option<Handle> {
+        let mut core = self.core.lock();
+        if core.is_none() {
+            let home = home.clone();
+            let begin = move || {
+                priority::set_background();
+                tasks::send_home(home);
+            };
+            *core = Core::start(format!("long-{}", self.number), begin).ok();
+        }
+        core.as_ref().map(|core| core.runtime.clone())
     }
 }
 
@@ -106,7 +155,10 @@ impl Core {
             .context("failed to start a runtime for client connections")?;
         let handle = runtime.handle().clone();
         let (new, mut taken) = mpsc::unbounded_channel::<MakeTask>();
+        let detached = Detached(Some(runtime));
         let work = move || {
+            let detached = detached;
+            let runtime = detached.0.as_ref().expect("it is taken only when dropped");
             begin();
             let queue = queue::open_here();
             let here = runtime.handle();
@@ -116,22 +168,28 @@ impl Core {
                     here.spawn(make());
                 }
             });
-            // Work that was handed to other threads is not waited for.
-            runtime.shutdown_background();
         };
         let thread = fault_domain::spawn_thread(&name, work);
-        let thread = Some(thread.context("failed to start a thread for client connections")?);
-        Ok(Core { new: Some(new), runtime: handle, load: Arc::default(), thread })
+        let thread = thread.context("failed to start a thread for client connections")?;
+        Ok(Core { new, runtime: handle, thread })
+    }
+
+    fn stop(self) {
+        drop(self.new);
+        // A panic has been reported where it happened.
+        let _panicked = self.thread.join();
     }
 }
 
 impl Drop for Cores {
     fn drop(&mut self) {
-        let mut all = self.cores.iter_mut().chain(&mut self.away).collect::<Vec<_>>();
-        all.iter_mut().for_each(|core| drop(core.new.take()));
-        for thread in all.into_iter().filter_map(|core| core.thread.take()) {
-            // A panic has been reported where it happened.
-            let _panicked = thread.join();
+        for Home { core, away, .. } in self.homes.get_mut().drain(..) {
+            // The home thread stops first, because it could otherwise start the other one again.
+            core.stop();
+            let away = away.core.lock().take();
+            if let Some(core) = away {
+                core.stop();
+            }
         }
     }
 }
@@ -142,22 +200,24 @@ mod tests {
     use crate::LongAnswer;
 
     #[test]
-    fn tasks_are_shared_out_and_end_with_the_threads() {
-        let cores = Cores::start().unwrap();
+    fn threads_start_with_connections_up_to_the_limit_and_share_them_out() {
+        let cores = Cores::start(3).unwrap();
         let (told, heard) = std::sync::mpsc::channel();
-        for _ in 0..2 * cores.cores.len() {
+        for threads in [1, 2, 3, 3, 3, 3] {
             let told = told.clone();
             cores.spawn(move || async move {
                 told.send(std::thread::current().id()).unwrap();
                 std::future::pending::<()>().await;
             });
+            assert_eq!(cores.homes.lock().len(), threads);
         }
         drop(told);
         let mut counts = std::collections::HashMap::new();
-        for _ in 0..2 * cores.cores.len() {
+        for _ in 0..6 {
             *counts.entry(heard.recv().unwrap()).or_insert(0) += 1;
         }
-        assert_eq!(counts.len(), cores.cores.len());
+        assert_eq!(counts.len(), 3);
+        assert!(cores.homes.lock().iter().all(|home| home.away.core.lock().is_none()));
         assert!(counts.values().all(|count| *count == 2));
         drop(cores);
         assert!(heard.recv().is_err(), "every task was dropped");
@@ -165,7 +225,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_task_with_a_long_answer_is_elsewhere_until_that_is_sent() {
-        let cores = Cores::start().unwrap();
+        let cores = Cores::start(2).unwrap();
         let (told, mut heard) = mpsc::unbounded_channel();
         assert!(LongAnswer::begin().is_none());
         cores.spawn(move || async move {

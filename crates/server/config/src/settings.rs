@@ -103,6 +103,8 @@ settings! {
     copy max_txn_ops: u64 = 128;
     /// `--max-request-bytes`: the largest proposal.
     copy max_request_bytes: u64 = 1_572_864;
+    /// `--max-cpus`, or 0 for the CPUs that are available.
+    copy max_cpus: u64 = 0;
     /// `--max-concurrent-streams` of one client connection.
     copy max_concurrent_streams: u32 = u32::MAX;
     /// `--grpc-keepalive-min-time` between pings of a client.

@@ -7,6 +7,9 @@ use config::Config;
 /// Bytes by which a gRPC message may exceed the largest proposal.
 const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 
+/// A connection to a peer keeps at most one thread busy, and a leader of five members has four peers.
+const TASK_THREADS_MAX: usize = 4;
+
 /// Passwords that may wait to be compared or hashed.
 pub(crate) const PASSWORDS_WAITING_MAX: usize = 16_384;
 /// Passwords of one user that may wait.
@@ -34,6 +37,9 @@ pub const V2_WATCHER_EVENTS_MAX: usize = 100;
 /// Bounds on requests, queues and waits.
 #[derive(Clone, Debug)]
 pub struct Limits {
+    /// The CPUs by which thread pools are sized (`--max-cpus`). This is also the limit of connection
+    /// threads.
+    pub cpus: usize,
     /// Largest encoded proposal in bytes (`--max-request-bytes`).
     pub request_bytes_max: usize,
     /// How large the store may grow (`--quota-backend-bytes`).
@@ -122,6 +128,17 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// Returns the size of each pool for slow work: long reads and password hashing. It leaves half of
+    /// the CPUs to short requests.
+    pub fn background_threads(&self) -> usize {
+        (self.cpus / 2).max(1)
+    }
+
+    /// Returns the number of threads for peer connections and periodic tasks. They all start at once.
+    pub fn task_threads(&self) -> usize {
+        self.cpus.min(TASK_THREADS_MAX)
+    }
+
     /// The limits that the flags give, and the fixed ones.
     pub fn new(config: &Config) -> Limits {
         let defaults = Config::default();
@@ -130,6 +147,7 @@ impl Limits {
         let request_bytes_max = config.max_request_bytes().min(u32::MAX.into()) as usize;
         let memory = crate::available::memory_bytes();
         Limits {
+            cpus: crate::available::cpus(config.max_cpus()),
             quota: apply::Quota::new(config.quota_backend_bytes()),
             quota_bytes: match config.quota_backend_bytes() {
                 0 => config::DEFAULT_QUOTA_BYTES as i64,

@@ -239,7 +239,7 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
     let observers = Arc::new(Observers::start(name, config, limits.slow_apply));
     observers.audit().open(name, config)?;
     let metrics = observers.metrics().isolation.clone();
-    let clients = Arc::new(Clients::new(config, limits, RangeReaders::threads(), metrics));
+    let clients = Arc::new(Clients::new(config, limits, limits.background_threads(), metrics));
     clients.set_consumer(observers.clone());
     let window = Arc::new(backend::Window::new());
     let node_inbox = Arc::new(Inbox::new(limits.node_inbox_max));
@@ -279,10 +279,7 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
         snap_dir: options.snap_dir.clone(),
         fs: options.fs.clone(),
         clients,
-        lists: Arc::new(
-            RangeReaders::start(limits.request_timeout)
-                .context("failed to start the reader threads")?,
-        ),
+        lists: Arc::new(RangeReaders::new(limits.background_threads(), limits.request_timeout)),
         backup: Arc::default(),
     }))
 }

@@ -51,8 +51,8 @@ pub fn run(
     stop: watch::Receiver<Option<Stop>>,
     on_ready: &dyn Fn(u64),
 ) {
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let runtime = executor::inherit(&mut builder).thread_name("member-tasks").enable_all().build();
+    let mut builder = crate::runtime_builder(config);
+    let runtime = executor::inherit(&mut builder).thread_name("member-tasks").build();
     let failed = |error: anyhow::Error| Cause::Failed(format!("{error:#}"));
     let runtime = match runtime.context("failed to start the runtime") {
         Ok(runtime) => runtime,

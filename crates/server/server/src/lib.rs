@@ -64,7 +64,7 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
         Err(status) => return ExitCode::from(u8::try_from(status).unwrap_or(1)),
     };
     datadir::create_files_as_owner(config.data_dir().as_ref());
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    let runtime = runtime_builder(&config).build();
     let result = runtime
         .context("failed to start the runtime")
         .and_then(|runtime| runtime.block_on(run(&config, allocator.give_back)));
@@ -77,6 +77,13 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
             logging::fatal!(error = %format!("{error:#}"), "discovery failed")
         }
     }
+}
+
+/// Configures the runtime for peer connections and periodic tasks.
+fn runtime_builder(config: &Config) -> tokio::runtime::Builder {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(member_runtime::limits::Limits::new(config).task_threads()).enable_all();
+    builder
 }
 
 /// Serves until a signal asks to stop, and returns it, or until the member has left the cluster, and

@@ -49,7 +49,7 @@ impl Member {
         let dial = Arc::new(dialer(settings));
         let client = PeerClient::new(dial.clone(), tokio::runtime::Handle::current());
         let initialized = wal::Wal::exists(&*settings.fs, &settings.wal_dir);
-        startup_log::announce(&settings.config, initialized.unwrap_or(false));
+        startup_log::announce(&settings.config, settings.limits.cpus, initialized.unwrap_or(false));
         let is_damaged = self_heal::prepare(settings, &client, peer).await?;
         let takeover = bootstrap::prepare(settings).inspect_err(log_bootstrap_failure)?;
         let started = Member::open(settings, dial, client, is_damaged).await;
@@ -197,7 +197,12 @@ impl Listeners {
         })?;
         let clients = listen::bind_clients(config, security).await?;
         let console = listen::bind_console(config, security).await?;
-        Ok(Listeners { peer, clients, console, cores: Arc::new(Cores::start()?) })
+        Ok(Listeners {
+            peer,
+            clients,
+            console,
+            cores: Arc::new(Cores::start(settings.limits.cpus)?),
+        })
     }
 }
 

@@ -7,7 +7,7 @@ use logging::strings;
 use member_runtime::member_status::MemberStatus;
 
 /// Says what a member is about to start with.
-pub(crate) fn announce(config: &Config, initialized: bool) {
+pub(crate) fn announce(config: &Config, cpus_used: usize, initialized: bool) {
     let discovery = config.discovery();
     let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let milliseconds = |count: u64| GoDuration::from(std::time::Duration::from_millis(count));
@@ -28,7 +28,7 @@ pub(crate) fn announce(config: &Config, initialized: bool) {
         "go-version" = "none",
         "go-os" = config::go_os(),
         "go-arch" = config::go_arch(),
-        "max-cpu-set" = cpus,
+        "max-cpu-set" = cpus_used,
         "max-cpu-available" = cpus,
         "member-initialized" = initialized,
         name = config.name(),

@@ -73,6 +73,9 @@ pub(super) const MEMBER: &[Flag] = rows! { Group::Member;
     "client-memory-bytes", Kind::Uint("uint64", |c| &mut c.client_memory_bytes), Status::Extension,
     "Memory in bytes that the requests, responses and watch backlogs of all clients may use \
      together; 0 means a quarter of the memory that is available to the process.";
+    "max-cpus", Kind::Uint("uint", |c| &mut c.max_cpus), Status::Extension,
+    "Number of CPUs by which the member's thread pools are sized. 0 means the CPUs that the \
+     process's affinity and cgroup quota allow, or GOMAXPROCS if that is lower.";
     "max-concurrent-streams", Kind::Uint32(|c| &mut c.max_concurrent_streams), AS_IN_ETCD,
     "Maximum number of concurrent HTTP/2 streams on one client connection.";
     "grpc-keepalive-min-time", Kind::Duration(|c| &mut c.grpc_keepalive_min_time), AS_IN_ETCD,

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use anyhow::Context as _;
 use config::Config;
 use jwt::Provider;
 use tokio::sync::Semaphore;
@@ -20,10 +19,8 @@ impl Authenticator {
         let provider = Provider::new(config.auth_token()).inspect_err(|error| {
             tracing::warn!(%error, "failed to create token provider");
         })?;
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        // Half of the cores at most: writes go on while users log in.
-        let passwords = Passwords::new(checked_cost(config.bcrypt_cost()), (cores / 2).max(1))
-            .context("failed to start the password hashing threads")?;
+        let threads = proposer.status().limits().background_threads();
+        let passwords = Passwords::new(checked_cost(config.bcrypt_cost()), threads);
         let trusts_certificates = config.client_tls().client_cert_auth;
         let logins = Semaphore::new(LOGINS_AT_ONCE_MAX);
         let ends_watches = config.watch_needs_right();

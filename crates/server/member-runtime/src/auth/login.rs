@@ -8,7 +8,7 @@
 //!
 //! Comparisons run on background threads, at most one for every two CPUs, which short requests preempt.
 
-use std::{collections::HashMap, io, sync::Arc};
+use std::{collections::HashMap, sync::Arc};
 
 use api::error::{Code, Error};
 use auth::password;
@@ -96,16 +96,16 @@ impl Answers {
 
 impl Passwords {
     /// At most `turns` passwords are worked on at once. Called on the member's runtime.
-    pub(super) fn new(cost: u32, turns: usize) -> io::Result<Passwords> {
+    pub(super) fn new(cost: u32, turns: usize) -> Passwords {
         let secret: Digest = rand::rng().random();
         let inner = Inner {
             secret: hmac::Key::new(hmac::HMAC_SHA256, &secret),
             turns: Semaphore::new(turns),
             places: Arc::new(Semaphore::new(PASSWORDS_WAITING_MAX)),
             answers: Mutex::default(),
-            workers: workers(turns)?,
+            workers: Workers::new("passwords", turns, priority::set_background),
         };
-        Ok(Passwords { inner: Arc::new(inner), cost, tasks: Handle::current() })
+        Passwords { inner: Arc::new(inner), cost, tasks: Handle::current() }
     }
 
     /// Whether `password` is the one of `hash`, which is stored for `user`.
@@ -196,11 +196,6 @@ impl Inner {
     }
 }
 
-/// Starts the background threads that hash and compare passwords.
-fn workers(count: usize) -> io::Result<Workers> {
-    Workers::start("passwords", count, priority::set_background)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -211,7 +206,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_password_is_compared_once() {
-        let passwords = Passwords::new(4, 1).unwrap();
+        let passwords = Passwords::new(4, 1);
         let stored = hash("secret");
         let ask = |password: &str| passwords.matches("alice", stored.clone(), password.to_owned());
         assert!(ask("secret").await.unwrap());
@@ -225,7 +220,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_cached_comparison_ends_when_the_stored_hash_changes() {
-        let passwords = Passwords::new(4, 1).unwrap();
+        let passwords = Passwords::new(4, 1);
         assert!(passwords.matches("alice", hash("secret"), "secret".into()).await.unwrap());
         passwords.inner.turns.close();
         let changed = passwords.matches("alice", hash("other"), "secret".into()).await;
@@ -236,7 +231,7 @@ mod tests {
 
     #[tokio::test]
     async fn guesses_at_one_user_do_not_keep_others_waiting() {
-        let passwords = Arc::new(Passwords::new(4, 1).unwrap());
+        let passwords = Arc::new(Passwords::new(4, 1));
         let turn = passwords.inner.turns.acquire().await.unwrap();
         let stored = hash("secret");
         let mut guesses = tokio::task::JoinSet::new();
@@ -259,7 +254,7 @@ mod tests {
 
     #[tokio::test]
     async fn concurrent_logins_share_one_comparison() {
-        let passwords = Arc::new(Passwords::new(4, 1).unwrap());
+        let passwords = Arc::new(Passwords::new(4, 1));
         let turn = passwords.inner.turns.acquire().await.unwrap();
         let waiting: Vec<_> = (0..100)
             .map(|_| {
@@ -283,7 +278,7 @@ mod tests {
 
     #[tokio::test]
     async fn new_passwords_are_hashed() {
-        let passwords = Passwords::new(4, 1).unwrap();
+        let passwords = Passwords::new(4, 1);
         let one = passwords.hash("secret".into()).await.unwrap();
         assert_ne!(one, passwords.hash("secret".into()).await.unwrap(), "salted");
         let long = passwords.hash("p".repeat(73)).await.unwrap_err();

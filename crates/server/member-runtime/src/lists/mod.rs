@@ -9,7 +9,7 @@
 
 mod steps;
 
-use std::{io, sync::Arc, thread, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use api::{error::Error, etcdserverpb::Compare, range::KeyRange};
 use apply::txn::ReadOnly;
@@ -73,15 +73,9 @@ pub struct RangeReaders {
 }
 
 impl RangeReaders {
-    /// Returns the number of threads, which is one for every two CPUs.
-    pub(crate) fn threads() -> usize {
-        (thread::available_parallelism().map_or(1, usize::from) / 2).max(1)
-    }
-
-    /// Starts the threads. A read waits for memory for at most `patience`.
-    pub(crate) fn start(patience: Duration) -> io::Result<RangeReaders> {
-        let readers = Workers::start("range", RangeReaders::threads(), priority::set_background)?;
-        Ok(RangeReaders { readers, patience })
+    /// Creates a pool of at most `threads` threads. A read waits for memory for at most `patience`.
+    pub(crate) fn new(threads: usize, patience: Duration) -> RangeReaders {
+        RangeReaders { readers: Workers::new("range", threads, priority::set_background), patience }
     }
 
     async fn run<T: Send + 'static>(

@@ -17,6 +17,7 @@ use crate::{
     metrics::series::Isolation,
 };
 
+const THREADS: usize = 1;
 const STEP: i64 = STEP_PAGES * PAGE_KEYS;
 const KEYS: usize = 2 * STEP as usize + 500;
 
@@ -44,7 +45,7 @@ fn all() -> RangeQuery {
 
 #[tokio::test]
 async fn the_steps_are_what_one_read_answers() {
-    let (lists, store) = (RangeReaders::start(Duration::from_secs(60)).unwrap(), store(KEYS));
+    let (lists, store) = (RangeReaders::new(THREADS, Duration::from_secs(60)), store(KEYS));
     let revision = store.revision();
     let some = KeyRange::Span(key(10), key(KEYS - 10));
     let few = KeyRange::Span(key(10), key(20));
@@ -66,7 +67,7 @@ async fn the_steps_are_what_one_read_answers() {
 
 #[tokio::test]
 async fn ranges_not_sorted_by_key_are_read_in_one_step() {
-    let (lists, store) = (RangeReaders::start(Duration::from_secs(60)).unwrap(), store(3000));
+    let (lists, store) = (RangeReaders::new(THREADS, Duration::from_secs(60)), store(3000));
     let reads = [
         RangeQuery { order: SortOrder::Descend, ..all() },
         RangeQuery { order: SortOrder::Ascend, target: SortTarget::Value, ..all() },
@@ -87,7 +88,7 @@ fn poll<F: Future>(future: std::pin::Pin<&mut F>) -> Poll<F::Output> {
 async fn occupied(lists: &RangeReaders) -> Vec<mpsc::Sender<()>> {
     let (told, began) = mpsc::channel();
     let mut held = Vec::new();
-    for _ in 0..RangeReaders::threads() {
+    for _ in 0..THREADS {
         let (sender, receiver) = mpsc::channel::<()>();
         let told = told.clone();
         let mut run = Box::pin(lists.run(move || {
@@ -103,7 +104,7 @@ async fn occupied(lists: &RangeReaders) -> Vec<mpsc::Sender<()>> {
 
 #[tokio::test]
 async fn the_thread_that_asks_reads_what_is_short_and_no_more() {
-    let (lists, store) = (RangeReaders::start(Duration::from_secs(60)).unwrap(), store(3000));
+    let (lists, store) = (RangeReaders::new(THREADS, Duration::from_secs(60)), store(3000));
     let held = occupied(&lists).await;
     let short = RangeQuery { range: KeyRange::Span(key(0), key(200)), ..all() };
     let mut short = pin!(lists.range(&store, short));
@@ -126,7 +127,7 @@ async fn the_thread_that_asks_reads_what_is_short_and_no_more() {
 
 #[tokio::test]
 async fn a_read_that_a_compaction_overtakes_is_taken_again() {
-    let (lists, store) = (RangeReaders::start(Duration::from_secs(60)).unwrap(), store(3000));
+    let (lists, store) = (RangeReaders::new(THREADS, Duration::from_secs(60)), store(3000));
     let held = occupied(&lists).await;
     let began = store.revision();
     let mut now = pin!(lists.range(&store, all()));
@@ -156,7 +157,7 @@ async fn read_within(
     let clients = Arc::new(Clients::new(&config, &limits, 1, Isolation::new(&Default::default())));
     let connection = clients.connect(Ends::default(), None);
     let record = Record::new(connection.clone(), "test".into(), false);
-    let lists = RangeReaders::start(Duration::from_secs(60)).unwrap();
+    let lists = RangeReaders::new(THREADS, Duration::from_secs(60));
     let (read, record) = calls::within(record, lists.ranges(store, queries)).await;
     assert_eq!(connection.held() > 0, read.is_ok());
     drop(record);

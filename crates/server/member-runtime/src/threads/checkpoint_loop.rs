@@ -14,20 +14,24 @@ use mvcc::{CheckpointDir, CheckpointRules, CheckpointStep, Checkpointer, Origin,
 
 use crate::handle::Handle;
 
-/// Threads that build the index at a start. One at a time reads the checkpoint, which is an eighth of
-/// the work: more would wait.
-const OPENING_THREADS_MAX: usize = 8;
+/// Runs work on several threads at once, and waits for them.
+type RunOnThreads = fn(&(dyn Fn() + Sync));
 
-/// The place of checkpoints: the folder of the store, so that they go where that goes.
-pub fn dir(fs: &Arc<dyn vfs::Fs>, snap_dir: &Path) -> CheckpointDir {
-    CheckpointDir::new(fs.clone(), snap_dir.join(STORE_NAME)).opened_on(Threads::new(on_all_cores))
+/// The ways to build the index at startup, by the number of CPUs. Only one thread at a time reads the
+/// checkpoint, which is an eighth of the work, so more than eight would wait.
+const OPENERS: [RunOnThreads; 8] =
+    [on::<1>, on::<2>, on::<3>, on::<4>, on::<5>, on::<6>, on::<7>, on::<8>];
+
+/// Returns where checkpoints are kept. That is the backend's directory, so that they move with it.
+pub fn dir(fs: &Arc<dyn vfs::Fs>, snap_dir: &Path, cpus: usize) -> CheckpointDir {
+    let threads = Threads::new(OPENERS[cpus.clamp(1, OPENERS.len()) - 1]);
+    CheckpointDir::new(fs.clone(), snap_dir.join(STORE_NAME)).opened_on(threads)
 }
 
-/// Calls `work` once for each core, at the same time. A thread that cannot be had is done without.
-fn on_all_cores(work: &(dyn Fn() + Sync)) {
-    let cores = thread::available_parallelism().map_or(1, usize::from).min(OPENING_THREADS_MAX);
+/// Calls `work` on `THREADS` threads at once, or on fewer if the system refuses some.
+fn on<const THREADS: usize>(work: &(dyn Fn() + Sync)) {
     thread::scope(|scope| {
-        for _ in 1..cores {
+        for _ in 1..THREADS {
             let _started = thread::Builder::new().name("open".to_owned()).spawn_scoped(scope, work);
         }
         work();
@@ -46,7 +50,7 @@ pub(crate) fn run(handle: &Handle, ended: &mpsc::Receiver<()>) {
             tracing::info!(revision, added, removed, "restored the index from its checkpoint");
         }
     }
-    let dir = dir(handle.fs(), handle.snap_dir());
+    let dir = dir(handle.fs(), handle.snap_dir(), handle.limits().cpus);
     let mut checkpointer = Checkpointer::new(store, dir, CheckpointRules::default());
     let mut pause = Duration::ZERO;
     while ended.recv_timeout(pause) == Err(mpsc::RecvTimeoutError::Timeout) {

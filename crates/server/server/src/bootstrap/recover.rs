@@ -57,7 +57,7 @@ pub(super) fn recover(
     takeover::repair_members(settings, &snap_dir, &*backend, &at, &entries)
         .context("failed to check the members in the backend")?;
     let config = apply_config(settings, member, cluster);
-    let dir = member_runtime::threads::checkpoint_loop::dir(fs, &snap_dir);
+    let dir = member_runtime::threads::checkpoint_loop::dir(fs, &snap_dir, settings.limits.cpus);
     let (mut machine, (applied, applied_term)) =
         StateMachine::open_from(backend.clone(), config, Some(&dir))
             .context("failed to load the backend")?;

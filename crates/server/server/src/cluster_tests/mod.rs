@@ -251,7 +251,7 @@ impl Rig {
         let handle = member.handle();
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(async move {
-            let cores = std::sync::Arc::new(executor::Cores::start().unwrap());
+            let cores = std::sync::Arc::new(executor::Cores::start(2).unwrap());
             let listeners = Listeners { clients, console: Vec::new(), cores, peer };
             let stop = async { drop(stopped.await) };
             member.serve(&settings, listeners, stop).await;

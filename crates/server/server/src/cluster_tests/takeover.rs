@@ -306,7 +306,7 @@ async fn in_a_cluster_of_version_3_4_a_member_publishes_itself_through_the_v2_st
     let entry: apply::V2Request =
         prost::Message::decode(&log.entries.last().unwrap().data[..]).unwrap();
     assert_eq!(entry.path, format!("/0/members/{}/attributes", handle.member()));
-    let cores = Arc::new(executor::Cores::start().unwrap());
+    let cores = Arc::new(executor::Cores::start(2).unwrap());
     let listeners = Listeners { clients: Vec::new(), console: Vec::new(), cores, peer: Vec::new() };
     member.serve(&settings, listeners, async {}).await;
 }
