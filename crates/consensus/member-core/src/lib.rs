@@ -8,6 +8,7 @@
 
 pub mod apply;
 pub mod autopilot;
+pub mod commits;
 pub mod consensus;
 pub mod defrag;
 mod disk;

@@ -268,7 +268,7 @@ impl Config {
         self.initial_cluster_state == "new"
     }
 
-    /// The longest time until the backend commits; 100 ms by default.
+    /// The longest time until a prompt commit of the backend; 100 ms by default.
     pub fn backend_commit_interval(&self) -> GoDuration {
         or_default(self.backend_batch_interval, GoDuration::from_millis(100))
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use config::Config;
+use member_core::commits;
 
 /// Bytes by which a gRPC message may exceed the largest proposal.
 const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
@@ -84,12 +85,8 @@ pub struct Limits {
     pub window_bytes_wait: usize,
     /// Unflushed bytes of the window before proposals are refused.
     pub window_bytes_max: usize,
-    /// Unflushed bytes of the window that make the storage thread commit at once.
-    pub window_bytes_flush: usize,
-    /// Unflushed changes that make the storage thread commit at once (`--backend-batch-limit`).
-    pub window_ops_flush: usize,
-    /// Longest time that a change stays unflushed (`--backend-batch-interval`).
-    pub flush_interval: Duration,
+    /// When the window is committed (`--backend-batch-interval` and `--backend-batch-limit`).
+    pub commits: commits::Rule,
     /// Bytes of applied changes that may wait for the watch thread; beyond, watchers read history.
     pub watch_backlog_bytes_max: usize,
     /// Bytes of proposals and entries that may wait for the disk of the log.
@@ -145,6 +142,8 @@ impl Limits {
         let election_timeout = Duration::from_millis(config.election_timeout_ms());
         // A gRPC message has a length of 32 bits. The bound also keeps sums of sizes from overflowing.
         let request_bytes_max = config.max_request_bytes().min(u32::MAX.into()) as usize;
+        let catchup_entries =
+            if_zero(config.snapshot_catchup_entries(), defaults.snapshot_catchup_entries());
         let memory = crate::available::memory_bytes();
         Limits {
             cpus: crate::available::cpus(config.max_cpus()),
@@ -177,9 +176,7 @@ impl Limits {
             raft_log_bytes_max: (memory / 16).min(256 << 20),
             window_bytes_wait: (memory / 16).clamp(32 << 20, 224 << 20),
             window_bytes_max: 256 << 20,
-            window_bytes_flush: 16 << 20,
-            window_ops_flush: usize::try_from(config.backend_commit_ops()).unwrap_or(10_000),
-            flush_interval: config.backend_commit_interval().to_std(),
+            commits: commit_rule(config, catchup_entries),
             watch_backlog_bytes_max: 32 << 20,
             unsynced_bytes_max: 256 << 20,
             peer_bytes_max: 256 << 20,
@@ -191,10 +188,7 @@ impl Limits {
                 || !config.compaction_sleep_interval().is_zero())
             .then(|| config.compaction_pause().to_std()),
             snapshot_count: if_zero(config.snapshot_count(), defaults.snapshot_count()),
-            catchup_entries: if_zero(
-                config.snapshot_catchup_entries(),
-                defaults.snapshot_catchup_entries(),
-            ),
+            catchup_entries,
             memory_snapshot_count: thresholds::LOG_TRIM_ENTRIES as u64,
             snapshots_max: usize::try_from(config.max_snapshots()).unwrap_or(usize::MAX),
             wals_max: usize::try_from(config.max_wals()).unwrap_or(usize::MAX),
@@ -205,7 +199,39 @@ impl Limits {
     }
 }
 
+fn commit_rule(config: &Config, catchup_entries: u64) -> commits::Rule {
+    let (usual, interval) = (commits::Rule::default(), config.backend_commit_interval().to_std());
+    let is_explicit = !config.backend_batch_interval().is_zero();
+    commits::Rule {
+        interval,
+        lazy_interval: if is_explicit { interval } else { usual.lazy_interval },
+        // The Raft log in memory is trimmed only after a commit.
+        prompt_ops: catchup_entries.min(usual.prompt_ops as u64) as usize,
+        full_ops: usize::try_from(config.backend_commit_ops()).unwrap_or(usual.full_ops),
+        ..usual
+    }
+}
+
 /// `value`, or what etcd takes in the place of 0.
 fn if_zero(value: u64, default: u64) -> u64 {
     if value == 0 { default } else { value }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_explicit_batch_interval_applies_to_every_commit() {
+        let mut config = Config::default();
+        let intervals = |config: &Config| {
+            let rule = Limits::new(config).commits;
+            (rule.interval.as_millis(), rule.lazy_interval.as_millis())
+        };
+        assert_eq!(intervals(&config), (100, 5000));
+        for (flag, millis) in [("100ms", 100), ("1m", 60_000)] {
+            config.set("backend-batch-interval", flag).unwrap();
+            assert_eq!(intervals(&config), (millis, millis));
+        }
+    }
 }

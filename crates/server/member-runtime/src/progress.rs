@@ -2,7 +2,7 @@
 
 use std::sync::{
     OnceLock,
-    atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+    atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, AtomicUsize, Ordering},
 };
 
 use ::backup::appends::Appends;
@@ -10,6 +10,7 @@ use api::{
     ids::{MemberId, RaftIndex, Term},
     raftpb::Entry,
 };
+use member_core::commits::Urgency;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -27,12 +28,16 @@ pub struct Progress {
     leader_since_ms: AtomicU64,
     db_allocated: AtomicU64,
     db_in_use: AtomicU64,
-    db_counted: AtomicU64,
+    /// The logical size, including uncommitted revisions, is the sum of these two. Commits leave the
+    /// first unchanged unless they remove rows or write metadata, so the sum never counts a row twice.
+    db_logical_base: AtomicI64,
+    db_growth: AtomicU64,
     db_room: AtomicU64,
     unsynced: AtomicUsize,
     peer_bytes: AtomicUsize,
     unapplied: AtomicUsize,
-    flush_armed: AtomicBool,
+    /// The highest [`Urgency`] that the storage thread was told since the last flush, or 0.
+    flush_armed: AtomicU8,
     serves_reads: AtomicBool,
     ready: watch::Sender<bool>,
     stopping: watch::Sender<bool>,
@@ -56,12 +61,13 @@ impl Progress {
             leader_since_ms: AtomicU64::new(0),
             db_allocated: AtomicU64::new(0),
             db_in_use: AtomicU64::new(0),
-            db_counted: AtomicU64::new(0),
+            db_logical_base: AtomicI64::new(0),
+            db_growth: AtomicU64::new(0),
             db_room: AtomicU64::new(u64::MAX),
             unsynced: AtomicUsize::new(0),
             peer_bytes: AtomicUsize::new(0),
             unapplied: AtomicUsize::new(0),
-            flush_armed: AtomicBool::new(false),
+            flush_armed: AtomicU8::new(0),
             serves_reads: AtomicBool::new(false),
             ready: watch::Sender::new(false),
             stopping: watch::Sender::new(false),
@@ -199,9 +205,22 @@ impl Progress {
         (self.db_allocated.load(Ordering::Acquire), self.db_in_use.load(Ordering::Acquire))
     }
 
-    /// Returns the size that counts against the quota. See [`backend::Size::counted`].
+    /// Returns the size that counts against the quota (see [`backend::Size::counted`]). It includes the
+    /// revisions that are applied but not committed yet.
     pub fn db_counted(&self) -> u64 {
-        self.db_counted.load(Ordering::Acquire)
+        let base = self.db_logical_base.load(Ordering::Acquire);
+        let logical = self.db_growth.load(Ordering::Acquire).saturating_add_signed(base);
+        backend::Size { logical, in_use: self.db_size().1, ..backend::Size::default() }.counted()
+    }
+
+    /// Records the backend's logical size, and [`backend::Window::taken_growth`] as read after it.
+    pub(crate) fn set_db_logical(&self, logical: u64, taken_growth: u64) {
+        self.db_logical_base.store(logical.wrapping_sub(taken_growth) as i64, Ordering::Release);
+    }
+
+    /// Records the logical size of all revisions that were applied since startup.
+    pub(crate) fn set_db_growth(&self, growth: u64) {
+        self.db_growth.store(growth, Ordering::Release);
     }
 
     /// Returns the number of bytes by which the backend file can still grow.
@@ -209,11 +228,10 @@ impl Progress {
         self.db_room.load(Ordering::Acquire)
     }
 
-    /// Records the sizes after a flush.
+    /// Records the physical sizes of the backend.
     pub(crate) fn set_db_size(&self, size: backend::Size) {
         self.db_allocated.store(size.allocated, Ordering::Release);
         self.db_in_use.store(size.in_use, Ordering::Release);
-        self.db_counted.store(size.counted(), Ordering::Release);
         self.db_room.store(size.room, Ordering::Release);
     }
 
@@ -263,14 +281,15 @@ impl Progress {
     }
 
     /// Marks a flush as scheduled, after operations were added to the window. Returns `true` if none
-    /// was scheduled before, in which case the caller must notify the storage thread.
-    pub fn arm_flush(&self) -> bool {
-        !self.flush_armed.swap(true, Ordering::SeqCst)
+    /// was scheduled with this urgency or a higher one, in which case the caller must notify the storage
+    /// thread.
+    pub fn arm_flush(&self, urgency: Urgency) -> bool {
+        self.flush_armed.fetch_max(urgency as u8, Ordering::SeqCst) < urgency as u8
     }
 
     /// Clears that mark before a flush takes the window, so that later operations schedule a new flush.
     pub(crate) fn disarm_flush(&self) {
-        self.flush_armed.store(false, Ordering::SeqCst);
+        self.flush_armed.store(0, Ordering::SeqCst);
     }
 
     /// Records that the member has published its attributes and serves clients.

@@ -7,6 +7,9 @@ use mutants::{Mutant, is_on};
 
 use crate::{Bucket, Damage, Error, KEY_BYTES_MAX, Op, Stored};
 
+/// The size of bbolt's header for each key-value pair in a leaf page. The logical size includes it.
+pub(crate) const ELEMENT_BYTES: u64 = 16;
+
 /// A store of buckets. Readers never wait for writers, and see one commit as a whole.
 pub trait Backend: Send + Sync {
     /// A view of the last commit. It pins freed space while it lives: keep it short.

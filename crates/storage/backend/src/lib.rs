@@ -30,7 +30,7 @@ pub use db_sum::{DbSum, SUM_SUFFIX};
 pub use error::Error;
 pub use hash::hash_all;
 pub use stored::{Compressed, Stored};
-pub use window::{Flushed, Window};
+pub use window::{Flushed, Queued, Window};
 
 /// The longest key that a backend takes, which is the longest of etcd's file. Revision keys have 18
 /// bytes; only names of users and roles come near, and apply refuses longer ones.

@@ -8,14 +8,14 @@
 
 use std::{
     mem,
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::atomic::{AtomicU64, AtomicUsize, Ordering},
 };
 
 use api::ids::{RaftIndex, Term};
 use mutants::{Mutant, is_on};
 use parking_lot::Mutex;
 
-use crate::{Backend, Bucket, Error, Op, schema::meta};
+use crate::{Backend, Bucket, Error, Op, backend::ELEMENT_BYTES, schema::meta};
 
 /// The operations that have been applied but not yet committed to the backend.
 #[derive(Default)]
@@ -25,11 +25,41 @@ pub struct Window {
     flush: Mutex<bool>,
     bytes: AtomicUsize,
     ops: AtomicUsize,
+    /// See [`Window::taken_growth`].
+    taken_growth: AtomicU64,
+}
+
+/// A summary of the operations that no flush has taken yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Queued {
+    /// The size of their keys and values.
+    pub bytes: usize,
+    /// Their number, as [`Window::pending_ops`] counts it.
+    pub ops: usize,
+    /// Whether one of them changes something other than revisions and leases.
+    pub has_metadata: bool,
+    /// The logical size of the revisions that they add. Those rows never replace others.
+    pub growth: u64,
+}
+
+impl Queued {
+    fn count(&mut self, ops: &[Op]) {
+        for op in ops {
+            let bucket = op.bucket();
+            self.bytes += op.bytes();
+            self.ops += usize::from(bucket != Bucket::Revision);
+            self.has_metadata |= !matches!(bucket, Bucket::Key | Bucket::Revision | Bucket::Lease);
+            if matches!(op, Op::Put { bucket: Bucket::Key, .. }) {
+                self.growth += ELEMENT_BYTES + op.bytes() as u64;
+            }
+        }
+    }
 }
 
 #[derive(Default)]
 struct Pending {
     ops: Vec<Op>,
+    queued: Queued,
     /// The position of the last appended entry, or `None` before the first.
     last: Option<Flushed>,
     /// Whether `last` has not been flushed yet.
@@ -86,6 +116,19 @@ impl Window {
         self.ops.load(Ordering::Relaxed)
     }
 
+    /// Describes what the next flush would commit. Also returns the logical size of all revisions that
+    /// were ever appended.
+    pub fn queued(&self) -> (Queued, u64) {
+        let pending = self.pending.lock();
+        (pending.queued, self.taken_growth() + pending.queued.growth)
+    }
+
+    /// Returns the logical size of all revisions that have left the queue. It rises before their commit
+    /// begins, so it covers every revision in a size of the backend that was read earlier.
+    pub fn taken_growth(&self) -> u64 {
+        self.taken_growth.load(Ordering::SeqCst)
+    }
+
     /// Commits everything appended so far, with the consistent index and term, as one transaction.
     /// Returns `None` if there was no new entry, although background operations are still committed.
     pub fn flush(&self, backend: &dyn Backend) -> Result<Option<Flushed>, Error> {
@@ -95,7 +138,7 @@ impl Window {
         let (mut ops, entry) = {
             let mut pending = self.pending.lock();
             let entry = if mem::take(&mut pending.moved) { pending.last } else { None };
-            (mem::take(&mut pending.ops), entry)
+            (self.take(&mut pending), entry)
         };
         if ops.is_empty() && entry.is_none() {
             return Ok(None);
@@ -151,8 +194,13 @@ impl Window {
         Ok(answer)
     }
 
+    fn take(&self, pending: &mut Pending) -> Vec<Op> {
+        self.taken_growth.fetch_add(mem::take(&mut pending.queued).growth, Ordering::SeqCst);
+        mem::take(&mut pending.ops)
+    }
+
     fn drop_pending(&self, pending: &mut Pending) {
-        let dropped = mem::take(&mut pending.ops);
+        let dropped = self.take(pending);
         self.bytes.fetch_sub(dropped.iter().map(Op::bytes).sum(), Ordering::Relaxed);
         self.ops.fetch_sub(counted(&dropped), Ordering::Relaxed);
     }
@@ -160,6 +208,9 @@ impl Window {
     /// Puts the operations of a failed flush back in front of those that were appended meanwhile.
     fn put_back(&self, mut ops: Vec<Op>, moved: bool) {
         let mut pending = self.pending.lock();
+        let before = pending.queued.growth;
+        pending.queued.count(&ops);
+        self.taken_growth.fetch_sub(pending.queued.growth - before, Ordering::SeqCst);
         ops.append(&mut pending.ops);
         pending.ops = ops;
         pending.moved |= moved;
@@ -173,6 +224,7 @@ fn counted(ops: &[Op]) -> usize {
 
 impl Pending {
     fn add(&mut self, ops: Vec<Op>) {
+        self.queued.count(&ops);
         if self.ops.is_empty() {
             self.ops = ops;
         } else {
@@ -297,5 +349,20 @@ mod tests {
         assert_eq!(window.flush(&backend).unwrap().unwrap().index, RaftIndex(6));
         let tx = backend.read().unwrap();
         assert_eq!(tx.get(Bucket::Lease, b"a").unwrap().as_deref(), Some(&b"2"[..]));
+    }
+
+    #[test]
+    fn queued_revisions_are_counted_as_the_backend_will_count_them() {
+        let of = |bucket| Op::Put { bucket, key: "12".into(), value: "value".into() };
+        let (window, backend) = (Window::new(), MemBackend::new());
+        window.append(vec![of(Bucket::Key), of(Bucket::Revision), of(Bucket::Lease)], at(5), 2);
+        let queued = Queued { bytes: 21, ops: 2, has_metadata: false, growth: 16 + 7 };
+        assert_eq!((window.queued(), window.taken_growth()), ((queued, 23), 0));
+        assert!(window.flush(&Broken).is_err());
+        assert_eq!((window.queued(), window.taken_growth()), ((queued, 23), 0));
+        window.append(vec![of(Bucket::Members)], at(6), 2);
+        assert!(window.queued().0.has_metadata);
+        window.flush(&backend).unwrap();
+        assert_eq!((window.queued(), window.taken_growth()), ((Queued::default(), 23), 23));
     }
 }

@@ -123,6 +123,7 @@ pub(crate) fn measure(handle: &StoreHandle) -> Result<(), backend::Error> {
     let mut volumes = handle.room().volumes.lock();
     let (store, log) = volumes.look(handle.room().is_disk_full());
     let size = handle.backend().size()?;
+    handle.status().progress().set_db_logical(size.logical, handle.window().taken_growth());
     handle
         .status()
         .progress()

@@ -17,11 +17,18 @@ use api::{
 use apply::{Applied, ApplyError, Context, Effect, Payload, RequestKind, Response};
 use backend::Op;
 use config::GoDuration;
-use member_core::apply::{Applier, ApplyHooks, At, RequestResult};
+use member_core::{
+    apply::{Applier, ApplyHooks, At, RequestResult},
+    commits::Urgency,
+};
 use membership::Version;
 use prost::Message as _;
 
-use super::{NodeEvent, WatchCommand, storage_loop::StorageEvent, worker::WorkerThread};
+use super::{
+    NodeEvent, WatchCommand,
+    storage_loop::{self, StorageEvent},
+    worker::WorkerThread,
+};
 use crate::{clock, describe, fatal::fatal, handle::Handle, inbox::Inbox, metrics::Metrics, slow};
 
 /// A job for the apply worker.
@@ -164,17 +171,9 @@ impl ApplyHooks for MemberHooks<'_> {
         }
     }
 
-    /// Also wakes the storage thread if the window is full, or if no flush is scheduled yet.
     fn buffer_ops(&mut self, ops: Vec<Op>, at: At) {
-        let (handle, limits) = (self.handle, self.handle.limits());
-        handle.store().window().append(ops, at, handle.shared().store().revision());
-        let full = handle.store().window().pending_bytes() > limits.window_bytes_flush
-            || handle.store().window().pending_ops() > limits.window_ops_flush;
-        if full {
-            self.outputs.storage.push_always(StorageEvent::Full);
-        } else if handle.progress().arm_flush() {
-            self.outputs.storage.push_always(StorageEvent::Filled);
-        }
+        self.handle.store().window().append(ops, at, self.handle.shared().store().revision());
+        storage_loop::appended(self.handle, &self.outputs.storage);
     }
 
     fn run_effect(&mut self, effect: Effect) {
@@ -244,6 +243,7 @@ impl ApplyHooks for MemberHooks<'_> {
         let snapshot = member_core::snapshots::cut(self.handle.shared(), at);
         self.handle.observers().metrics().snapshots.marshal.observe(began.elapsed().as_secs_f64());
         self.handle.node_inbox().push_quietly(NodeEvent::SnapshotCreated(snapshot));
+        storage_loop::request_commit(self.handle, &self.outputs.storage, Urgency::Prompt);
     }
 
     fn history_replaced(&mut self) {

@@ -1,6 +1,6 @@
-//! The storage thread. It commits the window to the backend every 100 ms, or immediately when the
-//! window is full, and runs compaction steps in between. Responses do not wait for it, because the WAL
-//! already holds every applied entry.
+//! The storage thread. It commits the window to the backend when `member_core::commits` says so, and
+//! runs compaction steps in between. Responses do not wait for it, because the WAL already holds every
+//! applied entry.
 
 use std::{
     sync::{Arc, mpsc},
@@ -10,7 +10,11 @@ use std::{
 use api::ids::{LeaseId, RaftIndex, Term};
 use backend::Op;
 use bytes::Bytes;
-use member_core::{store::Parts, transfer::received};
+use member_core::{
+    commits::{Schedule, Urgency},
+    store::Parts,
+    transfer::received,
+};
 
 use super::{NodeEvent, snapshots, spread::Spread};
 use crate::{
@@ -26,10 +30,8 @@ const COMMIT_SLOW: Duration = Duration::from_secs(1);
 
 /// An event in the inbox of the storage thread.
 pub(crate) enum StorageEvent {
-    /// The window has received operations, and no flush is scheduled yet.
-    Filled,
-    /// The window has grown past its flush limit.
-    Full,
+    /// The window needs a commit that is more urgent than any that is scheduled.
+    Commit(Urgency),
     /// A compaction was applied, and its revisions are to be removed.
     Compact,
     /// The backend is to be replaced with a snapshot from the leader.
@@ -45,42 +47,56 @@ pub(crate) enum StorageEvent {
     Stop,
 }
 
+/// Schedules the commit of entries that were just added to the window, and counts their size.
+pub(crate) fn appended(handle: &Handle, inbox: &Inbox<StorageEvent>) {
+    let window = handle.store().window();
+    let (queued, growth) = window.queued();
+    handle.progress().set_db_growth(growth);
+    request_commit(handle, inbox, handle.limits().commits.urgency(window, queued));
+}
+
+/// Wakes the storage thread, unless it has already scheduled a commit that is at least as urgent.
+pub(crate) fn request_commit(handle: &Handle, inbox: &Inbox<StorageEvent>, urgency: Urgency) {
+    if handle.progress().arm_flush(urgency) {
+        inbox.push_always(StorageEvent::Commit(urgency));
+    }
+}
+
 /// Runs until [`StorageEvent::Stop`].
 pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
-    let mut batch = Vec::new();
-    let mut flush_at: Option<Instant> = None;
+    let (rule, now_ms) = (&handle.limits().commits, || handle.status().clock().now_ms());
+    let (mut batch, mut schedule) = (Vec::new(), Schedule::default());
     let mut step_at = first_step(handle);
+    let mut look_at = Instant::now() + IDLE_LOOK;
     loop {
-        let look_at = Some(Instant::now() + IDLE_LOOK);
-        inbox.drain(earliest(look_at, earliest(flush_at, step_at)), &mut batch);
-        if is_due(look_at) {
+        let wait_ms = schedule.due_ms(rule).map(|due_ms| due_ms.saturating_sub(now_ms()));
+        let flush_at = wait_ms.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms)));
+        inbox.drain([Some(look_at), flush_at, step_at].into_iter().flatten().min(), &mut batch);
+        if is_due(Some(look_at)) {
             refresh_size(handle.store());
+            look_at = Instant::now() + IDLE_LOOK;
         }
-        let mut flush_now = false;
         let mut stop = false;
         for event in batch.drain(..) {
             match event {
-                StorageEvent::Filled => {
-                    flush_at.get_or_insert_with(|| Instant::now() + handle.limits().flush_interval);
-                }
-                StorageEvent::Full => flush_now = true,
+                StorageEvent::Commit(urgency) => schedule.request(urgency, now_ms()),
                 StorageEvent::Compact => {
                     // The first step cannot run until the compaction is recorded in the backend.
-                    flush_now = true;
+                    schedule.request(Urgency::Now, now_ms());
                     // A new compaction must not postpone the next step of a running one.
                     step_at = step_at.or_else(|| first_step(handle));
                 }
                 StorageEvent::Restore { at, v2, done } => {
                     let _stopping = done.send(restore(handle, at, v2));
-                    flush_at = None;
+                    schedule = Schedule::default();
                     step_at = first_step(handle);
                 }
                 StorageEvent::Stop => stop = true,
             }
         }
-        if flush_now || stop || is_due(flush_at) {
-            flush_at = None;
+        if schedule.take_due(rule, now_ms()) || stop {
             flush(handle.store());
+            look_at = Instant::now() + IDLE_LOOK;
         }
         if stop {
             return;
@@ -93,13 +109,6 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
 
 fn is_due(at: Option<Instant>) -> bool {
     at.is_some_and(|at| at <= Instant::now())
-}
-
-fn earliest(a: Option<Instant>, b: Option<Instant>) -> Option<Instant> {
-    match (a, b) {
-        (Some(a), Some(b)) => Some(a.min(b)),
-        (a, b) => a.or(b),
-    }
 }
 
 /// Returns when to take the first step of a compaction, if one is queued.

@@ -17,7 +17,7 @@ use super::{
     quotas,
     tally::{Sample, Usage},
 };
-use crate::handle::Handle;
+use crate::{handle::Handle, threads::storage_loop};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The versions that one step counts, and the time after which counting pauses for as long again.
@@ -60,9 +60,15 @@ async fn count(handle: &Handle) {
     let began = Instant::now();
     while began.elapsed() < INTERVAL {
         let (store, turn) = (handle.shared().store().clone(), Instant::now());
+        let backend = handle.store().clone();
         let steps = move || loop {
             match store.count_sizes(BATCH) {
                 Ok(SizeStep::Advanced) if turn.elapsed() < TURN => {}
+                Ok(SizeStep::Blocked) => {
+                    // The count reads the backend, which must have every revision from before its start.
+                    storage_loop::flush(&backend);
+                    return store.count_sizes(BATCH);
+                }
                 step => return step,
             }
         };

@@ -89,7 +89,7 @@ async fn a_running_member_takes_the_store_in_place() {
     rig.time_out(follower).await;
     fill(&rig, rig.leader_among(&others).await).await;
     // As if the store were replaced while a flush is planned: the changes after it need another.
-    rig.handle(follower).progress().arm_flush();
+    rig.handle(follower).progress().arm_flush(member_core::commits::Urgency::Now);
     rig.rejoin(follower);
     rig.assert_equal().await;
     rig.put(follower, "caught", "up").await;

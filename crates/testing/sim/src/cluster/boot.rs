@@ -109,6 +109,8 @@ impl Live {
                 disk,
                 backend,
                 window: Window::new(),
+                commit_rule: tuning.commits,
+                next_commit: Default::default(),
                 waiting: BTreeSet::new(),
                 term: Term(0),
                 leader: MemberId(0),

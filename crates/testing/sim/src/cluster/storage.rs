@@ -4,6 +4,7 @@
 use std::ops::ControlFlow;
 
 use backend::{Backend, Bucket, Defragmented, Op, Size, image::Image, schema::meta};
+use member_core::commits::Urgency;
 use mutants::{Mutant, is_on};
 use mvcc::Store;
 
@@ -55,6 +56,12 @@ impl Waiters {
 impl Live {
     /// Takes the steps of the background work that is under way, and commits the window.
     pub(super) fn flush(&mut self, steps: Steps, now_ms: u64) -> Result<(), Died> {
+        self.workers.env.next_commit.request(Urgency::Now, now_ms);
+        self.run_storage(steps, now_ms)
+    }
+
+    /// Takes the steps of the background work that is under way, and commits the window if that is due.
+    pub(super) fn run_storage(&mut self, steps: Steps, now_ms: u64) -> Result<(), Died> {
         let env = &mut self.workers.env;
         let finished = |backend: &dyn Backend| meta::read_finished_compact(&*backend.read()?);
         let step = env.parts().compact(steps.compaction_batch)?;
@@ -72,7 +79,15 @@ impl Live {
                 env.happened.push(Happened::Counted("defragmented copies become the store"));
             }
         }
-        self.flush_store(now_ms)?;
+        // This runs once in a short interval, so it commits what would be due before its next turn.
+        let next_turn_ms = now_ms + env.commit_rule.interval.as_millis() as u64;
+        if env.next_commit.take_due(&env.commit_rule, next_turn_ms)
+            || step.is_some_and(|step| step.must_flush)
+        {
+            self.flush_store(now_ms)?;
+        } else {
+            env.measure()?;
+        }
         let env = &mut self.workers.env;
         let reported = step.and_then(|step| step.finished);
         if before.is_none() && reported.is_none() {

@@ -1,7 +1,7 @@
 //! The tuning constants of the members of a run. They are either the shipped ones, or drawn so that a short
 //! run reaches limits that the shipped ones reach only after hours.
 
-use member_core::{snapshots, wal_writer::Keep};
+use member_core::{commits, snapshots, wal_writer::Keep};
 use mvcc::{CheckpointRules, RecentLimits};
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 use watch::hub::Budget;
@@ -20,6 +20,7 @@ pub struct Tuning {
     pub(super) one_thread_entries_max: usize,
     pub(super) wal: wal::Options,
     pub(super) keep: Keep,
+    pub(super) commits: commits::Rule,
     pub(super) recent: RecentLimits,
     pub(super) watch: Budget,
     compaction_batch: usize,
@@ -56,6 +57,7 @@ impl Tuning {
             one_thread_entries_max: thresholds::ONE_THREAD_ENTRIES_MAX,
             wal: wal::Options { segment_bytes: 256 << 10, ..wal::Options::default() },
             keep: Keep { segments: 5, snapshots: 5 },
+            commits: commits::Rule::default(),
             recent: RecentLimits::default(),
             watch: Budget::ETCD,
             compaction_batch: thresholds::COMPACTION_BATCH,
@@ -103,6 +105,12 @@ impl Tuning {
             keep: Keep {
                 segments: one_of(rng, &[1, 1, 1, 2, 5]),
                 snapshots: one_of(rng, &[1, 1, 5]),
+            },
+            // This follows from another draw, so that it does not change the other constants of a seed.
+            commits: match max_revisions {
+                2 => commits::Rule { lazy_interval: shipped.commits.interval, ..shipped.commits },
+                5 => commits::Rule { prompt_ops: 5, full_ops: 20, ..shipped.commits },
+                _ => shipped.commits,
             },
             recent: RecentLimits {
                 bytes: one_of(rng, &[4 << 10, shipped.recent.bytes]),

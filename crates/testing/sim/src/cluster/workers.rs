@@ -16,6 +16,7 @@ use backend::{Backend, Op, Window};
 use bytes::Bytes;
 use member_core::{
     apply::{Applier, ApplyHooks, At, RequestResult},
+    commits::{Rule, Schedule, Urgency},
     consensus::{self, Job},
     snapshots,
     store::Parts,
@@ -55,6 +56,8 @@ pub(super) struct Environment {
     pub(super) disk: Disk,
     pub(super) backend: Arc<Failing>,
     pub(super) window: Window,
+    pub(super) commit_rule: Rule,
+    pub(super) next_commit: Schedule,
     pub(super) watching: Watching,
     pub(super) waiters: Waiters,
     /// The size that the quota counts, as of the last flush.
@@ -95,7 +98,8 @@ pub(super) enum Commit {
 impl ApplyHooks for Environment {
     fn context(&mut self, payload: &Payload) -> Context {
         let has_waiter = self.waiting.contains(&payload.request_id());
-        Context { now_ms: self.now_ms, has_waiter, size_in_use: self.counted_bytes, unix_ns: 0 }
+        let size_in_use = self.counted_bytes + self.window.queued().0.growth;
+        Context { now_ms: self.now_ms, has_waiter, size_in_use, unix_ns: 0 }
     }
 
     fn observe(&mut self, entry: &Entry, _: Option<RequestKind>, applied: &Applied) {
@@ -104,6 +108,8 @@ impl ApplyHooks for Environment {
 
     fn buffer_ops(&mut self, ops: Vec<Op>, at: At) {
         self.window.append(ops, at, self.shared.store().revision());
+        let urgency = self.commit_rule.urgency(&self.window, self.window.queued().0);
+        self.next_commit.request(urgency, self.now_ms);
     }
 
     fn run_effect(&mut self, effect: Effect) {
@@ -119,6 +125,7 @@ impl ApplyHooks for Environment {
                 self.happened.push(Happened::FirstCommit);
             }
             Effect::Compact { revision, physical } => {
+                self.next_commit.request(Urgency::Now, self.now_ms);
                 if physical {
                     self.waiters.wait(revision, false);
                 }
@@ -146,6 +153,7 @@ impl ApplyHooks for Environment {
 
     fn create_snapshot(&mut self, at: At) {
         self.news.push(News::SnapshotCreated(snapshots::cut(&self.shared, at)));
+        self.next_commit.request(Urgency::Prompt, self.now_ms);
     }
 
     fn history_replaced(&mut self) {

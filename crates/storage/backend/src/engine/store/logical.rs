@@ -19,6 +19,7 @@ use heed::{RoTxn, RwTxn, WithoutTls};
 use super::{DataFile, LmdbRead, long, pieces::Head};
 use crate::{
     Bucket, Error,
+    backend::ELEMENT_BYTES,
     engine::{
         error::engine,
         limits::WHOLE_BYTES_MAX,
@@ -30,8 +31,6 @@ use crate::{
 
 /// The key of each generation's record in the engine's own database.
 const KEYS: [&[u8]; 2] = [b"saved", b"saved'"];
-/// The size of bbolt's header for each key-value pair in a leaf page.
-const ELEMENT_BYTES: u64 = 16;
 /// A recount unmaps the pages that it has read after this many bytes.
 const FORGET_BYTES: u64 = 64 << 20;
 

@@ -16,7 +16,7 @@ use crate::cluster::{
 
 /// A raft tick.
 const TICK_US: u64 = 100_000;
-/// How often the store is flushed.
+/// How often the storage of a member works, and commits if that is due.
 const FLUSH_US: u64 = 100_000;
 /// How often leases are looked after.
 const LEASES_US: u64 = 500_000;
@@ -55,7 +55,7 @@ impl World {
                     self.after(FLUSH_US, Event::Flush { member, life });
                     let (steps, now_ms) =
                         (self.swarm.tuning.steps(&mut self.rng), self.clock(member));
-                    self.attempt(member, |live| live.flush(steps, now_ms))?;
+                    self.attempt(member, |live| live.run_storage(steps, now_ms))?;
                     self.compare_hashes(member)?;
                 }
             }

@@ -1,0 +1,161 @@
+//! Decides when the window is committed to the backend.
+//!
+//! The WAL makes writes durable, so a commit only shortens a restart and releases memory and WAL
+//! segments. However little has changed, it rewrites a dozen pages and syncs twice. Small amounts of
+//! data therefore wait for seconds, and everything else for at most the short interval.
+//!
+//! Code that reads the backend directly, such as a hash or a snapshot, commits first instead of waiting.
+
+use std::time::Duration;
+
+use backend::Window;
+
+/// How soon the window must be committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Urgency {
+    /// Within [`Rule::lazy_interval`] of the oldest change.
+    Lazy = 1,
+    /// Within [`Rule::interval`] of the oldest change.
+    Prompt,
+    /// Immediately.
+    Now,
+}
+
+/// The sizes and times at which the window is committed.
+#[derive(Clone, Copy, Debug)]
+pub struct Rule {
+    /// The longest wait of a prompt commit.
+    pub interval: Duration,
+    /// The longest wait of any commit.
+    pub lazy_interval: Duration,
+    /// A commit is prompt from this many bytes on.
+    pub prompt_bytes: usize,
+    /// A commit is prompt from this many changes on.
+    pub prompt_ops: usize,
+    /// A commit is immediate above this many bytes.
+    pub full_bytes: usize,
+    /// A commit is immediate above this many changes.
+    pub full_ops: usize,
+}
+
+impl Default for Rule {
+    fn default() -> Rule {
+        Rule {
+            interval: Duration::from_millis(100),
+            lazy_interval: Duration::from_secs(5),
+            // The fixed cost of a commit is then a few percent of what it writes.
+            prompt_bytes: 1 << 20,
+            prompt_ops: 2000,
+            full_bytes: 16 << 20,
+            full_ops: 10_000,
+        }
+    }
+}
+
+impl Rule {
+    /// Returns the urgency of the window after entries were applied.
+    ///
+    /// Metadata, such as members, users and alarms, is committed promptly. It rarely changes, and
+    /// startup checks and offline tools read it from the backend. A Raft snapshot needs a prompt commit
+    /// too, because it is recorded only afterwards; the caller requests that.
+    pub fn urgency(&self, window: &Window, queued: backend::Queued) -> Urgency {
+        if window.pending_bytes() > self.full_bytes || window.pending_ops() > self.full_ops {
+            Urgency::Now
+        } else if queued.has_metadata
+            || queued.bytes >= self.prompt_bytes
+            || queued.ops >= self.prompt_ops
+        {
+            Urgency::Prompt
+        } else {
+            Urgency::Lazy
+        }
+    }
+}
+
+/// The time of the next commit.
+#[derive(Debug, Default)]
+pub struct Schedule {
+    /// The time of the first request since the last commit, and the highest urgency since then.
+    requested: Option<(u64, Urgency)>,
+}
+
+impl Schedule {
+    /// Requests a commit. This never postpones one that was requested before.
+    pub fn request(&mut self, urgency: Urgency, now_ms: u64) {
+        let (_, highest) = self.requested.get_or_insert((now_ms, urgency));
+        *highest = urgency.max(*highest);
+    }
+
+    /// Returns when the commit is due, or `None` if none was requested.
+    pub fn due_ms(&self, rule: &Rule) -> Option<u64> {
+        let (since_ms, urgency) = self.requested?;
+        let wait = match urgency {
+            Urgency::Lazy => rule.lazy_interval,
+            Urgency::Prompt => rule.interval,
+            Urgency::Now => Duration::ZERO,
+        };
+        Some(since_ms.saturating_add(wait.as_millis() as u64))
+    }
+
+    /// Returns whether the commit is due. If it is, the caller must commit.
+    pub fn take_due(&mut self, rule: &Rule, now_ms: u64) -> bool {
+        let is_due = self.due_ms(rule).is_some_and(|due_ms| due_ms <= now_ms);
+        self.requested.take_if(|_| is_due).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::ids::{RaftIndex, Term};
+    use backend::{Bucket, Op, mem::MemBackend};
+    use bytes::Bytes;
+
+    use super::*;
+
+    /// Writes a row every `period_ms` for 20 s, and returns the times of the commits.
+    fn commits(rule: Rule, bucket: Bucket, bytes: usize, period_ms: u64) -> Vec<u64> {
+        let (window, backend, mut schedule) =
+            (Window::new(), MemBackend::new(), Schedule::default());
+        let put = Op::Put { bucket, key: "k".into(), value: Bytes::from(vec![0; bytes]) };
+        let mut times = Vec::new();
+        for now_ms in 0..20_000 {
+            if now_ms % period_ms == 0 {
+                window.append(vec![put.clone()], (RaftIndex(now_ms), Term(1)), 1);
+                schedule.request(rule.urgency(&window, window.queued().0), now_ms);
+            }
+            if schedule.take_due(&rule, now_ms) {
+                window.flush(&backend).unwrap();
+                times.push(now_ms);
+            }
+        }
+        times
+    }
+
+    #[test]
+    fn small_writes_are_committed_after_seconds() {
+        assert_eq!(commits(Rule::default(), Bucket::Key, 500, 500), [5000, 10_500, 16_000]);
+        assert_eq!(commits(Rule::default(), Bucket::Lease, 20, 60_000), [5000]);
+    }
+
+    #[test]
+    fn a_moderate_load_is_committed_by_its_bytes_or_its_changes() {
+        assert_eq!(commits(Rule::default(), Bucket::Key, 4095, 2)[..2], [510, 1022]);
+        assert_eq!(commits(Rule::default(), Bucket::Key, 1, 1)[..2], [1999, 3999]);
+    }
+
+    #[test]
+    fn metadata_and_heavy_loads_wait_for_the_short_interval_at_most() {
+        assert_eq!(commits(Rule::default(), Bucket::Members, 20, 10_000), [100, 10_100]);
+        assert_eq!(commits(Rule::default(), Bucket::Key, 1 << 20, 40)[..2], [100, 220]);
+        assert_eq!(commits(Rule::default(), Bucket::Key, 1 << 20, 1)[..2], [15, 31]);
+    }
+
+    #[test]
+    fn an_explicit_interval_and_limit_are_obeyed() {
+        let interval = Duration::from_millis(30);
+        let short = Rule { interval, lazy_interval: interval, ..Rule::default() };
+        assert_eq!(commits(short, Bucket::Key, 1, 10_000), [30, 10_030]);
+        let few = Rule { full_ops: 2, ..Rule::default() };
+        assert_eq!(commits(few, Bucket::Key, 1, 10)[..2], [20, 50]);
+    }
+}
