@@ -82,6 +82,9 @@ pub struct Wal {
     segments: Vec<Segment>,
     /// The offset in the last segment at which the encoder's buffer will be written.
     offset: u64,
+    /// The offset up to which zeros are written ahead of the records, or `None` if the last segment does
+    /// not get any more of them.
+    zeroed_to: Option<u64>,
     encoder: Encoder,
     /// The last hard state that was saved.
     hard_state: HardState,
@@ -202,6 +205,7 @@ impl Wal {
         wal.hard_state = recovered.hard_state;
         wal.make_durable()?;
         wal.clear_tail()?;
+        wal.begin_zeroing_ahead();
         if offset == 0 {
             // The header of a new segment was lost, which can happen only without syncs.
             wal.write_header();
@@ -231,6 +235,7 @@ impl Wal {
             metadata,
             segments,
             offset: 0,
+            zeroed_to: None,
             encoder: Encoder::new(0),
             hard_state: HardState::default(),
             last_index: 0,

@@ -38,6 +38,9 @@ use crate::settings::Settings;
 const NO_WAL: &str = "the backend has data, but the WAL is missing: check --wal-dir, or restore \
                       the member from a snapshot";
 
+/// The size with which the first WAL segment is created.
+const NEW_WAL_BYTES: u64 = 4 << 10;
+
 /// The identity of this member in a cluster that it has no log of.
 struct Identity {
     member: MemberId,
@@ -168,7 +171,9 @@ fn make_wal(settings: &Settings, fs: &Arc<dyn vfs::Fs>, identity: &Identity) -> 
     }
     let metadata =
         api::walpb::Metadata { node_id: identity.member.0, cluster_id: identity.cluster.0 };
-    Wal::create(fs.clone(), &settings.wal_dir, &metadata, wal_options(settings))
+    // Opening the WAL reserves the rest of the segment, which then need not be written or read first.
+    let options = wal::Options { segment_bytes: NEW_WAL_BYTES, ..wal_options(settings) };
+    Wal::create(fs.clone(), &settings.wal_dir, &metadata, options)
         .context("failed to create the WAL")?;
     Ok(())
 }

@@ -29,6 +29,27 @@ fn a_new_log() {
 }
 
 #[test]
+fn a_first_segment_that_was_created_small_is_zero_filled_in_pieces() {
+    let memory = disk();
+    let fs = vfs::fault::FaultFs::new(Arc::new(memory.clone()));
+    let writes = || fs.count(vfs::fault::Operation::Write);
+    drop(Wal::create(Arc::new(fs.clone()), dir(), &METADATA, options(4 << 10)).unwrap());
+    let (mut wal, _) =
+        Wal::open(Arc::new(fs.clone()), dir(), &snapshot(0, 0), options(1 << 20)).unwrap();
+    let mut zeroing = Vec::new();
+    for index in 1..=200 {
+        let before = writes();
+        wal.save(None, &[entry(index, 1, 1000)]).unwrap();
+        if writes() > before + 1 {
+            zeroing.push(index);
+        }
+    }
+    assert_eq!((zeroing.len(), zeroing[0]), (3, 1), "{zeroing:?}");
+    let recovered = Wal::read_only(&memory.crash_clone(1), dir(), &snapshot(0, 0)).unwrap();
+    assert_eq!(recovered.entries.len(), 200);
+}
+
+#[test]
 fn one_write_and_one_sync_a_save() {
     let fs = vfs::fault::FaultFs::new(Arc::new(disk()));
     let counts = || (fs.count(vfs::fault::Operation::Write), fs.count(vfs::fault::Operation::Sync));
