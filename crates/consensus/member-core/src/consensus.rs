@@ -206,7 +206,12 @@ impl Consensus {
             Input::SnapshotStatus { delivered: true, .. } => self.snapshots.store_delivered(now_ms),
             _ => {}
         }
+        let is_applied = matches!(input, Input::Applied { .. });
         self.node.handle(input, now_ms, &mut self.outputs);
+        if is_applied {
+            // A member may just have learned that it is alone, and then need not wait for a tick.
+            self.node.campaign_if_alone();
+        }
     }
 
     /// Advances Raft's clock, and must be called once per heartbeat interval. If the disk is stalled, a

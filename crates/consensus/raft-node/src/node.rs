@@ -178,6 +178,13 @@ impl Node {
         }
     }
 
+    /// Starts an election if this member is the only voter and does not lead yet.
+    pub fn campaign_if_alone(&mut self) {
+        if self.raw.raft.state != StateRole::Leader && self.is_alone() {
+            self.raft_tick();
+        }
+    }
+
     fn tick(&mut self, now_ms: u64) {
         if !self.can_propose() {
             self.proposals.expire(now_ms.saturating_sub(self.config.waiting_timeout_ms));

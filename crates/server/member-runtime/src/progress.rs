@@ -200,6 +200,14 @@ impl Progress {
         applied.wait_for(|at| *at >= index.0).await.expect("the sender is in self");
     }
 
+    /// Waits until a condition on the applied state holds.
+    pub async fn wait_for_state(&self, holds: impl Fn() -> bool) {
+        let mut applied = self.applied.subscribe();
+        while !holds() {
+            applied.changed().await.expect("the sender is in self");
+        }
+    }
+
     /// Returns the size of the backend file and the bytes of it that are in use.
     pub fn db_size(&self) -> (u64, u64) {
         (self.db_allocated.load(Ordering::Acquire), self.db_in_use.load(Ordering::Acquire))

@@ -13,8 +13,6 @@ const RETRY: Duration = Duration::from_millis(500);
 
 /// How long a member of a new cluster delays its clients until the cluster version is decided.
 const VERSION_WAIT: Duration = Duration::from_secs(1);
-/// The pause between two checks of the membership.
-const POLL: Duration = Duration::from_millis(5);
 /// The first version that knows `ClusterMemberAttrSetRequest`. Older members panic on it.
 const ATTRIBUTES_REQUEST: Version = Version { major: 3, minor: 5, patch: 0 };
 
@@ -26,11 +24,10 @@ pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<
         let (members, own) = (proposer.status().shared().membership(), proposer.status().member());
         members.member(own).is_some() || members.is_removed(own)
     };
-    while !is_known() {
-        if proposer.status().progress().stopping() {
-            return;
-        }
-        sleep(POLL).await;
+    let progress = proposer.status().progress();
+    tokio::select! {
+        () = progress.wait_for_state(is_known) => {}
+        () = progress.wait_stopping() => return,
     }
     // The batch that added this member also replaces its provisional connection to the leader. A proposal
     // that is sent before the batch ends is lost with that connection, and has to time out.
@@ -59,12 +56,8 @@ pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<
     );
     // The storage version is written with the cluster version. A snapshot taken after the first
     // writes would otherwise have neither.
-    let decided = async {
-        while proposer.status().shared().membership().cluster_version().is_none() {
-            sleep(POLL).await;
-        }
-    };
-    let _undecided = timeout(VERSION_WAIT, decided).await;
+    let is_decided = || proposer.status().shared().membership().cluster_version().is_some();
+    let _undecided = timeout(VERSION_WAIT, progress.wait_for_state(is_decided)).await;
     proposer.status().progress().set_ready();
 }
 

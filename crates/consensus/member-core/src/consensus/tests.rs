@@ -129,3 +129,28 @@ fn a_buffered_commit_index_is_written_at_the_next_tick() {
     // The first tick elects the member, which then commits an empty entry.
     assert_eq!([writes_commit(), writes_commit(), writes_commit()], [false, true, false]);
 }
+
+#[test]
+fn a_new_single_member_leads_without_a_tick() {
+    for (founders, leads) in [(1, true), (3, false)] {
+        let members: Vec<_> = (1..=founders).map(|id| (MemberId(id), "{}".into())).collect();
+        let (hard_state, entries) = raft_node::bootstrap_entries(&members);
+        let snapshot = (RaftIndex(0), Term(0), ConfState::default());
+        let recovered = Recovered { snapshot, hard_state, entries, applied: RaftIndex(0) };
+        let node = Node::new(Config::new(MemberId(1), 7), recovered).expect("it can start");
+        let limits = snapshots::Limits { memory_count: 10, catchup: 5, install_ms: 0 };
+        let snapshots = Snapshots::new(limits, ConfState::default(), RaftIndex(0));
+        let mut consensus = Consensus::new(node, snapshots, 1_000, 4);
+        for node_id in 1..=founders {
+            settle(&mut consensus);
+            let change = ConfChange { node_id, ..ConfChange::default() };
+            consensus.handle(Input::ApplyConfChange { change }, 0);
+            consensus.handle(Input::Applied { index: RaftIndex(node_id) }, 0);
+        }
+        settle(&mut consensus);
+        assert_eq!(
+            (consensus.leads(), consensus.node().status().term.0),
+            (leads, 1 + u64::from(leads))
+        );
+    }
+}

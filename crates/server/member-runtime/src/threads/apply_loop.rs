@@ -220,7 +220,12 @@ impl ApplyHooks for MemberHooks<'_> {
 
     fn set_applied(&mut self, index: RaftIndex) {
         self.handle.progress().set_applied(index);
-        self.handle.node_inbox().push_quietly(NodeEvent::Applied { index });
+        let (inbox, event) = (self.handle.node_inbox(), NodeEvent::Applied { index });
+        // Without a leader, this may be what allows a single member to campaign.
+        match self.handle.progress().leader().0 {
+            0 => inbox.push_always(event),
+            _ => inbox.push_quietly(event),
+        }
     }
 
     fn notify_watchers(&mut self, changes: Vec<Changes>) {
