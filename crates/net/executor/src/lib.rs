@@ -11,6 +11,7 @@ pub mod priority;
 mod queue;
 mod tasks;
 mod threads;
+mod ticks;
 mod workers;
 
 pub use fault_domain::{
@@ -21,4 +22,5 @@ pub use migration::LongAnswer;
 pub use queue::{JobBatch, ThreadQueue};
 pub use tasks::{blocking, spawn};
 pub use threads::Cores;
+pub use ticks::next_tick;
 pub use workers::Workers;

@@ -14,8 +14,12 @@ const LEADERLESS_MAX: u32 = 3;
 pub async fn watch_streams(status: Arc<MemberStatus>) {
     let mut without = 0;
     loop {
+        let pause = async {
+            status.progress().wait_leader(|leader| leader == MemberId(0)).await;
+            sleep(status.limits().election_timeout).await;
+        };
         tokio::select! {
-            () = sleep(status.limits().election_timeout) => {}
+            () = pause => {}
             () = status.progress().wait_stopping() => return,
         }
         without = if status.progress().leader() == MemberId(0) { without + 1 } else { 0 };

@@ -109,8 +109,10 @@ fn encode(
     Some(data)
 }
 
-/// The interval at which waiting requests are checked for timeouts.
+/// The interval of [`expire_waits`] while a request is about to time out or clients hold memory.
 const EXPIRY: Duration = Duration::from_millis(100);
+/// Its interval otherwise. A request's timeout is longer, so a new request need not wake the task.
+const EXPIRY_IDLE: Duration = Duration::from_secs(1);
 
 /// While at most this many proposals are pending, the proposer's thread stands in for the node thread.
 /// With more, the node thread combines proposals into fewer messages.
@@ -163,16 +165,20 @@ pub struct Proposer {
 /// Periodically fails the requests that have timed out, and closes connections that have stalled with
 /// memory that others need. Never returns.
 pub async fn expire_waits(proposer: Arc<Proposer>, clients: Arc<Clients>) {
-    let mut ticks = tokio::time::interval(EXPIRY);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let progress = proposer.status.progress();
+    let mut leader = progress.watch_leader();
     loop {
-        ticks.tick().await;
         let now_ms = proposer.status.clock().now_ms();
-        proposer.waiters.expire(now_ms);
-        clients.sweep(now_ms);
-        let progress = proposer.status.progress();
+        let left =
+            proposer.waiters.expire(now_ms).map(|at_ms| Duration::from_millis(at_ms - now_ms));
+        let holds_memory = clients.sweep(now_ms);
         if progress.leader() != MemberId(0) {
             clients.begin_term(progress.term().0);
+        }
+        let is_busy = holds_memory || left.is_some_and(|left| left <= EXPIRY_IDLE);
+        tokio::select! {
+            () = executor::next_tick(if is_busy { EXPIRY } else { EXPIRY_IDLE }) => {}
+            changed = leader.changed() => changed.expect("the sender is in the proposer"),
         }
     }
 }

@@ -6,7 +6,6 @@ use std::{sync::Arc, time::Duration};
 use apply::{Response, V2Request};
 use backend::Op;
 use bytes::Bytes;
-use tokio::time::{MissedTickBehavior, interval};
 use v2store::{Code, Event};
 
 use crate::{
@@ -122,11 +121,11 @@ pub fn rows_of(data: &[u8]) -> Vec<Op> {
 
 /// As the leader, tells the cluster the time while there are keys that expire. Until the member stops.
 pub async fn sync(ports: V2Keys) {
-    let mut ticks = interval(SYNC);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
+        let is_used =
+            ports.observers.v2_stats().is_enabled() || ports.status.shared().v2().has_ttl();
         tokio::select! {
-            _ = ticks.tick() => {}
+            () = executor::next_tick(if is_used { SYNC } else { 2 * SYNC }) => {}
             () = ports.status.progress().wait_stopping() => return,
         }
         ports.observers.v2_stats().saw_leader(ports.status.progress().leader());

@@ -1,6 +1,6 @@
 //! The tasks that wait for the results of their requests, by request ID.
 //!
-//! [`Waiters::expire`] enforces the deadlines. It scans all waiters ten times a second, which is
+//! [`Waiters::expire`] enforces the deadlines. It scans all waiters periodically, which is
 //! cheaper than a timer for each request.
 
 use std::{
@@ -102,15 +102,22 @@ impl<T: Send + 'static> Waiters<T> {
         });
     }
 
-    /// Fails the waiters whose deadline has passed.
-    pub(crate) fn expire(&self, now_ms: u64) {
+    /// Fails the waiters whose deadline has passed, and returns the earliest deadline of the others.
+    pub(crate) fn expire(&self, now_ms: u64) -> Option<u64> {
+        let mut next_ms = None::<u64>;
         for shard in &self.shards {
-            let late = |_: &u64, waiter: &mut Waiter<T>| waiter.deadline_ms <= now_ms;
+            let late = |_: &u64, &mut Waiter { deadline_ms, .. }: &mut Waiter<T>| {
+                if deadline_ms > now_ms {
+                    next_ms = Some(next_ms.map_or(deadline_ms, |next| next.min(deadline_ms)));
+                }
+                deadline_ms <= now_ms
+            };
             let expired: Vec<_> = shard.lock().extract_if(late).collect();
             for (_, waiter) in expired {
                 let _gone = waiter.sender.send(None);
             }
         }
+        next_ms
     }
 
     /// Drops all waiters, because no more results will arrive.
@@ -162,7 +169,7 @@ mod tests {
     async fn waits_end_at_their_deadline() {
         let waiters = Waiters::<()>::new();
         let (mut early, mut late) = (waiters.register(1, 100), waiters.register(2, 101));
-        waiters.expire(100);
+        assert_eq!(waiters.expire(100), Some(101));
         assert_eq!(early.result().await, Ended::Expired);
         assert!(!waiters.waits(1) && waiters.waits(2));
         waiters.forget();

@@ -43,7 +43,7 @@ pub(crate) async fn watch(handle: Handle, security: Security) {
                 }
             }
         }
-        tokio::time::sleep(LOOK).await;
+        executor::next_tick(LOOK).await;
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) async fn watch(handle: Handle) {
     let mut known = BTreeSet::new();
     loop {
         tokio::select! {
-            () = tokio::time::sleep(INTERVAL) => {}
+            () = executor::next_tick(INTERVAL) => {}
             () = handle.progress().wait_stopping() => return,
         }
         forget_compacted(&handle, &mut known).await;

@@ -314,10 +314,9 @@ fn since_epoch() -> Duration {
 
 /// Removes expired tokens until the member stops.
 pub async fn sweep(status: Arc<MemberStatus>) {
-    let mut ticks = tokio::time::interval(SWEEP);
     loop {
         tokio::select! {
-            _ = ticks.tick() => status.shared().tokens().sweep(status.clock().now_ms()),
+            () = executor::next_tick(SWEEP) => status.shared().tokens().sweep(status.clock().now_ms()),
             () = status.progress().wait_stopping() => return,
         }
     }

@@ -211,13 +211,14 @@ impl Clients {
     }
 
     /// Advances the ages, and closes stalled connections if anyone has lacked memory since the last call.
-    pub(crate) fn sweep(&self, now_ms: u64) {
+    /// Returns whether memory is in use or was refused.
+    pub(crate) fn sweep(&self, now_ms: u64) -> bool {
         let (budget, second) = (&self.budget, (now_ms / 1000) as usize);
         budget.second.store(second, Relaxed);
         self.metrics.memory_used.set(bytes(&budget.used) as i64);
         let least_refused = budget.least_refused.swap(usize::MAX, Relaxed);
         if least_refused == usize::MAX {
-            return;
+            return bytes(&budget.used) > 0;
         }
         // A connection is closed only for the sake of a smaller one.
         let stalled = self.connections().into_iter().map(|open| (open.stalled_bytes(second), open));
@@ -236,6 +237,7 @@ impl Clients {
             );
             connection.account().evicted.notify_waiters();
         }
+        true
     }
 }
 

@@ -99,7 +99,7 @@ pub async fn run(handle: Handle, automatic: Automatic) {
             defragment(&handle, "--auto-defrag-percent", spare(SPARE_BYTES)).await;
         }
         tokio::select! {
-            () = tokio::time::sleep(LOOK) => {}
+            () = executor::next_tick(LOOK) => {}
             () = handle.store().room().requested.notified() => {}
             () = handle.progress().wait_stopping() => {}
         }

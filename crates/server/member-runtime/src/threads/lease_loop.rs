@@ -13,15 +13,16 @@ use tokio::sync::Semaphore;
 use crate::handle::Handle;
 
 const INTERVAL: Duration = Duration::from_millis(500);
+/// The interval while there are no leases. No lease that is granted meanwhile expires sooner.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until the member stops.
 pub async fn run(handle: Handle) {
     let permits = Arc::new(Semaphore::new(handle.limits().lease_revokes_max));
-    let mut ticks = tokio::time::interval(INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
+        let has_leases = handle.shared().lessor().lock().count() > 0;
         tokio::select! {
-            _ = ticks.tick() => {}
+            () = executor::next_tick(if has_leases { INTERVAL } else { IDLE_INTERVAL }) => {}
             () = handle.progress().wait_stopping() => return,
         }
         let mut actions = Vec::new();

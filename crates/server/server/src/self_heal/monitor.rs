@@ -48,7 +48,7 @@ impl Monitor {
     pub(crate) async fn run(self) {
         let check_peers = async {
             loop {
-                sleep(INTERVAL).await;
+                executor::next_tick(INTERVAL).await;
                 self.stop_if_fenced().await;
             }
         };
