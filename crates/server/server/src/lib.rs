@@ -44,13 +44,15 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use member::{Listeners, Member};
 use settings::Settings;
 
-/// How long after startup the memory that startup used is returned to the kernel.
-const SETTLED: Duration = Duration::from_secs(2);
+/// The interval at which free memory is returned to the kernel. The allocator does that itself only
+/// while it is in use, so a member that falls idle after startup, a large response, a compaction or a
+/// defragmentation would keep it.
+const GIVE_BACK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The server's requests to the program's allocator.
 #[derive(Clone, Copy, Debug)]
 pub struct Allocator {
-    /// Returns free memory to the kernel. It is called once, after startup.
+    /// Returns free memory to the kernel. It is called periodically.
     pub give_back: fn(),
     /// How many bytes are allocated.
     pub in_use: fn() -> u64,
@@ -108,13 +110,16 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
         signal = signalled(&mut terminate, &mut interrupt) => leave(signal),
     };
     drop((explained, starting));
-    #[expect(clippy::disallowed_methods, reason = "this is the runtime of the process")]
-    tokio::spawn(async move {
-        tokio::time::sleep(SETTLED).await;
-        give_back();
-    });
     let mut received = 0;
-    let stop = async { received = signalled(&mut terminate, &mut interrupt).await };
+    // This runs on the main thread, where it delays no heartbeat or request.
+    let stop = async {
+        received = loop {
+            tokio::select! {
+                signal = signalled(&mut terminate, &mut interrupt) => break signal,
+                () = executor::next_tick(GIVE_BACK_INTERVAL) => give_back(),
+            }
+        };
+    };
     member.serve(&settings, listeners, stop).await;
     tracing::info!(
         name = %settings.name,
