@@ -18,7 +18,7 @@ use api::{
 };
 use config::GoDuration;
 use member_runtime::handle::Handle;
-use tokio::{task::JoinSet, time::sleep};
+use tokio::task::JoinSet;
 
 /// The least time between two lines about one member, which may waver between two states.
 const TELL: Duration = Duration::from_millis(STABLE_MS);
@@ -50,7 +50,9 @@ pub(crate) async fn run(handle: Handle) {
         {
             under_way.spawn(take(handle.clone(), step, standing, seen.status));
         }
-        sleep(Duration::from_millis(LOOK_MS)).await;
+        let is_alone = handle.shared().membership().members().nth(1).is_none();
+        executor::next_tick(Duration::from_millis(if is_alone { 2 * LOOK_MS } else { LOOK_MS }))
+            .await;
     }
 }
 
