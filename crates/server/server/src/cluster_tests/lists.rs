@@ -113,3 +113,37 @@ async fn keys_streamed_alone_while_values_change_are_those_of_one_revision() {
     let _aborted = writing.await;
     rig.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_of_compressed_plain_and_recent_values_is_what_one_read_returns() {
+    let mut rig = Rig::serving(1);
+    rig.start_all().await;
+    rig.leader().await;
+    // Every third value is too short to be compressed.
+    let value = |number: usize| number.to_string().repeat([2000, 10, 700][number % 3]);
+    for number in 0..KEYS {
+        rig.put(1, &format!("k{number}"), &value(number)).await;
+    }
+    // After a restart, the values are in the backend only.
+    rig.stop(1).await;
+    rig.start_all().await;
+    rig.leader().await;
+    for number in (0..KEYS).step_by(20) {
+        rig.put(1, &format!("k{number}"), "recent").await;
+    }
+    let store = rig.handle(1).shared().store().clone();
+    let lazy = mvcc::RangeQuery { accepts_compressed: true, ..(&all()).into() };
+    assert!(store.range(&lazy).unwrap().compressed.len() > KEYS / 2);
+    let endpoint = Endpoint::parse(&rig.client_url(1));
+    let client = Client::new(ClientConfig::new(vec![endpoint])).await.unwrap();
+    // The targets are the key, the mod revision and the value, and the order 2 is descending.
+    for (sort_target, sort_order) in [(0, 0), (0, 2), (3, 2), (4, 2)] {
+        let request = RangeRequest { sort_target, sort_order, ..all() };
+        let expected = store.range(&(&request).into()).unwrap();
+        assert_eq!(expected.kvs.len(), KEYS);
+        let listed = client.range(request).await.unwrap();
+        assert!(listed.kvs == expected.kvs, "target {sort_target}, order {sort_order}");
+    }
+    drop((client, store));
+    rig.end().await;
+}
