@@ -117,7 +117,7 @@ fn generated(comparisons: &[Comparison], stem: &str) -> String {
          command line of each workload.",
         comparisons[0].servers.join(" / "),
     );
-    for columns in [&SPEED[..], &COUNTS] {
+    for columns in [&SPEED[..], &COUNTS].into_iter().filter(|_| !loads.is_empty()) {
         let rule = "---|".repeat(columns.len());
         let _ = writeln!(out, "\n| workload | {} |\n|---|{rule}", columns.join(" | "));
         for (comparison, workload) in &loads {
