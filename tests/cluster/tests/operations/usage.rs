@@ -128,7 +128,12 @@ fn a_quota_set_at_run_time_counts_existing_data_and_survives_restarts_and_snapsh
         Ctl::at(cluster, 1)?.says("get /other", 0, &[]).await?;
         rejects(cluster, 1, "/events/new").await?;
         cluster.member(1).kill();
-        ctl.says("top", 0, &["1 of 2 members", "is not included (unreachable)", "/events/"]).await
+        ctl.says(
+            "top --command-timeout=3s",
+            0,
+            &["1 of 2 members", "is not included (unreachable)", "/events/"],
+        )
+        .await
     })
 }
 
