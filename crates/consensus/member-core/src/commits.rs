@@ -112,13 +112,16 @@ mod tests {
 
     use super::*;
 
-    /// Writes a row every `period_ms` for 20 s, and returns the times of the commits.
+    /// Writes a row every `period_ms` for 20 s, and returns the times of the first three commits.
     fn commits(rule: Rule, bucket: Bucket, bytes: usize, period_ms: u64) -> Vec<u64> {
         let (window, backend, mut schedule) =
             (Window::new(), MemBackend::new(), Schedule::default());
         let put = Op::Put { bucket, key: "k".into(), value: Bytes::from(vec![0; bytes]) };
         let mut times = Vec::new();
         for now_ms in 0..20_000 {
+            if times.len() == 3 {
+                break;
+            }
             if now_ms % period_ms == 0 {
                 window.append(vec![put.clone()], (RaftIndex(now_ms), Term(1)), 1);
                 schedule.request(rule.urgency(&window, window.queued().0), now_ms);

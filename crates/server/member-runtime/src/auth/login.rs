@@ -287,7 +287,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_threads_that_compare_are_not_niced() {
-        let there = workers(1).unwrap().run(priority::niceness).await;
+        let there = Passwords::new(4, 1).inner.workers.run(priority::niceness).await;
         assert_eq!(there, Some(priority::niceness()));
     }
 

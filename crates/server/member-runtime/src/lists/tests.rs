@@ -121,7 +121,7 @@ async fn the_thread_that_asks_reads_what_is_short_and_no_more() {
     drop(held);
     let answer = long.await.unwrap();
     assert_eq!(answer.kvs.len(), 3000);
-    let name = lists.run(|| thread::current().name().map(str::to_owned)).await.unwrap();
+    let name = lists.run(|| std::thread::current().name().map(str::to_owned)).await.unwrap();
     assert!(name.unwrap().starts_with("range-"));
 }
 
