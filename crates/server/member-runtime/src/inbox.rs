@@ -43,6 +43,8 @@ struct State<T> {
     woken: bool,
     /// Whether the consumer has finished with the items that it took, and waits for more.
     is_waiting: bool,
+    /// Whether a stand-in is at work, and will look at `urgent` before it leaves.
+    has_stand_in: bool,
     /// The items that never wake the consumer.
     quiet: Vec<T>,
 }
@@ -82,6 +84,7 @@ impl<T> Inbox<T> {
             urgent,
             woken: false,
             is_waiting: false,
+            has_stand_in: false,
             quiet,
         };
         Inbox { state: Mutex::new(state), filled: Condvar::new(), limit, stand_in: OnceLock::new() }
@@ -100,19 +103,44 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// Handles an item on this thread if possible, and otherwise works like [`Inbox::push_always`].
+    /// Handles an item on this thread if possible. Otherwise it leaves the item to a stand-in that is at
+    /// work, or works like [`Inbox::push_always`].
     pub(crate) fn handle_or_push(&self, item: T) {
-        if let Err(item) = self.try_handle(item) {
+        let Err(item) = self.try_handle(item) else { return };
+        let mut state = self.state.lock();
+        if state.has_stand_in {
+            state.urgent.push(item);
+        } else {
+            drop(state);
             self.push_always(item);
         }
     }
 
     /// Takes the items from [`Inbox::push_quietly`], if the consumer is asleep and there are no others.
     /// Handling them and a new item then changes no order, provided that the consumer is locked out.
+    /// The caller must then call [`Inbox::take_more`] until that returns `None`.
     pub(crate) fn take_if_asleep(&self) -> Option<Vec<T>> {
         let mut state = self.state.lock();
         let is_idle = state.is_waiting && state.queue.is_empty() && state.urgent.is_empty();
+        state.has_stand_in |= is_idle;
         is_idle.then(|| std::mem::take(&mut state.quiet))
+    }
+
+    /// Takes the items that were left to a stand-in, if it `has_time` and the consumer is still asleep.
+    /// Otherwise the stand-in's turn ends, and the consumer is woken for any such items.
+    pub(crate) fn take_more(&self, has_time: bool) -> Option<Vec<T>> {
+        let mut state = self.state.lock();
+        if !state.urgent.is_empty() && !state.woken {
+            if has_time && state.is_waiting {
+                let mut items = std::mem::take(&mut state.urgent);
+                items.append(&mut state.quiet);
+                return Some(items);
+            }
+            state.woken = true;
+            self.filled.notify_one();
+        }
+        state.has_stand_in = false;
+        None
     }
 
     /// Adds an item that may be rejected, and that may be delayed to form a batch.
@@ -263,6 +291,47 @@ mod tests {
             assert!(!inbox.is_idle());
         });
         assert_eq!(batch, [2]);
+    }
+
+    #[test]
+    fn a_stand_in_overtakes_no_item_that_the_consumer_has_taken_or_will_take() {
+        let inbox = Inbox::new(1);
+        inbox.push_quietly(1);
+        assert_eq!(inbox.take_if_asleep(), None, "the consumer is at work");
+        std::thread::scope(|scope| {
+            let consumer = scope.spawn(|| {
+                let mut batch = Vec::new();
+                inbox.drain_many(None, Gather::For(2, Duration::from_secs(3600)), &mut batch);
+                batch
+            });
+            let taken = loop {
+                match inbox.take_if_asleep() {
+                    Some(taken) => break taken,
+                    None => std::thread::sleep(Duration::from_millis(1)),
+                }
+            };
+            inbox.push(2).unwrap();
+            let while_gathering = inbox.take_if_asleep();
+            inbox.handle_or_push(3);
+            // The stand-in has no time for that item, so the consumer must get it.
+            assert_eq!((inbox.take_more(false), taken, while_gathering), (None, vec![1], None));
+            assert_eq!(consumer.join().unwrap(), [3]);
+        });
+        inbox.drain(None, &mut Vec::new());
+        assert_eq!(inbox.take_if_asleep(), None, "the consumer has an item to handle");
+    }
+
+    #[test]
+    fn items_that_arrive_during_the_turn_of_a_stand_in_are_left_to_it() {
+        let inbox = Inbox::new(0);
+        inbox.state.lock().is_waiting = true;
+        assert_eq!(inbox.take_if_asleep(), Some(Vec::new()));
+        inbox.handle_or_push(1);
+        inbox.push_quietly(2);
+        assert_eq!(inbox.take_more(true), Some(vec![1, 2]));
+        assert_eq!(inbox.take_more(true), None);
+        inbox.handle_or_push(3);
+        assert!(inbox.state.lock().woken, "the turn has ended");
     }
 
     #[test]

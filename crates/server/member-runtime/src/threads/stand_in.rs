@@ -15,6 +15,10 @@ use parking_lot::Mutex;
 use super::{NodeEvent, node_loop::NodeLoop};
 use crate::{handle::Handle, inbox::StandIn};
 
+/// A stand-in also handles the events that arrive meanwhile, but returns to its own work after this many
+/// steps.
+const STEPS_MAX: usize = 3;
+
 /// The node thread's state, which other threads may use while that thread sleeps.
 pub(super) struct SharedNode {
     pub(super) handle: Handle,
@@ -30,7 +34,16 @@ impl StandIn<NodeEvent> for SharedNode {
         let inbox = self.handle.node_inbox();
         let Some(earlier) = inbox.take_if_asleep() else { return Err(event) };
         // After a panic, an embedded member must be marked as failed before the lock is released.
-        executor::guard(|| node.run_events(&self.handle, earlier.into_iter().chain([event])));
+        executor::guard(|| {
+            node.run_events(&self.handle, earlier.into_iter().chain([event]));
+            let mut steps = 1;
+            while let Some(events) =
+                inbox.take_more(steps < STEPS_MAX && node.consensus.is_threaded_for_peers())
+            {
+                node.run_events(&self.handle, events.into_iter());
+                steps += 1;
+            }
+        });
         if node.consensus.node().due_in_ms().is_some() {
             inbox.push_always(NodeEvent::Paced);
         }
