@@ -6,7 +6,8 @@
 //! page of 4 KiB anyway, and the zeros add less than a tenth to that; where entries share syncs, the
 //! zeros are left out (measured on ext4, 5 KB and 24 KB a sync: a server under load is no slower). The
 //! file waits under the name `0.tmp`; a log that is cut before it is ready makes its next segment
-//! itself, as `1.tmp`.
+//! itself, as `1.tmp`. The first segment of a WAL gets its zeros in pieces while it is written
+//! (`wal/src/wal/tail.rs`).
 
 use std::{
     io::ErrorKind,

@@ -40,7 +40,8 @@ const STALL: Duration = Duration::from_secs(60);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(1);
 /// A load is cut into so many, between those of a store of the first size.
 const TURNS: u32 = 6;
-/// Time for the commit that follows a load: both servers begin it within 100 ms.
+/// Time for the commit that follows a load: both servers begin it within 100 ms. oxetcd may leave
+/// the last megabyte for later.
 const SETTLE: Duration = Duration::from_millis(200);
 const MIB: f64 = 1024.0 * 1024.0;
 
