@@ -31,6 +31,19 @@ fn health_and_its_checks() {
 }
 
 #[test]
+fn an_idle_member_on_many_cpus_starts_few_threads() {
+    let member = Process::member(&["--max-cpus=96"]);
+    assert_eq!(member.get("/health").0, 200);
+    assert!(member.log().contains(r#""max-cpu-set":96"#));
+    let tasks = fs::read_dir(format!("/proc/{}/task", member.child.id())).unwrap();
+    // A thread can exit after it was listed.
+    let names: Vec<_> =
+        tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join("comm")).ok()).collect();
+    let count = |prefix| names.iter().filter(|name| name.starts_with(prefix)).count();
+    assert_eq!(["client-", "long-", "range-", "passwords-"].map(count), [1, 0, 0, 0], "{names:?}");
+}
+
+#[test]
 fn version_options_and_unknown_paths() {
     let member = Process::member(&[]);
     let expected = r#"{"etcdserver":"3.7.1","etcdcluster":"3.7.0","storage":"3.7.0"}"#;

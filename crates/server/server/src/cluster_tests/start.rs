@@ -195,3 +195,29 @@ async fn the_first_write_is_never_stored_without_the_storage_version() {
     assert_eq!(version, Some(member_runtime::versions::server().minor_only()));
     rig.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sizes_include_writes_that_wait_for_their_commit() {
+    let mut rig = Rig::new(1);
+    let mut settings = rig.settings(1);
+    settings.limits.commits.lazy_interval = Duration::from_secs(3600);
+    rig.try_start(1, settings).await.unwrap();
+    rig.wait_ready().await;
+    let handle = rig.handle(1).clone();
+    let flush = || member_runtime::threads::storage_loop::flush(handle.store());
+    // A prompt commit from the startup may still be scheduled, and takes some of these with it.
+    while handle.store().window().queued().0.ops < 20 {
+        rig.put(1, "a", &"x".repeat(1000)).await;
+    }
+    let counted = handle.progress().db_counted();
+    flush();
+    assert_eq!(counted, handle.store().backend().size().unwrap().counted());
+    assert_eq!(counted, handle.progress().db_counted());
+
+    rig.put(1, "b", "1").await;
+    let store = handle.shared().store();
+    member_runtime::usage::Reports::from(&handle).top().await;
+    eventually("the prefixes are counted", || store.sizes().is_complete(None)).await;
+    drop(handle);
+    rig.end().await;
+}
