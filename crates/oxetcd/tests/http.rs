@@ -36,8 +36,8 @@ fn an_idle_member_on_many_cpus_starts_few_threads() {
     assert_eq!(member.get("/health").0, 200);
     assert!(member.log().contains(r#""max-cpu-set":96"#));
     let tasks = fs::read_dir(format!("/proc/{}/task", member.child.id())).unwrap();
-    // A thread can exit after it was listed.
-    let names: Vec<_> =
+    // A thread can exit after it was listed, and a new one briefly has the name of its parent.
+    let names: std::collections::BTreeSet<_> =
         tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join("comm")).ok()).collect();
     let count = |prefix| names.iter().filter(|name| name.starts_with(prefix)).count();
     assert_eq!(["client-", "long-", "range-", "passwords-"].map(count), [1, 0, 0, 0], "{names:?}");
