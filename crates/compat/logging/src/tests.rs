@@ -1,6 +1,6 @@
 //! Lines as they stand in a file.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tracing_subscriber::prelude::*;
 
@@ -17,9 +17,14 @@ fn logged(level: &str, format: &str, say: impl FnOnce()) -> Vec<String> {
     let config = LogConfig { level, format, outputs, ..LogConfig::default() };
     let logger = Logger::open(&config).expect("a log in a file");
     tracing::subscriber::with_default(tracing_subscriber::registry().with(logger.layer()), say);
-    drop(logger);
+    close(logger);
     let text = std::fs::read_to_string(&path).expect("the log");
     text.lines().map(without_time_and_line).collect()
+}
+
+/// Waits for the lines. Dropping a logger waits only for a second, which a busy disk can exceed.
+fn close(logger: Logger) {
+    logger.wait_written(Instant::now() + Duration::from_secs(60));
 }
 
 fn without_time_and_line(line: &str) -> String {
@@ -140,7 +145,7 @@ fn notices_name_their_caller() {
     let notice = Notice::new(Severity::Info, "Running: ");
     logger.write(&notice.texts("args", vec!["etcd".into(), "--name=a".into()]));
     logger.write(&Notice::new(Severity::Debug, "below the level"));
-    drop(logger);
+    close(logger);
     let text = std::fs::read_to_string(&path).expect("the log");
     let line = without_time_and_line(text.trim_end());
     let want = concat!(
