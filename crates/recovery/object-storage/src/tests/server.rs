@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
+    convert::Infallible,
     io,
     net::SocketAddr,
     sync::Arc,
@@ -11,7 +12,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::{BodyExt as _, Full, combinators::BoxBody};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -154,7 +155,7 @@ impl Server {
     }
 }
 
-type Answer = Result<Response<Full<Bytes>>, io::Error>;
+type Answer = Result<Response<BoxBody<Bytes, Infallible>>, io::Error>;
 
 async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Answer {
     let (head, body) = request.into_parts();
@@ -169,8 +170,10 @@ async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Answer 
     };
     let cut = || io::Error::other("cut");
     match fault {
-        Some(Fault::Answer(status, code, message)) => return Ok(refuse(status, code, message)),
-        Some(Fault::Text(text)) => return Ok(reply(200, text)),
+        Some(Fault::Answer(status, code, message)) => {
+            return Ok(refuse(status, code, message).map(BoxBody::new));
+        }
+        Some(Fault::Text(text)) => return Ok(reply(200, text).map(BoxBody::new)),
         Some(Fault::Hang) => std::future::pending().await,
         Some(Fault::CutBefore) => return Err(cut()),
         _ => {}
@@ -181,15 +184,17 @@ async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Answer 
         Some(Fault::Date(date)) => {
             let (mut head, body) = answer.into_parts();
             head.headers.insert("date", http::HeaderValue::from_static(date));
-            Ok(Response::from_parts(head, body))
+            Ok(Response::from_parts(head, body.boxed()))
         }
         Some(Fault::CutBody(bytes)) => {
             let (mut head, body) = answer.into_parts();
             let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
             head.headers.insert("content-length", body.len().into());
-            Ok(Response::from_parts(head, Full::new(body.slice(..bytes))))
+            // The mapping hides the body's length, which hyper would otherwise compare with the header.
+            let short = Full::new(body.slice(..bytes)).map_frame(|frame| frame);
+            Ok(Response::from_parts(head, short.boxed()))
         }
-        _ => Ok(answer),
+        _ => Ok(answer.map(BoxBody::new)),
     }
 }
 
