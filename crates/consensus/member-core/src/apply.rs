@@ -88,8 +88,9 @@ impl Applier {
     pub fn run(&mut self, entries: &[Entry], hooks: &mut impl ApplyHooks) {
         let Some(last) = entries.last() else { return };
         let mut results = Vec::with_capacity(entries.len());
-        let mut ops = Vec::new();
-        let mut changes = Vec::new();
+        // Most entries change one key, which takes two rows.
+        let mut ops = Vec::with_capacity(2 * entries.len());
+        let mut changes = Vec::with_capacity(entries.len());
         for entry in entries {
             let payload = self.machine.decode(entry);
             let (kind, context) = (payload.request_kind(), hooks.context(&payload));

@@ -58,7 +58,9 @@ impl Queued {
 
 #[derive(Default)]
 struct Pending {
-    ops: Vec<Op>,
+    /// The operations as they were appended. The flush joins them, so that the apply thread does not
+    /// copy them.
+    batches: Vec<Vec<Op>>,
     queued: Queued,
     /// The position of the last appended entry, or `None` before the first.
     last: Option<Flushed>,
@@ -135,11 +137,12 @@ impl Window {
         let mut in_commit = self.flush.lock();
         // A commit that panicked has lost its changes, so later ones would leave a gap.
         assert!(!*in_commit, "nothing is flushed after a commit has panicked");
-        let (mut ops, entry) = {
+        let (batches, entry) = {
             let mut pending = self.pending.lock();
             let entry = if mem::take(&mut pending.moved) { pending.last } else { None };
             (self.take(&mut pending), entry)
         };
+        let mut ops = joined(batches);
         if ops.is_empty() && entry.is_none() {
             return Ok(None);
         }
@@ -194,27 +197,35 @@ impl Window {
         Ok(answer)
     }
 
-    fn take(&self, pending: &mut Pending) -> Vec<Op> {
+    fn take(&self, pending: &mut Pending) -> Vec<Vec<Op>> {
         self.taken_growth.fetch_add(mem::take(&mut pending.queued).growth, Ordering::SeqCst);
-        mem::take(&mut pending.ops)
+        mem::take(&mut pending.batches)
     }
 
     fn drop_pending(&self, pending: &mut Pending) {
-        let dropped = self.take(pending);
+        let dropped = joined(self.take(pending));
         self.bytes.fetch_sub(dropped.iter().map(Op::bytes).sum(), Ordering::Relaxed);
         self.ops.fetch_sub(counted(&dropped), Ordering::Relaxed);
     }
 
     /// Puts the operations of a failed flush back in front of those that were appended meanwhile.
-    fn put_back(&self, mut ops: Vec<Op>, moved: bool) {
+    fn put_back(&self, ops: Vec<Op>, moved: bool) {
         let mut pending = self.pending.lock();
         let before = pending.queued.growth;
         pending.queued.count(&ops);
         self.taken_growth.fetch_sub(pending.queued.growth - before, Ordering::SeqCst);
-        ops.append(&mut pending.ops);
-        pending.ops = ops;
+        pending.batches.insert(0, ops);
         pending.moved |= moved;
     }
+}
+
+/// Joins batches in order, and leaves space for the consistent index and term.
+fn joined(batches: Vec<Vec<Op>>) -> Vec<Op> {
+    let mut ops = Vec::with_capacity(batches.iter().map(Vec::len).sum::<usize>() + 2);
+    for batch in batches {
+        ops.extend(batch);
+    }
+    ops
 }
 
 /// Counts changes, leaving out the rows of the revision bucket.
@@ -225,10 +236,8 @@ fn counted(ops: &[Op]) -> usize {
 impl Pending {
     fn add(&mut self, ops: Vec<Op>) {
         self.queued.count(&ops);
-        if self.ops.is_empty() {
-            self.ops = ops;
-        } else {
-            self.ops.extend(ops);
+        if !ops.is_empty() {
+            self.batches.push(ops);
         }
     }
 }
