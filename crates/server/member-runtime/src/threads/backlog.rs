@@ -92,7 +92,7 @@ impl Backlog {
     ) -> bool {
         let Some(mut watchers) = self.watchers.try_lock() else { return false };
         let Some(Watchers { hub, outlets }) = &mut *watchers else { return false };
-        if !inbox.is_idle() || !hub.is_light(changes) {
+        if !inbox.is_idle() || !hub.is_light(changes, |prev| store.is_in_memory(prev)) {
             return false;
         }
         let starved = outlets.starved.len();
@@ -147,19 +147,42 @@ mod tests {
 
     use super::*;
 
-    /// Creates a stream with one watcher of the key `k`.
+    /// Creates a stream with one watcher of the key `k` and its previous values.
     fn watch(backlog: &Backlog, outlet: Arc<Outlet>) {
         let mut watchers = backlog.lock();
         let (Watchers { hub, outlets }, stream) = (watchers.as_mut().unwrap(), StreamId(1));
         outlets.open.insert(stream, outlet);
         hub.open_stream(stream);
-        let create = WatchCreateRequest { key: "k".into(), ..WatchCreateRequest::default() };
+        let create =
+            WatchCreateRequest { key: "k".into(), prev_kv: true, ..WatchCreateRequest::default() };
         let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         for action in StreamState::new().handle(request, hub.revision(), |_| Ok(())) {
             if let Action::Create { watch_id, spec } = action {
                 assert!(hub.create(WatcherKey { stream, watch_id }, spec));
             }
         }
+    }
+
+    fn put(store: &Store, bytes: usize) -> Vec<Changes> {
+        let mut ops = Vec::new();
+        let mut txn = store.write(&mut ops);
+        txn.put("k".into(), vec![0; bytes].into(), LeaseId(0));
+        Vec::from_iter(txn.end())
+    }
+
+    #[test]
+    fn a_previous_value_in_the_backend_is_left_to_the_watch_thread() {
+        let nothing = mvcc::RecentLimits { bytes: 0, revisions: 0 };
+        let store = Store::open_with(Arc::new(MemBackend::new()), nothing).unwrap().store;
+        let backlog = Backlog::default();
+        backlog.open(store.revision());
+        watch(&backlog, Outlet::new(8).0);
+        let [first, second] = [1, 1].map(|bytes| put(&store, bytes));
+        let watchers = backlog.lock();
+        let hub = &watchers.as_ref().unwrap().hub;
+        assert!(hub.is_light(&second, |prev| store.is_in_memory(prev)));
+        store.committed(first[0].revision);
+        assert!(!hub.is_light(&second, |prev| store.is_in_memory(prev)));
     }
 
     #[test]
@@ -169,14 +192,8 @@ mod tests {
         let (outlet, items) = Outlet::new(8);
         backlog.open(store.revision());
         watch(&backlog, outlet);
-        let put = |bytes: usize| {
-            let mut ops = Vec::new();
-            let mut txn = store.write(&mut ops);
-            txn.put("k".into(), vec![0; bytes].into(), LeaseId(0));
-            Vec::from_iter(txn.end())
-        };
         let deliver = |changes: &[Changes]| backlog.try_deliver(&inbox, changes, &store, &stats);
-        let [small, large, later] = [1, 1 << 20, 1].map(put);
+        let [small, large, later] = [1, 1 << 20, 1].map(|bytes| put(&store, bytes));
         assert!(!deliver(&small), "the watch thread does not wait yet");
         let (delivered, commands) = std::thread::scope(|scope| {
             let thread = scope.spawn(|| {

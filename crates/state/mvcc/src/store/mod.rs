@@ -19,7 +19,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicI64, Ordering},
 };
 
-use api::ids::LeaseId;
+use api::ids::{LeaseId, Revision};
 use backend::{Backend, schema::revision::RowBuilder};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -109,6 +109,11 @@ impl Store {
         let removed = self.recent.write().committed(revision);
         // The lock is no longer held.
         drop(removed);
+    }
+
+    /// Returns whether the value that was put at `revision` can be read without the backend.
+    pub fn is_in_memory(&self, revision: Revision) -> bool {
+        self.recent.read().first().is_some_and(|first| first <= revision.main)
     }
 
     /// Numbers about the store.

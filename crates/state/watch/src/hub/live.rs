@@ -3,7 +3,7 @@
 //! Changes that one batch brings are delivered together: a watcher receives one message a batch (in
 //! etcd one a transaction), so that a burst of small writes does not fill its queue.
 
-use api::event::Changes;
+use api::{event::Changes, ids::Revision};
 use mutants::{Mutant, is_on};
 
 use super::{Budget, WatchHub};
@@ -16,7 +16,7 @@ use crate::{
 
 /// The most events and matches with watchers, counted together, that are little work.
 const LIGHT_WORK_MAX: usize = 16;
-/// The most bytes of such events. It limits the previous values that are read only roughly.
+/// The most bytes of such events.
 const LIGHT_BYTES_MAX: usize = 64 << 10;
 
 impl WatchHub {
@@ -36,8 +36,9 @@ impl WatchHub {
     }
 
     /// Returns whether [`WatchHub::notify`] has little work with these changes: there are no watchers,
-    /// or a few small events concern a few of them.
-    pub fn is_light(&self, changes: &[Changes]) -> bool {
+    /// or a few small events concern a few of them and every previous value that these want is
+    /// `in_memory`.
+    pub fn is_light(&self, changes: &[Changes], in_memory: impl Fn(Revision) -> bool) -> bool {
         if !self.has_watchers() {
             return true;
         }
@@ -45,8 +46,16 @@ impl WatchHub {
         changes.iter().flat_map(|change| change.events.iter()).all(|event| {
             work += 1 + self.synced.count(&event.key);
             bytes += event.kv.0.len();
-            work <= LIGHT_WORK_MAX && bytes <= LIGHT_BYTES_MAX
+            work <= LIGHT_WORK_MAX
+                && bytes <= LIGHT_BYTES_MAX
+                && event.prev.is_none_or(|prev| !self.wants_prev_kv(&event.key) || in_memory(prev))
         })
+    }
+
+    fn wants_prev_kv(&self, key: &[u8]) -> bool {
+        let mut wants = false;
+        self.synced.matching(key, |slot| wants |= self.watcher(slot).spec.prev_kv);
+        wants
     }
 
     fn has_watchers(&self) -> bool {
