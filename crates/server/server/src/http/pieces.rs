@@ -159,7 +159,7 @@ impl Iterator for Pieces {
     fn next(&mut self) -> Option<Self::Item> {
         self.tail.as_ref()?;
         let mut piece = if self.kv_bytes < SHARED_MIN_BYTES || self.compressed.len() > 0 {
-            Builder::with_capacity(2, PIECE_BYTES + (16 << 10))
+            Builder::with_capacity(2, (PIECE_BYTES + (16 << 10)).min(self.unsent + PREFIX_BYTES))
         } else {
             Builder::with_capacity(2 * PIECE_BYTES / self.kv_bytes + 2, BETWEEN_BYTES)
         };
