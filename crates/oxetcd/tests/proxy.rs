@@ -387,20 +387,25 @@ async fn a_namespace_is_not_seen_by_its_clients() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn renewals_of_a_lease_reach_the_member_until_it_ends() {
+    const TTL: i64 = 9;
     let member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);
-    let client = client_of(&proxy).await;
-    // The proxy responds with its next renewal, a third of the TTL later, and the client waits five seconds.
-    let id = client.lease_grant(LeaseGrantRequest { ttl: 6, id: 0 }).await.unwrap().id;
-    let (mut one, mut other) = (client.keep_alive(id), client.keep_alive(id));
-    for _ in 0..2 {
-        for keep_alive in [&mut one, &mut other] {
+    // The proxy responds with its next renewal, up to a third of the TTL later. The dial timeout is also
+    // how long a client waits for the first response.
+    let endpoints = vec![Endpoint::parse(&proxy.address())];
+    let config = Config { dial_timeout: Some(PATIENCE), ..Config::new(endpoints) };
+    let client = Client::new(config).await.unwrap();
+    let id = client.lease_grant(LeaseGrantRequest { ttl: TTL, id: 0 }).await.unwrap().id;
+    let renew_twice = async || {
+        let mut keep_alive = client.keep_alive(id);
+        for _ in 0..2 {
             let answer: Option<LeaseKeepAliveResponse> = keep_alive.next().await;
-            assert_eq!(answer.map(|answer| answer.ttl), Some(6));
+            assert_eq!(answer.map(|answer| answer.ttl), Some(TTL));
         }
-    }
-    // A client that ends its side is answered, and the stream ends.
-    assert_eq!(client.keep_alive_once(id).await.unwrap().ttl, 6);
+    };
+    // A client that closes its side gets a response, and the stream ends.
+    let (once, (), ()) = tokio::join!(client.keep_alive_once(id), renew_twice(), renew_twice());
+    assert_eq!(once.unwrap().ttl, TTL);
     client.lease_revoke(LeaseRevokeRequest { id }).await.unwrap();
     assert!(client.keep_alive_once(id).await.is_err());
 }
