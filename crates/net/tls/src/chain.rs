@@ -13,7 +13,7 @@
 //!   directly; its dates, its purposes and its critical extensions are checked here, and an
 //!   authority that constrains names is left to webpki alone.
 
-use std::path::Path;
+use std::{path::Path, sync::OnceLock};
 
 use rustls::{
     CertificateError, DistinguishedName, OtherError,
@@ -39,6 +39,8 @@ pub(crate) struct Roots {
     certificates: Vec<CertificateDer<'static>>,
     anchors: Vec<TrustAnchor<'static>>,
     subjects: Vec<DistinguishedName>,
+    /// Whether this stands for the system's CAs, which are read only when a certificate is verified.
+    is_system: bool,
 }
 
 impl Roots {
@@ -66,16 +68,29 @@ impl Roots {
         Ok(roots)
     }
 
-    /// The authorities that the operating system trusts.
+    /// The CAs that the operating system trusts. Reading their hundreds of files takes longer than the
+    /// rest of a member's startup, and most members never need them.
     pub(crate) fn of_system() -> Roots {
+        Roots { is_system: true, ..Roots::default() }
+    }
+
+    /// Returns the system's CAs. If there are none, the next call looks again.
+    fn read_system() -> Option<&'static Roots> {
+        static SYSTEM: OnceLock<Roots> = OnceLock::new();
+        if let Some(roots) = SYSTEM.get() {
+            return Some(roots);
+        }
         let mut roots = Roots::default();
         for certificate in rustls_native_certs::load_native_certs().certs {
-            // What this machine has and nobody can use is no reason to fail.
+            // A certificate that cannot be used is no reason to fail.
             let _unusable = roots.add(certificate);
         }
-        // The list would fill the handshake.
-        roots.subjects.clear();
-        roots
+        if roots.is_empty() {
+            let file = "the system's";
+            tracing::warn!(%file, "found no trusted CA certificate; every certificate will be rejected");
+            return None;
+        }
+        Some(SYSTEM.get_or_init(|| roots))
     }
 
     fn add(&mut self, certificate: CertificateDer<'static>) -> Result<(), String> {
@@ -88,9 +103,9 @@ impl Roots {
         Ok(())
     }
 
-    /// Whether there is no authority at all.
+    /// Whether it is known that there is no CA at all.
     pub(crate) fn is_empty(&self) -> bool {
-        self.anchors.is_empty()
+        self.anchors.is_empty() && !self.is_system
     }
 
     /// Their certificates.
@@ -112,6 +127,10 @@ impl Roots {
         now: UnixTime,
         purpose: Purpose,
     ) -> Result<(), CertificateError> {
+        if self.is_system {
+            let system = Roots::read_system().ok_or(CertificateError::UnknownIssuer)?;
+            return system.verify(leaf, intermediates, now, purpose);
+        }
         let Err(error) = self.verify_path(leaf, intermediates, now, purpose) else {
             return Ok(());
         };

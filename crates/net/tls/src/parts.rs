@@ -41,8 +41,8 @@ pub(crate) fn roots(file: Option<&Path>) -> Result<Part<Roots>, Error> {
         None => Ok(Roots::of_system()),
         Some(path) => Roots::load(path),
     })?;
-    if roots.value().is_empty() {
-        let file = file.map_or_else(|| "the system's".into(), Path::to_string_lossy);
+    if let Some(file) = file.filter(|_| roots.value().is_empty()) {
+        let file = file.display();
         tracing::warn!(%file, "found no trusted CA certificate; every certificate will be rejected");
     }
     Ok(roots)
