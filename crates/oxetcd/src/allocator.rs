@@ -21,6 +21,8 @@ const ALIGN_MAX: usize = 16;
 
 unsafe extern "C" {
     fn mi_collect(force: bool);
+    #[cfg(target_env = "gnu")]
+    fn malloc_trim(pad: usize) -> std::ffi::c_int;
 }
 
 /// See the module.
@@ -29,7 +31,11 @@ pub(crate) struct Allocator;
 /// Returns what is free to the kernel, as far as it is not another thread's.
 pub(crate) fn give_back() {
     // SAFETY: it changes free memory alone, that of this thread and what belongs to none.
-    unsafe { mi_collect(true) }
+    unsafe { mi_collect(true) };
+    // LMDB takes the pages of its commits from the C library, which keeps them when they are freed.
+    #[cfg(target_env = "gnu")]
+    // SAFETY: it releases free memory only, under the C library's own locks.
+    let _released = unsafe { malloc_trim(0) };
 }
 
 /// Whether a block of this size is aligned without asking. Shorter ones are aligned to 8 or to what
