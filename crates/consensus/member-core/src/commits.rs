@@ -42,7 +42,7 @@ impl Default for Rule {
     fn default() -> Rule {
         Rule {
             interval: Duration::from_millis(100),
-            lazy_interval: Duration::from_secs(5),
+            lazy_interval: Duration::from_secs(10),
             // The fixed cost of a commit is then a few percent of what it writes.
             prompt_bytes: 1 << 20,
             prompt_ops: 2000,
@@ -112,13 +112,13 @@ mod tests {
 
     use super::*;
 
-    /// Writes a row every `period_ms` for 20 s, and returns the times of the first three commits.
+    /// Writes a row every `period_ms` for 40 s, and returns the times of the first three commits.
     fn commits(rule: Rule, bucket: Bucket, bytes: usize, period_ms: u64) -> Vec<u64> {
         let (window, backend, mut schedule) =
             (Window::new(), MemBackend::new(), Schedule::default());
         let put = Op::Put { bucket, key: "k".into(), value: Bytes::from(vec![0; bytes]) };
         let mut times = Vec::new();
-        for now_ms in 0..20_000 {
+        for now_ms in 0..40_000 {
             if times.len() == 3 {
                 break;
             }
@@ -136,8 +136,8 @@ mod tests {
 
     #[test]
     fn small_writes_are_committed_after_seconds() {
-        assert_eq!(commits(Rule::default(), Bucket::Key, 500, 500), [5000, 10_500, 16_000]);
-        assert_eq!(commits(Rule::default(), Bucket::Lease, 20, 60_000), [5000]);
+        assert_eq!(commits(Rule::default(), Bucket::Key, 500, 500), [10_000, 20_500, 31_000]);
+        assert_eq!(commits(Rule::default(), Bucket::Lease, 20, 60_000), [10_000]);
     }
 
     #[test]
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn metadata_and_heavy_loads_wait_for_the_short_interval_at_most() {
-        assert_eq!(commits(Rule::default(), Bucket::Members, 20, 10_000), [100, 10_100]);
+        assert_eq!(commits(Rule::default(), Bucket::Members, 20, 10_000), [100, 10_100, 20_100]);
         assert_eq!(commits(Rule::default(), Bucket::Key, 1 << 20, 40)[..2], [100, 220]);
         assert_eq!(commits(Rule::default(), Bucket::Key, 1 << 20, 1)[..2], [15, 31]);
     }
@@ -157,7 +157,7 @@ mod tests {
     fn an_explicit_interval_and_limit_are_obeyed() {
         let interval = Duration::from_millis(30);
         let short = Rule { interval, lazy_interval: interval, ..Rule::default() };
-        assert_eq!(commits(short, Bucket::Key, 1, 10_000), [30, 10_030]);
+        assert_eq!(commits(short, Bucket::Key, 1, 10_000), [30, 10_030, 20_030]);
         let few = Rule { full_ops: 2, ..Rule::default() };
         assert_eq!(commits(few, Bucket::Key, 1, 10)[..2], [20, 50]);
     }
