@@ -3,7 +3,7 @@
 //! A new segment gets its disk space, and is written full of zeros, before it is needed: a later
 //! write then changes bytes of the file but nothing in the file system's own records, which makes
 //! each sync cheaper. But it doubles the bytes that are written. A sync of one small entry writes a
-//! page of 4 KiB anyway, and the zeros add less than a tenth to that; where entries share syncs, the
+//! page of 4 KiB anyway, and the zeros add less than a tenth to that; where syncs are large, the
 //! zeros are left out (measured on ext4, 5 KB and 24 KB a sync: a server under load is no slower). The
 //! file waits under the name `0.tmp`; a log that is cut before it is ready makes its next segment
 //! itself, as `1.tmp`. The first segment of a WAL gets its zeros in pieces while it is written

@@ -30,8 +30,9 @@ use crate::{
 /// Records that need no sync are buffered until they reach this size.
 const UNSYNCED_BYTES_MAX: usize = thresholds::WAL_UNSYNCED_BYTES_MAX;
 
-/// If the average sync writes at least this many bytes, the next segment is not zero-filled.
-const ZERO_FILL_SYNC_BYTES_MAX: u64 = 4 << 10;
+/// If the average sync writes at least this many bytes, the next segment is not zero-filled. A sync
+/// without the zeros makes ext4 write about three more pages, to its journal.
+const ZERO_FILL_SYNC_BYTES_MAX: u64 = 8 << 10;
 
 /// After a large write, the buffer shrinks back to this capacity.
 const BUFFER_BYTES_MAX: usize = 4 << 20;
