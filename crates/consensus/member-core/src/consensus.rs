@@ -35,14 +35,17 @@ use crate::{
     wal_writer::PersistRequest,
 };
 
+/// A new commit index is synced after this time, unless later entries have taken it to the disk.
+/// `--force-new-cluster` and offline tools discard the entries that are not known to be committed.
+pub const COMMIT_SYNC_MS: u64 = 100;
+
 /// A unit of work for a [`JobRunner`]. Jobs must be executed in the order in which they are issued.
 #[derive(Debug)]
 pub enum Job {
     /// Persist entries and the hard state in the WAL, and acknowledge that with [`Input::Persisted`].
     Persist(PersistRequest),
-    /// Write the commit index that the WAL has buffered, without a sync. Offline tools discard entries
-    /// that are not known to be committed, so a killed member's WAL must not lag for long.
-    WriteCommit,
+    /// Sync the commit index that the WAL has buffered for [`COMMIT_SYNC_MS`].
+    SyncCommit,
     /// Record a Raft snapshot in the WAL. The backend already contains everything up to it.
     RecordSnapshot(Box<Snapshot>),
     /// Apply entries that were committed together.
@@ -124,8 +127,8 @@ pub struct Consensus {
     last_requested: u64,
     /// The number of the last `Ready` that is durable.
     last_persisted: u64,
-    /// Whether the last `Ready` changed only the commit index, and no tick has passed since.
-    is_commit_buffered: bool,
+    /// When the commit index must be synced, if it has changed since the last sync.
+    commit_due_ms: Option<u64>,
     outputs: Vec<Output>,
     jobs: Vec<Job>,
 }
@@ -151,7 +154,7 @@ impl Consensus {
             inline: InlinePolicy::new(inline_entries_max),
             last_requested: 0,
             last_persisted: 0,
-            is_commit_buffered: false,
+            commit_due_ms: None,
             outputs: Vec::new(),
             jobs: Vec::new(),
         }
@@ -189,6 +192,12 @@ impl Consensus {
         self.inline.is_far_from_inline() && self.has_others()
     }
 
+    /// Returns in how many milliseconds [`Consensus::settle`] has work to do if no event arrives.
+    pub fn due_in_ms(&self, now_ms: u64) -> Option<u64> {
+        let commit = self.commit_due_ms.map(|due_ms| due_ms.saturating_sub(now_ms));
+        commit.into_iter().chain(self.node.due_in_ms()).min()
+    }
+
     /// Advances the election timer at startup. See [`Node::advance_ticks`].
     pub fn advance_ticks(&mut self, count: usize) {
         self.node.advance_ticks(count);
@@ -218,9 +227,6 @@ impl Consensus {
     /// leader transfers leadership, and any other member does not campaign, because it could not
     /// persist its vote.
     pub fn tick(&mut self, now_ms: u64) -> Ticked {
-        if mem::take(&mut self.is_commit_buffered) {
-            self.jobs.push(Job::WriteCommit);
-        }
         let leads = self.leads();
         let verdict = self.check_disk(now_ms);
         let can_lead =
@@ -351,6 +357,9 @@ impl Consensus {
             self.jobs.extend(job);
         }
         self.outputs = outputs;
+        if self.commit_due_ms.take_if(|due_ms| *due_ms <= now_ms).is_some() {
+            self.jobs.push(Job::SyncCommit);
+        }
         if changed && serves {
             self.jobs.push(Job::ServesReads(true));
         }
@@ -363,7 +372,8 @@ impl Consensus {
                     self.disk.begin(ready, now_ms);
                 }
                 self.last_requested = ready;
-                self.is_commit_buffered = !must_sync;
+                self.commit_due_ms =
+                    (!must_sync).then(|| self.commit_due_ms.unwrap_or(now_ms + COMMIT_SYNC_MS));
                 let bytes = entries.iter().map(|entry| entry.data.len()).sum();
                 // A member without peers needs every acknowledgement to return to the inline mode.
                 let can_wait = !must_sync && self.has_others();

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! Persist (any number)   one write and sync -> Persisted
-//! WriteCommit            one write, if earlier jobs have left anything buffered
+//! SyncCommit             one write and sync, which it shares with adjacent Persist jobs
 //! RecordSnapshot         .snap file -> SnapshotFileWritten, WAL record -> Released
 //! Restore                .snap file -> SnapshotFileWritten, WAL record -> SnapshotRecorded
 //!   and the next Persist one write and sync -> Persisted, sync -> Restored
@@ -49,8 +49,8 @@ pub struct PersistRequest {
 pub enum WalJob<T> {
     /// Persist a ready.
     Persist(PersistRequest),
-    /// Write a buffered commit index to the file, without a sync.
-    WriteCommit,
+    /// Make a buffered commit index durable.
+    SyncCommit,
     /// Record a local Raft snapshot. The backend already contains everything up to it.
     RecordSnapshot(Box<Snapshot>),
     /// Restart the WAL after a snapshot from the leader. Raft's next ready must follow this job.
@@ -154,8 +154,8 @@ struct Batch {
     hard_state: Option<HardState>,
     entries: Vec<Entry>,
     bytes: usize,
-    /// Whether nothing may stay buffered.
-    must_write: bool,
+    /// Whether the batch is synced even if it changes only the commit index.
+    must_sync: bool,
 }
 
 impl Batch {
@@ -197,8 +197,8 @@ impl<T> WalWriter<T> {
                     self.wal.prepared(prepared);
                     continue;
                 }
-                WalJob::WriteCommit => {
-                    self.batch.must_write = true;
+                WalJob::SyncCommit => {
+                    self.batch.must_sync = true;
                     continue;
                 }
                 WalJob::Persist(request) => {
@@ -261,13 +261,13 @@ impl<T> WalWriter<T> {
 
     fn persist(&mut self) -> Result<Option<WalStep<T>>, WalError> {
         const FAILED: &str = "failed to write to the WAL";
-        let Batch { ready, hard_state, entries, bytes, must_write } =
+        let Batch { ready, hard_state, entries, bytes, must_sync } =
             std::mem::take(&mut self.batch);
         if ready.is_some() {
             self.wal.save(hard_state.as_ref(), &entries).attempt(FAILED)?;
         }
-        if must_write {
-            self.wal.write_buffered().attempt(FAILED)?;
+        if must_sync && entries.is_empty() {
+            self.wal.sync().attempt(FAILED)?;
         }
         Ok(ready.map(|ready| WalStep::Persisted { ready, bytes }))
     }

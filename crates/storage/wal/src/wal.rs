@@ -330,12 +330,6 @@ impl Wal {
         })
     }
 
-    /// Writes anything that [`Wal::save`] has buffered, without a sync. It then survives the death of the
-    /// process, but not a power loss.
-    pub fn write_buffered(&mut self) -> Result<(), Error> {
-        self.guarded(Wal::flush)
-    }
-
     /// Writes and syncs anything that [`Wal::save`] has buffered.
     pub fn sync(&mut self) -> Result<(), Error> {
         self.guarded(|wal| {

@@ -26,7 +26,7 @@ impl JobRunner for Recorder {
                 Some(format!("persist {}", request.entries.len()))
             }
             Job::Persist(request) if request.can_wait => Some("persist later".to_owned()),
-            Job::WriteCommit => Some("write commit".to_owned()),
+            Job::SyncCommit => Some("sync commit".to_owned()),
             Job::Apply(entries) => Some(format!("apply {}", entries.len())),
             Job::ServesReads(serves) => Some(format!("reads: {serves}")),
             _ => None,
@@ -120,14 +120,21 @@ fn only_a_change_of_the_commit_index_may_wait_for_the_next_write() {
 }
 
 #[test]
-fn a_buffered_commit_index_is_written_at_the_next_tick() {
+fn a_commit_index_is_synced_in_time_unless_entries_follow_it() {
     let mut consensus = member(&[1]);
-    let mut writes_commit = || {
-        consensus.tick(0);
-        settle(&mut consensus).contains(&"write commit".to_owned())
+    let syncs_at = |consensus: &mut Consensus, now_ms| {
+        let mut recorder = Recorder::default();
+        let Ok(()) = consensus.settle(now_ms, &mut recorder);
+        recorder.0.contains(&"sync commit".to_owned())
     };
-    // The first tick elects the member, which then commits an empty entry.
-    assert_eq!([writes_commit(), writes_commit(), writes_commit()], [false, true, false]);
+    // The member is elected, and commits an empty entry.
+    consensus.tick(0);
+    assert!(!syncs_at(&mut consensus, 0));
+    assert_eq!(consensus.due_in_ms(30), Some(COMMIT_SYNC_MS - 30));
+    consensus.handle(Input::Propose { ticket: 1, data: "x".into() }, 60);
+    let times = [60, 59 + COMMIT_SYNC_MS, 60 + COMMIT_SYNC_MS, 1_000];
+    assert_eq!(times.map(|at| syncs_at(&mut consensus, at)), [false, false, true, false]);
+    assert_eq!(consensus.due_in_ms(1_000), None);
 }
 
 #[test]

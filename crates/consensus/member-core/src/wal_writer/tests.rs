@@ -125,7 +125,7 @@ fn the_store_follows_the_leader_only_when_the_log_is_sure_to() {
 }
 
 #[test]
-fn a_commit_index_reaches_the_file_on_request_and_without_a_sync() {
+fn a_commit_index_becomes_durable_on_request() {
     let fs = MemFs::new();
     let mut log = log(&fs, Keep { segments: 0, snapshots: 0 });
     run(&mut log, &fs, vec![save(1, 1..=1)]);
@@ -138,10 +138,13 @@ fn a_commit_index_reaches_the_file_on_request_and_without_a_sync() {
     run(&mut log, &fs, vec![WalJob::Persist(append)]);
     run(&mut log, &fs, vec![WalJob::Persist(commit)]);
     let on_file = || {
-        let recovered = Wal::read_only(&fs, Path::new(WAL), &walpb::Snapshot::default());
+        let recovered =
+            Wal::read_only(&fs.crash_clone(1), Path::new(WAL), &walpb::Snapshot::default());
         recovered.unwrap().hard_state.commit
     };
     assert_eq!(on_file(), 1);
-    run(&mut log, &fs, vec![WalJob::WriteCommit]);
-    assert_eq!((on_file(), log.stats().syncs), (2, syncs + 1));
+    run(&mut log, &fs, vec![WalJob::SyncCommit]);
+    assert_eq!((on_file(), log.stats().syncs), (2, syncs + 2));
+    run(&mut log, &fs, vec![WalJob::SyncCommit, save(4, 3..=3)]);
+    assert_eq!((on_file(), log.stats().syncs), (3, syncs + 3), "entries share the sync");
 }

@@ -17,7 +17,7 @@ use api::{
 };
 use config::GoDuration;
 use member_core::{
-    consensus::{Consensus, Job, JobRunner, Ticked},
+    consensus::{COMMIT_SYNC_MS, Consensus, Job, JobRunner, Ticked},
     wal_writer::WalJob,
 };
 use parking_lot::Mutex;
@@ -79,7 +79,7 @@ impl NodeLoop {
             }
             let stop = batch.iter().any(|event| matches!(event, NodeEvent::Stop));
             executor::guard(|| node.run_events(handle, batch.drain(..)));
-            deadline = node.paced_at().map_or(next_tick, |at| at.min(next_tick));
+            deadline = node.due_at(handle).min(next_tick);
             if let Some(node) = slot.take_if(|_| stop) {
                 handle.progress().set_serves_reads(false);
                 return node.workers.stop();
@@ -94,9 +94,12 @@ impl NodeLoop {
         let Ok(()) = self.consensus.settle(now_ms, &mut self.workers);
     }
 
-    /// Returns when the rate limit next allows sending entries to lagging followers.
-    fn paced_at(&self) -> Option<Instant> {
-        self.consensus.node().due_in_ms().map(|ms| Instant::now() + Duration::from_millis(ms))
+    /// Returns when this thread must look for work that is due. It never sleeps longer than a commit index
+    /// may stay buffered, because a stand-in can commit entries meanwhile.
+    fn due_at(&self, handle: &Handle) -> Instant {
+        let due_in_ms = self.consensus.due_in_ms(handle.status().clock().now_ms());
+        let ms = due_in_ms.map_or(COMMIT_SYNC_MS, |ms| ms.min(COMMIT_SYNC_MS));
+        Instant::now() + Duration::from_millis(ms)
     }
 
     fn tick(&mut self, handle: &Handle, now: Instant, now_ms: u64) {
@@ -229,7 +232,7 @@ impl JobRunner for Workers {
                 }
                 self.submit_to_wal(WalJob::Persist(request));
             }
-            Job::WriteCommit => self.submit_to_wal(WalJob::WriteCommit),
+            Job::SyncCommit => self.submit_to_wal(WalJob::SyncCommit),
             Job::RecordSnapshot(snapshot) => {
                 if let Some(metadata) = &snapshot.metadata {
                     let (index, term) = (metadata.index, metadata.term);

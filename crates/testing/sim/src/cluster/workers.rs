@@ -186,7 +186,7 @@ impl consensus::JobRunner for Workers {
                 }
                 self.submit_to_wal(WalJob::Persist(request))?
             }
-            Job::WriteCommit => self.submit_to_wal(WalJob::WriteCommit)?,
+            Job::SyncCommit => self.submit_to_wal(WalJob::SyncCommit)?,
             Job::RecordSnapshot(snapshot) => {
                 self.submit_to_wal(WalJob::RecordSnapshot(snapshot))?
             }
