@@ -321,7 +321,8 @@ fn leader_changed(handle: &Handle, leader: MemberId) {
         handle.observers().metrics().leader_changes.inc();
     }
     log_leader_change(handle, before, leader);
-    if !leads {
+    // The apply thread may hold this lock for long, so only a former leader takes it.
+    if before == handle.member() {
         handle.shared().lessor().lock().demote();
     }
 }

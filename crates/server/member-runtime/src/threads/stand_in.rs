@@ -6,7 +6,7 @@
 //! and batched as usual. Ticks always run on the node thread.
 //!
 //! Invariants:
-//! - A stand-in never waits: not for the node, and not for a disk (`Consensus::is_threaded_for_peers`).
+//! - A stand-in never waits for the node or for a disk (`Consensus::is_threaded_for_peers`).
 //! - It runs only while the node thread sleeps and no event is due, so it overtakes nothing.
 //! - It holds none of the member's other locks.
 
