@@ -33,14 +33,16 @@ impl Node {
     /// A local read is confirmed by the fastest followers, and its caller sends
     /// [`Input::HurryReads`](crate::Input::HurryReads) if they are late. A forwarded read has no such
     /// fallback, so it may depend only on its own sender. All members are asked if another read is
-    /// pending, or if too few have the whole log: a follower does not respond during a sync.
+    /// pending. The same applies if too few have the whole log or proposals are queued, because a follower
+    /// does not respond during a sync.
     pub(super) fn ask_quorum_only(&mut self, queued: usize, from: u64) {
         let raft = &mut self.raw.raft;
         if raft.pending_read_count() > 1 {
             // All members are being asked, and an earlier choice may be the reason for the wait.
             return self.responders.clear();
         }
-        if raft.pending_read_count() == 0 || raft.msgs.len() <= queued + 1 {
+        let appends = self.proposals.len() > 0;
+        if appends || raft.pending_read_count() == 0 || raft.msgs.len() <= queued + 1 {
             return;
         }
         let (prs, last) = (raft.prs(), raft.raft_log.last_index());

@@ -115,3 +115,12 @@ fn a_follower_that_is_syncing_is_not_chosen_to_confirm_a_read() {
     assert!(!read(&mut network, leader, Input::ReadIndex { id: 2 }).contains(&slow));
     assert_eq!(network.reads(leader).len(), 2);
 }
+
+#[test]
+fn a_read_that_leaves_together_with_entries_asks_all_members() {
+    let mut network = Network::led(&[1, 2, 3], 8);
+    let leader = network.leader().expect("elected");
+    network.tick();
+    network.member(leader).handle(Input::Propose { ticket: 0, data: "a".into() });
+    assert_eq!(read(&mut network, leader, Input::ReadIndex { id: 1 }).len(), 2);
+}
