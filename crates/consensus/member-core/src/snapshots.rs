@@ -135,9 +135,9 @@ impl Snapshots {
         self.members = (members, index);
     }
 
-    /// Records the applied index.
+    /// Records the applied index. Reports may arrive out of order.
     pub fn applied(&mut self, index: RaftIndex) {
-        self.applied = index;
+        self.applied = self.applied.max(index);
     }
 
     /// Records the start of a snapshot transfer.

@@ -106,3 +106,12 @@ fn a_snapshot_is_cut_after_so_many_entries_or_at_once() {
     cuts.at_once();
     assert!(cuts.is_due(RaftIndex(17)));
 }
+
+#[test]
+fn a_late_report_of_an_earlier_entry_does_not_undo_a_restore() {
+    let mut snapshots = snapshots();
+    snapshots.restored(&at(50));
+    snapshots.applied(RaftIndex(50));
+    snapshots.applied(RaftIndex(9));
+    assert!(!snapshots.is_restoring());
+}
