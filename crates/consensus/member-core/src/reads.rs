@@ -15,9 +15,9 @@
 use api::ids::{MemberId, RaftIndex};
 use mutants::{Mutant, is_on};
 
-/// The time after which a leader asks all members to confirm a read. It is far above the round trip within
+/// The time after which a leader asks all members to confirm a read. It is above the round trip within
 /// a data centre, and far below a heartbeat interval.
-pub const HURRY_MS: u64 = 3;
+pub const HURRY_MS: u64 = 1;
 
 /// How long rounds take at most.
 #[derive(Clone, Copy, Debug)]
