@@ -134,6 +134,8 @@ impl Session {
             assert!(time.ends_with('Z') && time.len() >= 20, "a time in UTC: {time}");
             "TIME".to_owned()
         });
+        // A key that expires a second late has a negative TTL, where it would have had none.
+        let text = replaced(&text, ",\"ttl\":-", |_| String::new()).replace(",\"ttl\":-", "");
         // The remaining time, as if none had passed.
         replaced(&text, "\"ttl\":", |left| match left.parse::<u64>() {
             Ok(left) if left > 400 => left.next_multiple_of(500).to_string(),
