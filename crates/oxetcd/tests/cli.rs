@@ -125,8 +125,7 @@ fn bench_scale_has_every_figure_at_every_size() {
 
 #[test]
 fn bench_runs_the_kubernetes_workload_and_profiles_the_server() {
-    let workload =
-        "k=tls kubernetes --total 200 --initial-pods 30 --compact-interval 0 --stall-timeout 2m";
+    let workload = "k=tls kubernetes --total 200 --initial-pods 30 --stall-timeout 2m";
     let dir = env!("CARGO_TARGET_TMPDIR");
     let mut words = vec!["bench", "compare", "--workloads=first-write", "--workload", workload];
     words.extend(["--rounds=1", "--warmup=0", "--profile", "--allow-tmpfs", "--dir", dir]);

@@ -17,7 +17,8 @@ pub(crate) struct KubernetesArgs {
     /// Number of pods to create before measuring; the other objects are created in proportion.
     #[arg(long, default_value_t = 3000)]
     pub(crate) initial_pods: u64,
-    /// How often to compact the history of all keys in the cluster; 0 disables compaction.
-    #[arg(long, default_value = "3s", value_parser = duration)]
+    /// How often to compact the history of all keys in the cluster, which cannot be undone. The
+    /// default is never.
+    #[arg(long, default_value = "0", value_parser = duration)]
     pub(crate) compact_interval: Duration,
 }

@@ -52,8 +52,8 @@ pub(crate) enum Command {
 /// A load on a running server.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Benchmark the requests, watchers and compactions of a Kubernetes control plane, at a fixed
-    /// rate. This compacts the cluster, and replaces all keys under /oxetcd-bench/kubernetes/.
+    /// Benchmark the requests and watchers of a Kubernetes control plane, at a fixed rate. This
+    /// replaces all keys under /oxetcd-bench/kubernetes/, and leaves its own keys there.
     Kubernetes(kubernetes::KubernetesArgs),
     /// Benchmark puts.
     Put(load::PutArgs),

@@ -66,6 +66,13 @@ fn only_kubernetes_is_an_open_loop_by_default() {
 }
 
 #[test]
+fn kubernetes_compacts_nothing_unless_it_is_asked_to() {
+    assert!(
+        matches!(verb("kubernetes"), Verb::Kubernetes(args) if args.compact_interval.is_zero())
+    );
+}
+
+#[test]
 fn a_slow_open_loop_is_no_stall() {
     assert_eq!(verb("put --rate 0.01").load().stall(), Duration::from_secs(200));
     assert_eq!(verb("put --rate 100").load().stall(), Duration::from_secs(30));

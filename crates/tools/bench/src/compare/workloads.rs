@@ -46,9 +46,9 @@ pub(crate) struct Layout {
 
 /// The workloads that are closest to a real cluster.
 const KUBERNETES: [(&str, &str); 3] = [
-    ("kubernetes-50", "cluster tls kubernetes --rate 50"),
-    ("kubernetes-500", "cluster tls kubernetes --rate 500"),
-    ("kubernetes-5000", "cluster tls kubernetes --rate 5000"),
+    ("kubernetes-50", "cluster tls kubernetes --rate 50 --compact-interval 3s"),
+    ("kubernetes-500", "cluster tls kubernetes --rate 500 --compact-interval 3s"),
+    ("kubernetes-5000", "cluster tls kubernetes --rate 5000 --compact-interval 3s"),
 ];
 
 /// Names and command lines of the loads. Numbers of clients and connections of `put` are those of
