@@ -58,17 +58,20 @@ fn corrupt_page(store: &Path) -> Result<Option<String>> {
 }
 
 pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<Standing> {
-    let (mut standing, first) = Standing::of_log(&OsFs, wal)
+    let (mut standing, first, entries) = Standing::of_log(&OsFs, wal)
         .with_context(|| format!("{} does not contain a valid WAL", wal.display()))?;
     let store = snap.join(STORE_NAME);
     let is_log_sound = standing.fault.is_none();
     if store.join(DATA_NAME).exists() {
-        read_store(&mut standing, &store, first)?;
+        match open_store(&store)? {
+            Ok(backend) => standing.read_store(Arc::new(backend), first, &entries)?,
+            Err(fault) => standing.note(fault),
+        }
     } else if Adoption::is_due(snap) || snap.join(engine::DB_NAME).exists() {
         standing.note(Fault::Unopened);
     } else {
         // A WAL that still has its first entry rebuilds the backend.
-        standing.read_store(Arc::new(MemBackend::new()), first)?;
+        standing.read_store(Arc::new(MemBackend::new()), first, &[])?;
         if standing.last.is_some_and(|last| last.index > 0) {
             standing.note(Fault::NoBackend);
         }
@@ -80,14 +83,13 @@ pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<Standing> {
     Ok(standing)
 }
 
-fn read_store(standing: &mut Standing, store: &Path, first: u64) -> Result<()> {
+/// Opens a backend, or returns the corruption that prevents that.
+fn open_store(store: &Path) -> Result<Result<LmdbBackend, Fault>> {
     if let Some(what) = corrupt_page(store)? {
-        standing.note(Fault::Files(format!("its backend is corrupt: {what}")));
-        return Ok(());
+        return Ok(Err(Fault::Files(format!("its backend is corrupt: {what}"))));
     }
     match LmdbBackend::open(store, LmdbOptions::default()) {
-        Err(error) if error.is_damage() => standing.note(Fault::Files(error.to_string())),
-        backend => standing.read_store(Arc::new(backend?), first)?,
+        Err(error) if error.is_damage() => Ok(Err(Fault::Files(error.to_string()))),
+        backend => Ok(Ok(backend?)),
     }
-    Ok(())
 }

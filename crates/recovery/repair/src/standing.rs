@@ -8,7 +8,7 @@ use api::{
     raftpb::Entry,
     range::KeyRange,
 };
-use apply::{OpenError, Shared, StateMachine};
+use apply::{Context, OpenError, Shared, StateMachine};
 use backend::{Backend, scrub};
 use mvcc::RangeQuery;
 use serde::{Deserialize, Serialize};
@@ -110,7 +110,7 @@ pub struct Standing {
     pub commit: u64,
     /// The last entry in its backend. The fields below are as of that entry.
     pub applied: u64,
-    /// The revision of its backend; 0 when that cannot be read.
+    /// Its revision, which includes the committed entries in its WAL; 0 if the backend cannot be read.
     pub revision: i64,
     /// The members.
     pub members: Vec<Peer>,
@@ -170,28 +170,35 @@ impl Log {
 
 impl Standing {
     /// Reads a stopped member's WAL. Fails on an I/O error, or if no segment names its owner.
-    /// Also returns the index that the backend must have reached.
-    pub fn of_log(fs: &dyn Fs, dir: &Path) -> Result<(Standing, u64), wal::Error> {
+    /// Also returns the index that the backend must have reached, and the entries after it.
+    pub fn of_log(fs: &dyn Fs, dir: &Path) -> Result<(Standing, u64, Vec<Entry>), wal::Error> {
         let owner = Wal::owner(fs, dir)?;
         let own =
             Standing { cluster: owner.cluster_id, member: owner.node_id, ..Standing::default() };
         match Log::read(fs, dir) {
-            Ok(log) => {
-                Ok((Standing { last: Some(log.last), commit: log.commit, ..own }, log.first))
-            }
+            Ok(log) => Ok((
+                Standing { last: Some(log.last), commit: log.commit, ..own },
+                log.first,
+                log.entries,
+            )),
             Err(error @ wal::Error::Io { .. }) => Err(error),
             Err(error) => {
                 let fault = Some(Fault::Files(format!("its WAL is corrupt: {error}")));
-                Ok((Standing { fault, ..own }, 0))
+                Ok((Standing { fault, ..own }, 0, Vec::new()))
             }
         }
     }
 
-    /// Reads every row of a stopped member's backend, whose WAL begins after `first`. Fails for errors
-    /// other than corruption, such as a backend of a later release.
-    pub fn read_store(&mut self, backend: Arc<dyn Backend>, first: u64) -> Result<(), OpenError> {
+    /// Reads every row of a stopped member's backend, whose WAL has `entries` after `first`. Fails for
+    /// errors other than corruption, such as a backend of a later release.
+    pub fn read_store(
+        &mut self,
+        backend: Arc<dyn Backend>,
+        first: u64,
+        entries: &[Entry],
+    ) -> Result<(), OpenError> {
         let config = apply::Config::new(MemberId(self.member), ClusterId(self.cluster));
-        let machine = match StateMachine::open(backend.clone(), config) {
+        let mut machine = match StateMachine::open(backend.clone(), config) {
             Ok((machine, _)) => machine,
             Err(OpenError::Storage(error)) if !error.is_damage() => return Err(error.into()),
             Err(error @ OpenError::OlderThanCluster(_)) => return Err(error),
@@ -224,9 +231,30 @@ impl Standing {
         }
         self.read_state(&machine.shared(), applied);
         match self.read_recoveries(&*backend, &machine.shared()) {
-            Err(error) if !error.is_damage() => Err(error.into()),
-            _ => Ok(()),
+            Err(error) if !error.is_damage() => return Err(error.into()),
+            _ => {}
         }
+        // An entry cannot be applied if its result depends on a corrupt row.
+        if matches!(self.fault, None | Some(Fault::Alarm)) {
+            self.read_tail(&mut machine, entries);
+        }
+        Ok(())
+    }
+
+    /// Applies, in memory only, the entries that a crash has kept from reaching the backend.
+    fn read_tail(&mut self, machine: &mut StateMachine, entries: &[Entry]) {
+        let (shared, applied) = (machine.shared(), self.applied);
+        for entry in entries.iter().filter(|entry| entry.index > applied) {
+            if machine.check(entry).is_err() {
+                break;
+            }
+            machine
+                .apply(entry, Context { now_ms: 0, has_waiter: false, size_in_use: 0, unix_ns: 0 });
+            if entry.index <= self.commit {
+                self.revision = shared.store().revision();
+            }
+        }
+        self.kubernetes |= has_kubernetes_keys(&shared);
     }
 
     /// Adds the recoveries that the backend has recorded, and the members that they still expect.

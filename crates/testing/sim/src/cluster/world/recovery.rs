@@ -159,8 +159,8 @@ fn remains(slot: &Slot, seed: u64) -> Result<Option<(Standing, Disk)>, String> {
 }
 
 pub(super) fn standing(disk: &Disk) -> Result<Standing, String> {
-    let (mut standing, first) = Standing::of_log(&disk.fs, &wal_dir()).map_err(failed)?;
-    standing.read_store(disk.store.open()?, first).map_err(failed)?;
+    let (mut standing, first, entries) = Standing::of_log(&disk.fs, &wal_dir()).map_err(failed)?;
+    standing.read_store(disk.store.open()?, first, &entries).map_err(failed)?;
     Ok(standing)
 }
 
