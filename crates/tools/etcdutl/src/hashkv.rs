@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc};
 
 use backend::{
     Backend,
-    engine::{DATA_NAME, LmdbBackend, LmdbOptions, Share},
+    engine::{DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME, Share},
 };
 use go_flags::exit::Failure;
 use mvcc::{HashKv, ReadError, Store};
@@ -21,7 +21,9 @@ pub(crate) fn hash(path: &Path, revision: i64, timeout: Timeout) -> Result<HashK
     open::exists(path)?;
     // Opened as a store, any other folder would become one.
     let backend: Arc<dyn Backend> = if path.join(DATA_NAME).is_file() {
-        Arc::new(LmdbBackend::open(path, LmdbOptions::default()).map_err(Failure::error)?)
+        let backend = LmdbBackend::open(path, LmdbOptions::default()).map_err(Failure::error)?;
+        warn_of_wal(path, &backend);
+        Arc::new(backend)
     } else {
         let db = open::open_db(path, Share::Nobody, timeout)?;
         Arc::new(FileStore::new(db).map_err(Failure::error)?)
@@ -32,6 +34,19 @@ pub(crate) fn hash(path: &Path, revision: i64, timeout: Timeout) -> Result<HashK
         ReadError::Future => Failure::error("mvcc: required revision is a future revision"),
         ReadError::Storage(error) => Failure::error(error),
     })
+}
+
+/// Warns if the backend at `path` is in a data directory whose WAL is ahead of it.
+fn warn_of_wal(path: &Path, backend: &dyn Backend) {
+    let tail = || {
+        let path = std::path::absolute(path).ok()?;
+        let dir = datadir::DataDir::locate(path.ancestors().nth(3)?, None).ok()?;
+        let view = backend.read().ok().filter(|_| dir.snap().join(STORE_NAME) == path)?;
+        open::entries_only_in_wal(&dir, &*view)
+    };
+    if let Some(tail) = tail() {
+        eprintln!("Warning: {tail}. To include them, start the member and stop it with SIGTERM.");
+    }
 }
 
 /// What is shown of a hash.

@@ -82,6 +82,16 @@ fn with_advice(path: &Path, failure: Failure) -> Failure {
     ))
 }
 
+/// Describes the committed entries that are in a member's WAL but not in its backend, if there are any.
+pub(crate) fn entries_only_in_wal(dir: &DataDir, view: &dyn backend::ReadTx) -> Option<String> {
+    let applied = backend::schema::read_consistent(view).ok()?.unwrap_or_default().0;
+    let (own, ..) = repair::standing::Standing::of_log(&vfs::os::OsFs, dir.wal()).ok()?;
+    let count = own.commit.checked_sub(applied.0).filter(|count| *count > 0)?;
+    Some(format!(
+        "the last {count} committed Raft entries are only in the WAL, as is usual after a crash"
+    ))
+}
+
 /// Opens a file that should be a database, without a look at the database.
 pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
     plain_file(path).map_err(|failure| with_advice(path, failure))

@@ -115,7 +115,14 @@ fn write(dir: &DataDir, backend: &dyn Backend, target: Target) -> Result<String,
     let mut step = Some(Step::begin("Verifying the backend"));
     let database_bytes = Image::plan(&*view)?.bytes();
     dir.preflight(Repair::Export { database_bytes }).map_err(chain)?;
-    let warning = fencing_warning(dir, &*view)?;
+    let mut warning = fencing_warning(dir, &*view)?;
+    if let Some(tail) = open::entries_only_in_wal(dir, &*view) {
+        warning += &format!(
+            "Warning: {tail}. etcd applies them when it starts on this data directory, but a copy \
+             of the database file lacks them. Before you use that file as a snapshot, start \
+             oxetcd here, stop it with SIGTERM, and export again.\n"
+        );
+    }
     let (files, mut progress) =
         (Files::new(Arc::new(OsFs), dir.snap(), dir.wal().to_owned()), None);
     let done = export::export(&files, &*view, target, &mut |bytes, total| {
