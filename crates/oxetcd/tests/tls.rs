@@ -60,6 +60,25 @@ async fn get(
     ask(&mut stream, path).await.map_err(|error| error.to_string())
 }
 
+#[test]
+fn without_a_ca_file_a_client_trusts_the_cas_of_the_system() {
+    let member = Process::listening(&[
+        "--listen-client-urls=https://127.0.0.1:{0}",
+        "--advertise-client-urls=https://127.0.0.1:{0}",
+        &format!("--cert-file={}", testdata("kubeadm-server.crt")),
+        &format!("--key-file={}", testdata("kubeadm-server.key")),
+    ]);
+    let succeeds = |system_cas: &str, timeout: &str| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+        command.args(["ctl", "get", "a", &format!("--endpoints=https://{}", member.address())]);
+        command.env("SSL_CERT_FILE", testdata(system_cas)).env_remove("SSL_CERT_DIR");
+        command.env("ETCDCTL_DIAL_TIMEOUT", timeout).env("ETCDCTL_COMMAND_TIMEOUT", timeout);
+        command.output().unwrap().status.success()
+    };
+    assert!(succeeds("bundle.crt", "60s"));
+    assert!(!succeeds("etcd-auto.crt", "1s"));
+}
+
 const HEALTHY: &str = r#"{"health":"true","reason":""}"#;
 
 #[tokio::test]

@@ -11,6 +11,7 @@ use std::{
         atomic::{AtomicUsize, Ordering},
     },
     thread::JoinHandle,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result};
@@ -30,6 +31,8 @@ type MakeTask = Box<dyn FnOnce() -> Task + Send>;
 /// Tasks that have their turn before a thread looks at its sockets and at what other threads have for
 /// it. The library's own numbers, 61 and 31, are long waits when each task has much to send.
 const TURNS: u32 = 8;
+/// The pause before another attempt to start a background thread that the system has refused.
+const START_RETRY: Duration = Duration::from_secs(1);
 
 /// The connection threads. They exit when this is dropped, which must be after their connections have
 /// closed.
@@ -54,6 +57,8 @@ struct Home {
 pub(crate) struct Away {
     number: usize,
     core: Mutex<Option<Core>>,
+    /// When the thread last failed to start.
+    failed_at: Mutex<Option<Instant>>,
 }
 
 /// A thread with a runtime of its own.
@@ -124,7 +129,7 @@ impl Cores {
 impl Home {
     fn start(number: usize) -> Result<Home> {
         let core = Core::start(format!("client-{number}"), priority::set_short_slice)?;
-        let away = Arc::new(Away { number, core: Mutex::new(None) });
+        let away = Arc::new(Away { number, core: Mutex::new(None), failed_at: Mutex::new(None) });
         Ok(Home { core, load: Arc::default(), away })
     }
 }
@@ -133,13 +138,14 @@ impl Away {
     /// Returns the runtime of the thread, or `None` if it cannot be started.
     pub(crate) fn runtime(&self, home: &Handle) -> Option<Handle> {
         let mut core = self.core.lock();
-        if core.is_none() {
+        if core.is_none() && self.failed_at.lock().is_none_or(|at| at.elapsed() >= START_RETRY) {
             let home = home.clone();
             let begin = move || {
                 priority::set_background();
                 tasks::send_home(home);
             };
             *core = Core::start(format!("long-{}", self.number), begin).ok();
+            *self.failed_at.lock() = core.is_none().then(Instant::now);
         }
         core.as_ref().map(|core| core.runtime.clone())
     }

@@ -147,7 +147,7 @@ impl Threads {
             handle.set_backup(backup);
         }
         start_network(handle, options, &parts.remotes, &parts.founders);
-        storage_loop::refresh_size(handle.store());
+        storage_loop::measure(handle.store(), true);
         let Parts { member, mut machine, wal, recovered, members, .. } = parts;
         machine.defer_reads_above(APPLY_READ_KEYS, APPLY_READ_BYTES);
         let at = (recovered.applied, Term(recovered.hard_state.term));

@@ -160,7 +160,8 @@ async fn on_a_thread(handle: Handle, in_use: u64, spare: u64) -> Result<(), Fail
         drop(handle);
         let _stopping = sender.send(outcome);
     };
-    executor::spawn_thread("defrag", work).map_err(failed)?;
+    executor::spawn_thread("defrag", work)
+        .map_err(|error| failed(format!("failed to start a thread to defragment: {error}")))?;
     outcome.await.map_err(failed)?
 }
 

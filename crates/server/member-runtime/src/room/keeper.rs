@@ -117,13 +117,16 @@ pub(crate) fn while_full<T>(
     }
 }
 
-/// Measures the backend and the disks.
-pub(crate) fn measure(handle: &StoreHandle) -> Result<(), backend::Error> {
+/// Measures the backend and the disks. The logical size is taken only after rows have changed, because
+/// during a commit it would lack the revisions that are being written.
+pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) -> Result<(), backend::Error> {
     // Held throughout: an older measurement must not take the place of a newer one.
     let mut volumes = handle.room().volumes.lock();
     let (store, log) = volumes.look(handle.room().is_disk_full());
     let size = handle.backend().size()?;
-    handle.status().progress().set_db_logical(size.logical, handle.window().taken_growth());
+    if rows_changed {
+        handle.status().progress().set_db_logical(size.logical, handle.window().taken_growth());
+    }
     handle
         .status()
         .progress()

@@ -183,7 +183,7 @@ pub fn flush(handle: &StoreHandle) {
         Err(error) => fatal("failed to commit to the backend", &error),
     }
     // The size can change without a new entry, because compaction deletes rows in the background.
-    refresh_size(handle);
+    measure(handle, true);
 }
 
 /// Replaces the backend with a received snapshot. Nothing else writes meanwhile, because the apply
@@ -214,7 +214,7 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     }
     snapshots::remove_covered(handle.snap_dir(), index);
     handle.store().damaged().forget();
-    refresh_size(handle.store());
+    measure(handle.store(), true);
     let event = NodeEvent::Flushed { index, term };
     handle.node_inbox().push_quietly(event);
     tracing::info!(
@@ -225,9 +225,14 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     replaced.attachments
 }
 
-/// Measures the backend's size for the quota, the status and the metrics.
+/// Measures the backend's file and the disks, for the quota, the status and the metrics.
 pub(crate) fn refresh_size(handle: &StoreHandle) {
-    if let Err(error) = room::keeper::measure(handle) {
+    measure(handle, false);
+}
+
+/// Works like [`refresh_size`], and also takes the logical size if rows have changed.
+pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) {
+    if let Err(error) = room::keeper::measure(handle, rows_changed) {
         fatal("failed to read the backend size", &error);
     }
 }

@@ -65,7 +65,8 @@ pub(crate) async fn stream(handle: &StoreHandle, with_v2: bool) -> Messages {
     if let Err(error) = executor::spawn_thread("snapshot", work) {
         tracing::error!(%error, "failed to start a thread for a database snapshot");
         // There is room for it: nothing was sent.
-        let _ = sender.try_send(Err(Status::unavailable(error.to_string())));
+        let message = format!("failed to start a thread for the snapshot: {error}");
+        let _ = sender.try_send(Err(Status::unavailable(message)));
     }
     Messages { received: ReceiverStream::new(receiver), last_word, _long: long }
 }

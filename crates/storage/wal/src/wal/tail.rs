@@ -77,7 +77,14 @@ impl Wal {
         }
         // Only reserved space is filled, which a full disk may not have granted.
         let reserved = self.at_tail(self.file().len(), "measure")?;
-        self.at_tail(self.file().zero(self.offset, to.min(reserved)), "zero")
+        match self.file().zero(self.offset, to.min(reserved)) {
+            // Some file systems reserve nothing. The records do not need the zeros.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                self.zeroed_to = None;
+                Ok(())
+            }
+            zeroed => self.at_tail(zeroed, "zero"),
+        }
     }
 
     pub(super) fn sync_tail(&mut self) -> Result<(), Error> {

@@ -47,6 +47,16 @@ fn a_first_segment_that_was_created_small_is_zero_filled_in_pieces() {
     assert_eq!((zeroing.len(), zeroing[0]), (3, 1), "{zeroing:?}");
     let recovered = Wal::read_only(&memory.crash_clone(1), dir(), &snapshot(0, 0)).unwrap();
     assert_eq!(recovered.entries.len(), 200);
+
+    // A full disk ends the zero-filling, and not the WAL.
+    drop(wal);
+    let (mut wal, _) =
+        Wal::open(Arc::new(fs.clone()), dir(), &snapshot(0, 0), options(1 << 20)).unwrap();
+    let before = writes();
+    fs.fail(vfs::fault::Operation::Write, 2, vfs::fault::Fault::ShortWrite(0));
+    wal.save(None, &[entry(201, 1, 1000)]).unwrap();
+    wal.save(None, &[entry(202, 1, 1000)]).unwrap();
+    assert_eq!(writes(), before + 3);
 }
 
 #[test]
