@@ -58,7 +58,10 @@ fn offline_tools_account_for_the_writes_that_a_crash_left_in_the_wal() {
     member.child.wait().unwrap();
     let warning = "committed Raft entries are only in the WAL";
     check(&member, "utl hashkv data/member/snap/oxetcd", 0, warning);
-    let dir = datadir::DataDir::new(&member.path("data"), None);
+    // A copy is locked, because a process that another test is just starting inherits the lock for a moment.
+    let copied = Command::new("cp").args(["-a", "data", "copy"]).current_dir(&member.dir).status();
+    assert!(copied.unwrap().success());
+    let dir = datadir::DataDir::new(&member.path("copy"), None);
     assert!(dir.hold().unwrap().examine().unwrap().unwrap().revision >= 3);
     check(&member, "utl export --data-dir data", 0, warning);
     member.restart();
