@@ -51,12 +51,12 @@ pub(crate) struct Channel {
 impl Channel {
     /// Connects to a member. Must be called within a `LocalSet`.
     pub(crate) async fn connect(target: &Target) -> Result<Self> {
-        let (endpoint, scheme) = (&target.endpoint, target.scheme());
+        let (endpoint, scheme) = (target.endpoint(), target.scheme());
         let authority = &endpoint.authority;
         let name = if scheme == tls::Scheme::Tls { "https" } else { "http" };
-        let heads = Heads::new(name, authority, target.token.as_ref())
+        let heads = Heads::new(name, authority, target.token())
             .with_context(|| format!("invalid endpoint {authority:?}"))?;
-        let connected = target.connector.connect(scheme, &endpoint.host, endpoint.port);
+        let connected = target.connector().connect(scheme, &endpoint.host, endpoint.port);
         let stream = timeout(CONNECT_TIMEOUT, connected)
             .await
             .with_context(|| {

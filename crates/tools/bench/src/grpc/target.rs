@@ -1,4 +1,4 @@
-//! Where connections go, and with what: TLS, and the token of a user.
+//! The members that a load connects to, with their TLS settings and auth token.
 
 use crate::{
     args::load::SecurityArgs,
@@ -20,13 +20,13 @@ use prost::Message as _;
 #[derive(Clone)]
 pub(crate) struct Target {
     /// Its address.
-    pub(crate) endpoint: Endpoint,
+    endpoint: Endpoint,
     /// Opens the connections.
-    pub(crate) connector: tls::Connector,
+    connector: tls::Connector,
     /// Whether connections are encrypted.
     encrypted: bool,
-    /// Goes with every request.
-    pub(crate) token: Option<HeaderValue>,
+    /// Sent with every request.
+    token: Option<HeaderValue>,
 }
 
 impl Target {
@@ -36,7 +36,22 @@ impl Target {
         Self { endpoint, connector, encrypted: false, token: None }
     }
 
-    /// Whether connections are encrypted.
+    /// Returns the member's address.
+    pub(crate) fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
+    }
+
+    /// Returns the connector that opens connections to the member.
+    pub(crate) fn connector(&self) -> &tls::Connector {
+        &self.connector
+    }
+
+    /// Returns the auth token, if a user has logged in.
+    pub(crate) fn token(&self) -> Option<&HeaderValue> {
+        self.token.as_ref()
+    }
+
+    /// Returns whether connections are encrypted.
     pub(crate) fn scheme(&self) -> tls::Scheme {
         if self.encrypted { tls::Scheme::Tls } else { tls::Scheme::Plain }
     }
@@ -44,7 +59,7 @@ impl Target {
 
 /// The members of a command line. A user is logged in at the first of them.
 ///
-/// Options of TLS are the wish for it where an endpoint has no scheme, as for etcd's clients.
+/// As in etcd's clients, an endpoint without a scheme uses TLS if any TLS option is set.
 pub(crate) async fn open(endpoints: &[Endpoint], security: &SecurityArgs) -> Result<Vec<Target>> {
     let options = tls::ClientOptions {
         trusted_ca_file: security.cacert.clone(),
