@@ -101,7 +101,7 @@ impl Probe {
     /// Reads the metrics of the first member, unless it uses TLS.
     async fn scrape(&self) -> Option<metrics::DiskMetrics> {
         let first = self.targets.first().filter(|first| first.scheme() == tls::Scheme::Plain)?;
-        metrics::scrape(&first.endpoint.authority).await.ok()
+        metrics::scrape(&first.endpoint().authority).await.ok()
     }
 
     async fn roles(&self) -> Vec<Role> {
