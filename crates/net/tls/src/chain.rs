@@ -13,7 +13,11 @@
 //!   directly; its dates, its purposes and its critical extensions are checked here, and an
 //!   authority that constrains names is left to webpki alone.
 
-use std::{path::Path, sync::OnceLock};
+use std::{
+    io,
+    path::Path,
+    sync::{Arc, OnceLock},
+};
 
 use rustls::{
     CertificateError, DistinguishedName, OtherError,
@@ -41,6 +45,13 @@ pub(crate) struct Roots {
     subjects: Vec<DistinguishedName>,
     /// Whether this stands for the system's CAs, which are read only when a certificate is verified.
     is_system: bool,
+}
+
+/// Returns whether reading the system's CAs again may succeed, as after a lack of file descriptors.
+fn may_pass(error: &rustls_native_certs::ErrorKind) -> bool {
+    use io::ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
+    matches!(error, rustls_native_certs::ErrorKind::Io { inner, .. }
+        if !matches!(inner.kind(), NotFound | PermissionDenied | IsADirectory | NotADirectory))
 }
 
 impl Roots {
@@ -74,23 +85,27 @@ impl Roots {
         Roots { is_system: true, ..Roots::default() }
     }
 
-    /// Returns the system's CAs. If there are none, the next call looks again.
-    fn read_system() -> Option<&'static Roots> {
-        static SYSTEM: OnceLock<Roots> = OnceLock::new();
+    /// Returns the system's CAs. They are read once, unless an error that may pass has hidden some.
+    fn read_system() -> Arc<Roots> {
+        static SYSTEM: OnceLock<Arc<Roots>> = OnceLock::new();
         if let Some(roots) = SYSTEM.get() {
-            return Some(roots);
+            return roots.clone();
         }
+        let loaded = rustls_native_certs::load_native_certs();
         let mut roots = Roots::default();
-        for certificate in rustls_native_certs::load_native_certs().certs {
+        for certificate in loaded.certs {
             // A certificate that cannot be used is no reason to fail.
             let _unusable = roots.add(certificate);
+        }
+        if let Some(error) = loaded.errors.iter().find(|error| may_pass(&error.kind)) {
+            tracing::warn!(%error, "failed to read some of the system's CA certificates");
+            return Arc::new(roots);
         }
         if roots.is_empty() {
             let file = "the system's";
             tracing::warn!(%file, "found no trusted CA certificate; every certificate will be rejected");
-            return None;
         }
-        Some(SYSTEM.get_or_init(|| roots))
+        SYSTEM.get_or_init(|| Arc::new(roots)).clone()
     }
 
     fn add(&mut self, certificate: CertificateDer<'static>) -> Result<(), String> {
@@ -128,8 +143,7 @@ impl Roots {
         purpose: Purpose,
     ) -> Result<(), CertificateError> {
         if self.is_system {
-            let system = Roots::read_system().ok_or(CertificateError::UnknownIssuer)?;
-            return system.verify(leaf, intermediates, now, purpose);
+            return Roots::read_system().verify(leaf, intermediates, now, purpose);
         }
         let Err(error) = self.verify_path(leaf, intermediates, now, purpose) else {
             return Ok(());
