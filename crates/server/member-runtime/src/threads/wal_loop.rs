@@ -99,19 +99,20 @@ impl WalLoop {
         let syncs = writer.stats().syncs;
         let began = Instant::now();
         let done = handle.store().room().log_pulse().during(|| writer.step(jobs));
-        let done = done.unwrap_or_else(|failed| fatal(failed.what, &failed.error))?;
+        let done = done.unwrap_or_else(|failed| fatal(failed.what, &failed.error));
         let elapsed = began.elapsed();
         let took = elapsed.as_secs_f64();
+        // The sync of a commit index alone has no result.
+        if matches!(done, None | Some(WalStep::Persisted { .. })) && writer.stats().syncs > syncs {
+            warn_of_sync(elapsed);
+            handle.observers().metrics().wal_fsync.observe(took);
+        }
+        let done = done?;
         match &done {
             WalStep::Persisted { bytes, .. } => {
                 handle.progress().remove_unsynced(*bytes);
-                let stats = writer.stats();
-                if stats.syncs > syncs {
-                    warn_of_sync(elapsed);
-                    handle.observers().metrics().wal_fsync.observe(took);
-                }
                 handle.observers().metrics().store.wal_write.observe(took);
-                handle.observers().metrics().wal_bytes.set(stats.bytes as i64);
+                handle.observers().metrics().wal_bytes.set(writer.stats().bytes as i64);
             }
             WalStep::SnapshotFileWritten => {
                 handle.observers().metrics().snapshots.save.observe(took);
