@@ -108,7 +108,8 @@ pub struct Standing {
     pub last: Option<Position>,
     /// The last entry that it knows to be committed.
     pub commit: u64,
-    /// The last entry in its backend. The fields below are as of that entry.
+    /// The last entry in its backend. The fields below, except `revision` and `kubernetes`, are as of
+    /// that entry.
     pub applied: u64,
     /// Its revision, which includes the committed entries in its WAL; 0 if the backend cannot be read.
     pub revision: i64,
