@@ -303,7 +303,7 @@ fn signature_refusal(algorithm: &[u8]) -> &'static str {
 
 /// A reason that rustls has no word for.
 pub(crate) fn other(refusal: Refusal) -> CertificateError {
-    CertificateError::Other(OtherError(std::sync::Arc::new(refusal)))
+    CertificateError::Other(OtherError(Arc::new(refusal)))
 }
 
 #[cfg(test)]
