@@ -12,10 +12,10 @@ jobs:
   checks:
     runs-on: ubuntu-latest
     timeout-minutes: 90
-    # The installation checks need Debian, root, and mount and network namespaces.
+    # The checks need Debian, root, FUSE, loop devices, mount and network namespaces, and IPv6 on loopback.
     container:
       image: rust:1.95-bookworm
-      options: --privileged
+      options: --privileged --sysctl net.ipv6.conf.all.disable_ipv6=0
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5

@@ -40,8 +40,9 @@ cargo xtask TASK
   torture [OPTION..]
                     test the release binary against a model, under faults, repairs and restores;
                     options: --seed N, --minutes M, --binary PATH, --etcd PATH, --help for more
-  mutants [--seeds N] [--threads N] [--mutant NAME,..]
-                    look for the first seed that catches each mutant; of all, write docs/internals/mutants.md
+  mutants [--seeds N] [--threads N] [--mutant NAME,..] [--table FILE]
+                    find the first seed that catches each mutant; without --mutant, write the table to
+                    FILE or docs/internals/mutants.md
   bench [OPTION..]  compare a release build with a real etcd ($REAL_ETCD, or 3.5) and write
                     docs/reference/performance.md; options are those of `oxetcd bench compare`
   dist [OPTION..]   the files of a release: images, archives, deb, rpm, chart, checksums; options:
@@ -51,7 +52,7 @@ cargo xtask TASK
   dist-check [--from DIR | --binary PATH] [PART..]
                     install and run these files, as root in namespaces; parts: reproducible, image,
                     deb, rpm, chart, kubeadm, kubespray, bitnami, manual
-  peers             only fetch what interop needs, and print where it is";
+  peers [etcd]      only fetch what interop needs, or only etcd 3.5, and print where it is";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -72,6 +73,9 @@ fn main() -> ExitCode {
         "dist" => dist::all(&args[1..]),
         "image" => dist::images(&args[1..]),
         "dist-check" => dist::check::run(&args[1..]),
+        "peers" if args.iter().any(|arg| arg == "etcd") => {
+            peers::etcd_35().map(|etcd| println!("{}", etcd.display()))
+        }
         "peers" => peers::Peers::fetch().map(|peers| println!("{peers:#?}")),
         _ => {
             eprintln!("{USAGE}");

@@ -42,6 +42,17 @@ fn each_target_has_a_binary_and_a_corpus() {
     let targets: Vec<&str> = TARGETS.iter().map(|(name, _)| *name).collect();
     assert_eq!(names("fuzz_targets"), targets);
     assert_eq!(names("corpus"), targets);
+    // A binary that is only this call compiles whenever `TARGETS` does, so it needs no build here.
+    let manifest = fs::read_to_string(fuzz.join("Cargo.toml")).expect("the manifest");
+    for name in targets {
+        let path = format!("fuzz_targets/{name}.rs");
+        let expected = format!(
+            "//! See `tests/fuzzed/src/{name}.rs`.\n\n#![no_main]\n\n\
+             libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzzed::{name}::run(input));\n"
+        );
+        assert_eq!(fs::read_to_string(fuzz.join(&path)).expect("a binary's source"), expected);
+        assert!(manifest.contains(&format!("name = \"{name}\"\npath = \"{path}\"")), "{name}");
+    }
 }
 
 /// Runs a structure-aware target on `runs` seeded random inputs, times `FUZZ_SCALE`. They must reach each

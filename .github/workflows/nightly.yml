@@ -1,0 +1,38 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+    inputs:
+      first-seed:
+        description: The first seed, to repeat an earlier run. By default it is derived from the date.
+
+permissions:
+  contents: read
+
+jobs:
+  search:
+    runs-on: ubuntu-latest
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [sim, mutants, torture, fuzz]
+    # The torture test needs Debian, root, FUSE and network namespaces.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$PWD"
+      - run: .ci/nightly ${{ matrix.part }}
+        env:
+          NIGHTLY_FIRST_SEED: ${{ inputs.first-seed }}
+      - name: Keep logs and failing inputs
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: nightly-${{ matrix.part }}
+          path: target/nightly
+          if-no-files-found: ignore
