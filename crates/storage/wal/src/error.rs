@@ -96,6 +96,9 @@ pub enum Error {
         "wal: cannot create the next file: the sequence number or entry index is at its maximum"
     )]
     NumbersExhausted,
+    /// A second reading did not find the entries of the first.
+    #[error("wal: the files changed while they were being read")]
+    Changed,
     /// There is a log already.
     #[error("file already exists")]
     Exists,

@@ -27,6 +27,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may use threads and files"))]
 
+mod entries;
 mod error;
 mod follow;
 mod prepare;
@@ -38,6 +39,7 @@ mod segment;
 pub mod snap;
 mod wal;
 
+pub use entries::{Entries, Keep, Outline};
 pub use error::Error;
 pub use follow::{Followed, Follower};
 pub use prepare::{Preparation, Prepared};

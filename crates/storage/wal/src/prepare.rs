@@ -29,15 +29,6 @@ const PIECE_BYTES: u64 = 1 << 20;
 /// The name of a segment that is made at the moment of its use.
 pub(crate) const ON_DEMAND: &str = "1.tmp";
 
-/// Returns whether `dir` exists and contains anything other than prepared segments.
-pub(crate) fn has_other_files(fs: &dyn Fs, dir: &Path) -> Result<bool, Error> {
-    let names = match fs.list(dir) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
-        names => names.attempt("list", dir)?,
-    };
-    Ok(names.iter().any(|name| name != AHEAD && name != ON_DEMAND))
-}
-
 /// The work of preparing a segment, to be done wherever it disturbs nobody: it takes as long as
 /// writing a segment does. See [`crate::Wal::preparation`].
 pub struct Preparation {

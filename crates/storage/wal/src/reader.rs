@@ -40,7 +40,7 @@ pub(crate) struct Reader<'a> {
 }
 
 /// Where to read on in a log that grows.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
     pub(crate) segment: segment::Name,
     offset: u64,
@@ -95,6 +95,11 @@ impl<'a> Reader<'a> {
     pub(crate) fn position(&self) -> Option<Position> {
         let segment = self.segments.first()?.name;
         Some(Position { segment, offset: self.offset, crc: self.crc })
+    }
+
+    /// Returns the position after the record that was just read.
+    pub(crate) fn record_end(&self) -> Position {
+        self.position().expect("a record was read from a segment")
     }
 
     /// The length words that were read as they should be and not as they are.

@@ -6,6 +6,7 @@ use std::{
 };
 
 use api::{
+    ids::{RaftIndex, Term},
     raftpb::{Entry, HardState},
     walpb::{Metadata, Record, Snapshot},
 };
@@ -15,7 +16,8 @@ use vfs::Fs;
 
 use crate::{
     Error, Repaired,
-    reader::{Reader, TurnedBit},
+    entries::{Keep, Kept, Outline},
+    reader::{Position, Reader, TurnedBit},
     record::Kind,
     segment::{self, Segment},
 };
@@ -27,9 +29,14 @@ pub struct Recovered {
     pub metadata: Metadata,
     /// The last state that was saved; all zeros when none was.
     pub hard_state: HardState,
-    /// The entries after the snapshot, without gaps. Those that were overwritten are gone; those
-    /// above `hard_state.commit` may yet be.
+    /// The index and term before the first of `entries`: those of the snapshot, or of the last entry
+    /// that was not kept.
+    pub start: (RaftIndex, Term),
+    /// The entries that [`Keep`] selected, without gaps up to the end of the WAL. Overwritten entries
+    /// are left out, but those above `hard_state.commit` may still be overwritten.
     pub entries: Vec<Entry>,
+    /// The indexes and terms of all entries after the snapshot, from which they can be read again.
+    pub outline: Outline,
     /// The part that was cut off the end, if the last write was torn.
     pub repaired: Option<Repaired>,
     /// The length words that had one bit turned over, by segment and position. They were read as
@@ -43,7 +50,8 @@ pub(crate) struct Collector<'a> {
     /// The metadata as it is written; later segments must repeat it byte for byte.
     pub(crate) metadata: Option<Bytes>,
     pub(crate) hard_state: HardState,
-    pub(crate) entries: Vec<Entry>,
+    kept: Kept,
+    outline: Outline,
     /// The index of the last entry, or of a snapshot saved after it and above it.
     pub(crate) last_index: u64,
     snapshot_seen: bool,
@@ -51,12 +59,13 @@ pub(crate) struct Collector<'a> {
 }
 
 impl<'a> Collector<'a> {
-    pub(crate) fn new(at: &'a Snapshot) -> Collector<'a> {
+    pub(crate) fn new(at: &'a Snapshot, keep: Keep) -> Collector<'a> {
         Collector {
             at,
             metadata: None,
             hard_state: HardState::default(),
-            entries: Vec::new(),
+            kept: Kept::new(keep),
+            outline: Outline::new((RaftIndex(at.index), Term(at.term))),
             last_index: 0,
             snapshot_seen: false,
             turned: Vec::new(),
@@ -83,7 +92,9 @@ impl<'a> Collector<'a> {
                 self.metadata = Some(record.data);
             }
             Kind::State => self.hard_state = HardState::decode(record.data).map_err(invalid)?,
-            Kind::Entry => self.entry(Entry::decode(record.data).map_err(invalid)?)?,
+            Kind::Entry => {
+                self.entry(Entry::decode(record.data).map_err(invalid)?, reader.record_end())?;
+            }
             Kind::Snapshot => {
                 let snapshot = Snapshot::decode(record.data).map_err(invalid)?;
                 self.last_index = self.last_index.max(snapshot.index);
@@ -100,24 +111,23 @@ impl<'a> Collector<'a> {
 
     /// An entry takes the place of the one of its index and of all after it (raft paper, figure 7),
     /// also when it is covered by the snapshot and they are not: etcd forgets to drop them then.
-    fn entry(&mut self, entry: Entry) -> Result<(), Error> {
+    fn entry(&mut self, entry: Entry, position: Position) -> Result<(), Error> {
         self.last_index = entry.index;
-        if entry.index <= self.at.index {
-            self.entries.clear();
-            return Ok(());
-        }
-        let place = entry.index - self.at.index - 1;
-        if place > self.entries.len() as u64 {
+        if entry.index.saturating_sub(1) > self.outline.last().0.0 {
             return Err(Error::SliceOutOfRange {
                 snapshot_index: self.at.index,
                 snapshot_term: self.at.term,
                 index: entry.index,
                 term: entry.term,
-                entries: self.entries.len(),
+                entries: self.outline.count() as usize,
             });
         }
-        self.entries.truncate(place as usize);
-        self.entries.push(entry);
+        self.outline.truncate(entry.index, position);
+        self.kept.truncate(entry.index);
+        if entry.index > self.at.index {
+            self.outline.push(&entry);
+            self.kept.push(entry);
+        }
         Ok(())
     }
 
@@ -141,8 +151,10 @@ impl<'a> Collector<'a> {
         // Terms never fall along a log. An entry of an older term than the snapshot before it was
         // in the log that a snapshot from another member has replaced; all after it were too. A
         // member that kept them could vote for a log that lacks committed entries.
-        if self.entries.first().is_some_and(|first| first.term < self.at.term) {
-            self.entries.clear();
+        let first_term = self.outline.term(RaftIndex(self.at.index.saturating_add(1)));
+        if first_term.is_some_and(|term| term.0 < self.at.term) {
+            self.outline = Outline::new((RaftIndex(self.at.index), Term(self.at.term)));
+            self.kept.truncate(0);
         }
         if !self.snapshot_seen {
             return Err(Error::SnapshotNotFound);
@@ -153,19 +165,30 @@ impl<'a> Collector<'a> {
             position: 0,
             source,
         })?;
-        let Collector { hard_state, entries, turned, .. } = self;
+        let Collector { hard_state, kept, outline, turned, .. } = self;
+        let entries = Vec::from(kept.entries);
+        let start = RaftIndex(outline.last().0.0 - entries.len() as u64);
+        let start = (start, outline.term(start).expect("the kept entries follow the snapshot"));
         let turned =
             turned.iter().map(|bit| (PathBuf::from(bit.segment.to_string()), bit.position));
         let turned = turned.collect();
-        Ok((Recovered { metadata, hard_state, entries, repaired: None, turned }, raw))
+        Ok((
+            Recovered { metadata, hard_state, start, entries, outline, repaired: None, turned },
+            raw,
+        ))
     }
 }
 
 /// Reads a log without locking, repairing or changing it; a torn last record is left out.
-pub(crate) fn read_only(fs: &dyn Fs, dir: &Path, at: &Snapshot) -> Result<Recovered, Error> {
+pub(crate) fn read_only(
+    fs: &dyn Fs,
+    dir: &Path,
+    at: &Snapshot,
+    keep: Keep,
+) -> Result<Recovered, Error> {
     let names = segment::select(fs, dir, at.index)?;
     let segments = segment::open_for_read(fs, dir, &names)?;
-    let mut collector = Collector::new(at);
+    let mut collector = Collector::new(at, keep);
     match collector.read(&mut Reader::new(&segments)) {
         Ok(()) | Err(Error::UnexpectedEof { .. }) => {}
         Err(error) => return Err(error),

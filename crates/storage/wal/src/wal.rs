@@ -17,7 +17,7 @@ use mutants::{Mutant, is_on};
 use vfs::{Fs, OpenMode};
 
 use crate::{
-    Error, Recovered,
+    Error, Keep, Recovered,
     error::Attempt,
     prepare::{self, Preparation, Prepared},
     reader::Reader,
@@ -114,9 +114,9 @@ impl Wal {
     }
 
     /// Creates a WAL with its metadata and a snapshot record of index 0. It is built in `dir` + `.tmp`
-    /// and then renamed, so a crash leaves either a complete WAL or none. If `dir` has other contents,
-    /// such as the `lost+found` of a mount point, they are kept and only the segment is renamed. The
-    /// parent of `dir` is created if necessary, but the caller must make that durable.
+    /// and then renamed, so a crash leaves either a complete WAL or none. If `dir` exists, it may be a
+    /// mount point, which cannot be replaced. The segment is then built in it, and only that is renamed.
+    /// The parent of `dir` is created if necessary, but the caller must make that durable.
     pub fn create(
         fs: Arc<dyn Fs>,
         dir: &Path,
@@ -130,8 +130,8 @@ impl Wal {
         temporary.push(".tmp");
         let temporary = PathBuf::from(temporary);
         let name = Name { sequence: 0, first_index: 0 };
-        let is_shared = prepare::has_other_files(&*fs, dir)?;
-        let path = if is_shared {
+        let is_in_place = fs.exists(dir).attempt("look for", dir)?;
+        let path = if is_in_place {
             dir.join(prepare::ON_DEMAND)
         } else {
             fs.remove_dir_all(&temporary).attempt("remove", &temporary)?;
@@ -148,12 +148,11 @@ impl Wal {
         wal.encoder.snapshot(&walpb::Snapshot::default());
         wal.flush()?;
         wal.sync_tail()?;
-        if is_shared {
+        if is_in_place {
             wal.fs.rename(&path, &dir.join(name.to_string())).attempt("rename", &path)?;
             wal.fs.sync_dir(dir).attempt("sync", dir)?;
         } else {
             wal.fs.sync_dir(&temporary).attempt("sync", &temporary)?;
-            wal.fs.remove_dir_all(dir).attempt("remove", dir)?;
             wal.fs.rename(&temporary, dir).attempt("rename to", dir)?;
         }
         let parent = dir.parent().unwrap_or(Path::new(""));
@@ -163,18 +162,29 @@ impl Wal {
         Ok(wal)
     }
 
-    /// Opens a WAL at one of its snapshots and reads the records after it. If the last record is torn,
-    /// it is truncated and the WAL is opened once more.
+    /// Calls [`Wal::open_keeping`] with [`Keep::ALL`]. This is only for a WAL that is known to be small.
     pub fn open(
         fs: Arc<dyn Fs>,
         dir: &Path,
         at: &walpb::Snapshot,
         options: Options,
     ) -> Result<(Wal, Recovered), Error> {
-        match Wal::open_whole(Arc::clone(&fs), dir, at, options.clone()) {
+        Wal::open_keeping(fs, dir, at, options, Keep::ALL)
+    }
+
+    /// Opens a WAL at one of its snapshots and reads the records after it. If the last record is torn,
+    /// it is truncated and the WAL is opened once more.
+    pub fn open_keeping(
+        fs: Arc<dyn Fs>,
+        dir: &Path,
+        at: &walpb::Snapshot,
+        options: Options,
+        keep: Keep,
+    ) -> Result<(Wal, Recovered), Error> {
+        match Wal::open_whole(Arc::clone(&fs), dir, at, options.clone(), keep) {
             Err(torn @ Error::UnexpectedEof { .. }) => {
                 let Some(repaired) = repair::repair(&*fs, dir)? else { return Err(torn) };
-                let (wal, mut recovered) = Wal::open_whole(fs, dir, at, options)?;
+                let (wal, mut recovered) = Wal::open_whole(fs, dir, at, options, keep)?;
                 recovered.repaired = Some(repaired);
                 Ok((wal, recovered))
             }
@@ -188,10 +198,11 @@ impl Wal {
         dir: &Path,
         at: &walpb::Snapshot,
         options: Options,
+        keep: Keep,
     ) -> Result<(Wal, Recovered), Error> {
         let names = segment::select(&*fs, dir, at.index)?;
         let segments = segment::open_for_write(&*fs, dir, &names)?;
-        let mut collector = Collector::new(at);
+        let mut collector = Collector::new(at, keep);
         let mut reader = Reader::new(&segments);
         collector.read(&mut reader)?;
         let looked_back = collector.look_back(&*fs, dir)?;
@@ -249,10 +260,20 @@ impl Wal {
         }
     }
 
+    /// Calls [`Wal::read_keeping`] with [`Keep::ALL`]. This is only for a WAL that is known to be small.
+    pub fn read_only(fs: &dyn Fs, dir: &Path, at: &walpb::Snapshot) -> Result<Recovered, Error> {
+        Wal::read_keeping(fs, dir, at, Keep::ALL)
+    }
+
     /// Reads a WAL from one of its snapshots without locking or changing it. A torn last record is
     /// ignored.
-    pub fn read_only(fs: &dyn Fs, dir: &Path, at: &walpb::Snapshot) -> Result<Recovered, Error> {
-        recover::read_only(fs, dir, at)
+    pub fn read_keeping(
+        fs: &dyn Fs,
+        dir: &Path,
+        at: &walpb::Snapshot,
+        keep: Keep,
+    ) -> Result<Recovered, Error> {
+        recover::read_only(fs, dir, at, keep)
     }
 
     /// Returns the snapshot records up to the last commit index, in the order in which they were saved.

@@ -1,6 +1,7 @@
 //! Tests of the log, and what they share.
 
 mod crash;
+mod entries;
 mod faults;
 mod golden;
 mod log;
