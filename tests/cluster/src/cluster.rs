@@ -57,6 +57,8 @@ pub struct Options {
     pub wal_dirs: bool,
     /// The user that members run as, instead of ours. It requires root.
     pub user: Option<u32>,
+    /// The memory limit of each member, in bytes. It requires root and memory cgroups.
+    pub memory_limit: Option<u64>,
     /// Further flags of every member.
     pub flags: Vec<String>,
     /// Keeps logs and data here; a temporary directory without.
@@ -79,6 +81,7 @@ impl Options {
             tls: false,
             wal_dirs: false,
             user: None,
+            memory_limit: None,
             flags: Vec::new(),
             directory: None,
             kept: None,
@@ -240,6 +243,7 @@ impl Cluster {
         }
         for member in &mut members {
             (member.has_wal_dir, member.user) = (options.wal_dirs, options.user);
+            member.memory_limit = options.memory_limit;
         }
         if let Some(user) = options.user {
             // The user may not be allowed to enter the directory of the build. A child process makes the copy,

@@ -9,6 +9,7 @@
 //! | [`connection`] | gRPC stubs of one endpoint |
 //! | [`disk`] | a disk of its own for a member, which can hang |
 //! | [`volatile`] | one that loses what was not synced, or is full, slow or failing |
+//! | [`cgroup`] | a memory limit for a member |
 //! | [`load`] | clients that write down what they asked for and were answered |
 //! | [`judgement`] | whether it may be so |
 //! | [`measure`] | latencies of puts |
@@ -27,6 +28,7 @@
 pub mod backup;
 pub mod binary;
 pub mod certificates;
+pub mod cgroup;
 pub mod chaos;
 pub mod cluster;
 pub mod connection;

@@ -15,7 +15,10 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::network::{Namespace, descriptor, enter_namespace};
+use crate::{
+    cgroup::Cgroup,
+    network::{Namespace, descriptor, enter_namespace},
+};
 
 /// How long a process may take to end after SIGTERM.
 const EXIT_LIMIT: Duration = Duration::from_secs(120);
@@ -40,6 +43,8 @@ pub struct Program {
     pub environment: Vec<(&'static str, String)>,
     /// The user and group that it runs as, instead of ours.
     pub user: Option<u32>,
+    /// The cgroup that limits its memory.
+    pub cgroup: Option<Arc<Cgroup>>,
     /// Where it runs.
     pub(crate) namespace: Option<Arc<Namespace>>,
 }
@@ -181,18 +186,21 @@ fn spawn(program: Program) -> Result<Child> {
     if let Some(user) = program.user {
         command.uid(user).gid(user);
     }
-    let namespace = program.namespace.clone();
+    let (namespace, cgroup) = (program.namespace, program.cgroup);
     let before_exec = move || {
         // SAFETY: `prctl` with this option takes a number and touches no memory.
         if unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) } < 0 {
             return Err(std::io::Error::last_os_error());
+        }
+        if let Some(cgroup) = &cgroup {
+            cgroup.enter()?;
         }
         match &namespace {
             Some(namespace) => enter_namespace(descriptor(namespace)),
             None => Ok(()),
         }
     };
-    // SAFETY: between fork and exec the closure makes two system calls and allocates nothing.
+    // SAFETY: between fork and exec the closure only makes system calls and allocates nothing.
     unsafe { command.pre_exec(before_exec) };
     Ok(command.spawn()?)
 }

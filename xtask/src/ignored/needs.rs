@@ -32,18 +32,20 @@ pub(super) enum Need {
     LoopDevices,
     NetworkNamespaces,
     MountNamespaces,
+    MemoryCgroups,
     Ipv6,
     DiskSpace,
     Etcd,
     S3,
 }
 
-const NAMES: [(Need, &str); 9] = [
+const NAMES: [(Need, &str); 10] = [
     (Need::Root, "root"),
     (Need::Fuse, "FUSE"),
     (Need::LoopDevices, "loop devices"),
     (Need::NetworkNamespaces, "network namespaces"),
     (Need::MountNamespaces, "mount namespaces"),
+    (Need::MemoryCgroups, "memory cgroups"),
     (Need::Ipv6, "IPv6"),
     (Need::DiskSpace, "disk space"),
     (Need::Etcd, "etcd"),
@@ -100,6 +102,13 @@ impl Need {
                 capture(command("unshare").args(["--net", "true"]))?;
                 let tun = File::options().read(true).write(true).open("/dev/net/tun");
                 tun.context("open /dev/net/tun")?;
+            }
+            Need::MemoryCgroups => {
+                // This creates a cgroup of version 1 or 2, and checks that it has a memory limit.
+                let script = "cd /sys/fs/cgroup; [ ! -d memory ] || cd memory; \
+                              mkdir probe-$$; trap 'rmdir probe-$$' EXIT; \
+                              ls probe-$$ | grep -xE 'memory.(max|limit_in_bytes)'";
+                capture(command("sh").args(["-ec", script]))?;
             }
             Need::Ipv6 => drop(TcpListener::bind("[::1]:0").context("listen on [::1]")?),
             Need::DiskSpace => {

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::{
     binary::{Binary, Kind},
+    cgroup::Cgroup,
     disk::Disk,
     network::Network,
     process::{Process, Program, ended_in_order},
@@ -40,11 +41,15 @@ pub struct Member {
     pub successor: Option<Binary>,
     /// Further environment variables of its processes.
     pub environment: Vec<(&'static str, String)>,
+    /// The memory limit of its next processes, in bytes. It requires root and memory cgroups.
+    pub memory_limit: Option<u64>,
     /// The user that it runs as, instead of ours.
     pub(super) user: Option<u32>,
     /// Whether it has `--wal-dir`.
     pub(super) has_wal_dir: bool,
     process: Option<Process>,
+    /// The cgroup of its running or last process. Dropped after the process.
+    cgroup: Option<std::sync::Arc<Cgroup>>,
     paused: bool,
     namespace: Option<std::sync::Arc<crate::network::Namespace>>,
     /// Where its data is, instead of `directory`. Dropped after the process.
@@ -89,9 +94,11 @@ impl Member {
             oxetcd_flags: Vec::new(),
             successor: None,
             environment: Vec::new(),
+            memory_limit: None,
             user: None,
             has_wal_dir: false,
             process: None,
+            cgroup: None,
             paused: false,
             namespace: network.namespace(slot),
             disk: None,
@@ -287,12 +294,14 @@ impl Member {
         ensure!(self.process.is_none(), "{} runs already", self.name());
         let mut arguments = self.arguments()?;
         arguments.append(&mut self.once);
+        self.cgroup = self.memory_limit.map(Cgroup::with_memory).transpose()?.map(Into::into);
         let program = Program {
             path: self.binary.path().to_owned(),
             arguments,
             log: self.log_path(),
             environment: self.environment.clone(),
             user: self.user,
+            cgroup: self.cgroup.clone(),
             namespace: self.namespace.clone(),
         };
         self.process = Some(Process::start(program)?);
@@ -367,6 +376,8 @@ impl Member {
         let Some(process) = &mut self.process else { return Ok(()) };
         if let Some(status) = process.status()? {
             let name = self.name();
+            let kills = self.cgroup.as_ref().map_or(Ok(0), |cgroup| cgroup.oom_kills())?;
+            ensure!(kills == 0, "{name} exceeded its memory limit\n{}", self.log_tail(20));
             bail!("{name} ended by itself: {status}\n{}", self.log_tail(20));
         }
         Ok(())
