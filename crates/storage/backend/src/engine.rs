@@ -26,6 +26,7 @@ mod copy;
 mod db_file;
 mod defragment;
 mod error;
+mod free_space;
 mod freed;
 mod layout;
 mod limits;
@@ -39,10 +40,10 @@ pub use adopt::{ADOPTED_NAME, Adopted, Adoption, DB_NAME, STORE_NAME, adopt};
 pub use backend::{LmdbBackend, hold};
 pub use compact::compact;
 pub use db_file::{DbFile, Share, open_db, read_cluster_buckets};
+pub use free_space::disk_room;
 pub use pages::check_pages;
 pub use signals::explain_signals;
 pub use store::file::{DATA_NAME, LmdbOptions};
-pub use store::space::disk_room;
 
 #[cfg(test)]
 mod tests;

@@ -1,11 +1,12 @@
 //! How far the file can grow: address space for its map, and room on its disk.
 
-use std::{ffi::CString, os::unix::ffi::OsStrExt, path::Path, ptr, sync::atomic::Ordering};
+use std::{ptr, sync::atomic::Ordering};
 
 use super::DataFile;
 use crate::{
     Error,
     engine::{
+        disk_room,
         error::engine,
         freed,
         limits::{ADDRESSES_LEFT_BYTES, MAP_STEP_BYTES},
@@ -40,17 +41,6 @@ fn are_addresses_free(bytes: usize) -> bool {
         let start = libc::mmap(ptr::null_mut(), bytes, libc::PROT_NONE, flags, -1, 0);
         start != libc::MAP_FAILED && libc::munmap(start, bytes) == 0
     }
-}
-
-/// Bytes that the disk of `path` has left for this process; `None` when it does not tell.
-pub fn disk_room(path: &Path) -> Option<u64> {
-    let path = CString::new(path.as_os_str().as_bytes()).ok()?;
-    // SAFETY: the path ends with a zero, and all of the structure may be zeros.
-    let stat = unsafe {
-        let mut stat: libc::statvfs = std::mem::zeroed();
-        (libc::statvfs(path.as_ptr(), &mut stat) == 0).then_some(stat)
-    };
-    stat.map(|stat| stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 impl DataFile {

@@ -1,0 +1,85 @@
+//! Measures the free space of a file system. Every check of disk space uses [`disk_room`].
+
+use std::{
+    collections::BTreeMap,
+    ffi::CString,
+    fs,
+    os::unix::{ffi::OsStrExt, fs::MetadataExt},
+    path::Path,
+};
+
+use parking_lot::Mutex;
+
+/// The most blocks that ext4 keeps for its own metadata. It reports them as free, but not even root can
+/// use them.
+const EXT4_OWN_BLOCKS_MAX: u64 = 4096;
+
+/// Returns the bytes that the calling thread can still write to the file system of `path`. Returns `None`
+/// if that is unknown, which must never be treated as a full disk.
+pub fn disk_room(path: &Path) -> Option<u64> {
+    let name = CString::new(path.as_os_str().as_bytes()).ok()?;
+    // SAFETY: the name ends with a zero byte, and the structure is valid when it is all zeros.
+    let stat = unsafe {
+        let mut stat: libc::statvfs = std::mem::zeroed();
+        (libc::statvfs(name.as_ptr(), &mut stat) == 0).then_some(stat)
+    }?;
+    // ramfs, a tmpfs without a limit, and some FUSE file systems report no blocks at all.
+    if stat.f_blocks == 0 {
+        return None;
+    }
+    let with_reserve = stat.f_bfree.saturating_sub(EXT4_OWN_BLOCKS_MAX);
+    let uses_reserve = with_reserve > stat.f_bavail && may_use_reserve(path) == Some(true);
+    let blocks = if uses_reserve { with_reserve } else { stat.f_bavail };
+    Some(blocks.saturating_mul(stat.f_frsize))
+}
+
+/// Returns whether the calling thread writes as the user for whom the file system reserves blocks.
+fn may_use_reserve(path: &Path) -> Option<bool> {
+    // The mount table can be long, so it is read only once for each device.
+    static RESERVED_FOR: Mutex<BTreeMap<u64, Option<u32>>> = Mutex::new(BTreeMap::new());
+    let read = |file| fs::read(file).ok().map(|text| String::from_utf8_lossy(&text).into_owned());
+    let device = fs::metadata(path).ok()?.dev();
+    let owner = (*RESERVED_FOR.lock().entry(device).or_insert_with(|| {
+        // In a user namespace, the IDs of this process may not be those that the file system checks.
+        let ids = read("/proc/self/uid_map");
+        if ids.is_some_and(|ids| !ids.split_whitespace().eq(["0", "0", "4294967295"])) {
+            return None;
+        }
+        let device = format!("{}:{}", libc::major(device), libc::minor(device));
+        reserved_for(&read("/proc/self/mountinfo")?, &device)
+    }))?;
+    // The last ID is the one for files. It differs from the others while root repairs a user's data dir.
+    let status = read("/proc/thread-self/status")?;
+    let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;
+    Some(ids.split_whitespace().last()?.parse::<u32>() == Ok(owner))
+}
+
+/// Returns the user who may write to the reserved blocks of a device, if it holds ext2, ext3 or ext4.
+fn reserved_for(mountinfo: &str, device: &str) -> Option<u32> {
+    let mount = mountinfo.lines().find(|line| line.split(' ').nth(2) == Some(device))?;
+    let (kind, rest) = mount.split_once(" - ")?.1.split_once(' ')?;
+    if !matches!(kind, "ext2" | "ext3" | "ext4") {
+        return None;
+    }
+    let user = rest.split([' ', ',']).find_map(|option| option.strip_prefix("resuid="));
+    user.unwrap_or("0").parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_system_without_block_counts_has_unknown_free_space() {
+        assert_eq!(disk_room(Path::new("/proc")), None);
+    }
+
+    #[test]
+    fn ext4_reserves_blocks_for_root_unless_it_names_another_user() {
+        let mounts = "21 1 8:1 / / rw shared:1 - ext4 /dev/sda1 rw,discard\n\
+                      22 21 8:2 / /a rw - ext4 /dev/sda2 rw,resuid=65534,resgid=65534\n\
+                      23 21 8:3 / /b rw - btrfs /dev/sda3 rw\n";
+        let users = ["8:1", "8:2", "8:3", "8:4"].map(|device| reserved_for(mounts, device));
+        assert_eq!(users, [Some(0), Some(65534), None, None]);
+    }
+}
