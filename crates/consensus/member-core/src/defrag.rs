@@ -11,23 +11,17 @@ pub const STEP_BYTES: usize = thresholds::DEFRAGMENT_STEP_BYTES;
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// The longest: on a machine that is always busy the copy must still end.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// The least pause after a part of the old file was freed, which makes 40 MB/s at most. Disks discard
-/// the blocks and virtual machines hand the page cache back to their host, and syncs wait for both.
-const RELEASE_PAUSE_MIN: Duration = Duration::from_millis(25);
 /// Fewer free bytes are not worth a copy that nobody asked for.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 
 /// The pause after a step that took so long: twice as long, so that a slow disk is left to clients for
-/// two thirds of the time. Time spent on keeping up with commits does not count. A disk that `needs_room`
-/// gets the old file back at full speed.
-pub fn pause(step: Defragmented, took: Duration, needs_room: bool) -> Duration {
+/// two thirds of the time. Time spent on keeping up with commits does not count.
+pub fn pause(step: Defragmented, took: Duration) -> Duration {
     let own = match step {
         Defragmented::Held => PAUSE_MAX,
         Defragmented::Copied(bytes) => {
             took.mul_f64(STEP_BYTES as f64 / bytes.max(STEP_BYTES) as f64)
         }
-        Defragmented::Released if needs_room => return Duration::ZERO,
-        Defragmented::Released => took.max(RELEASE_PAUSE_MIN / 2),
         _ => took,
     };
     (2 * own).clamp(PAUSE_MIN, PAUSE_MAX)
@@ -85,17 +79,9 @@ mod tests {
     }
 
     #[test]
-    fn the_old_file_is_freed_slowly_unless_its_room_is_needed() {
-        let after =
-            |needs_room| pause(Defragmented::Released, Duration::from_millis(1), needs_room);
-        assert_eq!([after(false), after(true)], [RELEASE_PAUSE_MIN, Duration::ZERO]);
-    }
-
-    #[test]
     fn a_slow_disk_gets_longer_pauses_but_keeping_up_does_not() {
-        let after = |steps, ms| {
-            pause(Defragmented::Copied(steps * STEP_BYTES), Duration::from_millis(ms), true)
-        };
+        let after =
+            |steps, ms| pause(Defragmented::Copied(steps * STEP_BYTES), Duration::from_millis(ms));
         assert_eq!([after(1, 0), after(1, 9000)], [PAUSE_MIN, PAUSE_MAX]);
         assert_eq!([after(1, 20), after(4, 80)], [Duration::from_millis(40); 2]);
     }

@@ -52,7 +52,7 @@ pub enum Defragmented {
     Swapped,
     /// Nothing: views still read the old file.
     Held,
-    /// It gave a part of a file back to the file system.
+    /// It closed the old file, or an abandoned copy.
     Released,
     /// It was the last one.
     Done,

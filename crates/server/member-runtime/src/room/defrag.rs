@@ -23,8 +23,6 @@ const LOOK: Duration = Duration::from_secs(1);
 const SPARE_BYTES: u64 = 160 << 20;
 /// Bytes that a requested copy leaves free, so that puts are not refused because of it.
 const REQUESTED_SPARE_BYTES: u64 = 64 << 20;
-/// With fewer free bytes on the disk the old file is freed at full speed: some seconds of the fastest writers.
-const AMPLE_BYTES: u64 = 1 << 30;
 
 /// When a member defragments without a request.
 #[derive(Clone, Copy, Debug)]
@@ -189,8 +187,7 @@ fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
             Defragmented::Held | Defragmented::Released => {}
             Defragmented::Done => return outcome,
         }
-        let needs_room = check_room(handle, AMPLE_BYTES).is_err();
-        std::thread::sleep(pause(step, took, needs_room));
+        std::thread::sleep(pause(step, took));
     }
     handle.store().backend().abandon_defragmentation();
     Err(Error::Stopped.into())

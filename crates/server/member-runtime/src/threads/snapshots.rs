@@ -3,51 +3,28 @@
 
 use std::{
     fs, io,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use api::ids::RaftIndex;
 use member_core::transfer::received;
 use vfs::os::OsFs;
 
-/// The bytes of a file that are freed at a time.
-const SHRINK_BYTES: u64 = 4 << 20;
-/// The pause between two such steps.
-const SHRINK_PAUSE: Duration = Duration::from_millis(20);
-
 /// Removes the databases that the backend has reached.
 pub fn remove_covered(snap_dir: &Path, applied: RaftIndex) {
-    if let Err(error) = received::remove_covered(&OsFs, snap_dir, applied, remove_slowly) {
+    if let Err(error) = received::remove_covered(&OsFs, snap_dir, applied, remove_in_background) {
         tracing::warn!(%error, "failed to remove snapshot database files");
     }
 }
 
-/// Frees a file in small steps on another thread, because a file system that discards freed blocks
-/// stalls every other user of the disk.
-fn remove_slowly(path: PathBuf) -> io::Result<()> {
+/// Unlinks a file on another thread, because freeing gigabytes can take long. If that fails, the next
+/// start removes it. The file is never truncated, because another program may be copying it.
+fn remove_in_background(path: PathBuf) -> io::Result<()> {
     let aside = path.clone();
-    match executor::spawn_thread("snap-gone", move || shrink(&aside)) {
+    match executor::spawn_thread("snap-gone", move || drop(fs::remove_file(aside))) {
         Ok(_detached) => Ok(()),
         Err(_) => fs::remove_file(&path),
     }
-}
-
-/// Truncates a file repeatedly and removes it. If that fails, the next start removes it. A file with
-/// another hard link is only removed, because its content belongs to that link too.
-fn shrink(path: &Path) {
-    let file = fs::File::options().write(true).open(path);
-    let mut left =
-        fs::metadata(path).ok().filter(|file| file.nlink() == 1).map_or(0, |file| file.len());
-    while let (Ok(file), true) = (&file, left > SHRINK_BYTES) {
-        left -= SHRINK_BYTES;
-        if file.set_len(left).is_err() {
-            break;
-        }
-        std::thread::sleep(SHRINK_PAUSE);
-    }
-    let _ = fs::remove_file(path);
 }
 
 #[cfg(test)]
@@ -55,25 +32,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn purged_files_are_unlinked_before_their_space_is_freed() {
+    fn a_removed_database_stays_whole_for_a_program_that_has_it_open() {
+        const BYTES: u64 = 16 << 20;
         let dir = tempfile::tempdir().unwrap();
         let path = received::received_path(dir.path(), RaftIndex(3));
-        fs::write(&path, vec![1; 2 * SHRINK_BYTES as usize + 1]).unwrap();
+        let open = fs::File::create(&path).unwrap();
+        open.set_len(BYTES).unwrap();
         remove_covered(dir.path(), RaftIndex(3));
         assert!(!path.exists());
         while fs::read_dir(dir.path()).unwrap().count() > 0 {
-            std::thread::sleep(SHRINK_PAUSE);
+            std::thread::sleep(std::time::Duration::from_millis(10));
         }
-    }
-
-    #[test]
-    fn a_hard_link_to_a_purged_file_stays_whole() {
-        let dir = tempfile::tempdir().unwrap();
-        let [path, link] = ["file", "link"].map(|name| dir.path().join(name));
-        fs::File::create(&path).unwrap().set_len(2 * SHRINK_BYTES).unwrap();
-        fs::hard_link(&path, &link).unwrap();
-        shrink(&path);
-        assert!(!path.exists());
-        assert_eq!(fs::metadata(link).unwrap().len(), 2 * SHRINK_BYTES);
+        assert_eq!(open.metadata().unwrap().len(), BYTES);
     }
 }

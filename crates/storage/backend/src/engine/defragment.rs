@@ -4,13 +4,12 @@
 //! - `data.mdb` has every commit at every moment. The copy gets that name when it is equal and synced,
 //!   and no commit is made until the name is synced too. A copy under another name is removed at the start.
 //! - There are two files at most: the next copy begins when the file before is gone.
-//! - A file is shortened only when it has no name and no view. That is done in synced pieces: a file
-//!   system that frees gigabytes at once keeps the syncs of the log waiting.
+//! - The old file is only closed, never truncated, because another program may be copying it. Closing it
+//!   frees its space, which can take long, so the defragmentation does that after the last view has ended.
 
 use std::{
     fs::{self, File},
     mem,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -20,7 +19,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use super::{
     copy::{Copy, ROW_BYTES, Row},
     error::io,
-    limits::{CATCH_UP_BYTES_MAX, CHANGED_ROWS_MAX, RELEASE_FACTOR},
+    limits::{CATCH_UP_BYTES_MAX, CHANGED_ROWS_MAX},
     store::{
         DataFile,
         file::{DATA_NAME, LmdbOptions},
@@ -127,7 +126,7 @@ pub(super) struct Defragmenter {
     options: LmdbOptions,
     /// Counts copies. Each has a name of its own: heed knows an open file by its first name.
     number: u64,
-    /// A file without a name that is being freed, before anything else is done.
+    /// A file without a name that is to be closed before anything else is done.
     leaving: Option<Arc<DataFile>>,
     phase: Phase,
 }
@@ -159,11 +158,11 @@ impl Defragmenter {
     }
 
     fn try_step(&mut self, current: &Current, bytes: usize) -> Result<Defragmented, Error> {
-        if let Some(file) = &mut self.leaving {
-            let Some(file) = Arc::get_mut(file) else { return Ok(Defragmented::Held) };
-            if !shorten(file.data(), RELEASE_FACTOR.saturating_mul(bytes as u64)) {
-                self.leaving = None;
+        if let Some(file) = &self.leaving {
+            if Arc::strong_count(file) > 1 {
+                return Ok(Defragmented::Held);
             }
+            self.leaving = None;
             return Ok(Defragmented::Released);
         }
         match &mut self.phase {
@@ -243,16 +242,6 @@ impl Defragmenter {
     fn copy_path(&self, suffix: &str) -> PathBuf {
         self.dir.join(format!("{COPY_PREFIX}{}{suffix}", self.number))
     }
-}
-
-/// Frees the last `bytes` of a file without a name; `false` when the rest is left to closing it. A file
-/// that somebody has linked to is theirs.
-fn shorten(file: &File, bytes: u64) -> bool {
-    file.metadata().is_ok_and(|found| {
-        found.nlink() == 0
-            && found.len() > bytes
-            && file.set_len(found.len() - bytes).and_then(|()| file.sync_data()).is_ok()
-    })
 }
 
 fn remove_copies(dir: &Path) -> Result<(), Error> {

@@ -43,8 +43,5 @@ pub(super) const CATCH_UP_BYTES_MAX: usize = 8 << 20;
 /// falls so far behind is given up.
 pub(super) const CHANGED_ROWS_MAX: usize = 2 << 20;
 
-/// A step frees so many times the bytes that it would copy: freeing writes only the file system's records.
-pub(super) const RELEASE_FACTOR: u64 = 4;
-
 /// Free bytes of the disk below which a view of a replaced file is given up: it keeps all of that file.
 pub(super) const REPLACED_ROOM_BYTES_MIN: u64 = 64 << 20;

@@ -104,11 +104,6 @@ pub(super) struct LmdbRead<'a> {
 }
 
 impl DataFile {
-    /// The file itself, whatever its name.
-    pub(super) fn data(&self) -> &File {
-        &self.data
-    }
-
     /// The database of the engine's own records.
     pub(super) fn state(&self) -> Database<Bytes, Bytes> {
         self.state

@@ -2,6 +2,7 @@
 //! `engine/tests/model.rs` interleaves its steps with all other operations.
 
 use std::{
+    io::Read,
     sync::atomic::{AtomicBool, Ordering},
     thread,
 };
@@ -53,13 +54,14 @@ fn rows(backend: &LmdbBackend) -> usize {
 }
 
 #[test]
-fn the_file_shrinks_to_its_rows_and_the_old_one_goes_in_pieces() {
+fn the_file_shrinks_to_its_rows_and_a_reader_of_the_old_one_gets_all_of_it() {
     let (dir, backend) = thinned();
     let before = backend.size().unwrap().allocated;
-    let old = File::open(dir.path().join(DATA_NAME)).unwrap();
-    run_until(&backend, Defragmented::Released);
-    assert_eq!(old.metadata().unwrap().len(), before - RELEASE_FACTOR * STEP as u64);
+    let content = fs::read(dir.path().join(DATA_NAME)).unwrap();
+    let (mut old, mut copied) = (File::open(dir.path().join(DATA_NAME)).unwrap(), Vec::new());
     run_until(&backend, Defragmented::Done);
+    old.read_to_end(&mut copied).unwrap();
+    assert!(copied == content, "{} of {} bytes are left", copied.len(), content.len());
     let after = fs::metadata(dir.path().join(DATA_NAME)).unwrap().len();
     assert!(after < before / 4, "{before} to {after}");
     assert_eq!((backend.size().unwrap().allocated, rows(&backend)), (after, 1000));
@@ -81,15 +83,6 @@ fn a_view_keeps_the_old_file_and_goes_on_ageing() {
     assert_eq!((entries(&*view, Bucket::Key, b"").len(), rows(&backend)), (1000, 1001));
     drop(view);
     run_until(&backend, Defragmented::Done);
-}
-
-#[test]
-fn a_hard_link_to_the_old_file_stays_whole() {
-    let (dir, backend) = thinned();
-    let other = tempfile::tempdir().unwrap();
-    fs::hard_link(dir.path().join(DATA_NAME), other.path().join(DATA_NAME)).unwrap();
-    run_until(&backend, Defragmented::Done);
-    assert_eq!(rows(&LmdbBackend::open(other.path(), options()).unwrap()), 1000);
 }
 
 #[test]
