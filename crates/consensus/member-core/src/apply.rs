@@ -92,6 +92,7 @@ impl Applier {
         let mut ops = Vec::with_capacity(2 * entries.len());
         let mut changes = Vec::with_capacity(entries.len());
         for entry in entries {
+            self.cuts.add(entry.data.len());
             let payload = self.machine.decode(entry);
             let (kind, context) = (payload.request_kind(), hooks.context(&payload));
             let mut applied = self.machine.apply_decoded(entry, payload, context);

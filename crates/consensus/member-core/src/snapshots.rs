@@ -12,7 +12,8 @@
 //!   the backend and the WAL after that record.
 //! - Newer snapshots do not displace the one that is waiting. Otherwise, with a slow disk, every flush
 //!   would find a snapshot that is still ahead of it, and the WAL would grow without limit.
-//! - The in-memory log retains the entries that a follower will need after it installs a snapshot.
+//! - The in-memory log retains the entries that a follower will need after it installs a snapshot, up to
+//!   `raft_node::Config::max_held_log_bytes`.
 
 use api::{
     ids::{RaftIndex, Term},
@@ -42,13 +43,23 @@ pub struct Limits {
 pub struct Cuts {
     last: RaftIndex,
     count: u64,
+    /// The size of the entries since the last snapshot or the start, and its limit.
+    bytes: u64,
+    bytes_max: u64,
     at_once: bool,
 }
 
 impl Cuts {
-    /// Schedules a snapshot every `count` entries after the one at `last`.
-    pub fn new(last: RaftIndex, count: u64) -> Cuts {
-        Cuts { last, count, at_once: false }
+    /// Schedules a snapshot every `count` entries after the one at `last`, or earlier if the entries
+    /// exceed `bytes_max`. That limits the WAL that a restart reads. It also forces a backend commit
+    /// after large entries that change nothing, so that they can leave the in-memory log.
+    pub fn new(last: RaftIndex, count: u64, bytes_max: u64) -> Cuts {
+        Cuts { last, count, bytes: 0, bytes_max, at_once: false }
+    }
+
+    /// Counts the size of an applied entry.
+    pub fn add(&mut self, bytes: usize) {
+        self.bytes += bytes as u64;
     }
 
     /// Requests a snapshot after the current batch, regardless of the schedule.
@@ -58,12 +69,12 @@ impl Cuts {
 
     /// Returns whether a snapshot is due after a batch that ends at `at`.
     pub fn is_due(&self, at: RaftIndex) -> bool {
-        self.at_once || at.0 - self.last.0 > self.count
+        self.at_once || at.0 - self.last.0 > self.count || self.bytes > self.bytes_max
     }
 
     /// Records that a snapshot exists at `at`.
     pub fn done(&mut self, at: RaftIndex) {
-        (self.last, self.at_once) = (at, false);
+        (self.last, self.bytes, self.at_once) = (at, 0, false);
     }
 }
 
@@ -185,7 +196,7 @@ impl Snapshots {
         out: &mut Vec<Output>,
     ) -> Option<Box<Snapshot>> {
         self.stored = index;
-        if let Some(keep) = self.trim(index, now_ms) {
+        if let Some(keep) = self.trim(index, node.is_log_full(), now_ms) {
             let conf_state = self.members.0.clone();
             node.handle(Input::SnapshotTaken { index, term, conf_state }, now_ms, out);
             if let Some(keep) = keep {
@@ -213,13 +224,15 @@ impl Snapshots {
     }
 
     /// Returns `Some` if followers are to be offered a snapshot at `index` from now on. The inner value
-    /// is the index up to which the in-memory log may be discarded.
-    fn trim(&mut self, index: RaftIndex, now_ms: u64) -> Option<Option<RaftIndex>> {
+    /// is the index up to which the in-memory log may be discarded. `is_full` is true if that log exceeds
+    /// its limit in bytes.
+    fn trim(&mut self, index: RaftIndex, is_full: bool, now_ms: u64) -> Option<Option<RaftIndex>> {
         let behind = index.0.saturating_sub(self.offered.0);
         // The report of a flush can overtake the reports of the applied index and of a membership
         // change.
         let known = self.members.1 <= index && index <= self.applied;
-        if behind < self.limits.memory_count || !known {
+        let entries_min = if is_full { 1 } else { self.limits.memory_count };
+        if behind < entries_min || !known {
             return None;
         }
         self.offered = index;

@@ -36,6 +36,9 @@ pub struct Config {
     /// The most bytes of entries kept for followers behind the snapshot; one further behind gets
     /// the snapshot.
     pub max_log_bytes: u64,
+    /// The limit that applies even while entries are retained for a follower that receives or installs a
+    /// snapshot. Beyond it, that follower needs another snapshot.
+    pub max_held_log_bytes: u64,
     /// Bytes a second at which followers far behind are sent what a quorum already has, all of them
     /// together; more under load (see `pace`). 0 for as fast as they take it.
     pub catch_up_rate: u64,
@@ -59,6 +62,7 @@ impl Config {
             waiting_timeout_ms: 7000,
             max_deferred_reads: 4096,
             max_log_bytes: 256 << 20,
+            max_held_log_bytes: 1 << 30,
             catch_up_rate: 12 << 20,
             seed,
         }
@@ -68,13 +72,13 @@ impl Config {
 /// The saved state that a member starts from.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Recovered {
-    /// Where the log begins (index and term of the snapshot before the first entry; 0 and 0 for a
-    /// log that has its first entry) and the members **as of `applied`**. The members of a brand
-    /// new cluster are empty here: they come from its first entries.
+    /// The index and term before the first entry, and the members **as of `applied`**. That position is
+    /// a Raft snapshot or any applied entry, or 0 if the log has its first entry. The members of a new
+    /// cluster are empty here, because they come from its first entries.
     pub snapshot: (RaftIndex, Term, ConfState),
     /// The last saved term, vote and commit.
     pub hard_state: HardState,
-    /// All saved entries after the snapshot, without gaps.
+    /// All saved entries after that position, without gaps.
     pub entries: Vec<Entry>,
     /// The last entry the store has; committed entries after it are handed out again.
     pub applied: RaftIndex,

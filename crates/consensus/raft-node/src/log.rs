@@ -120,6 +120,11 @@ impl Log {
         }
     }
 
+    /// Returns the size of all entries, including their overhead.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     /// The index up to which entries have to go so that the rest weighs no more than `max`.
     pub(crate) fn index_above(&self, max: u64) -> u64 {
         let mut surplus = self.bytes.saturating_sub(max);

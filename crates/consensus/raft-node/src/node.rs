@@ -430,6 +430,14 @@ impl Node {
         let conf_state = convert::conf_state_in(conf_state);
         let metadata = convert::snapshot_metadata(index.0, term.0, conf_state);
         self.raw.mut_store().set_snapshot(metadata);
+        let enough = self.raw.store().index_above(self.config.max_held_log_bytes);
+        let applied = self.raw.raft.raft_log.applied;
+        self.raw.mut_store().compact(enough.min(applied));
+    }
+
+    /// Returns whether the in-memory log exceeds [`Config::max_log_bytes`].
+    pub fn is_log_full(&self) -> bool {
+        self.raw.store().bytes() > self.config.max_log_bytes
     }
 
     fn compact(&mut self, index: RaftIndex) {

@@ -81,6 +81,14 @@ pub struct Limits {
     pub client_memory_bytes: usize,
     /// Bytes of applied entries that stay in memory for followers that lag.
     pub raft_log_bytes_max: usize,
+    /// The limit that replaces it while a follower receives or installs a snapshot.
+    pub held_log_bytes_max: usize,
+    /// Bytes of proposals that may wait for a leader.
+    pub leaderless_bytes_max: usize,
+    /// Bytes of entries that may wait to be sent to one peer.
+    pub peer_stream_bytes_max: usize,
+    /// The recent changes that stay in memory for reads and watchers.
+    pub recent: mvcc::RecentLimits,
     /// Unflushed bytes of the window at which large writes of clients wait.
     pub window_bytes_wait: usize,
     /// Unflushed bytes of the window before proposals are refused.
@@ -144,7 +152,12 @@ impl Limits {
         let request_bytes_max = config.max_request_bytes().min(u32::MAX.into()) as usize;
         let catchup_entries =
             if_zero(config.snapshot_catchup_entries(), defaults.snapshot_catchup_entries());
+        // Every queue of entries or values gets a share of the memory, because a fixed limit that suits
+        // a large machine would never be reached in a small container.
         let memory = crate::available::memory_bytes();
+        let share =
+            |divisor: usize, mebibytes_max: usize| (memory / divisor).min(mebibytes_max << 20);
+        let (window_bytes_wait, recent) = (share(16, 224), mvcc::RecentLimits::default());
         Limits {
             cpus: crate::available::cpus(config.max_cpus()),
             quota: apply::Quota::new(config.quota_backend_bytes()),
@@ -173,14 +186,18 @@ impl Limits {
                 0 => memory / 4,
                 bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
             },
-            raft_log_bytes_max: (memory / 16).min(256 << 20),
-            window_bytes_wait: (memory / 16).clamp(32 << 20, 224 << 20),
-            window_bytes_max: 256 << 20,
-            commits: commit_rule(config, catchup_entries),
-            watch_backlog_bytes_max: 32 << 20,
-            unsynced_bytes_max: 256 << 20,
-            peer_bytes_max: 256 << 20,
-            backlog_bytes_max: 128 << 20,
+            raft_log_bytes_max: share(16, 256),
+            held_log_bytes_max: memory / 4,
+            leaderless_bytes_max: share(8, 64),
+            peer_stream_bytes_max: (memory / 8).min(rafthttp::config::STREAM_BYTES_MAX),
+            recent: mvcc::RecentLimits { bytes: recent.bytes.min(memory / 16), ..recent },
+            window_bytes_wait,
+            window_bytes_max: share(4, 256),
+            commits: commit_rule(config, catchup_entries, window_bytes_wait),
+            watch_backlog_bytes_max: share(16, 32),
+            unsynced_bytes_max: share(4, 256),
+            peer_bytes_max: share(4, 256),
+            backlog_bytes_max: share(8, 128),
             watch_stream_max: 128,
             grpc_bytes_max: request_bytes_max.saturating_add(GRPC_OVERHEAD_BYTES),
             compaction_batch: usize::try_from(config.compaction_batch_revisions()).unwrap_or(1000),
@@ -199,7 +216,7 @@ impl Limits {
     }
 }
 
-fn commit_rule(config: &Config, catchup_entries: u64) -> commits::Rule {
+fn commit_rule(config: &Config, catchup_entries: u64, window_bytes_wait: usize) -> commits::Rule {
     let (usual, interval) = (commits::Rule::default(), config.backend_commit_interval().to_std());
     let is_explicit = !config.backend_batch_interval().is_zero();
     commits::Rule {
@@ -208,6 +225,8 @@ fn commit_rule(config: &Config, catchup_entries: u64) -> commits::Rule {
         // The Raft log in memory is trimmed only after a commit.
         prompt_ops: catchup_entries.min(usual.prompt_ops as u64) as usize,
         full_ops: usize::try_from(config.backend_commit_ops()).unwrap_or(usual.full_ops),
+        // The commit must begin before writes have to wait for it.
+        full_bytes: usual.full_bytes.min(window_bytes_wait / 2),
         ..usual
     }
 }

@@ -93,6 +93,8 @@ pub struct Parts {
     pub wal: Wal,
     /// The Raft state that was read from the WAL.
     pub recovered: Recovered,
+    /// The index of the newest Raft snapshot in the WAL. The recovered entries may begin later.
+    pub recorded: RaftIndex,
     /// The members of the cluster that this one is joining, as reported by one of them. They allow it
     /// to respond to peers before it has replicated the membership.
     pub remotes: Vec<Member>,
@@ -148,10 +150,11 @@ impl Threads {
         }
         start_network(handle, options, &parts.remotes, &parts.founders);
         storage_loop::measure(handle.store(), true);
-        let Parts { member, mut machine, wal, recovered, members, .. } = parts;
+        let Parts { member, mut machine, wal, recovered, recorded, members, .. } = parts;
         machine.defer_reads_above(APPLY_READ_KEYS, APPLY_READ_BYTES);
         let at = (recovered.applied, Term(recovered.hard_state.term));
-        let cuts = Cuts::new(recovered.snapshot.0, options.limits.snapshot_count);
+        let log_bytes_max = options.limits.raft_log_bytes_max as u64;
+        let cuts = Cuts::new(recorded, options.limits.snapshot_count, log_bytes_max);
         let storage = Arc::new(Inbox::new(usize::MAX));
         let outputs = Outputs { storage: storage.clone(), tasks: handle.tasks().clone() };
         let (wal, wal_thread) = Worker::new(WalLoop::new(handle, wal));
@@ -355,6 +358,8 @@ fn node_loop(
         election_tick: election_ticks(options),
         pre_vote: options.pre_vote,
         max_log_bytes: options.limits.raft_log_bytes_max as u64,
+        max_held_log_bytes: options.limits.held_log_bytes_max as u64,
+        max_waiting_bytes: options.limits.leaderless_bytes_max,
         waiting_timeout_ms: options.limits.request_timeout.as_millis() as u64,
         ..raft_node::Config::new(member, rand::rng().random())
     };

@@ -4,6 +4,8 @@
 //! The store of the v2 keys is always kept, as in etcd: whether a member serves it is its own
 //! affair, and must not decide what it has. Changes of members count in it.
 
+use std::borrow::Borrow;
+
 use api::{
     ids::MemberId,
     membershippb,
@@ -145,7 +147,11 @@ impl StateMachine {
     /// Gives a member whose backend has no rows of the v2 store the one that its last `.snap` file
     /// has, brought up to what is applied by the entries since: a data directory of etcd keeps it so.
     /// Returns the rows, which must be stored before anything else is applied.
-    pub fn seed_v2(&mut self, saved: Option<Store>, entries: &[Entry]) -> Vec<Op> {
+    pub fn seed_v2(
+        &mut self,
+        saved: Option<Store>,
+        entries: impl IntoIterator<Item = impl Borrow<Entry>>,
+    ) -> Vec<Op> {
         let shared = self.shared();
         let mut store = shared.v2_mut();
         let mut ops = Vec::new();
@@ -153,7 +159,11 @@ impl StateMachine {
             return ops;
         }
         *store = saved.unwrap_or_default();
-        for entry in entries.iter().filter(|entry| entry.index <= self.applied().0) {
+        for entry in entries {
+            let entry: &Entry = entry.borrow();
+            if entry.index > self.applied().0 {
+                break;
+            }
             replay(&mut store, entry);
         }
         if store.index() > 0 {

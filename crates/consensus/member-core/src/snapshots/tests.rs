@@ -65,12 +65,12 @@ fn a_snapshot_of_the_leader_discards_an_earlier_cut() {
 fn entries_stay_in_memory_while_a_member_installs_the_store() {
     let mut snapshots = snapshots();
     snapshots.applied(RaftIndex(100));
-    assert_eq!(snapshots.trim(RaftIndex(9), 0), None, "not worth it yet");
-    assert_eq!(snapshots.trim(RaftIndex(20), 0), Some(Some(RaftIndex(15))));
+    assert_eq!(snapshots.trim(RaftIndex(9), false, 0), None, "not worth it yet");
+    assert_eq!(snapshots.trim(RaftIndex(20), false, 0), Some(Some(RaftIndex(15))));
     snapshots.store_sent(100);
     snapshots.store_delivered(600);
-    assert_eq!(snapshots.trim(RaftIndex(40), 2_599), Some(None));
-    assert_eq!(snapshots.trim(RaftIndex(60), 2_600), Some(Some(RaftIndex(55))));
+    assert_eq!(snapshots.trim(RaftIndex(40), false, 2_599), Some(None));
+    assert_eq!(snapshots.trim(RaftIndex(60), false, 2_600), Some(Some(RaftIndex(55))));
 }
 
 #[test]
@@ -79,26 +79,26 @@ fn a_member_without_peers_keeps_its_whole_log_or_nothing() {
     let mut snapshots =
         Snapshots::new(Limits { catchup: 15, ..LIMITS }, alone.clone(), RaftIndex(0));
     snapshots.applied(RaftIndex(100));
-    assert_eq!(snapshots.trim(RaftIndex(15), 0), Some(Some(RaftIndex(0))));
-    assert_eq!(snapshots.trim(RaftIndex(30), 0), Some(Some(RaftIndex(30))));
+    assert_eq!(snapshots.trim(RaftIndex(15), false, 0), Some(Some(RaftIndex(0))));
+    assert_eq!(snapshots.trim(RaftIndex(30), false, 0), Some(Some(RaftIndex(30))));
     snapshots.members_changed(ConfState { learners: vec![2], ..alone }, RaftIndex(31));
-    assert_eq!(snapshots.trim(RaftIndex(50), 0), Some(Some(RaftIndex(35))));
+    assert_eq!(snapshots.trim(RaftIndex(50), false, 0), Some(Some(RaftIndex(35))));
 }
 
 #[test]
 fn nothing_is_trimmed_beyond_what_is_known_to_be_applied() {
     let mut snapshots = snapshots();
     snapshots.applied(RaftIndex(19));
-    assert_eq!(snapshots.trim(RaftIndex(20), 0), None);
+    assert_eq!(snapshots.trim(RaftIndex(20), false, 0), None);
     snapshots.applied(RaftIndex(25));
     snapshots.members_changed(ConfState::default(), RaftIndex(22));
-    assert_eq!(snapshots.trim(RaftIndex(20), 0), None, "its members are newer");
-    assert!(snapshots.trim(RaftIndex(25), 0).is_some());
+    assert_eq!(snapshots.trim(RaftIndex(20), false, 0), None, "its members are newer");
+    assert!(snapshots.trim(RaftIndex(25), false, 0).is_some());
 }
 
 #[test]
 fn a_snapshot_is_cut_after_so_many_entries_or_at_once() {
-    let mut cuts = Cuts::new(RaftIndex(5), 10);
+    let mut cuts = Cuts::new(RaftIndex(5), 10, u64::MAX);
     assert!(!cuts.is_due(RaftIndex(15)));
     assert!(cuts.is_due(RaftIndex(16)));
     cuts.done(RaftIndex(16));
@@ -114,4 +114,20 @@ fn a_late_report_of_an_earlier_entry_does_not_undo_a_restore() {
     snapshots.applied(RaftIndex(50));
     snapshots.applied(RaftIndex(9));
     assert!(!snapshots.is_restoring());
+}
+
+#[test]
+fn a_few_large_entries_cause_a_snapshot_and_a_trim() {
+    let mut cuts = Cuts::new(RaftIndex(0), 10, 1000);
+    cuts.add(1000);
+    assert!(!cuts.is_due(RaftIndex(1)));
+    cuts.add(1);
+    assert!(cuts.is_due(RaftIndex(2)));
+    cuts.done(RaftIndex(2));
+    assert!(!cuts.is_due(RaftIndex(3)));
+
+    let mut snapshots = snapshots();
+    snapshots.applied(RaftIndex(2));
+    assert_eq!(snapshots.trim(RaftIndex(2), false, 0), None);
+    assert!(snapshots.trim(RaftIndex(2), true, 0).is_some());
 }

@@ -4,7 +4,7 @@ use std::{io, time::Instant};
 
 use api::{
     ids::{MemberId, RaftIndex},
-    raftpb::Message,
+    raftpb::{Message, MessageType},
 };
 use bytes::Bytes;
 use member_core::transfer::received::{self, Receiver};
@@ -44,6 +44,14 @@ impl MemberSink {
         let backlog = progress.peer_bytes() + progress.unsynced() + progress.unapplied();
         backlog > self.0.limits().backlog_bytes_max
     }
+
+    /// Returns whether the backend is so far behind that a follower accepts no more entries. A leader
+    /// makes its clients wait for its own backend, but not for those of its followers.
+    fn is_backend_behind(&self) -> bool {
+        let limits = self.0.limits();
+        let bytes_max = (2 * limits.window_bytes_wait).min(limits.window_bytes_max);
+        self.0.store().window().pending_bytes() > bytes_max
+    }
 }
 
 impl Sink for MemberSink {
@@ -60,6 +68,10 @@ impl Sink for MemberSink {
         }
         if self.is_behind() {
             messages.retain(|message| message.entries.is_empty());
+        }
+        if self.is_backend_behind() {
+            let is_append = |message: &Message| message.r#type == MessageType::MsgApp as i32;
+            messages.retain(|message| message.entries.is_empty() || !is_append(message));
         }
         let dropped = came - messages.len();
         if messages.is_empty() {

@@ -11,7 +11,7 @@ use api::{
     ids::{RaftIndex, Term},
     raftpb::{Entry, EntryType},
 };
-use wal::Wal;
+use wal::{Keep, Wal};
 
 use crate::settings::Settings;
 
@@ -25,8 +25,10 @@ pub(super) struct Pair<'a> {
     pub(super) applied: (RaftIndex, Term),
     /// Whether the backend's key space has ever been written to.
     pub(super) has_revisions: bool,
-    /// The index of the WAL's newest snapshot record, the entries after it, and its commit index.
+    /// The index of the WAL's newest snapshot record.
     pub(super) snapshot: u64,
+    /// The position before `entries`, which include every unapplied entry, and the WAL's commit index.
+    pub(super) start: (RaftIndex, Term),
     pub(super) entries: &'a [Entry],
     pub(super) commit: u64,
 }
@@ -80,7 +82,8 @@ fn has_unused_wal(settings: &Settings, applied: u64) -> bool {
     }
     let records = Wal::valid_snapshots(fs, &own).unwrap_or_default();
     let record = records.iter().find(|record| record.index == applied);
-    record.is_some_and(|at| Wal::read_only(fs, &own, at).is_ok_and(|log| log.entries.is_empty()))
+    let log = record.and_then(|at| Wal::read_keeping(fs, &own, at, Keep::NONE).ok());
+    log.is_some_and(|log| log.outline.count() == 0)
 }
 
 fn conflict(pair: Pair<'_>, restore: Restore) -> Option<String> {
@@ -89,20 +92,24 @@ fn conflict(pair: Pair<'_>, restore: Restore) -> Option<String> {
         |entry: &Entry| entry.r#type() == EntryType::EntryNormal && !entry.data.is_empty();
     let (before, after) =
         pair.entries.split_at(pair.entries.partition_point(|it| it.index <= applied));
+    let (index, logged) =
+        before.last().map_or((pair.start.0.0, pair.start.1.0), |it| (it.index, it.term));
     // A committed entry never changes its term. A first term may be left over from a restore by 3.4.
-    if let Some(entry) = before.last().filter(|it| it.index == applied && it.index <= pair.commit)
+    if index == applied
+        && (pair.snapshot + 1..=pair.commit).contains(&index)
         && term > FIRST_TERM
-        && entry.term > FIRST_TERM
-        && entry.term != term
+        && logged > FIRST_TERM
+        && logged != term
     {
         return Some(format!(
-            "entry {applied} has term {} in the WAL, but term {term} in the backend",
-            entry.term
+            "entry {applied} has term {logged} in the WAL, but term {term} in the backend"
         ));
     }
+    // Entries are left out only if they fill megabytes, which takes requests.
+    let has_requests = pair.start.0.0 > pair.snapshot || before.iter().any(is_request);
     // A restore records a snapshot in its own WAL, because those first entries do not produce the data.
     let lacks_record = restore.has_snap_file && pair.snapshot == 0;
-    if lacks_record && pair.has_revisions && !before.iter().any(is_request) {
+    if lacks_record && pair.has_revisions && !has_requests {
         return Some(
             "the backend was restored from a snapshot, and this WAL has no record of that".into(),
         );
@@ -136,7 +143,8 @@ mod tests {
         };
         let entries: Vec<_> = (snapshot + 1..=10).map(entry).collect();
         let applied = (RaftIndex(applied.0), Term(applied.1));
-        let pair = Pair { applied, has_revisions, snapshot, entries: &entries, commit: 8 };
+        let start = (RaftIndex(snapshot), Term(1));
+        let pair = Pair { applied, has_revisions, snapshot, start, entries: &entries, commit: 8 };
         conflict(pair, restore).is_some()
     }
 

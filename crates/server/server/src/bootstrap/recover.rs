@@ -11,7 +11,7 @@ use api::{
 use apply::StateMachine;
 use backend::{Backend, schema::meta};
 use raft_node::Recovered;
-use wal::Wal;
+use wal::{Keep, Outline, Wal};
 
 use super::{Identity, Parts, check_learners, force, initial, pairing, takeover, wal_options};
 use member_runtime::{threads::snapshots, v2};
@@ -33,8 +33,11 @@ pub(super) fn recover(
     catch_up(&**fs, &*backend, &snap_dir, records.last())?;
     snapshots::remove_covered(&snap_dir, RaftIndex(applied(&*backend)?));
     let at = newest_covered(&*backend, &snap_dir, records)?;
-    let (mut wal, log) = Wal::open(fs.clone(), &settings.wal_dir, &at, wal_options(settings))
-        .context("failed to open the WAL")?;
+    let log_bytes_max = settings.limits.raft_log_bytes_max as u64;
+    let keep = Keep::for_restart(RaftIndex(applied(&*backend)?), log_bytes_max);
+    let (mut wal, log) =
+        Wal::open_keeping(fs.clone(), &settings.wal_dir, &at, wal_options(settings), keep)
+            .context("failed to open the WAL")?;
     if let Some(repaired) = &log.repaired {
         tracing::info!(?repaired, "repaired WAL");
     }
@@ -46,15 +49,14 @@ pub(super) fn recover(
         );
     }
     let (mut hard_state, mut entries) = (log.hard_state, log.entries);
-    if at.index == 0
-        && entries.is_empty()
+    if log.outline.last().0 == RaftIndex(0)
         && let Some(first) = initial::first_entries(settings, &log.metadata)?
     {
         (hard_state, entries) = first;
         wal.save(Some(&hard_state), &entries).context("failed to write the WAL")?;
     }
     let (member, cluster) = (MemberId(log.metadata.node_id), ClusterId(log.metadata.cluster_id));
-    takeover::repair_members(settings, &snap_dir, &*backend, &at, &entries)
+    takeover::repair_members(settings, &snap_dir, &*backend, &at, &log.outline)
         .context("failed to check the members in the backend")?;
     let config = apply_config(settings, member, cluster);
     let dir = member_runtime::threads::checkpoint_loop::dir(fs, &snap_dir, settings.limits.cpus);
@@ -65,12 +67,14 @@ pub(super) fn recover(
         applied: (applied, applied_term),
         has_revisions: machine.shared().store().revision() > 1,
         snapshot: at.index,
+        start: log.start,
         entries: &entries,
         commit: hard_state.commit,
     };
     pairing::check(settings, &snap_dir, pair)?;
-    seed_v2(&*backend, snapshot_at(&**fs, &snap_dir, &at).as_ref(), &mut machine, &entries)?;
-    let last = entries.last().map_or(at.index, |entry| entry.index);
+    let snapshot = snapshot_at(&**fs, &snap_dir, &at);
+    seed_v2(settings, &*backend, snapshot.as_ref(), &mut machine, &log.outline)?;
+    let last = entries.last().map_or(log.start.0.0, |entry| entry.index);
     ensure!(
         applied.0 <= last,
         "the backend has applied entry {}, but the WAL ends at entry {last}: check --wal-dir, or run \
@@ -104,7 +108,7 @@ pub(super) fn recover(
     let (remotes, founders) =
         identity.map_or_else(Default::default, |first| (first.remotes, first.founders));
     let recovered = Recovered {
-        snapshot: (RaftIndex(at.index), Term(at.term), conf_state),
+        snapshot: (log.start.0, log.start.1, conf_state),
         hard_state,
         entries,
         applied: RaftIndex(applied.0.max(at.index)),
@@ -117,6 +121,7 @@ pub(super) fn recover(
         machine,
         wal,
         recovered,
+        recorded: RaftIndex(at.index),
         remotes,
         founders,
         members,
@@ -140,6 +145,7 @@ pub(super) fn apply_config(
         lease: lease_options(settings),
         store_checkpoints: settings.lease_checkpoint_persist,
         token_ttl_ms: settings.config.auth_token_ttl().saturating_mul(1000),
+        recent: settings.limits.recent,
         ..apply::Config::new(member, cluster)
     }
 }
@@ -193,13 +199,18 @@ fn catch_up(
 
 /// Gives the store the v2 keys that a data directory of etcd has in its `.snap` file and its log.
 pub(super) fn seed_v2(
+    settings: &Settings,
     backend: &dyn Backend,
     snapshot: Option<&raftpb::Snapshot>,
     machine: &mut StateMachine,
-    entries: &[Entry],
+    log: &Outline,
 ) -> Result<()> {
     let saved = snapshot.and_then(|snapshot| v2store::Store::recover(&snapshot.data).ok());
+    let entries = log.entries(&*settings.fs, &settings.wal_dir, RaftIndex(0));
+    let mut read = Ok(());
+    let entries = entries.map_while(|entry| entry.map_err(|error| read = Err(error)).ok());
     let ops = machine.seed_v2(saved, entries);
+    read.context("failed to read the WAL")?;
     if !ops.is_empty() {
         backend.commit(&ops).context("failed to write the v2 store")?;
     }

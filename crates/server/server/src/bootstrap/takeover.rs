@@ -24,7 +24,7 @@ use backend::{
 use member_runtime::peers;
 use membership::{Membership, Version};
 use prost::Message as _;
-use wal::Wal;
+use wal::{Keep, Outline, Wal};
 
 use super::{NO_WAL, check_learners, recover};
 use crate::settings::Settings;
@@ -94,7 +94,8 @@ pub(super) fn run(
     let backend: Arc<dyn Backend> = Arc::new(backend);
     let config = recover::apply_config(settings, plan.member, plan.cluster);
     let (mut machine, _) = StateMachine::open(backend.clone(), config)?;
-    recover::seed_v2(&*backend, Some(&plan.history.snapshot), &mut machine, &plan.history.entries)?;
+    let History { snapshot, log } = &plan.history;
+    recover::seed_v2(settings, &*backend, Some(snapshot), &mut machine, log)?;
     drop((machine, backend));
     adoption.commit()?;
     tracing::info!(
@@ -146,32 +147,33 @@ impl Stored {
 #[derive(Default)]
 struct History {
     snapshot: Snapshot,
-    entries: Vec<Entry>,
+    log: Outline,
 }
 
 impl History {
     /// Starts at the newest snapshot that has a readable `.snap` file, as etcd does, or else at the
-    /// beginning of the WAL. `entries` follow the last of `records`.
+    /// beginning of the WAL. `log` follows the last of `records`.
     fn find(
         settings: &Settings,
         snap_dir: &Path,
         records: &[walpb::Snapshot],
-        entries: Vec<Entry>,
+        log: Outline,
     ) -> History {
         let Some((newest, older)) = records.split_last() else { return History::default() };
         if let Some(snapshot) = snapshot_of(settings, snap_dir, newest) {
-            return History { snapshot, entries };
+            return History { snapshot, log };
         }
         let earlier = older.iter().rev().find_map(|record| {
             let snapshot = snapshot_of(settings, snap_dir, record)?;
-            let entries = Wal::read_only(&*settings.fs, &settings.wal_dir, record).ok()?.entries;
-            (entries.last()?.index >= newest.index).then_some(History { snapshot, entries })
+            let log = Wal::read_keeping(&*settings.fs, &settings.wal_dir, record, Keep::NONE);
+            let log = log.ok()?.outline;
+            (log.last().0.0 >= newest.index).then_some(History { snapshot, log })
         });
         earlier.unwrap_or_else(|| {
             // From 3.5 on, the WAL record has the conf state too.
             let walpb::Snapshot { index, term, conf_state } = newest.clone();
             let metadata = Some(SnapshotMetadata { conf_state, index, term });
-            History { snapshot: Snapshot { metadata, ..Snapshot::default() }, entries }
+            History { snapshot: Snapshot { metadata, ..Snapshot::default() }, log }
         })
     }
 }
@@ -188,18 +190,22 @@ fn snapshot_of(settings: &Settings, snap_dir: &Path, record: &walpb::Snapshot) -
 fn members_at(
     stored: &Membership,
     snapshot: &Snapshot,
-    entries: &[Entry],
+    entries: impl Iterator<Item = Result<Entry, wal::Error>>,
     applied: u64,
-) -> Membership {
+) -> Result<Membership> {
     let mut members = match snapshot.metadata {
         Some(_) => stored.at_snapshot(snapshot),
         None => Membership::new(stored.cluster_id(), stored.max_learners()),
     };
-    for entry in entries.iter().take_while(|entry| entry.index <= applied) {
+    for entry in entries {
+        let entry = entry.context("failed to read the WAL")?;
+        if entry.index > applied {
+            break;
+        }
         // Stale buckets have too many members, not too few, so they tell which learners were admitted.
-        members.replay(entry, |id| stored.member(id).is_some() || stored.is_removed(id));
+        members.replay(&entry, |id| stored.member(id).is_some() || stored.is_removed(id));
     }
-    members
+    Ok(members)
 }
 
 /// The result of the checks that need no import.
@@ -224,7 +230,8 @@ impl Plan {
         let mut records = Wal::valid_snapshots(fs, wal_dir).context("failed to read the WAL")?;
         records.sort_by_key(|record| record.index);
         let newest = records.last().context("the WAL has no snapshot record")?;
-        let log = Wal::read_only(fs, wal_dir, newest).context("failed to read the WAL")?;
+        let log =
+            Wal::read_keeping(fs, wal_dir, newest, Keep::NONE).context("failed to read the WAL")?;
 
         let (RaftIndex(mut applied), Term(mut term)) = stored.applied.unwrap_or_default();
         if applied < newest.index {
@@ -244,14 +251,15 @@ impl Plan {
             adoption.replace_source(received)?;
             (applied, term) = (newest.index, newest.term);
         }
-        let before = log.entries.iter().take_while(|entry| entry.index <= applied).last();
-        let reached = before.map_or((newest.index, newest.term), |entry| (entry.index, entry.term));
-        let history = History::find(settings, snap_dir, &records, log.entries);
+        let reached = log.outline.last().0.min(RaftIndex(applied));
+        let reached = (reached.0, log.outline.term(reached).map_or(newest.term, |term| term.0));
+        let history = History::find(settings, snap_dir, &records, log.outline);
+        let entries = history.log.entries(fs, wal_dir, RaftIndex(0));
         // 3.6 can write a snapshot whose members are ahead of its index, so its buckets are preferred.
         // Not at the snapshot itself, though: an older etcdctl may have restored the file.
         let members = match stored.is_recent && reached.0 > newest.index {
             true => stored.members.clone(),
-            false => members_at(&stored.members, &history.snapshot, &history.entries, applied),
+            false => members_at(&stored.members, &history.snapshot, entries, applied)?,
         };
         let member = MemberId(log.metadata.node_id);
         // A follower applies committed entries while it writes them, possibly over older ones.
@@ -292,7 +300,7 @@ pub(super) fn repair_members(
     snap_dir: &Path,
     backend: &dyn Backend,
     at: &walpb::Snapshot,
-    entries: &[Entry],
+    log: &Outline,
 ) -> Result<()> {
     // The operator may have renamed the file back, to run etcd in the meantime.
     let read = |name| Stored::read(&snap_dir.join(name)).ok();
@@ -308,13 +316,16 @@ pub(super) fn repair_members(
     let (applied, _) = meta::read_consistent(&*view)?.unwrap_or_default();
     let stored = Membership::load(&*view, ClusterId::default(), settings.learners_max.min(1))?;
     drop(view);
-    let members = members_at(&stored, &snapshot, entries, applied.0);
     // The stale members may have caused an addition to be rejected that the replay would accept.
-    let first = members_at(&stored, &snapshot, &[], 0);
-    if entries
-        .iter()
-        .any(|entry| entry.index <= applied.0 && readds_a_voter(entry, &first, &stored))
-    {
+    let first = members_at(&stored, &snapshot, std::iter::empty(), 0)?;
+    let mut was_repaired = false;
+    let entries = log.entries(&*settings.fs, &settings.wal_dir, RaftIndex(0)).inspect(|entry| {
+        let readds =
+            |entry: &Entry| entry.index <= applied.0 && readds_a_voter(entry, &first, &stored);
+        was_repaired |= entry.as_ref().is_ok_and(readds);
+    });
+    let members = members_at(&stored, &snapshot, entries, applied.0)?;
+    if was_repaired {
         return Ok(());
     }
     let is_known = |id| stored.member(id).or(first.member(id)).is_some();

@@ -28,7 +28,7 @@ use mvcc::Checkpointer;
 use raft_node::{Node, Recovered, bootstrap_entries};
 use rand::{SeedableRng, rngs::StdRng};
 use vfs::{Fs, fault::FaultFs};
-use wal::Wal;
+use wal::{Keep, Wal};
 
 use super::{
     checkpoints,
@@ -62,10 +62,11 @@ impl Live {
         received::remove_temporary(&*fs, &snap_dir()).map_err(|error| error.to_string())?;
         let backend = Arc::new(Failing::new(disk.store.open()?));
         let snapshot = newest_snapshot(&*fs, &mut disk, &*backend)?;
-        let opened = Wal::open(fs.clone(), &wal_dir(), &snapshot, tuning.wal.clone());
+        let keep = Keep::for_restart(consistent_index(&*backend)?, tuning.raft.max_log_bytes);
+        let opened = Wal::open_keeping(fs.clone(), &wal_dir(), &snapshot, tuning.wal.clone(), keep);
         let (mut wal, log) = opened.map_err(|error| error.to_string())?;
         let (mut hard_state, mut entries) = (log.hard_state, log.entries);
-        let is_first = snapshot.index == 0 && entries.is_empty() && hard_state.term == 0;
+        let is_first = log.outline.last().0 == RaftIndex(0) && hard_state.term == 0;
         if is_first && !identity.founders.is_empty() {
             (hard_state, entries) = bootstrap_entries(&identity.founders);
             wal.save(Some(&hard_state), &entries).map_err(|error| error.to_string())?;
@@ -75,7 +76,7 @@ impl Live {
         hard_state.term = hard_state.term.max(applied_term.0);
         let conf_state = conf_state(&machine, &snapshot);
         let recovered = Recovered {
-            snapshot: (RaftIndex(snapshot.index), Term(snapshot.term), conf_state.clone()),
+            snapshot: (log.start.0, log.start.1, conf_state.clone()),
             hard_state,
             entries,
             applied: RaftIndex(applied.0.max(snapshot.index)),
@@ -83,7 +84,8 @@ impl Live {
         let applied = recovered.applied;
         let config = raft_node::Config { id: identity.member, seed, ..tuning.raft.clone() };
         let node = Node::new(config, recovered).map_err(|error| error.to_string())?;
-        let cuts = Cuts::new(RaftIndex(snapshot.index), tuning.snapshot_count);
+        let cuts =
+            Cuts::new(RaftIndex(snapshot.index), tuning.snapshot_count, tuning.raft.max_log_bytes);
         let shared = machine.shared().clone();
         let resumed = checkpoints::check(shared.store(), backend.clone())?;
         let rules = tuning.checkpoint_rules(&mut StdRng::seed_from_u64(seed));
@@ -150,10 +152,7 @@ fn newest_snapshot(
 ) -> Result<walpb::Snapshot, String> {
     let snapshots = Wal::newest_snapshots(fs, &wal_dir()).map_err(|error| error.to_string())?;
     let newest = snapshots.last().cloned().ok_or("the log has no snapshot record")?;
-    let view = backend.read().map_err(|error| error.to_string())?;
-    let consistent = schema::read_consistent(&*view).map_err(|error| error.to_string())?;
-    drop(view);
-    let consistent = consistent.map_or(0, |at| at.0.0);
+    let consistent = consistent_index(backend)?.0;
     if newest.index > consistent {
         let at = (RaftIndex(newest.index), Term(newest.term));
         let db = received::open(fs, &received_path(&snap_dir(), at.0)).map_err(|error| {
@@ -167,6 +166,12 @@ fn newest_snapshot(
     }
     disk.remove_covered(RaftIndex(consistent.max(newest.index)));
     Ok(newest)
+}
+
+fn consistent_index(backend: &dyn Backend) -> Result<RaftIndex, String> {
+    let view = backend.read().map_err(|error| error.to_string())?;
+    let consistent = schema::read_consistent(&*view).map_err(|error| error.to_string())?;
+    Ok(consistent.unwrap_or_default().0)
 }
 
 /// The members known to the store; before the first entry is applied, those of the snapshot.
