@@ -129,6 +129,62 @@ fn a_token_is_good_at_members_that_are_real_etcd() -> Result<()> {
     })
 }
 
+/// etcd 3.5 omits some checks when it applies an entry, so these requests must not reach it as they are.
+#[test]
+#[ignore = "needs etcd"]
+fn a_rejected_request_has_no_effect_on_members_that_are_real_etcd() -> Result<()> {
+    use pb::request_op::Request as Op;
+    let op = |request| pb::RequestOp { request: Some(request) };
+    let txn = |success| pb::TxnRequest { success, ..Default::default() };
+    let put_a = pb::PutRequest { key: "a".into(), ..Default::default() };
+    let write = op(Op::RequestPut(put_a.clone()));
+    let keep = op(Op::RequestPut(pb::PutRequest { ignore_value: true, ..put_a }));
+    let read = |key: &'static str, revision| {
+        op(Op::RequestRange(pb::RangeRequest { key: key.into(), revision, ..Default::default() }))
+    };
+    let everything =
+        pb::DeleteRangeRequest { key: "a".into(), range_end: "\0".into(), prev_kv: false };
+    let delete = op(Op::RequestDeleteRange(everything));
+    let alarm = |alarm| pb::AlarmRequest {
+        action: pb::alarm_request::AlarmAction::Activate as i32,
+        member_id: 1,
+        alarm,
+    };
+
+    let (ours, theirs) = (Binary::under_test()?, Binary::reference()?);
+    let mut options = options()?;
+    options.binaries = vec![ours.clone(), theirs, ours];
+    Cluster::with(options, async |cluster| {
+        set_up(cluster).await?;
+        let (root, alice) = (login(cluster, 0, "root").await?, login(cluster, 0, "alice").await?);
+        for _ in 0..3 {
+            put(cluster, 0, &alice, "a").await?;
+        }
+        let (mut own, etcd) = (cluster.connection(0), cluster.connection(1));
+        let compaction = pb::CompactionRequest { revision: 3, physical: false };
+        own.kv.compact(with_token(compaction, &root)).await?;
+        let kv = own.kv.clone();
+        let rejected = async |token: &str, success, expected: &str| {
+            let status = kv.clone().txn(with_token(txn(success), token)).await.err();
+            ensure!(status.is_some_and(|it| it.message().contains(expected)), "not {expected}");
+            let range = pb::RangeRequest { key: "a".into(), ..Default::default() };
+            let found = etcd.kv.clone().range(with_token(range, &root)).await?.into_inner();
+            let revision = found.header.map(|header| header.revision);
+            ensure!(revision == Some(4), "{expected}: etcd is at revision {revision:?}");
+            Ok(())
+        };
+        rejected(&alice, vec![write.clone(), read("a", 99)], "future revision").await?;
+        rejected(&alice, vec![write.clone(), read("a", 2)], "has been compacted").await?;
+        rejected(&alice, vec![write.clone(), read("b", 0)], "permission denied").await?;
+        rejected(&root, vec![delete.clone(), keep], "key not found").await?;
+        ensure!(own.maintenance.alarm(with_token(alarm(77), &root)).await.is_err());
+        own.maintenance.alarm(with_token(alarm(pb::AlarmType::Nospace as i32), &root)).await?;
+        let nested = op(Op::RequestTxn(txn(vec![write.clone()])));
+        rejected(&alice, vec![nested], "database space exceeded").await?;
+        rejected(&alice, vec![delete.clone()], "permission denied").await
+    })
+}
+
 #[test]
 fn users_come_with_a_snapshot() -> Result<()> {
     let binary = Binary::under_test()?;

@@ -28,14 +28,8 @@ impl Consumer for Observers {
 }
 
 impl Observers {
-    /// Notes what a request names. Rejects it if it would exceed a prefix quota, or if it must be
-    /// audited and cannot be. Keep the result until the request has been applied.
-    pub(crate) fn proposing(
-        &self,
-        shared: &Shared,
-        proposal: &Proposal,
-        permit: impl FnOnce(&[u8]) -> Result<(), Failure>,
-    ) -> Result<Option<Box<Reserved<'_>>>, Failure> {
+    /// Adds the keys, users or other things that a request names to its audit record.
+    pub(crate) fn note_subjects(&self, proposal: &Proposal) {
         self.audit().note(|details| match proposal {
             Proposal::Put(put) => details.keys.push(key_use("put", &put.key, &Bytes::new())),
             Proposal::DeleteRange(it) => {
@@ -44,6 +38,17 @@ impl Observers {
             Proposal::Txn(txn) => subjects::of_txn(txn, None, &mut details.keys),
             Proposal::Other(request) => subjects::of_other(request, details),
         });
+    }
+
+    /// Notes what a request names. Rejects it if it would exceed a prefix quota, or if it must be
+    /// audited and cannot be. Keep the result until the request has been applied.
+    pub(crate) fn proposing(
+        &self,
+        shared: &Shared,
+        proposal: &Proposal,
+        permit: impl FnOnce(&[u8]) -> Result<(), Failure>,
+    ) -> Result<Option<Box<Reserved<'_>>>, Failure> {
+        self.note_subjects(proposal);
         self.audit().admit_proposal()?;
         let reserved = self.usage().admit(shared, proposal, permit)?;
         self.audit().note(|details| details.is_proposed = true);

@@ -18,7 +18,7 @@ use api::{
     },
     ids::{MemberId, Term},
 };
-use apply::RequestKind;
+use apply::{RequestKind, compat::Rewrite};
 use auth::Identity;
 use backend::Window;
 use bytes::Bytes;
@@ -76,6 +76,18 @@ impl Proposal {
     /// Returns whether this request revokes a lease.
     pub(crate) fn revokes(&self) -> bool {
         matches!(self, Proposal::Other(request) if request.lease_revoke.is_some())
+    }
+
+    /// Returns a copy of the request in the form that the state machine sees.
+    pub(crate) fn to_request(&self) -> Box<InternalRaftRequest> {
+        let mut request = Box::<InternalRaftRequest>::default();
+        match self {
+            Proposal::Put(put) => request.put = Some(put.clone()),
+            Proposal::DeleteRange(delete) => request.delete_range = Some(delete.clone()),
+            Proposal::Txn(txn) => request.txn = Some(txn.clone()),
+            Proposal::Other(other) => request.clone_from(other),
+        }
+        request
     }
 
     /// Encodes the request with its header. Returns `None` if the result would exceed `bytes_max`.
@@ -147,6 +159,8 @@ pub(crate) struct Sent<'a> {
     began_ms: u64,
     had_leader: bool,
     pending: Option<Pending<'a>>,
+    /// How the proposed transaction differs from the client's.
+    rewrite: Option<Box<Rewrite>>,
     /// Its bytes count against prefix quotas until it has been applied.
     _reserved: Option<Box<Reserved<'a>>>,
 }
@@ -258,6 +272,7 @@ impl Proposer {
             began_ms,
             had_leader,
             pending: None,
+            rewrite: None,
             _reserved: None,
         }
     }
@@ -271,12 +286,16 @@ impl Proposer {
     fn send(
         &self,
         who: Identity,
-        proposal: Proposal,
+        mut proposal: Proposal,
         as_leader_of: Option<Term>,
     ) -> Result<Sent<'_>, Failure> {
         let shared = self.status.shared();
         let permit = |key: &[u8]| Ok(shared.auth().check_write_key(&who, key)?);
         let _reserved = self.observers.proposing(shared, &proposal, permit)?;
+        let rewrite = match &mut proposal {
+            Proposal::Txn(txn) => Rewrite::apply(txn).map(Box::new),
+            _ => None,
+        };
         let (id, kind) = (self.next_id(), proposal.kind());
         let header = RequestHeader { id, username: who.user, auth_revision: who.revision };
         let data = proposal.encode(header, self.status.limits().request_bytes_max);
@@ -285,7 +304,8 @@ impl Proposer {
         let pending = Pending::new(&self.observers.metrics().proposals_pending, kind);
         calls::note(|call| call.asks(Asked::Proposal(data.clone())));
         diagnostics::trace::event("Send raft proposal");
-        Ok(Sent { pending: Some(pending), _reserved, ..self.send_entry(id, data, as_leader_of)? })
+        let sent = self.send_entry(id, data, as_leader_of)?;
+        Ok(Sent { pending: Some(pending), rewrite, _reserved, ..sent })
     }
 
     /// Passes the encoded request `id` to the node thread. Fails if the thread's inbox is full.
@@ -315,8 +335,11 @@ impl Proposer {
             self.observers.metrics().observe_request(kind.name(), answered, began.elapsed());
         }
         match ended {
-            Ended::Answered(outcome) => {
+            Ended::Answered(mut outcome) => {
                 diagnostics::trace::event("Receive raft result");
+                if let (Some(rewrite), Ok(response)) = (&sent.rewrite, &mut outcome) {
+                    rewrite.undo(response);
+                }
                 outcome.inspect(|response| self.observers.applied(response.written()))
             }
             Ended::Dropped => Err(Error::Stopped.into()),

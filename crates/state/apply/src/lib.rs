@@ -21,6 +21,7 @@ mod auth;
 mod cluster;
 mod compact;
 mod compare;
+pub mod compat;
 mod conf_change;
 mod deferred;
 mod kv;

@@ -231,7 +231,12 @@ impl StateMachine {
         context: Context,
         out: &mut Effects,
     ) -> Result<Response, ApplyError> {
-        admit(&request, &self.shared)?;
+        admit(&request, &self.shared, || {
+            request.header.as_ref().map_or_else(Identity::nobody, |header| Identity {
+                user: header.username.clone(),
+                revision: header.auth_revision,
+            })
+        })?;
         let fits = fits_quota(&request, self.quota, context.size_in_use);
         let at = auth::At { index, now_ms: context.now_ms };
         let result = self.dispatch(request, context, at, out);
@@ -291,16 +296,15 @@ impl StateMachine {
 }
 
 /// Rejects a request that an active alarm or its sender's permissions do not allow.
-fn admit(request: &InternalRaftRequest, shared: &Shared) -> Result<(), ApplyError> {
+pub(crate) fn admit(
+    request: &InternalRaftRequest,
+    shared: &Shared,
+    sender: impl FnOnce() -> Identity,
+) -> Result<(), ApplyError> {
     check_alarms(request, &shared.alarms())?;
     let auth = shared.auth();
     if auth.is_enabled() {
-        let header = request.header.as_ref();
-        let who = header.map_or_else(Identity::nobody, |header| Identity {
-            user: header.username.clone(),
-            revision: header.auth_revision,
-        });
-        Permit { auth: &auth, lessor: shared.lessor(), who: &who }.check(request)?;
+        Permit { auth: &auth, lessor: shared.lessor(), who: &sender() }.check(request)?;
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ use crate::ApplyError;
 
 /// The nesting limit of transactions. The decoder follows 100 levels, so deeper ones could be decoded
 /// as requests but not as Raft entries, which add a level.
-const TXN_DEPTH_MAX: usize = 49;
+pub(crate) const TXN_DEPTH_MAX: usize = 49;
 
 /// Checks a range.
 pub fn check_range(request: &RangeRequest) -> Result<(), Error> {

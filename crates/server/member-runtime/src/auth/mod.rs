@@ -21,7 +21,7 @@ use api::{
     },
     ids::{RaftIndex, Term},
 };
-use apply::{Permit, Response};
+use apply::{Permit, Response, compat};
 use auth::Identity;
 use aws_lc_rs::digest;
 use jwt::Provider;
@@ -169,10 +169,41 @@ impl Authenticator {
                 }
                 who => who,
             };
-            let outcome = self.proposer.propose_for(who.unwrap_or_default(), proposal).await;
+            let who = who.unwrap_or_default();
+            let checked = match compat::has_older_members(self.status.shared()) {
+                true => Box::pin(self.check_for_older_members(caller, who, &proposal)).await,
+                false => Ok(who),
+            };
+            let who = match checked {
+                Ok(who) => who,
+                Err(failure) => {
+                    self.proposer.end_turn(turn, false);
+                    return Err(failure);
+                }
+            };
+            let outcome = self.proposer.propose_for(who, proposal).await;
             self.proposer.end_turn(turn, outcome.is_ok());
             outcome
         }
+    }
+
+    /// Rejects a request that members with an older etcd release would apply although this one would
+    /// not. Returns the identity with which the request has passed.
+    async fn check_for_older_members(
+        &self,
+        caller: &Caller,
+        mut who: Identity,
+        proposal: &Proposal,
+    ) -> Result<Identity, Failure> {
+        let (shared, request) = (self.status.shared(), proposal.to_request());
+        if compat::check(shared, &who, &request).is_err() {
+            // This member may be behind.
+            self.reader.linearizable().await?;
+            who = self.identify(caller).await?.unwrap_or_default();
+            compat::check(shared, &who, &request)
+                .inspect_err(|_| self.proposer.observers().note_subjects(proposal))?;
+        }
+        Ok(who)
     }
 
     /// Proposes an internal request with root permissions, provided that this member still leads
