@@ -4,6 +4,7 @@ mod cli;
 mod ctl;
 mod http;
 mod kubeadm;
+mod offline;
 mod process;
 mod proxy;
 mod reference;

@@ -45,27 +45,19 @@ fn an_export_can_be_repeated_lowered_and_taken_back() {
 }
 
 #[test]
-fn offline_tools_account_for_the_writes_that_a_crash_left_in_the_wal() {
+fn an_examination_accounts_for_the_writes_that_a_crash_left_in_the_wal() {
     let mut member = with_a_key();
     member.terminate();
     member.respawn(&["--backend-batch-interval=1h"]);
     member.wait_for("ready to serve client requests");
-    // The second write takes the commit index of the first to the WAL.
-    for key in ["b", "c"] {
-        check(&member, &format!("ctl put {key} kept"), 0, "OK");
-    }
+    check(&member, "ctl put b kept", 0, "OK");
     member.child.kill().unwrap();
     member.child.wait().unwrap();
-    let warning = "committed Raft entries are only in the WAL";
-    check(&member, "utl hashkv data/member/snap/oxetcd", 0, warning);
     // A copy is locked, because a process that another test is just starting inherits the lock for a moment.
     let copied = Command::new("cp").args(["-a", "data", "copy"]).current_dir(&member.dir).status();
     assert!(copied.unwrap().success());
     let dir = datadir::DataDir::new(&member.path("copy"), None);
-    assert!(dir.hold().unwrap().examine().unwrap().unwrap().revision >= 3);
-    check(&member, "utl export --data-dir data", 0, warning);
-    member.restart();
-    check(&member, "ctl get c", 0, "kept");
+    assert_eq!(dir.hold().unwrap().examine().unwrap().unwrap().revision, 3);
 }
 
 #[test]

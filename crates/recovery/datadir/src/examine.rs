@@ -58,20 +58,20 @@ fn corrupt_page(store: &Path) -> Result<Option<String>> {
 }
 
 pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<Standing> {
-    let (mut standing, first, entries) = Standing::of_log(&OsFs, wal)
+    let (mut standing, log) = Standing::of_log(&OsFs, wal)
         .with_context(|| format!("{} does not contain a valid WAL", wal.display()))?;
-    let store = snap.join(STORE_NAME);
+    let (store, first) = (snap.join(STORE_NAME), log.as_ref().map_or(0, |log| log.first));
     let is_log_sound = standing.fault.is_none();
     if store.join(DATA_NAME).exists() {
         match open_store(&store)? {
-            Ok(backend) => standing.read_store(Arc::new(backend), first, &entries)?,
+            Ok(backend) => standing.read_store(Arc::new(backend), log.as_ref())?,
             Err(fault) => standing.note(fault),
         }
     } else if Adoption::is_due(snap) || snap.join(engine::DB_NAME).exists() {
         standing.note(Fault::Unopened);
     } else {
         // A WAL that still has its first entry rebuilds the backend.
-        standing.read_store(Arc::new(MemBackend::new()), first, &[])?;
+        standing.read_store(Arc::new(MemBackend::new()), log.as_ref().filter(|_| first > 0))?;
         if standing.last.is_some_and(|last| last.index > 0) {
             standing.note(Fault::NoBackend);
         }

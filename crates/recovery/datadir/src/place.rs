@@ -2,6 +2,7 @@
 
 use std::{
     ffi::CString,
+    fmt,
     fs::{self, File},
     io,
     os::{fd::AsRawFd, unix::ffi::OsStrExt},
@@ -9,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use backend::engine::STORE_NAME;
+use backend::engine::{DATA_NAME, DB_NAME, STORE_NAME};
 
 /// The WAL directory of a member without `--wal-dir`.
 pub(crate) const DEFAULT_WAL: &str = "member/wal";
@@ -82,6 +83,25 @@ impl DataDir {
             command += &format!(" --wal-dir {}", quoted(&self.wal));
         }
         command
+    }
+
+    /// Returns the `etcdutl` command line that creates a new data dir from this member's backend, or
+    /// `None` if it has no backend.
+    pub fn restore_command(&self) -> Option<String> {
+        let files = [self.store().join(DATA_NAME), self.snap().join(DB_NAME)];
+        let file = files.into_iter().find(|file| file.is_file())?;
+        let [file, new] = [file, with_suffix(&self.root, "restored")]
+            .map(|path| shell_word(&path.to_string_lossy()));
+        Some(format!("etcdutl snapshot restore {file} --skip-hash-check --data-dir {new}"))
+    }
+
+    /// Adds the last resort to a refusal that a missing or corrupt WAL has caused.
+    pub fn without_wal(&self, refusal: impl fmt::Display) -> String {
+        let Some(command) = self.restore_command() else { return refusal.to_string() };
+        format!(
+            "{refusal}. If the WAL is lost or corrupt and no other member has the data, create a \
+             new cluster from the backend with `{command}`"
+        )
     }
 
     /// Takes the lock with these `flock` flags. It is on the directory, because a lock file would keep a

@@ -124,12 +124,12 @@ impl DataDir {
             return Ok(wal.clone());
         };
         let default = self.root().join(DEFAULT_WAL);
-        ensure!(
-            default.is_dir(),
+        let refusal = format!(
             "the member in {} last used the WAL directory {wal:?}, {problem}: specify its WAL \
              directory with --wal-dir",
             self.root().display()
         );
+        ensure!(default.is_dir(), self.without_wal(refusal));
         Ok(default)
     }
 }

@@ -9,9 +9,10 @@ use backend::{
     engine::{DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
 };
 use repair::{
+    log::Log,
     plan::Order,
     refound::{NewLog, refound},
-    standing::{Fault, Log, Standing},
+    standing::{Fault, Standing},
 };
 use serde::{Deserialize, Serialize};
 use vfs::os::OsFs;

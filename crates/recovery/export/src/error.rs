@@ -6,6 +6,7 @@ use std::{
 };
 
 use membership::Version;
+use repair::tail;
 
 const SETTLE: &str =
     "start the member with oxetcd, stop it gracefully once it is healthy, and export again";
@@ -36,9 +37,9 @@ pub enum Error {
     /// The store has applied nothing, or a snapshot of the leader is not in it yet.
     #[error("the backend has only applied entry {0} and is behind the start of the WAL: {SETTLE}")]
     StoreBehind(u64),
-    /// The log ends before the last entry of the store.
-    #[error("the backend has applied entry {0}, which is not in the WAL: run `etcdutl check`")]
-    LogBehind(u64),
+    /// The committed entries that the store lacks cannot be applied.
+    #[error(transparent)]
+    Tail(tail::Error),
     /// The log cannot be read or written.
     #[error("failed to access the WAL: {0}")]
     Log(#[from] wal::Error),
@@ -54,6 +55,16 @@ pub enum Error {
     /// An action on a file failed.
     #[error("{} {}: {}", .0, .1.display(), .2)]
     File(&'static str, PathBuf, io::Error),
+}
+
+impl From<tail::Error> for Error {
+    fn from(error: tail::Error) -> Error {
+        match error {
+            tail::Error::BackendBehind(applied) => Error::StoreBehind(applied),
+            tail::Error::Wal(error) => Error::Log(error),
+            error => Error::Tail(error),
+        }
+    }
 }
 
 /// Names the action and the file of an error.

@@ -4,6 +4,7 @@
 //! acknowledged. Each step is durable before the next:
 //!
 //! ```text
+//! 0  the committed tail of the log in the store   as a start would apply it
 //! 1  the store as etcd's database, under a temporary name
 //! 2  a `.snap` file, then its record in the log   etcd does not replay what is before it: entries that
 //!                                                 it may not know, such as a higher cluster version
@@ -11,9 +12,9 @@
 //! 4  the store renamed to `oxetcd.exported`       from here on oxetcd adopts `db` at its start
 //! ```
 //!
-//! **Architecture invariant:** the store is only read. After a crash at any point oxetcd starts with all
-//! its data, and the export can be repeated. Between 3 and 4 there are two databases; each is a prefix of
-//! the one log, and neither program starts from one that the log has left behind.
+//! **Architecture invariant:** the store receives nothing but committed entries. After a crash at any point
+//! oxetcd starts with all its data, and the export can be repeated. Between 3 and 4 there are two databases;
+//! each is a prefix of the one log, and neither program starts from one that the log has left behind.
 
 mod database;
 mod error;
@@ -32,12 +33,16 @@ use api::{
     walpb,
 };
 use backend::{
-    ReadTx,
+    Backend,
     engine::{DB_NAME, STORE_NAME},
 };
 use membership::Version;
+use repair::{
+    log::Log,
+    tail::{self, Tail},
+};
 use vfs::{Fs, OpenMode};
-use wal::Wal;
+use wal::{Keep, Wal};
 
 use error::failed;
 use plan::Plan;
@@ -77,17 +82,17 @@ impl Files {
 pub struct Exported {
     /// The release that the data dir is for.
     pub release: Version,
-    /// The last entry in the database.
-    pub index: RaftIndex,
+    /// The last entry in the database, and the writes that are only in the WAL.
+    pub tail: Tail,
     /// The size of the database.
     pub bytes: u64,
 }
 
-/// Exports a view of a store that nobody writes any more. `progress` is told the bytes of each piece of
-/// the database, and those of the whole.
+/// Exports a backend that no member uses any more, together with the committed entries that it lacks.
+/// `progress` receives the size of each piece of the database, and that of the whole.
 pub fn export(
     files: &Files,
-    view: &dyn ReadTx,
+    backend: &Arc<dyn Backend>,
     target: Target,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Exported, Error> {
@@ -96,8 +101,13 @@ pub fn export(
     let start = records.into_iter().max_by_key(|record| record.index).unwrap_or_default();
     // The locks of the log keep both programs away until the end.
     let options = files.wal_options.clone();
-    let (mut wal, log) = Wal::open(files.fs.clone(), &files.wal_dir, &start, options)?;
-    let plan = Plan::make(view, &start, &log, target)?;
+    let (mut wal, read) =
+        Wal::open_keeping(files.fs.clone(), &files.wal_dir, &start, options, Keep::NONE)?;
+    let log = Log::of(fs, &files.wal_dir, &read);
+    // The file is then a complete snapshot, and etcd does not apply these entries by its own rules.
+    let tail = tail::commit(backend, &log)?;
+    let view = &*backend.read()?;
+    let plan = Plan::make(view, &log, &read, target)?;
 
     let [store, aside, db] =
         [STORE_NAME, EXPORTED_NAME, UNFINISHED_DB].map(|name| files.snap_dir.join(name));
@@ -116,7 +126,7 @@ pub fn export(
     if has_store {
         rename(files, &store, EXPORTED_NAME)?;
     }
-    Ok(Exported { release: plan.release, index: plan.applied, bytes })
+    Ok(Exported { release: plan.release, tail, bytes })
 }
 
 /// Writes a `.snap` file. One of that name may be there and counted on: it is replaced in one step.

@@ -2,13 +2,17 @@
 
 use api::{
     etcdserverpb::InternalRaftRequest,
-    ids::{ClusterId, MemberId, RaftIndex, Term},
+    ids::{ClusterId, MemberId, Term},
     raftpb::{Entry, EntryType, HardState},
     walpb,
 };
-use backend::{Op, ReadTx, schema::meta};
+use backend::{
+    Op, ReadTx,
+    schema::{auth, meta},
+};
 use membership::{Downgrade, Membership, Version};
 use prost::Message;
+use repair::{log::Log, standing::Position};
 
 use crate::error::Error;
 
@@ -29,7 +33,6 @@ pub struct Target {
 /// Everything that an export writes beside the rows of the store.
 pub(crate) struct Plan {
     pub(crate) release: Version,
-    pub(crate) applied: RaftIndex,
     /// Records in which the database differs from the store.
     pub(crate) changes: Vec<Op>,
     /// The place from which etcd reads the log.
@@ -41,20 +44,17 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Plans for a log that was read from `start` on.
+    /// Plans for a store that has the committed entries of `log`, which was opened as `read`.
     pub(crate) fn make(
         view: &dyn ReadTx,
-        start: &walpb::Snapshot,
-        log: &wal::Recovered,
+        log: &Log,
+        read: &wal::Recovered,
         target: Target,
     ) -> Result<Plan, Error> {
         let (applied, _) = meta::read_consistent(view)?.unwrap_or_default();
-        let mut members = Membership::load(view, ClusterId(log.metadata.cluster_id), usize::MAX)?;
-        if applied.0 < start.index || members.members().next().is_none() {
-            return Err(Error::StoreBehind(applied.0));
-        }
-        let split = log.entries.split_at_checked((applied.0 - start.index) as usize);
-        let (stored, waiting) = split.ok_or(Error::LogBehind(applied.0))?;
+        let mut members = Membership::load(view, ClusterId(read.metadata.cluster_id), usize::MAX)?;
+        let end = log.position(applied.0).filter(|_| members.members().next().is_some());
+        let end = end.ok_or(Error::StoreBehind(applied.0))?;
 
         let cluster = members.cluster_version().map_or(OLDEST, Version::minor_only).max(OLDEST);
         let release = target.release.unwrap_or(cluster);
@@ -66,11 +66,27 @@ impl Plan {
         let v2 = v2store::Store::load(view)?;
         check_v2_keys(&v2, release)?;
         let lowers = release < cluster;
-        waiting.iter().try_for_each(|entry| check_waiting(entry, release, lowers))?;
+        // Permissions are checked before a proposal only while the cluster version is an older one.
+        let is_unchecked = lowers && auth::read_enabled(view)?;
+        let kind = |entry: &Entry| match kind(entry) {
+            Kind::Txn { is_ambiguous } if release < NEWEST && (is_ambiguous || is_unchecked) => {
+                Kind::Ambiguous
+            }
+            kind => kind,
+        };
+        let mut may_replay_last = false;
+        for entry in log.entries(applied.0.saturating_sub(1)) {
+            let entry = entry?;
+            if entry.index > applied.0 {
+                check_waiting(entry.index, kind(&entry), release, lowers)?;
+            } else {
+                may_replay_last = end == log.last && may_be_replayed(kind(&entry), &v2);
+            }
+        }
 
         let mut changes = Vec::new();
         if lowers {
-            if !target.all_stopped && !members.is_only(MemberId(log.metadata.node_id)) {
+            if !target.all_stopped && !members.is_only(MemberId(read.metadata.node_id)) {
                 return Err(Error::ClusterIsNewer(cluster));
             }
             members.set_version(release, &mut changes);
@@ -78,11 +94,7 @@ impl Plan {
         }
         // A store that came from 3.4 lacks raft's configuration and the term.
         members.store_all(&mut changes);
-        let end = |entries: &[Entry]| {
-            entries.last().map_or((start.index, start.term), |last| (last.index, last.term))
-        };
-        let (_, applied_term) = end(stored);
-        changes.extend(meta::put_consistent(applied, Term(applied_term)));
+        changes.extend(meta::put_consistent(applied, Term(end.term)));
         changes.push(match release.min(cluster) {
             OLDEST => meta::delete_storage_version(),
             version => meta::put_storage_version(&version.to_string()),
@@ -90,21 +102,18 @@ impl Plan {
 
         // etcd drops entries that a later leader has overwritten only if it reads a newer entry behind
         // the cut. So one is left there where that does no harm.
-        let (index, term) = end(match stored {
-            [before @ .., last] if waiting.is_empty() && may_be_replayed(last, &v2) => before,
-            _ => stored,
-        });
+        let before = log.position(applied.0.saturating_sub(1)).filter(|_| may_replay_last);
+        let Position { index, term } = before.unwrap_or(end);
         Ok(Plan {
             release,
-            applied,
             changes,
             cut: walpb::Snapshot { index, term, conf_state: Some(members.conf_state()) },
             v2_store: v2.save(&members.to_v2_node()),
             // An entry in the store was committed, even if that word of the log was lost.
             hard_state: HardState {
-                commit: log.hard_state.commit.max(applied.0),
-                term: log.hard_state.term.max(applied_term),
-                vote: log.hard_state.vote,
+                commit: read.hard_state.commit.max(applied.0),
+                term: read.hard_state.term.max(end.term),
+                vote: read.hard_state.vote,
             },
         })
     }
@@ -131,6 +140,11 @@ fn first_v2_key(store: &v2store::Store) -> Option<String> {
 enum Kind {
     /// etcd passes over it if its database has it.
     Plain,
+    Txn {
+        is_ambiguous: bool,
+    },
+    /// A transaction that oxetcd may reject on one member, and the target apply on another.
+    Ambiguous,
     Attributes,
     Members,
     ClusterVersion(Option<Version>),
@@ -158,14 +172,18 @@ fn kind(entry: &Entry) -> Kind {
         }
         Ok(Request { downgrade_info_set: Some(_), .. }) => Kind::Downgrade,
         Ok(Request { cluster_member_attr_set: Some(_), .. }) => Kind::Attributes,
+        Ok(Request { txn: Some(txn), .. }) => {
+            Kind::Txn { is_ambiguous: apply::compat::is_ambiguous(&txn) }
+        }
         Ok(_) => Kind::Plain,
     }
 }
 
 /// Refuses an entry that etcd would have to apply, and cannot. `lowers`: the export lowers the cluster
 /// version, and has judged the cluster by the store for that.
-fn check_waiting(entry: &Entry, release: Version, lowers: bool) -> Result<(), Error> {
-    let what = match kind(entry) {
+fn check_waiting(index: u64, kind: Kind, release: Version, lowers: bool) -> Result<(), Error> {
+    let what = match kind {
+        Kind::Ambiguous => "a transaction that needs the checks of etcd 3.7",
         Kind::V2 if release > OLDEST => "a v2 API request",
         Kind::ClusterVersion(version) if version > Some(release) => "a cluster version upgrade",
         Kind::Test(version) if version > Some(release) || release == OLDEST => {
@@ -174,13 +192,13 @@ fn check_waiting(entry: &Entry, release: Version, lowers: bool) -> Result<(), Er
         Kind::Members | Kind::Downgrade if lowers => "a membership or downgrade change",
         _ => return Ok(()),
     };
-    Err(Error::Entry(entry.index, what))
+    Err(Error::Entry(index, what))
 }
 
 /// Tells whether an entry that the store has may be read once more.
-fn may_be_replayed(entry: &Entry, v2: &v2store::Store) -> bool {
-    match kind(entry) {
-        Kind::Plain => true,
+fn may_be_replayed(kind: Kind, v2: &v2store::Store) -> bool {
+    match kind {
+        Kind::Plain | Kind::Txn { .. } => true,
         // It would count twice in the index of the v2 store.
         Kind::Attributes => first_v2_key(v2).is_none(),
         _ => false,

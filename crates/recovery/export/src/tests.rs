@@ -1,12 +1,12 @@
 //! Exports on a disk in memory, which fails and loses power.
 
 use api::{
-    etcdserverpb::InternalRaftRequest,
+    etcdserverpb::{InternalRaftRequest, RangeRequest, RequestOp, TxnRequest, request_op},
     ids::{ClusterId, MemberId},
     membershippb::ClusterVersionSetRequest,
     raftpb::{ConfState, Entry, HardState},
 };
-use backend::{Backend, mem::MemBackend, schema::meta};
+use backend::{mem::MemBackend, schema::meta};
 use membership::{Member, Membership};
 use prost::Message;
 use vfs::{
@@ -18,9 +18,9 @@ use super::*;
 
 const APPLIED: u64 = 3;
 const TO_OLDEST: Target = Target { release: Some(OLDEST), all_stopped: false };
+const ALL_TO_OLDEST: Target = Target { all_stopped: true, ..TO_OLDEST };
 
 /// A member of a cluster at 3.7 whose log has lost its last commit index.
-#[derive(Clone)]
 struct Stopped {
     disk: MemFs,
     store: Arc<MemBackend>,
@@ -60,21 +60,22 @@ impl Stopped {
     }
 
     fn export_on(&self, fs: impl Fs + 'static, target: Target) -> Result<Exported, Error> {
-        export(&files(fs), &*self.store.read().unwrap(), target, &mut |_, _| {})
+        export(&files(fs), &(self.store.clone() as Arc<dyn Backend>), target, &mut |_, _| {})
     }
 
     fn has(&self, name: &str) -> bool {
         self.disk.exists(&Path::new("/snap").join(name)).unwrap()
     }
 
-    /// Reads the files as etcd 3.5 does; returns the indexes of the entries that it replays.
-    fn open_as_oldest(&self) -> Vec<u64> {
+    /// Reads the files as etcd 3.5 does, and checks that the database has the entries up to `applied`.
+    /// Returns the indexes of the entries that it replays.
+    fn open_as_oldest(&self, applied: u64) -> Vec<u64> {
         let Files { fs, snap_dir, wal_dir, .. } = files(self.disk.clone());
         let (file, db) = (fs.read(&snap_dir.join(DB_NAME)).unwrap(), MemBackend::new());
         backend::image::restore(&db, &bbolt::Db::open(&file[..]).unwrap()).unwrap();
         let view = db.read().unwrap();
         assert_eq!(meta::read_storage_version(&*view).unwrap(), None);
-        assert_eq!(meta::read_consistent(&*view).unwrap(), Some((RaftIndex(APPLIED), Term(2))));
+        assert_eq!(meta::read_consistent(&*view).unwrap(), Some((RaftIndex(applied), Term(2))));
         let members = Membership::load(&*view, ClusterId(9), 1).unwrap();
         assert_eq!(members.cluster_version(), Some(OLDEST));
         let cut = Wal::valid_snapshots(&*fs, &wal_dir).unwrap().pop().unwrap();
@@ -82,7 +83,7 @@ impl Stopped {
         assert_eq!(snap.metadata.unwrap().index, cut.index);
         assert!(String::from_utf8_lossy(&snap.data).contains(&members.to_v2_node()));
         let log = Wal::read_only(&*fs, &wal_dir, &cut).unwrap();
-        assert_eq!(log.hard_state, HardState { term: 2, vote: 1, commit: APPLIED });
+        assert_eq!(log.hard_state, HardState { term: 2, vote: 1, commit: applied });
         log.entries.iter().map(|entry| entry.index).collect()
     }
 }
@@ -90,22 +91,28 @@ impl Stopped {
 #[test]
 fn a_failure_and_a_power_loss_at_any_step_leave_the_store_or_a_whole_export() {
     use Operation::{Open, Preallocate, Remove, Rename, Sync, SyncDir, Write};
-    for operation in [Open, Write, Preallocate, Sync, SyncDir, Rename, Remove] {
+    let operations = [Open, Write, Preallocate, Sync, SyncDir, Rename, Remove];
+    // Only a sole voter knows that the two entries after those of the store are committed.
+    let sizes = [(1, 5, &[5][..]), (3, APPLIED, &[4, 5])];
+    for (operation, (size, applied, replayed)) in
+        operations.into_iter().flat_map(|operation| sizes.map(|size| (operation, size)))
+    {
         for nth in 1.. {
-            let member = Stopped::new(1, &[vec![], vec![]]);
+            let member = Stopped::new(size, &[vec![], vec![]]);
             let faulty = FaultFs::new(Arc::new(member.disk.clone()));
             faulty.fail(operation, nth, Fault::ShortWrite(5));
-            let done = member.export_on(faulty.clone(), TO_OLDEST).is_ok();
+            let done = member.export_on(faulty.clone(), ALL_TO_OLDEST).is_ok();
             for seed in 0..8 {
-                let after = Stopped { disk: member.disk.crash_clone(seed), ..member.clone() };
+                let (disk, store) = (member.disk.crash_clone(seed), Arc::new(member.store.fork()));
+                let after = Stopped { disk, store };
                 if after.has(DB_NAME) {
-                    after.open_as_oldest();
+                    after.open_as_oldest(applied);
                 }
                 if !done && after.has(STORE_NAME) {
-                    after.export(TO_OLDEST).unwrap();
+                    after.export(ALL_TO_OLDEST).unwrap();
                 }
                 assert!(after.has(EXPORTED_NAME) && !after.has(STORE_NAME), "{operation:?} {nth}");
-                assert_eq!(after.open_as_oldest(), [4, 5]);
+                assert_eq!(after.open_as_oldest(applied), replayed);
             }
             if !faulty.exhausted() {
                 assert!(done && nth > 1, "{operation:?}");
@@ -120,8 +127,8 @@ fn the_version_of_several_members_is_lowered_only_when_all_are_stopped() {
     let member = Stopped::new(3, &[]);
     assert!(matches!(member.export(TO_OLDEST), Err(Error::ClusterIsNewer(NEWEST))));
     assert_eq!(member.disk.list(Path::new("/snap")).unwrap(), [STORE_NAME]);
-    member.export(Target { all_stopped: true, ..TO_OLDEST }).unwrap();
-    assert_eq!(member.open_as_oldest(), [APPLIED], "one entry stays behind the cut");
+    member.export(ALL_TO_OLDEST).unwrap();
+    assert_eq!(member.open_as_oldest(APPLIED), [APPLIED], "one entry stays behind the cut");
     assert_eq!(Stopped::new(3, &[]).export(Target::default()).unwrap().release, NEWEST);
 }
 
@@ -133,13 +140,57 @@ fn waiting_entries_are_refused_for_the_release_that_cannot_apply_them() {
         ..Default::default()
     };
     let v2 = b"\x08\x01\x12\x03PUT\x1a\x04/1/a".to_vec();
+    let range =
+        request_op::Request::RequestRange(RangeRequest { revision: 9, ..Default::default() });
+    let txn = InternalRaftRequest {
+        header: Some(Default::default()),
+        txn: Some(TxnRequest {
+            success: vec![RequestOp { request: Some(range) }],
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
     for (data, refusing, taking) in [
-        (version.encode_to_vec(), TO_OLDEST, Target::default()),
-        (v2, Target::default(), TO_OLDEST),
+        (version.encode_to_vec(), ALL_TO_OLDEST, Target::default()),
+        (txn.encode_to_vec(), ALL_TO_OLDEST, Target::default()),
+        (v2, Target::default(), ALL_TO_OLDEST),
     ] {
-        let member = Stopped::new(1, &[data]);
+        let member = Stopped::new(3, &[data]);
         assert!(matches!(member.export(refusing), Err(Error::Entry(4, _))));
         member.export(taking).unwrap();
+    }
+}
+
+#[test]
+fn a_sole_voter_knows_that_its_entries_are_committed_until_it_adds_a_voter() {
+    use api::raftpb::{ConfChange, ConfChangeType, EntryType};
+    for (kind, expected) in [
+        (ConfChangeType::ConfChangeAddLearnerNode, Tail { applied: 5, uncertain: 0 }),
+        (ConfChangeType::ConfChangeAddNode, Tail { applied: 4, uncertain: 1 }),
+    ] {
+        let member = Stopped::new(1, &[]);
+        let is_learner = kind == ConfChangeType::ConfChangeAddLearnerNode;
+        let peer_urls = vec!["http://b:2380".to_owned()];
+        let added = Member { id: MemberId(2), is_learner, peer_urls, ..Member::default() };
+        let context = membership::member_to_json(&added).into();
+        let change = ConfChange { r#type: kind as i32, node_id: 2, context, id: 0 };
+        let put = InternalRaftRequest {
+            header: Some(Default::default()),
+            put: Some(api::etcdserverpb::PutRequest { key: "a".into(), ..Default::default() }),
+            ..Default::default()
+        };
+        let entry = |index, kind: EntryType, data: Vec<u8>| Entry {
+            term: 2,
+            index,
+            r#type: kind as i32,
+            data: data.into(),
+        };
+        let Files { fs, wal_dir, wal_options, .. } = files(member.disk.clone());
+        let (mut log, _) = Wal::open(fs, &wal_dir, &Default::default(), wal_options).unwrap();
+        let change = entry(4, EntryType::EntryConfChange, change.encode_to_vec());
+        log.save(None, &[change, entry(5, EntryType::EntryNormal, put.encode_to_vec())]).unwrap();
+        log.close().unwrap();
+        assert_eq!(member.export(Target::default()).unwrap().tail, expected);
     }
 }
 
@@ -169,5 +220,5 @@ fn a_log_that_is_in_use_or_does_not_meet_the_store_is_refused() {
     log.close().unwrap();
     assert!(matches!(member.export(TO_OLDEST), Err(Error::StoreBehind(APPLIED))));
     member.store.commit(&meta::put_consistent(RaftIndex(9), Term(2))).unwrap();
-    assert!(matches!(member.export(TO_OLDEST), Err(Error::LogBehind(9))));
+    assert!(matches!(member.export(TO_OLDEST), Err(Error::Tail(tail::Error::WalBehind(9)))));
 }

@@ -13,6 +13,7 @@
 
 pub mod fence;
 pub mod healing;
+pub mod log;
 pub mod loss;
 pub mod plan;
 pub mod record;
@@ -20,6 +21,7 @@ pub mod refound;
 pub mod rejoin;
 pub mod salvage;
 pub mod standing;
+pub mod tail;
 mod types;
 
 #[cfg(test)]

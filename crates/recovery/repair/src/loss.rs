@@ -1,20 +1,22 @@
 //! Finds the writes that a fenced member has and the recovered cluster lacks.
 
-use std::fmt;
+use std::{fmt, path::Path};
 
 use api::{
     etcdserverpb::InternalRaftRequest,
     ids::{ClusterId, MemberId},
     raftpb::{Entry, EntryType},
 };
-use apply::V2Request;
+use apply::{Payload, V2Request};
 use membership::{Member, Membership};
 use prost::Message;
+use vfs::Fs;
 
 use crate::{
     fence::fork,
+    log::Log,
     record::Recovery,
-    standing::{Log, Position, Standing},
+    standing::{Position, Standing},
 };
 
 /// What would be lost with a fenced member's data.
@@ -59,6 +61,48 @@ impl fmt::Display for Loss {
     }
 }
 
+/// What an assessment needs from a member's Raft log. It holds no keys or values.
+#[derive(Debug, Default)]
+pub struct Summary {
+    /// The newest snapshot.
+    first: Position,
+    has_entries: bool,
+    writes: Vec<Position>,
+    /// The entries that add or remove members, or publish their client URLs.
+    about_members: Vec<Entry>,
+}
+
+impl Summary {
+    /// Reads the WAL in `dir`.
+    pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Summary, wal::Error> {
+        let log = Log::read(fs, dir)?;
+        Summary::of(log.position(log.first).unwrap_or_default(), log.entries(log.first))
+    }
+
+    pub(crate) fn of(
+        first: Position,
+        entries: impl Iterator<Item = Result<Entry, wal::Error>>,
+    ) -> Result<Summary, wal::Error> {
+        let mut summary = Summary { first, ..Summary::default() };
+        for entry in entries {
+            let entry = entry?;
+            summary.has_entries = true;
+            if is_write(&entry) {
+                summary.writes.push(Position { term: entry.term, index: entry.index });
+                continue;
+            }
+            let is_about_members = match Payload::decode(&entry) {
+                Ok(Payload::Request(request)) => request.cluster_member_attr_set.is_some(),
+                Ok(Payload::V2(request)) => request.path.starts_with(b"/0/"),
+                Ok(Payload::ConfChange(_)) => true,
+                Ok(Payload::Empty) | Err(_) => false,
+            };
+            summary.about_members.extend(is_about_members.then_some(entry));
+        }
+        Ok(summary)
+    }
+}
+
 /// The part of a member's history that the recovered cluster shares.
 enum Shared<'a> {
     /// The entries that this recovery of the member's cluster has kept.
@@ -75,7 +119,7 @@ enum Shared<'a> {
 }
 
 impl<'a> Shared<'a> {
-    fn of(own: &Standing, log: Option<&Log>, winner: &'a [Recovery]) -> Shared<'a> {
+    fn of(own: &Standing, log: Option<&Summary>, winner: &'a [Recovery]) -> Shared<'a> {
         if let Some(recovery) = winner.iter().find(|recovery| recovery.from == own.cluster) {
             return match recovery.had_published && never_saw_start(own, log, recovery.survivor) {
                 true => Shared::Nothing { start: 0, inherited: None },
@@ -95,44 +139,42 @@ impl<'a> Shared<'a> {
         }
     }
 
-    fn lost<'l>(&self, log: &'l Log) -> Vec<&'l Entry> {
-        let is_lost = |entry: &&Entry| match self {
-            Shared::Kept(recovery) => {
-                !recovery.keeps(Position { term: entry.term, index: entry.index })
-            }
+    fn lost(&self, log: &Summary) -> Vec<u64> {
+        let is_lost = |write: &&Position| match self {
+            Shared::Kept(recovery) => !recovery.keeps(**write),
             Shared::Nothing { .. } => true,
             Shared::Unknown => false,
         };
-        log.entries.iter().filter(is_lost).filter(|entry| is_write(entry)).collect()
+        log.writes.iter().filter(is_lost).map(|write| write.index).collect()
     }
 }
 
 /// Returns whether `survivor` is a member that has never started in the history of `own`. Members that lost
 /// their data and were started with their original flags form such a history under the old cluster ID.
-fn never_saw_start(own: &Standing, log: Option<&Log>, survivor: u64) -> bool {
+fn never_saw_start(own: &Standing, log: Option<&Summary>, survivor: u64) -> bool {
     let Some(log) = log.filter(|_| !own.client_urls.contains_key(&survivor)) else { return false };
     let known = own.members.iter().map(Member::from);
     let mut members = Membership::from_members(ClusterId(own.cluster), usize::MAX, known);
-    log.entries.iter().for_each(|entry| members.replay(entry, |_| true));
+    log.about_members.iter().for_each(|entry| members.replay(entry, |_| true));
     members.member(MemberId(survivor)).is_some_and(|member| member.client_urls.is_empty())
 }
 
 /// Compares a fenced member with the cluster that the recoveries `winner` led to. `log` is `None` if the
 /// member's WAL cannot be read, in which case only its backend is considered.
-pub fn assess(own: &Standing, log: Option<&Log>, winner: &[Recovery]) -> Loss {
-    if own.applied == 0 && log.is_some_and(|log| log.first == 0 && log.entries.is_empty()) {
+pub fn assess(own: &Standing, log: Option<&Summary>, winner: &[Recovery]) -> Loss {
+    if own.applied == 0 && log.is_some_and(|log| log.first.index == 0 && !log.has_entries) {
         return Loss::default();
     }
     let shared = Shared::of(own, log, winner);
     let lost = log.map(|log| shared.lost(log)).unwrap_or_default();
-    let committed = lost.iter().filter(|entry| entry.index <= own.commit).count();
+    let committed = lost.iter().filter(|index| **index <= own.commit).count();
     let (writes, unconfirmed) = (committed as u64, (lost.len() - committed) as u64);
     // Whatever precedes the entries that were read exists only in the backend.
-    let unread = log.map_or(own.applied, |log| log.first);
+    let unread = log.map_or(own.applied, |log| log.first.index);
     match shared {
         Shared::Kept(recovery) => {
             let is_complete = match log {
-                Some(log) => recovery.keeps(Position { term: log.first_term, index: unread }),
+                Some(log) => recovery.keeps(log.first),
                 None => unread <= recovery.point.index && own.revision <= recovery.revision,
             };
             let revisions = own.revision.saturating_sub(recovery.revision).max(0).unsigned_abs();
@@ -148,8 +190,9 @@ pub fn assess(own: &Standing, log: Option<&Log>, winner: &[Recovery]) -> Loss {
     }
 }
 
-/// Returns the entries of `log` that [`assess`] counts. Those up to `own.commit` are committed.
-pub fn lost_writes<'a>(own: &Standing, log: &'a Log, winner: &[Recovery]) -> Vec<&'a Entry> {
+/// Returns the ascending indexes of the entries that [`assess`] counts. Those up to `own.commit` are
+/// committed.
+pub fn lost_writes(own: &Standing, log: &Summary, winner: &[Recovery]) -> Vec<u64> {
     Shared::of(own, Some(log), winner).lost(log)
 }
 

@@ -7,27 +7,25 @@
 use std::{path::Path, sync::Arc};
 
 use api::{
-    ids::{ClusterId, MemberId, RaftIndex, Term},
+    ids::{MemberId, RaftIndex, Term},
     raftpb::{HardState, Snapshot},
     walpb,
 };
-use apply::{Context, OpenError, Shared, StateMachine};
-use backend::{Backend, Op, Window, schema};
-use member_core::store::Parts;
+use apply::{OpenError, Shared};
+use backend::{Backend, Op, schema};
 use membership::{Change, Member};
 use mutants::{Mutant, is_on};
 use vfs::Fs;
 use wal::Wal;
 
 use crate::{
+    log::Log,
     plan::Order,
     record::{self, Recovery},
     rejoin,
-    standing::{Log, Position},
+    standing::Position,
+    tail::{self, Until},
 };
-
-/// Changes are committed when so many bytes of them wait, which bounds the memory.
-const BATCH_BYTES: usize = 16 << 20;
 
 /// The reason why no cluster was created.
 #[derive(Debug, thiserror::Error)]
@@ -36,9 +34,9 @@ pub enum Error {
     #[error("the Raft log has advanced to entry {} since the plan was made, so the cluster has had \
          a leader in the meantime", .0.index)]
     Moved(Position),
-    /// An entry is not valid.
-    #[error("entry {0} cannot be applied: {1}")]
-    Entry(u64, String),
+    /// The rest of the old Raft log cannot be applied.
+    #[error(transparent)]
+    Tail(#[from] tail::Error),
     /// The backend cannot be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
@@ -70,22 +68,10 @@ pub fn refound(order: &Order, old: &Log, copy: Arc<dyn Backend>, new: NewLog) ->
     if old.last != order.last {
         return Err(Error::Moved(old.last));
     }
-    let config = apply::Config::new(MemberId(order.survivor.id), ClusterId(order.cluster));
-    let (mut machine, (applied, _)) = StateMachine::open(copy.clone(), config)?;
-    let (shared, window) = (machine.shared(), Window::new());
-    let parts = Parts { store: shared.store(), window: &window, backend: &*copy };
+    let mut machine = tail::open(copy.clone(), old)?;
+    let (shared, applied) = (machine.shared(), machine.applied());
     let end = if is_on(Mutant::RecoveryDropsTail) { old.commit } else { old.last.index };
-    for entry in old.entries.iter().filter(|entry| applied.0 < entry.index && entry.index <= end) {
-        machine.check(entry).map_err(|what| Error::Entry(entry.index, what))?;
-        // Clocks decide nothing that is stored; the new leader gives leases all of their time.
-        let context = Context { now_ms: 0, has_waiter: false, size_in_use: 0, unix_ns: 0 };
-        let ops = machine.apply(entry, context).ops;
-        window.append(ops, (RaftIndex(entry.index), Term(entry.term)), shared.store().revision());
-        if window.pending_bytes() >= BATCH_BYTES {
-            parts.flush()?;
-        }
-    }
-    parts.flush()?;
+    tail::apply(&mut machine, old, Until::Index(end), Some(&*copy))?;
 
     let at = (RaftIndex(old.last.index + 1), Term(old.term + 1));
     let mut recoveries = record::load(&*copy.read()?, order.cluster)?;
@@ -138,8 +124,8 @@ fn describe(
 ) -> Recovery {
     let members = shared.membership();
     let survivor = members.member(MemberId(order.survivor.id));
-    let ends = old.entries.chunk_by(|one, next| one.term == next.term).filter_map(<[_]>::last);
-    let ends = ends.filter(|end| end.index > committed);
+    let ends = (committed + 1..=old.last.index).filter_map(|index| old.position(index));
+    let ends = ends.filter(|at| old.position(at.index + 1).is_none_or(|next| next.term != at.term));
     Recovery {
         from: order.cluster,
         to: order.new_cluster,
@@ -148,7 +134,7 @@ fn describe(
         decided_ms: order.decided_ms,
         point: old.last,
         committed,
-        term_ends: ends.map(|end| Position { term: end.term, index: end.index }).collect(),
+        term_ends: ends.collect(),
         revision: shared.store().revision(),
         expected: rejoin::reserve(&members, &order.survivor, earlier),
         removed: 0,

@@ -5,18 +5,21 @@ use std::{collections::BTreeMap, fmt, path::Path, sync::Arc};
 use api::{
     etcdserverpb::AlarmType,
     ids::{ClusterId, MemberId},
-    raftpb::Entry,
     range::KeyRange,
 };
-use apply::{Context, OpenError, Shared, StateMachine};
+use apply::{OpenError, Shared, StateMachine};
 use backend::{Backend, scrub};
 use mvcc::RangeQuery;
 use serde::{Deserialize, Serialize};
 use vfs::Fs;
 use wal::Wal;
 
-use crate::record::{self, Recovery};
 pub use crate::types::{Peer, Position};
+use crate::{
+    log::Log,
+    record::{self, Recovery},
+    tail::{self, Until},
+};
 
 /// The path on the peer port at which a member responds with its [`Standing`].
 pub const PATH: &str = "/oxetcd/standing";
@@ -142,61 +145,34 @@ pub struct Standing {
     pub waiting_for: String,
 }
 
-/// The contents of a WAL, read without modifying it.
-pub struct Log {
-    /// The index of its newest snapshot.
-    pub first: u64,
-    pub(crate) first_term: u64,
-    /// The entries after that.
-    pub entries: Vec<Entry>,
-    /// Its end.
-    pub last: Position,
-    /// The highest term that its member has heard of.
-    pub term: u64,
-    pub(crate) commit: u64,
-}
-
-impl Log {
-    /// Reads what a start would read.
-    pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Log, wal::Error> {
-        let newest = Wal::newest_snapshots(fs, dir)?.into_iter().max_by_key(|at| at.index);
-        let at = newest.ok_or(wal::Error::SnapshotNotFound)?;
-        let wal::Recovered { entries, hard_state, .. } = Wal::read_only(fs, dir, &at)?;
-        let (term, index) = entries.last().map_or((at.term, at.index), |e| (e.term, e.index));
-        let (last, term) = (Position { term, index }, term.max(hard_state.term));
-        let commit = hard_state.commit;
-        Ok(Log { first: at.index, first_term: at.term, entries, last, term, commit })
-    }
-}
-
 impl Standing {
     /// Reads a stopped member's WAL. Fails on an I/O error, or if no segment names its owner.
-    /// Also returns the index that the backend must have reached, and the entries after it.
-    pub fn of_log(fs: &dyn Fs, dir: &Path) -> Result<(Standing, u64, Vec<Entry>), wal::Error> {
+    /// Also returns its Raft log, unless that is corrupt.
+    pub fn of_log<'a>(
+        fs: &'a dyn Fs,
+        dir: &Path,
+    ) -> Result<(Standing, Option<Log<'a>>), wal::Error> {
         let owner = Wal::owner(fs, dir)?;
         let own =
             Standing { cluster: owner.cluster_id, member: owner.node_id, ..Standing::default() };
         match Log::read(fs, dir) {
-            Ok(log) => Ok((
-                Standing { last: Some(log.last), commit: log.commit, ..own },
-                log.first,
-                log.entries,
-            )),
+            Ok(log) => {
+                Ok((Standing { last: Some(log.last), commit: log.commit, ..own }, Some(log)))
+            }
             Err(error @ wal::Error::Io { .. }) => Err(error),
             Err(error) => {
                 let fault = Some(Fault::Files(format!("its WAL is corrupt: {error}")));
-                Ok((Standing { fault, ..own }, 0, Vec::new()))
+                Ok((Standing { fault, ..own }, None))
             }
         }
     }
 
-    /// Reads every row of a stopped member's backend, whose WAL has `entries` after `first`. Fails for
-    /// errors other than corruption, such as a backend of a later release.
+    /// Reads every row of a stopped member's backend. Fails for errors other than corruption, such as a
+    /// backend of a later release.
     pub fn read_store(
         &mut self,
         backend: Arc<dyn Backend>,
-        first: u64,
-        entries: &[Entry],
+        log: Option<&Log>,
     ) -> Result<(), OpenError> {
         let config = apply::Config::new(MemberId(self.member), ClusterId(self.cluster));
         let mut machine = match StateMachine::open(backend.clone(), config) {
@@ -209,7 +185,7 @@ impl Standing {
             }
         };
         let applied = machine.applied().0;
-        if applied < first {
+        if log.is_some_and(|log| applied < log.first) {
             self.note(Fault::Files(format!(
                 "its backend is at index {applied}, which is before the start of its WAL"
             )));
@@ -236,25 +212,19 @@ impl Standing {
             _ => {}
         }
         // An entry cannot be applied if its result depends on a corrupt row.
-        if matches!(self.fault, None | Some(Fault::Alarm)) {
-            self.read_tail(&mut machine, entries);
+        if let Some(log) = log.filter(|_| matches!(self.fault, None | Some(Fault::Alarm))) {
+            self.read_tail(&mut machine, log);
         }
         Ok(())
     }
 
-    /// Applies, in memory only, the entries that a crash has kept from reaching the backend.
-    fn read_tail(&mut self, machine: &mut StateMachine, entries: &[Entry]) {
-        let (shared, applied) = (machine.shared(), self.applied);
-        for entry in entries.iter().filter(|entry| entry.index > applied) {
-            if machine.check(entry).is_err() {
-                break;
-            }
-            machine
-                .apply(entry, Context { now_ms: 0, has_waiter: false, size_in_use: 0, unix_ns: 0 });
-            if entry.index <= self.commit {
-                self.revision = shared.store().revision();
-            }
-        }
+    /// Applies, in memory only, the entries that a crash has kept from reaching the backend. An entry
+    /// that cannot be applied ends this early, and is reported by the recovery or the start that needs it.
+    fn read_tail(&mut self, machine: &mut StateMachine, log: &Log) {
+        let shared = machine.shared();
+        let _ = tail::apply(machine, log, Until::Committed, None);
+        self.revision = shared.store().revision();
+        let _ = tail::apply(machine, log, Until::Index(log.last.index), None);
         self.kubernetes |= has_kubernetes_keys(&shared);
     }
 

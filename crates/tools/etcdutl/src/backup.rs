@@ -29,7 +29,7 @@ use bbolt::{Db, Source};
 use go_flags::exit::Failure;
 use prost::Message;
 use vfs::os::OsFs;
-use wal::Wal;
+use wal::{Keep, Wal};
 
 use crate::{
     copy::{Copy, Edit},
@@ -37,6 +37,9 @@ use crate::{
     exit::io,
     open::{self, Database},
 };
+
+/// The memory of the entries that are written to the new WAL with one sync.
+const BATCH_BYTES: usize = 4 << 20;
 
 /// What to copy, and where to.
 #[derive(Clone, Debug)]
@@ -64,15 +67,23 @@ pub fn backup(config: &Backup, tell: &mut dyn FnMut(&str)) -> Result<(), Failure
 
     let snapshot = newest_snapshot(&source_snap)?;
     let at = snapshot.as_ref().map_or_else(walpb::Snapshot::default, record);
-    let log = Wal::read_only(&OsFs, &source_wal, &at).map_err(Failure::error)?;
-    let mut entries = log.entries;
-    entries.iter_mut().for_each(|entry| strip(entry, config.with_v3, tell));
+    let log = Wal::read_keeping(&OsFs, &source_wal, &at, Keep::NONE).map_err(|error| {
+        Failure::error(datadir::DataDir::new(&config.data_dir, None).without_wal(error))
+    })?;
+    // The commit index is written lazily, and the copy's first start would discard the acknowledged
+    // writes after it.
+    let state = HardState { commit: log.outline.last().0.0, ..log.hard_state };
+    let entries = log.outline.entries(&OsFs, &source_wal, RaftIndex(at.index)).map(|entry| {
+        let mut entry = entry?;
+        strip(&mut entry, config.with_v3, tell);
+        Ok(entry)
+    });
 
     if let Some(snapshot) = &snapshot {
         wal::snap::save(&OsFs, &snap, snapshot).map_err(Failure::error)?;
     }
-    copy_database(config, &snap, &log.hard_state)?;
-    write_log(&wal, &at, &log.hard_state, &entries)?;
+    copy_database(config, &snap, &state)?;
+    write_log(&wal, &at, &state, entries)?;
     let member = config.backup_dir.join("member");
     for dir in [&snap, &member, &config.backup_dir] {
         sync_dir(dir)?;
@@ -202,7 +213,8 @@ fn copy_database(config: &Backup, snap: &Path, state: &HardState) -> Result<(), 
     }
 }
 
-fn write_image(store: &LmdbBackend, path: &Path) -> Result<(), Failure> {
+/// Writes a backend as a new bbolt file, which is not synced.
+pub(crate) fn write_image(store: &dyn Backend, path: &Path) -> Result<(), Failure> {
     let view = store.read().map_err(Failure::error)?;
     let file = fs::File::create_new(path).map_err(|error| io("open", path, &error))?;
     let mut file = std::io::BufWriter::new(file);
@@ -237,7 +249,7 @@ fn write_log(
     dir: &Path,
     at: &walpb::Snapshot,
     state: &HardState,
-    entries: &[Entry],
+    entries: impl Iterator<Item = Result<Entry, wal::Error>>,
 ) -> Result<(), Failure> {
     let metadata = walpb::Metadata { node_id: random_id()?, cluster_id: random_id()? };
     let options = wal::Options { zero_fill: false, ..wal::Options::default() };
@@ -246,7 +258,17 @@ fn write_log(
     if at.index > 0 {
         log.save_snapshot(at).map_err(Failure::error)?;
     }
-    log.save(Some(state), entries).map_err(Failure::error)?;
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    for entry in entries {
+        let entry = entry?;
+        bytes += size_of::<Entry>() + entry.data.len();
+        batch.push(entry);
+        if bytes >= BATCH_BYTES {
+            log.save(None, &std::mem::take(&mut batch))?;
+            bytes = 0;
+        }
+    }
+    log.save(Some(state), &batch).map_err(Failure::error)?;
     log.close().map_err(Failure::error)
 }
 

@@ -19,7 +19,7 @@ use backend::{
 };
 use go_flags::exit::Failure;
 use vfs::{Fs, os::OsFs};
-use wal::Wal;
+use wal::{Keep, Wal};
 
 /// Faults that are told one by one.
 const TOLD_MAX: usize = 100;
@@ -29,6 +29,8 @@ const TOLD_MAX: usize = 100;
 struct Findings {
     text: String,
     faults: usize,
+    /// Whether the WAL is missing, corrupt or behind the backend.
+    is_wal_lost: bool,
 }
 
 impl Findings {
@@ -74,13 +76,17 @@ pub fn check(data_dir: &Path, wal_dir: Option<PathBuf>) -> Result<String, Failur
     } else {
         findings.fault(&format!("backend: {} is missing", store_dir.display()));
     }
-    let Findings { mut text, faults } = findings;
+    let Findings { mut text, faults, is_wal_lost } = findings;
     if faults == 0 {
         let _ = writeln!(text, "no fault found");
         return Ok(text);
     }
     print!("{text}");
-    Err(Failure::error(format!("{faults} faults found")))
+    let mut summary = format!("{faults} faults found");
+    if is_wal_lost {
+        summary = datadir::DataDir::new(data_dir, None).without_wal(summary);
+    }
+    Err(Failure::error(summary))
 }
 
 /// Whether the store has no page that leads astray.
@@ -101,18 +107,18 @@ fn log(wal_dir: &Path, findings: &mut Findings) -> Option<LogEnds> {
     let read = || {
         let records = Wal::valid_snapshots(&OsFs, wal_dir)?;
         let at = records.into_iter().max_by_key(|record| record.index).unwrap_or_default();
-        let log = Wal::read_only(&OsFs, wal_dir, &at)?;
+        let log = Wal::read_keeping(&OsFs, wal_dir, &at, Keep::NONE)?;
         Ok::<_, wal::Error>((at, log))
     };
     match read() {
         Ok((at, log)) => {
-            let last = log.entries.last().map_or(at.index, |entry| entry.index);
+            let (RaftIndex(last), _) = log.outline.last();
             let state = log.hard_state;
             findings.say(&format!(
                 "WAL: snapshot at index {}, followed by {} entries up to index {last}; term \
                  {}, vote {:x}, commit {}",
                 at.index,
-                log.entries.len(),
+                log.outline.count(),
                 state.term,
                 state.vote,
                 state.commit
@@ -121,6 +127,7 @@ fn log(wal_dir: &Path, findings: &mut Findings) -> Option<LogEnds> {
         }
         Err(error) => {
             findings.fault(&format!("WAL: {error}"));
+            findings.is_wal_lost = true;
             None
         }
     }
@@ -177,6 +184,7 @@ fn store_of(
     let Some(LogEnds { first, last }) = ends else { return Ok(()) };
     if index > *last {
         findings.fault(&format!("the backend is at index {index}, but the WAL ends at {last}"));
+        findings.is_wal_lost = true;
     }
     if index < *first {
         findings

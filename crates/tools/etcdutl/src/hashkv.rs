@@ -2,12 +2,12 @@
 
 use std::{path::Path, sync::Arc};
 
-use backend::{
-    Backend,
-    engine::{DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME, Share},
-};
+use backend::engine::{DATA_NAME, LmdbBackend, LmdbOptions, Share};
+use datadir::DataDir;
 use go_flags::exit::Failure;
 use mvcc::{HashKv, ReadError, Store};
+use repair::{log::Log, tail};
+use vfs::os::OsFs;
 
 use crate::{
     file_store::FileStore,
@@ -15,38 +15,50 @@ use crate::{
     print::Column,
 };
 
-/// Hashes up to a revision, 0 for the newest. `path` is a bbolt file, or the directory of a store of
-/// oxetcd. Neither is changed.
+/// Hashes up to a revision, 0 for the newest. `path` is a bbolt file, or the directory of an oxetcd backend.
+/// Neither is changed. A backend in a data dir is hashed together with the committed tail of its WAL.
 pub(crate) fn hash(path: &Path, revision: i64, timeout: Timeout) -> Result<HashKv, Failure> {
     open::exists(path)?;
-    // Opened as a store, any other folder would become one.
-    let backend: Arc<dyn Backend> = if path.join(DATA_NAME).is_file() {
-        let backend = LmdbBackend::open(path, LmdbOptions::default()).map_err(Failure::error)?;
-        warn_of_wal(path, &backend);
-        Arc::new(backend)
-    } else {
+    // Opened as a backend, any other directory would become one.
+    if !path.join(DATA_NAME).is_file() {
         let db = open::open_db(path, Share::Nobody, timeout)?;
-        Arc::new(FileStore::new(db).map_err(Failure::error)?)
+        return hash_of(&Store::open(Arc::new(FileStore::new(db)?))?.store, revision);
+    }
+    let backend = Arc::new(LmdbBackend::open(path, LmdbOptions::default())?);
+    let Some(root) = open::data_dir_of(path) else {
+        eprintln!("Warning: this backend is not in a data directory, so no WAL entries are added.");
+        return hash_of(&Store::open(backend)?.store, revision);
     };
-    let opened = Store::open(backend).map_err(Failure::error)?;
-    opened.store.hash_kv(revision).map_err(|error| match error {
+    let dir = DataDir::locate(&root, None).unwrap_or_else(|_| DataDir::new(&root, None));
+    let log = Log::read(&OsFs, dir.wal()).map_err(tail::Error::from);
+    match log.and_then(|log| tail::load(backend.clone(), &log)) {
+        Ok((state, tail)) => {
+            if let Some(warning) = tail.warning().filter(|_| revision == 0) {
+                eprintln!("Warning: {warning}");
+            }
+            hash_of(state.store(), revision)
+        }
+        Err(error @ (tail::Error::Open(_) | tail::Error::Backend(_))) => Err(error.into()),
+        Err(error) => {
+            let store = Store::open(backend)?.store;
+            let newest = store.revision();
+            if (1..=newest).contains(&revision) {
+                return hash_of(&store, revision);
+            }
+            Err(Failure::error(dir.without_wal(format_args!(
+                "{error}; the backend may lack the newest writes: to hash what it has, add \
+                 --rev {newest}"
+            ))))
+        }
+    }
+}
+
+fn hash_of(store: &Store, revision: i64) -> Result<HashKv, Failure> {
+    store.hash_kv(revision).map_err(|error| match error {
         ReadError::Compacted => Failure::error("mvcc: required revision has been compacted"),
         ReadError::Future => Failure::error("mvcc: required revision is a future revision"),
         ReadError::Storage(error) => Failure::error(error),
     })
-}
-
-/// Warns if the backend at `path` is in a data directory whose WAL is ahead of it.
-fn warn_of_wal(path: &Path, backend: &dyn Backend) {
-    let tail = || {
-        let path = std::path::absolute(path).ok()?;
-        let dir = datadir::DataDir::locate(path.ancestors().nth(3)?, None).ok()?;
-        let view = backend.read().ok().filter(|_| dir.snap().join(STORE_NAME) == path)?;
-        open::entries_only_in_wal(&dir, &*view)
-    };
-    if let Some(tail) = tail() {
-        eprintln!("Warning: {tail}. To include them, start the member and stop it with SIGTERM.");
-    }
 }
 
 /// What is shown of a hash.

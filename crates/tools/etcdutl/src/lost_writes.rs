@@ -19,8 +19,9 @@ use datadir::{DataDir, Superseded};
 use prost::Message;
 use repair::{
     fence::{are_twins, yields_to},
-    loss::{self, Loss},
-    standing::{Fault, Log, Standing},
+    log::Log,
+    loss::{self, Loss, Summary},
+    standing::{Fault, Standing},
 };
 use serde_json::{Value, json};
 use vfs::os::OsFs;
@@ -37,7 +38,7 @@ const SHOWN_BYTES_MAX: usize = 60;
 
 /// Returns what would be lost with the data of a fenced member.
 pub(crate) fn assess(dir: &DataDir, own: &Standing, fence: &Superseded) -> Loss {
-    loss::assess(own, Log::read(&OsFs, dir.wal()).ok().as_ref(), &fence.recoveries)
+    loss::assess(own, Summary::read(&OsFs, dir.wal()).ok().as_ref(), &fence.recoveries)
 }
 
 /// Returns whether `other` belongs to a cluster that was recovered from the one of `own`, or alongside it.
@@ -87,7 +88,7 @@ pub(crate) fn list(
         "this member is not known to have been replaced by a recovery: its data directory is not \
          marked as superseded, and no member of a recovered cluster responded",
     )?;
-    let log = Log::read(&OsFs, dir.wal()).ok();
+    let log = Summary::read(&OsFs, dir.wal()).ok();
     let loss = loss::assess(&own, log.as_ref(), &fence.recoveries);
 
     let mut writes = Vec::new();
@@ -95,13 +96,16 @@ pub(crate) fn list(
     if let Some(after) = shared_revision(&own, &fence).filter(|_| loss.is_partial && is_readable) {
         history(dir, after, &mut writes)?;
     }
-    for entry in log.iter().flat_map(|log| loss::lost_writes(&own, log, &fence.recoveries)) {
-        let (index, is_committed) = (entry.index, entry.index <= own.commit);
-        writes.extend(decode(entry).into_iter().map(|write| Write {
-            index,
-            is_committed,
-            ..write
-        }));
+    let lost = log.map_or(Vec::new(), |log| loss::lost_writes(&own, &log, &fence.recoveries));
+    if let Some(first) = lost.first() {
+        for entry in Log::read(&OsFs, dir.wal())?.entries(first - 1) {
+            let entry = entry?;
+            let (index, is_committed) = (entry.index, entry.index <= own.commit);
+            if lost.binary_search(&index).is_ok() {
+                let decoded = decode(&entry).into_iter();
+                writes.extend(decoded.map(|write| Write { index, is_committed, ..write }));
+            }
+        }
     }
     if as_json {
         let writes: Vec<Value> = writes.iter().map(Write::json).collect();

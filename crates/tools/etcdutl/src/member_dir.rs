@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, anyhow, ensure};
 use api::walpb::Metadata;
 use datadir::{Acting, DataDir, Held};
 use repair::standing::Standing;
@@ -59,12 +59,12 @@ impl MemberDir<'_> {
 
     /// Returns the cluster and member IDs in the WAL.
     pub(crate) fn ids(&self) -> Result<Metadata> {
-        Wal::owner(&OsFs, self.dir.wal()).with_context(|| {
-            format!(
+        Wal::owner(&OsFs, self.dir.wal()).map_err(|error| {
+            anyhow!(self.dir.without_wal(format_args!(
                 "{} does not contain a valid WAL (if the member has a separate WAL directory, \
-                 specify it with --wal-dir)",
+                 specify it with --wal-dir): {error}",
                 self.dir.wal().display()
-            )
+            )))
         })
     }
 }

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use api::{etcdserverpb::InternalRaftRequest, raftpb::EntryType, walpb};
+use api::{etcdserverpb::InternalRaftRequest, ids::RaftIndex, raftpb::EntryType, walpb};
 use backend::{
     Backend, Bucket, Op,
     engine::{LmdbBackend, LmdbOptions, Share},
@@ -16,7 +16,7 @@ use membership::Version;
 use prost::Message;
 use serde_json::Value;
 use vfs::os::OsFs;
-use wal::Wal;
+use wal::{Keep, Wal};
 
 use crate::{
     console,
@@ -204,20 +204,21 @@ fn steps(
 /// The lowest version that can apply the entries behind the last snapshot of the log, if any needs
 /// more than 3.5.
 fn needed_by_log(data_dir: &Path) -> Result<Option<Version>, Failure> {
+    let member = datadir::DataDir::locate(data_dir, None).map_err(crate::exit::chain)?;
     let failed = |what: &str, error: &dyn std::fmt::Display| {
         let fields = [("error", Value::from(error.to_string()))];
         console::error(PLACE, "Failed to finalize config", &fields);
-        Failure::error(format!("{what}: {error}"))
+        Failure::error(member.without_wal(format_args!("{what}: {error}")))
     };
-    let member = datadir::DataDir::locate(data_dir, None).map_err(crate::exit::chain)?;
-    let dir = member.wal().to_owned();
-    let snapshots = Wal::valid_snapshots(&OsFs, &dir)
+    let dir = member.wal();
+    let snapshots = Wal::valid_snapshots(&OsFs, dir)
         .map_err(|error| failed("failed to get the lastest snapshot", &error))?;
     let at = snapshots.last().cloned().unwrap_or_else(walpb::Snapshot::default);
-    let log =
-        Wal::read_only(&OsFs, &dir, &at).map_err(|error| failed("failed to open wal", &error))?;
+    let log = Wal::read_keeping(&OsFs, dir, &at, Keep::NONE)
+        .map_err(|error| failed("failed to open wal", &error))?;
     let mut needed = None;
-    for entry in log.entries {
+    for entry in log.outline.entries(&OsFs, dir, RaftIndex(at.index)) {
+        let entry = entry.map_err(|error| failed("failed to read wal", &error))?;
         if entry.r#type != EntryType::EntryNormal as i32 {
             continue;
         }

@@ -62,34 +62,40 @@ pub(crate) fn exists(path: &Path) -> Result<(), Failure> {
     fs::metadata(path).map(drop).map_err(|error| with_advice(path, io("stat", path, &error)))
 }
 
-/// Adds the next step if `path` is an oxetcd backend, or the place where etcd would have its database.
-fn with_advice(path: &Path, failure: Failure) -> Failure {
+/// Returns the data dir that has `path` as its oxetcd backend, as that backend's file, or as etcd's database.
+pub(crate) fn data_dir_of(path: &Path) -> Option<PathBuf> {
     let places = [DB_NAME, STORE_NAME, &format!("{STORE_NAME}/{DATA_NAME}")]
         .map(|name| Path::new("member/snap").join(name));
-    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let place = places.iter().find(|place| path.ends_with(place));
-    let root = place.and_then(|place| path.ancestors().nth(place.components().count()));
-    let dir = root
-        .map(|root| DataDir::new(root, None))
-        .filter(|dir| dir.snap().join(STORE_NAME).is_dir());
-    let Some(dir) = dir else { return failure };
+    let paths = [std::path::absolute(path).ok(), path.canonicalize().ok()];
+    paths.into_iter().flatten().find_map(|path| {
+        let place = places.iter().find(|place| path.ends_with(place))?;
+        Some(path.ancestors().nth(place.components().count())?.to_owned())
+    })
+}
+
+/// Adds the next step if `path` is an oxetcd backend, or the place where etcd would have its database.
+fn with_advice(path: &Path, failure: Failure) -> Failure {
+    let dir = data_dir_of(path).map(|root| DataDir::new(&root, None));
+    let dir = dir.filter(|dir| dir.snap().join(STORE_NAME).is_dir());
+    let Some((restore, dir)) = dir.and_then(|dir| Some((dir.restore_command()?, dir))) else {
+        return failure;
+    };
     Failure::error(format!(
         "{failure}; this member's data is in oxetcd's own format: to start a new cluster from \
-         it, run `{}`; or, to create {}, stop the member and run `{}`",
+         it, run `{}` or, even without a WAL, `{restore}`; or, to create {}, stop the member and \
+         run `{}`",
         dir.command("recover"),
         dir.snap().join(DB_NAME).display(),
         dir.command("export")
     ))
 }
 
-/// Describes the committed entries that are in a member's WAL but not in its backend, if there are any.
-pub(crate) fn entries_only_in_wal(dir: &DataDir, view: &dyn backend::ReadTx) -> Option<String> {
-    let applied = backend::schema::read_consistent(view).ok()?.unwrap_or_default().0;
-    let (own, ..) = repair::standing::Standing::of_log(&vfs::os::OsFs, dir.wal()).ok()?;
-    let count = own.commit.checked_sub(applied.0).filter(|count| *count > 0)?;
-    Some(format!(
-        "the last {count} committed Raft entries are only in the WAL, as is usual after a crash"
-    ))
+/// Returns whether `path` is the file of an oxetcd backend.
+pub(crate) fn is_backend(path: &Path) -> bool {
+    let mut magic = [0; 4];
+    path.is_file()
+        && DbFile::open(path).is_ok_and(|file| file.read_at(LMDB_MAGIC.0, &mut magic).is_ok())
+        && u32::from_ne_bytes(magic) == LMDB_MAGIC.1
 }
 
 /// Opens a file that should be a database, without a look at the database.
@@ -122,8 +128,7 @@ fn plain_file(path: &Path) -> Result<DbFile, Failure> {
     {
         return Err(Failure::error(format!("{name} is {what}")));
     }
-    let mut magic = [0; 4];
-    if file.read_at(LMDB_MAGIC.0, &mut magic).is_ok() && u32::from_ne_bytes(magic) == LMDB_MAGIC.1 {
+    if is_backend(path) {
         return Err(Failure::error(format!("{name} is an oxetcd backend, not a snapshot")));
     }
     Ok(file)

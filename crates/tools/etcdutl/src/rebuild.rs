@@ -33,7 +33,7 @@ use api::{
 use backend::engine::STORE_NAME;
 use datadir::{DataDir, Repair, Superseded};
 use vfs::os::OsFs;
-use wal::Wal;
+use wal::{Keep, Wal};
 
 use self::{
     fetch::{Dialer, Refused},
@@ -74,15 +74,18 @@ pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
     dir.preflight(Repair::Rebuild { snapshot_bytes: 0 })?;
 
     let corrupt = |error: wal::Error| match error {
-        wal::Error::Io { .. } => anyhow!("cannot open the WAL: {error}"),
-        error => anyhow!("cannot use the WAL: {error}; {replace}"),
+        wal::Error::Io { .. } => {
+            anyhow!(dir.without_wal(format_args!("cannot open the WAL: {error}")))
+        }
+        error => anyhow!(dir.without_wal(format_args!("cannot use the WAL: {error}; {replace}"))),
     };
     let records = Wal::valid_snapshots(&OsFs, dir.wal()).map_err(corrupt)?;
     let start = records.into_iter().max_by_key(|record| record.index);
-    let start = start.with_context(|| format!("the WAL has no snapshot record: {replace}"))?;
+    let start = start.ok_or(wal::Error::SnapshotNotFound).map_err(corrupt)?;
     let options = wal::Options { zero_fill: false, ..wal::Options::default() };
     // The open WAL keeps the member from starting until the end.
-    let (mut wal, log) = Wal::open(Arc::new(OsFs), dir.wal(), &start, options).map_err(corrupt)?;
+    let opened = Wal::open_keeping(Arc::new(OsFs), dir.wal(), &start, options, Keep::NONE);
+    let (mut wal, log) = opened.map_err(corrupt)?;
 
     let path = snap.join("tmp-rebuild");
     let received = dialer.with_first(id, |source| {

@@ -168,6 +168,15 @@ fn explain(found: &Found, why: Refusal) -> anyhow::Error {
             dir.root().display(),
             dir.command("recover")
         ),
+        (None, why @ (Refusal::NoSurvivor | Refusal::Unfit(_))) => {
+            let without_wal = found.standings.iter().filter(|one| one.last.is_none());
+            let dirs =
+                without_wal.filter_map(|one| Some((one.applied, found.dirs.get(&one.member)?)));
+            match dirs.max_by_key(|(applied, _)| *applied) {
+                Some((_, dir)) => anyhow!(dir.without_wal(why)),
+                None => why.into(),
+            }
+        }
         (None, why) => why.into(),
     }
 }

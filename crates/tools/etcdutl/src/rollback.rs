@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 use api::ids::ClusterId;
 use backend::{
     Backend, ReadTx,
-    engine::{self, DB_NAME, LmdbBackend, LmdbOptions, Share},
+    engine::{self, DB_NAME, LmdbBackend, LmdbOptions, STORE_NAME, Share},
     image::Image,
 };
 use datadir::{DataDir, Repair, Superseded};
@@ -15,6 +15,7 @@ use go_flags::{
     flag::{Flag, Flags, Kind},
 };
 use membership::Membership;
+use repair::tail;
 use vfs::os::OsFs;
 
 use crate::{
@@ -66,9 +67,8 @@ pub(crate) fn run(flags: &Flags, timeout: Timeout) -> Result<String, Failure> {
     let database = open::find(root)?;
     if !wal::Wal::exists(&OsFs, dir.wal())? {
         let wal = wal.unwrap_or(dir.wal()).display();
-        return Err(Failure::error(format!(
-            "no WAL found in {wal}: specify its location with --wal-dir"
-        )));
+        let refusal = format!("no WAL found in {wal}: specify its location with --wal-dir");
+        return Err(Failure::error(dir.without_wal(refusal)));
     }
     let _explained = engine::explain_signals(root);
     match database {
@@ -82,7 +82,7 @@ fn from_backend(dir: &DataDir, path: &Path, target: Target) -> Result<String, Fa
         backend::Error::Locked(_) => Failure::error(format!("{error}: stop the member first")),
         error => error.into(),
     })?;
-    let output = write(dir, &backend, target)?;
+    let output = write(dir, Arc::new(backend), target)?;
     Ok(format!(
         "{output}The oxetcd backend was moved to {}. Delete it once etcd is serving requests.\n",
         dir.snap().join(EXPORTED_NAME).display()
@@ -102,7 +102,7 @@ fn from_file(
     let version = Membership::load(&*backend.read()?, ClusterId(0), 0)?.cluster_version();
     let version = version.unwrap_or(export::OLDEST);
     if target.release.is_some_and(|release| release < version) {
-        return write(dir, &backend, target);
+        return write(dir, Arc::new(backend), target);
     }
     Ok(format!(
         "Nothing to do: the data directory is already in the format of etcd {}.\n",
@@ -110,37 +110,55 @@ fn from_file(
     ))
 }
 
-fn write(dir: &DataDir, backend: &dyn Backend, target: Target) -> Result<String, Failure> {
+fn write(dir: &DataDir, backend: Arc<dyn Backend>, target: Target) -> Result<String, Failure> {
     let view = backend.read()?;
     let mut step = Some(Step::begin("Verifying the backend"));
     let database_bytes = Image::plan(&*view)?.bytes();
     dir.preflight(Repair::Export { database_bytes }).map_err(chain)?;
-    let mut warning = fencing_warning(dir, &*view)?;
-    if let Some(tail) = open::entries_only_in_wal(dir, &*view) {
-        warning += &format!(
-            "Warning: {tail}. etcd applies them when it starts on this data directory, but a copy \
-             of the database file lacks them. Before you use that file as a snapshot, start \
-             oxetcd here, stop it with SIGTERM, and export again.\n"
-        );
-    }
+    let owner = wal::Wal::owner(&OsFs, dir.wal());
+    let owner = owner.map_err(|error| explain(dir, error.into()))?;
+    let mut warning = fencing_warning(owner.cluster_id, &*view)?;
+    drop(view);
     let (files, mut progress) =
         (Files::new(Arc::new(OsFs), dir.snap(), dir.wal().to_owned()), None);
-    let done = export::export(&files, &*view, target, &mut |bytes, total| {
+    let done = export::export(&files, &backend, target, &mut |bytes, total| {
         step = None;
         progress.get_or_insert_with(|| Progress::new("writing the database", total)).add(bytes);
-    })?;
+    });
+    let done = done.map_err(|error| explain(dir, error))?;
+    if let Some(uncertain) = done.tail.warning() {
+        warning += &format!(
+            "Warning: {uncertain} They stay in the WAL, and etcd applies them once the cluster \
+             confirms them, but a copy of the database file lacks them.\n"
+        );
+    }
     Ok(format!(
         "Exported for etcd {}: {}, {} bytes, up to Raft index {}.\n{warning}",
         short(done.release),
         dir.snap().join(DB_NAME).display(),
         done.bytes,
-        done.index
+        done.tail.applied
     ))
 }
 
+/// Adds the next step to a refusal.
+fn explain(dir: &DataDir, error: export::Error) -> Failure {
+    match error {
+        export::Error::Log(wal::Error::Locked(_)) => error.into(),
+        export::Error::Log(_) | export::Error::Tail(tail::Error::WalBehind(_)) => {
+            Failure::error(dir.without_wal(error))
+        }
+        // etcd's database cannot be changed in place.
+        export::Error::Tail(_) if !dir.snap().join(STORE_NAME).exists() => Failure::error(format!(
+            "the database lacks committed entries of the WAL ({error}): start the member, stop it \
+             gracefully once it is healthy, and export again"
+        )),
+        error => error.into(),
+    }
+}
+
 /// Warns if members of the cluster that this one was recovered from may still return.
-fn fencing_warning(dir: &DataDir, view: &dyn ReadTx) -> Result<String, Failure> {
-    let cluster = wal::Wal::owner(&OsFs, dir.wal())?.cluster_id;
+fn fencing_warning(cluster: u64, view: &dyn ReadTx) -> Result<String, Failure> {
     let members = Membership::load(view, ClusterId(cluster), 0)?;
     let recoveries = repair::record::load(view, cluster)?;
     // An old data dir is known to be gone only if a member has started at its address.

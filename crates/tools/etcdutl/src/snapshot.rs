@@ -1,5 +1,6 @@
 //! Snapshots of a member: what is in one, and a data dir made from one.
 
+mod from_backend;
 mod hash;
 pub(crate) use hash::verified;
 mod restore;

@@ -12,11 +12,11 @@ use super::{at, cluster, peer, waits};
 use crate::{
     fence::{Claim, are_twins, claim, yields_to},
     healing::{self, Answer, Step},
-    loss::{Loss, assess},
+    loss::{Loss, Summary, assess},
     plan::{Wishes, plan},
     record::Recovery,
     rejoin::{self, EmptyStart, empty_start},
-    standing::{Activity, Log, Position, Standing, State},
+    standing::{Activity, Position, Standing, State},
 };
 
 /// Returns a member of the cluster that results from these recoveries of cluster 9: (new ID, time).
@@ -77,14 +77,14 @@ fn of_two_survivors_with_an_order_only_one_proceeds() {
 }
 
 /// Returns a Raft log that begins after `first`, with one entry for each (term, is a write).
-fn log(first: u64, entries: &[(u64, bool)]) -> Log {
+fn log(first: u64, entries: &[(u64, bool)]) -> Summary {
     let put = InternalRaftRequest { put: Some(PutRequest::default()), ..Default::default() };
     let entry = |(index, &(term, is_write))| {
         let data = if is_write { put.encode_to_vec() } else { Vec::new() };
         Entry { index, term, data: data.into(), ..Entry::default() }
     };
-    let entries = (first + 1..).zip(entries).map(entry).collect();
-    Log { first, first_term: 1, entries, last: Position::default(), term: 0, commit: 0 }
+    let entries = (first + 1..).zip(entries).map(entry).map(Ok);
+    Summary::of(Position { term: 1, index: first }, entries).unwrap()
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn writes_beyond_or_beside_the_recovery_point_are_counted() {
         revision: 5,
         ..Recovery::default()
     };
-    let lost = |log: Option<Log>, commit, winner: &[Recovery]| {
+    let lost = |log: Option<Summary>, commit, winner: &[Recovery]| {
         let own = Standing { commit, applied: commit, revision: commit as i64 + 1, ..at(2, 0, 0) };
         let Loss { writes, unconfirmed, is_partial } = assess(&own, log.as_ref(), winner);
         (writes, unconfirmed, is_partial)

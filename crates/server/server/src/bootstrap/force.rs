@@ -1,5 +1,5 @@
-//! `--force-new-cluster`: the member continues alone with the data it has. Uncommitted entries are
-//! discarded, and all other members are removed by entries that are committed immediately.
+//! `--force-new-cluster`: the member continues alone with the data it has. Entries that are not known to
+//! be committed are discarded, and all other members are removed by entries that are committed immediately.
 
 use anyhow::{Context, Result, ensure};
 use api::{
@@ -37,7 +37,14 @@ pub(super) fn make_alone(
     entries: &mut Vec<Entry>,
     wal: &mut Wal,
 ) -> Result<()> {
-    let commit = hard_state.commit;
+    let (mut commit, mut members) = (hard_state.commit, members.clone());
+    for entry in entries.iter().filter(|entry| entry.index > applied.0) {
+        if !repair::tail::is_committed(entry.index, commit, &members, own) {
+            break;
+        }
+        members.replay(entry, |_| false);
+        commit = commit.max(entry.index);
+    }
     let uncommitted = entries.iter().filter(|entry| entry.index > commit).count();
     if uncommitted > 0 {
         tracing::info!(
@@ -47,10 +54,6 @@ pub(super) fn make_alone(
         );
     }
     entries.retain(|entry| entry.index <= commit);
-    let mut members = members.clone();
-    for entry in entries.iter().filter(|entry| entry.index > applied.0) {
-        members.replay(entry, |_| false);
-    }
     let changes = changes(own, &members)?;
     let added: Vec<Entry> = (commit + 1..)
         .zip(changes)

@@ -35,8 +35,19 @@ use member_runtime::peers;
 
 use crate::settings::Settings;
 
-const NO_WAL: &str = "the backend has data, but the WAL is missing: check --wal-dir, or restore \
-                      the member from a snapshot";
+/// A WAL that lacks entries which the backend has applied.
+#[derive(Debug, thiserror::Error)]
+enum LostWal {
+    #[error("the backend has data, but the WAL is missing: check --wal-dir")]
+    Missing,
+    #[error(
+        "the backend has applied entry {applied}, but the WAL ends at entry {last}: check \
+         --wal-dir, or run `etcdutl check`"
+    )]
+    EndsEarly { applied: u64, last: u64 },
+}
+
+const NO_WAL: LostWal = LostWal::Missing;
 
 /// The size with which the first WAL segment is created.
 const NEW_WAL_BYTES: u64 = 4 << 10;
@@ -61,14 +72,28 @@ pub(crate) fn prepare(settings: &Settings) -> Result<Option<Takeover>> {
     }
     peers::remove_temporary(&*settings.fs, &snap_dir)
         .context("failed to remove temporary files")?;
-    takeover::run(settings, &snap_dir, store_options(settings)).with_context(|| {
+    let takeover = takeover::run(settings, &snap_dir, store_options(settings)).with_context(|| {
         let db = snap_dir.join(engine::DB_NAME);
         format!("failed to take over the etcd database {}, which is unchanged", db.display())
-    })
+    });
+    takeover.map_err(|error| with_last_resort(settings, error))
+}
+
+/// Names the command that needs no WAL, if a missing or corrupt WAL has caused `error`.
+fn with_last_resort(settings: &Settings, error: anyhow::Error) -> anyhow::Error {
+    let is_of_wal = error.chain().any(|cause| {
+        cause.is::<LostWal>() || !matches!(cause.downcast_ref(), None | Some(wal::Error::Locked(_)))
+    });
+    let dir = datadir::DataDir::new(&settings.data_dir, None);
+    if is_of_wal { anyhow!(dir.without_wal(format_args!("{error:#}"))) } else { error }
 }
 
 /// Opens or creates the backend and the WAL of a prepared data dir. `client` queries other members.
 pub(crate) async fn open(settings: &Settings, client: &PeerClient) -> Result<Parts> {
+    open_or_create(settings, client).await.map_err(|error| with_last_resort(settings, error))
+}
+
+async fn open_or_create(settings: &Settings, client: &PeerClient) -> Result<Parts> {
     let backend = open_store(&settings.data_dir.join("member/snap"), settings)?;
     let fs = settings.fs.clone();
     if Wal::exists(&*fs, &settings.wal_dir).context("failed to look for the WAL")? {

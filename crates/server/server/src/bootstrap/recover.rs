@@ -75,12 +75,7 @@ pub(super) fn recover(
     let snapshot = snapshot_at(&**fs, &snap_dir, &at);
     seed_v2(settings, &*backend, snapshot.as_ref(), &mut machine, &log.outline)?;
     let last = entries.last().map_or(log.start.0.0, |entry| entry.index);
-    ensure!(
-        applied.0 <= last,
-        "the backend has applied entry {}, but the WAL ends at entry {last}: check --wal-dir, or run \
-         `etcdutl check`",
-        applied.0
-    );
+    ensure!(applied.0 <= last, super::LostWal::EndsEarly { applied: applied.0, last });
     // Entries that the store has applied were committed, even if the log lost the record of that.
     hard_state.commit = hard_state.commit.max(applied.0);
     hard_state.term = hard_state.term.max(applied_term.0);

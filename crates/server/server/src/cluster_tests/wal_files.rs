@@ -62,6 +62,21 @@ async fn a_forced_member_keeps_exactly_the_committed_and_the_applied_entries() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_forced_sole_voter_keeps_the_write_after_its_commit_index() {
+    let mut rig = Rig::started(1).await;
+    rig.stop(1).await;
+    let (mut wal, log) = open_wal(&rig);
+    let (term, last) = (log.hard_state.term, log.entries.last().unwrap().index);
+    wal.save(None, &[put_entry(term, last + 1, "acknowledged")]).unwrap();
+    wal.close().unwrap();
+    rig.config.set("force-new-cluster", true).unwrap();
+    rig.start(1).await;
+    rig.wait_ready().await;
+    rig.put(1, "later", "1").await;
+    assert!(rig.value(1, "acknowledged").is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn entries_continue_in_a_segment_that_was_prepared_in_the_background() {
     let mut rig = Rig::started(1).await;
     let dir = rig.settings(1).wal_dir.clone();

@@ -40,12 +40,11 @@ pub(crate) fn export_if_due(handle: &Handle, files: &Files, seen: Option<Version
         "exporting the data dir for etcd; if this is interrupted, run etcdutl export"
     );
     let target = Target { release: Some(release), all_stopped: false };
-    let view = handle.store().backend().read().map_err(export::Error::from);
-    match view.and_then(|view| export::export(files, &*view, target, &mut |_, _| {})) {
+    match export::export(files, handle.store().backend(), target, &mut |_, _| {}) {
         Ok(done) => tracing::info!(
             "target-version" = %release,
             bytes = done.bytes,
-            "consistent-index" = done.index.0,
+            "consistent-index" = done.tail.applied,
             "former-store" = export::EXPORTED_NAME,
             "exported the data dir for etcd"
         ),

@@ -10,8 +10,8 @@ use membership::Member;
 use repair::{
     fence,
     healing::Request,
-    loss,
-    standing::{Activity, Fault, Log, Standing},
+    loss::{self, Summary},
+    standing::{Activity, Fault, Standing},
 };
 use tls::Acceptor;
 use tokio::time::sleep;
@@ -104,7 +104,7 @@ impl Starter<'_> {
             let held = local.dir.hold()?;
             let own = held.examine()?.context("another process has locked the backend")?;
             let mark = local.dir.read::<Superseded>()?;
-            let log = mark.as_ref().and_then(|_| Log::read(&*fs, local.dir.wal()).ok());
+            let log = mark.as_ref().and_then(|_| Summary::read(&*fs, local.dir.wal()).ok());
             anyhow::Ok((own, mark, log, Version::of(&local.dir)))
         };
         match executor::blocking(examine).await? {
@@ -155,7 +155,11 @@ impl Starter<'_> {
                     )));
                 }
                 Outcome::Wait(_) if applicant.others.is_empty() => {
-                    bail!("the member cannot start, and has no peer that could replace it: {fault}")
+                    let refusal = format!(
+                        "the member cannot start, and has no peer that could replace it: {fault}"
+                    );
+                    ensure!(own.last.is_some(), self.local.dir.without_wal(refusal));
+                    bail!(refusal)
                 }
                 Outcome::Wait(why) => self.standby.wait_for(&why),
                 Outcome::Interrupted => self.standby.wait_for(NO_LEADER),
@@ -175,7 +179,7 @@ impl Starter<'_> {
     async fn rejoin(
         &self,
         own: &Standing,
-        log: Option<Log>,
+        log: Option<Summary>,
         mut mark: Superseded,
         version: Version,
     ) -> Result<Next> {

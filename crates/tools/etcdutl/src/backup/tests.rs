@@ -56,7 +56,8 @@ fn data_dir(dir: &Path) -> PathBuf {
     let mut log =
         Wal::create(Arc::new(OsFs), &data_dir.join("member/wal"), &metadata, options).unwrap();
     log.save_snapshot(&record(&snapshot)).unwrap();
-    let state = HardState { term: 2, vote: 9, commit: 11 };
+    // The commit index does not cover the last entry yet.
+    let state = HardState { term: 2, vote: 9, commit: 10 };
     log.save(Some(&state), &entries()).unwrap();
     log.close().unwrap();
     data_dir

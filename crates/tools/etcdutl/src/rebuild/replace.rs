@@ -20,7 +20,10 @@ use api::{
 };
 use backend::engine::STORE_NAME;
 use datadir::{DataDir, Repair, Roster, Superseded};
-use repair::standing::{Log, Peer, Standing, State};
+use repair::{
+    log::Log,
+    standing::{Peer, Standing, State},
+};
 use vfs::os::OsFs;
 
 use super::{

@@ -41,7 +41,7 @@ use membership::{InitialCluster, Membership, member_to_json};
 use prost::Message;
 use serde_json::Value;
 use vfs::os::OsFs;
-use wal::Wal;
+use wal::{Keep, Wal};
 
 use super::{Scratch, hash};
 use crate::{
@@ -60,7 +60,7 @@ const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
 /// What to restore, and as which member of which cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Restore {
-    /// The snapshot file.
+    /// The snapshot file, or a stopped member's backend.
     pub snapshot: PathBuf,
     /// The member's name.
     pub name: String,
@@ -109,22 +109,27 @@ pub fn restore(config: &Restore) -> Result<(), Failure> {
     }
     check(config)?;
     let scratch = Scratch::create(&config.data_dir)?;
-    restore_with_v2(config, None, &scratch)?;
+    match super::from_backend::file_of(&config.snapshot) {
+        Some(file) => super::from_backend::restore(config, &file, &scratch)?,
+        None => _ = restore_with_v2(config, None, &scratch)?,
+    }
     scratch.finish()
 }
 
-/// Makes the data dir, with keys of the v2 API if there are any: a snapshot file has none.
+/// Makes the data dir, with keys of the v2 API if there are any: a snapshot file has none. Returns the
+/// revision of the snapshot.
 pub(crate) fn restore_with_v2(
     config: &Restore,
     v2: Option<&v2store::Store>,
     scratch: &Scratch,
-) -> Result<(), Failure> {
+) -> Result<i64, Failure> {
     let cluster = cluster(config)?;
     let places = Places::of(config)?;
     places.tell(config, "restoring snapshot");
     let file = hash::verified(&config.snapshot, config.skip_hash_check)?;
     let db = Db::open(file).map_err(Failure::error)?;
-    let copy = plan(config, &cluster, &db)?;
+    let latest = latest_revision(&db)?;
+    let copy = plan(config, &cluster, &db, latest)?;
 
     if places.is_resumed {
         places.remove()?;
@@ -152,7 +157,7 @@ pub(crate) fn restore_with_v2(
         );
     }
     places.tell(config, "restored snapshot");
-    Ok(())
+    Ok(latest)
 }
 
 /// The members of the new cluster, with the checks of a first start.
@@ -179,7 +184,7 @@ fn is_restored_wal_file(name: &str) -> bool {
 
 /// Returns whether a member has run on this WAL. etcd and earlier releases ignore the marker of a restore.
 fn has_run(wal_dir: &Path) -> bool {
-    let log = Wal::read_only(&OsFs, wal_dir, &walpb::Snapshot::default());
+    let log = Wal::read_keeping(&OsFs, wal_dir, &walpb::Snapshot::default(), Keep::NONE);
     log.is_ok_and(|log| log.hard_state.term > TERM)
 }
 
@@ -275,8 +280,8 @@ fn plan<'d, S: Source>(
     config: &Restore,
     cluster: &Membership,
     db: &'d Db<S>,
+    latest: i64,
 ) -> Result<Copy<'d, S>, Failure> {
-    let latest = latest_revision(db)?;
     let mut edits: BTreeMap<Vec<u8>, Edit> = BTreeMap::new();
     for bucket in Bucket::ALL.into_iter().filter(|bucket| bucket.is_of_etcd()) {
         edits.insert(bucket.name().as_bytes().to_vec(), Edit::default());

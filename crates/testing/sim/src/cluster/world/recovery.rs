@@ -6,9 +6,10 @@
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use ::repair::{
+    log::Log,
     plan::{self, Order, Plan, Wishes},
     refound::{NewLog, refound},
-    standing::{Log, Standing},
+    standing::Standing,
 };
 use api::{
     etcdserverpb::InternalRaftRequest,
@@ -99,8 +100,9 @@ impl World {
 
     /// Compares the plan with what the old cluster has committed, and the new store with the model.
     fn check_loss(&self, plan: &Plan, log: &Log, store: MemBackend) -> Result<(), String> {
+        let entries = entries_of(log)?;
         let kept: Vec<&Entry> =
-            self.history.entries().take(log.first as usize).chain(&log.entries).collect();
+            self.history.entries().take(log.first as usize).chain(&entries).collect();
         let common =
             self.history.entries().zip(&kept).take_while(|(one, other)| one == *other).count();
         let committed = self.history.committed();
@@ -119,12 +121,17 @@ impl World {
     }
 }
 
+/// Returns the entries after the newest snapshot.
+pub(super) fn entries_of(log: &Log) -> Result<Vec<Entry>, String> {
+    log.entries(log.first).collect::<Result<_, _>>().map_err(failed)
+}
+
 /// Carries out an order on a copy of a disk. Returns the old Raft log and the new disk.
-pub(super) fn refound_copy(
+pub(super) fn refound_copy<'a>(
     order: &Order,
-    old: &Disk,
+    old: &'a Disk,
     tuning: &Tuning,
-) -> Result<(Log, Disk), String> {
+) -> Result<(Log<'a>, Disk), String> {
     let log = Log::read(&old.fs, &wal_dir()).map_err(failed)?;
     let (image, copy) =
         (image_with_v2(&*view(&*old.store.open()?)).map_err(failed)?, MemBackend::new());
@@ -159,8 +166,8 @@ fn remains(slot: &Slot, seed: u64) -> Result<Option<(Standing, Disk)>, String> {
 }
 
 pub(super) fn standing(disk: &Disk) -> Result<Standing, String> {
-    let (mut standing, first, entries) = Standing::of_log(&disk.fs, &wal_dir()).map_err(failed)?;
-    standing.read_store(disk.store.open()?, first, &entries).map_err(failed)?;
+    let (mut standing, log) = Standing::of_log(&disk.fs, &wal_dir()).map_err(failed)?;
+    standing.read_store(disk.store.open()?, log.as_ref()).map_err(failed)?;
     Ok(standing)
 }
 

@@ -3,10 +3,11 @@
 use ::repair::{
     fence::{self, Claim, Fence},
     healing::{self, Answer, Request, Step, View},
-    loss,
+    log::Log,
+    loss::{self, Summary},
     plan::{self, Order, Wishes},
     rejoin::{self, EmptyStart},
-    standing::{Activity, Log, Standing},
+    standing::{Activity, Standing},
 };
 use api::{
     etcdserverpb::InternalRaftRequest,
@@ -23,7 +24,7 @@ use crate::cluster::{
     CLUSTER,
     disk::Disk,
     member::{Live, wal_dir},
-    world::recovery::{refound_copy, standing},
+    world::recovery::{entries_of, refound_copy, standing},
 };
 
 impl Aftermath {
@@ -175,7 +176,7 @@ impl Aftermath {
         }
         let (log, new) = refound_copy(&order, &disk, &self.hosts[host].identity.tuning)?;
         let before = self.logs[&order.cluster].iter().take(log.first as usize).cloned();
-        let kept = before.chain(log.entries.into_iter().map(|entry| entry.data));
+        let kept = before.chain(entries_of(&log)?.into_iter().map(|entry| entry.data));
         self.logs.insert(order.new_cluster, kept.chain([Bytes::new()]).collect());
         self.had_data.insert((order.new_cluster, order.new_member));
         let report = standing(&new)?;
@@ -188,7 +189,9 @@ impl Aftermath {
         let own = self.hosts[host].standby.clone();
         let mark = fence::refreshed(&own, mark, &self.reports(host));
         let log = Log::read(&disk.fs, &wal_dir()).map_err(|error| error.to_string())?;
-        let is_lossless = loss::assess(&own, Some(&log), &mark.recoveries).is_none();
+        let (first, entries) = (log.first, entries_of(&log)?);
+        let summary = Summary::read(&disk.fs, &wal_dir()).map_err(|error| error.to_string())?;
+        let is_lossless = loss::assess(&own, Some(&summary), &mark.recoveries).is_none();
         self.hosts[host].process = Process::Fenced(disk, mark.clone());
         if !is_lossless {
             if !std::mem::replace(&mut self.hosts[host].has_refused, true) {
@@ -197,8 +200,8 @@ impl Aftermath {
             return Ok(());
         }
         // Its entries up to the start of its WAL are committed, and those after it may be.
-        let before = self.logs[&own.cluster].iter().take(log.first as usize);
-        let mut held = before.chain(log.entries.iter().map(|entry| &entry.data));
+        let before = self.logs[&own.cluster].iter().take(first as usize);
+        let mut held = before.chain(entries.iter().map(|entry| &entry.data));
         let is_put = |data: &Bytes| {
             InternalRaftRequest::decode(data.clone())
                 .is_ok_and(|request| request.put.is_some() || request.txn.is_some())

@@ -1,0 +1,160 @@
+//! Commands on a stopped member's files: they include the tail of its WAL, or say that they cannot.
+
+use std::{
+    fs,
+    io::Read,
+    os::unix::fs::FileExt,
+    process::{Command, Stdio},
+};
+
+use crate::process::{PATIENT_ETCDCTL, Process};
+
+const BACKEND: &str = "data/member/snap/oxetcd/data.mdb";
+const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
+
+fn tool(member: &Process, line: &str) -> Command {
+    let mut tool = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+    tool.args(line.split(' ')).current_dir(&member.dir).env("ETCDCTL_ENDPOINTS", member.address());
+    tool.envs(PATIENT_ETCDCTL);
+    tool
+}
+
+/// Runs a tool in the member's directory, and returns all that it prints.
+#[track_caller]
+fn run(member: &Process, line: &str, succeeds: bool) -> String {
+    let output = tool(member, line).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.success(), succeeds, "{line}: {text}");
+    text
+}
+
+/// Returns a killed member whose backend has revision 2, and whose WAL also has revisions 3 and 4.
+/// The commit index in the WAL does not cover the last one.
+fn crashed(flags: &[&str]) -> Process {
+    let mut member = Process::member(flags);
+    member.wait_for("cluster version is updated");
+    run(&member, "ctl put a 1", true);
+    member.terminate();
+    member.respawn(&["--backend-batch-interval=1h"]);
+    member.wait_for("ready to serve client requests");
+    run(&member, "ctl put b 1", true);
+    run(&member, "ctl put c 1", true);
+    member.child.kill().unwrap();
+    member.child.wait().unwrap();
+    member
+}
+
+#[test]
+fn hashkv_restore_and_export_include_the_writes_that_a_crash_left_in_the_wal() {
+    let mut member = crashed(&[]);
+    let before = fs::read(member.path(BACKEND)).unwrap();
+    let hash = |path: &str| run(&member, &format!("utl hashkv {path}"), true);
+    let expected = hash("data/member/snap/oxetcd");
+    assert!(expected.contains(", 4, "), "{expected}");
+
+    let restore = format!("utl snapshot restore {BACKEND} --data-dir new");
+    assert!(run(&member, &restore, false).contains("add --skip-hash-check"));
+    let report = run(&member, &format!("{restore} --skip-hash-check"), true);
+    assert!(report.contains("Restored all writes up to revision 4 "), "{report}");
+    assert_eq!(hash("new/member/snap/db"), expected);
+    assert!(fs::read(member.path(BACKEND)).unwrap() == before, "the backend was modified");
+
+    assert!(!run(&member, "utl export --data-dir data", true).contains("Warning"));
+    assert_eq!(hash("data/member/snap/db"), expected);
+    member.restart();
+    assert_eq!(run(&member, "ctl get c", true), "c\n1\n");
+    let running = format!("utl snapshot restore {BACKEND} --skip-hash-check --data-dir other");
+    assert!(run(&member, &running, false).contains("stop the member first"));
+}
+
+#[test]
+fn every_refusal_for_a_lost_or_corrupt_wal_names_a_restore_that_works() {
+    for is_corrupt in [false, true] {
+        let mut member = crashed(&["--wal-dir=wal"]);
+        if is_corrupt {
+            let segment = member.path("wal").join(SEGMENT);
+            let file = fs::File::options().write(true).open(segment).unwrap();
+            file.write_all_at(&[0xff; 64], 150).unwrap();
+        } else {
+            fs::remove_dir_all(member.path("wal")).unwrap();
+        }
+        member.respawn(&[]);
+        assert!(!member.child.wait().unwrap().success());
+        let mut refusals = vec![member.log()];
+        let commands =
+            ["export", "recover --yes", "rebuild", "check", "migrate --target-version 3.6"];
+        refusals
+            .extend(commands.map(|it| run(&member, &format!("utl {it} --data-dir data"), false)));
+        refusals.push(run(&member, "utl hashkv data/member/snap/oxetcd", false));
+        refusals.push(run(&member, "utl snapshot restore data/member/snap/db --data-dir x", false));
+        run(&member, "utl hashkv data/member/snap/oxetcd --rev 2", true);
+
+        let root = member.path("data").canonicalize().unwrap();
+        let root = root.display();
+        let advice = format!(
+            "etcdutl snapshot restore {root}/member/snap/oxetcd/data.mdb --skip-hash-check \
+             --data-dir {root}.restored"
+        );
+        for refusal in refusals {
+            assert!(refusal.contains(&advice), "{refusal}");
+        }
+        let report = run(&member, &advice, true);
+        assert!(report.contains("only the backend was restored"), "{report}");
+        assert!(report.contains("up to revision 2 "), "{report}");
+        member.respawn(&["--data-dir=data.restored", "--wal-dir="]);
+        member.wait_for("ready to serve client requests");
+        assert_eq!(run(&member, "ctl get a z", true), "a\n1\n");
+    }
+}
+
+#[test]
+fn a_copy_of_the_backend_file_is_enough_for_a_restore() {
+    let member = crashed(&[]);
+    fs::copy(member.path(BACKEND), member.path("saved")).unwrap();
+    let report = run(&member, "utl snapshot restore saved --skip-hash-check --data-dir new", true);
+    assert!(report.contains("not in a data directory. It has all writes up to revision 2 "));
+}
+
+/// Runs a tool, and returns its peak resident memory in MiB.
+#[allow(clippy::zombie_processes, reason = "wait4 reaps the child")]
+fn peak_mib(member: &Process, line: &str) -> i64 {
+    let mut child =
+        tool(member, line).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let (mut errors, mut status) = (String::new(), 0);
+    child.stderr.take().unwrap().read_to_string(&mut errors).unwrap();
+    // SAFETY: `rusage` is plain data, and both pointers are valid for the whole call.
+    let usage = unsafe {
+        let mut usage = std::mem::zeroed::<libc::rusage>();
+        libc::wait4(child.id() as i32, &raw mut status, 0, &raw mut usage);
+        usage
+    };
+    assert_eq!(status, 0, "{line}: {errors}");
+    usage.ru_maxrss >> 10
+}
+
+#[test]
+fn the_memory_of_offline_commands_does_not_grow_with_the_wal() {
+    const WAL_MIB: i64 = 100;
+    let mut member = Process::member(&[]);
+    member.wait_for("cluster version is updated");
+    fs::write(member.path("value"), vec![b'x'; 1 << 20]).unwrap();
+    // Each put is rejected when it is applied, so only the WAL grows.
+    for _ in 0..WAL_MIB {
+        let value = fs::File::open(member.path("value")).unwrap();
+        let output = tool(&member, "ctl put a --lease 1").stdin(value).output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stderr).contains("lease not found"));
+    }
+    member.terminate();
+    let baseline = peak_mib(&member, "utl version");
+    for line in [
+        "utl check --data-dir data",
+        "utl hashkv data/member/snap/oxetcd",
+        "utl recover --dry-run --data-dir data",
+        "utl migrate --data-dir data --target-version 3.6",
+        &format!("utl snapshot restore {BACKEND} --skip-hash-check --data-dir new"),
+        "utl export --data-dir data",
+    ] {
+        let growth = peak_mib(&member, line) - baseline;
+        assert!(growth < WAL_MIB * 2 / 3, "{line}: {growth} MiB");
+    }
+}
