@@ -106,3 +106,17 @@ async fn what_is_nearly_a_call_writes_nothing() -> Result<()> {
     assert_eq!(member.client().await.kv.range(range).await?.into_inner().count, 0);
     Ok(())
 }
+
+#[tokio::test]
+async fn every_member_of_a_gzip_message_is_read() -> Result<()> {
+    // After the prefix, the first member holds the key of a put, and the second its value.
+    const PUT: &[u8] = b"\x01\0\0\0\x2e\
+        \x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\xe3\x62\xcc\x06\x00\x55\xd5\xad\x31\x03\x00\x00\x00\
+        \x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\x13\x62\x2c\x03\x00\x44\x4b\x9e\x40\x03\x00\x00\x00";
+    let member = Member::under_test(&[]).await;
+    let headers = [("content-type", "application/grpc"), ("grpc-encoding", "gzip")];
+    let (_, headers) = ask(&member, "POST", &headers, PUT).await?;
+    assert_eq!(text(&headers, "grpc-status"), "", "{headers:?}");
+    assert_eq!(member.client().await.get("k").await?.expect("the key was written").value, "v");
+    Ok(())
+}

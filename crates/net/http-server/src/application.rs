@@ -22,6 +22,10 @@ pub trait Application: Clone + Send + Sync + Unpin + 'static {
     /// gRPC layers. Any other request goes to [`Application::route`].
     fn method(&self, head: &Parts) -> Option<Self::Method>;
 
+    /// Returns whether the client of a gRPC method sends a stream of messages. Any other call is served
+    /// once its message has arrived, even if the client has not closed its side.
+    fn streams_requests(&self, path: &str) -> bool;
+
     /// Returns the size of the largest message that the fast path accepts.
     fn receive_max(&self) -> usize;
 

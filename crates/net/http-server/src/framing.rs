@@ -86,7 +86,7 @@ impl Decoder {
 
 /// Flag and length of the message at the head of `held`.
 #[inline]
-pub(crate) fn prefix(held: &[u8]) -> Option<(u8, usize)> {
+pub fn prefix(held: &[u8]) -> Option<(u8, usize)> {
     let header = held.first_chunk::<PREFIX_BYTES>()?;
     let len = u32::from_be_bytes([header[1], header[2], header[3], header[4]]);
     Some((header[0], len as usize))

@@ -48,14 +48,6 @@ pub fn translate(
         let kind = String::from_utf8_lossy(encoding.map_or(&b""[..], HeaderValue::as_bytes));
         let text = format!("grpc: Decompressor is not installed for grpc-encoding \"{kind}\"");
         set_message(headers, &text);
-    } else if message.starts_with("Error%20decompressing:") {
-        let text = match code {
-            "8" => {
-                format!("grpc: received message after decompression larger than max {limit}")
-            }
-            _ => "grpc: failed to decompress the message".to_owned(),
-        };
-        set_message(headers, &text);
     }
 }
 

@@ -10,6 +10,7 @@ mod application;
 mod authority;
 mod body;
 mod connection;
+pub mod cutoff;
 pub mod framing;
 pub mod grpc;
 mod h2;

@@ -42,6 +42,10 @@ impl Application for Echo {
         None
     }
 
+    fn streams_requests(&self, _: &str) -> bool {
+        false
+    }
+
     fn receive_max(&self) -> usize {
         1 << 20
     }
@@ -55,6 +59,9 @@ impl Application for Echo {
     }
 }
 
+/// The idle time after which the server pings its client, and the time that it waits for the response.
+pub(crate) const PING_TIME: Duration = Duration::from_secs(3600);
+
 /// Serves one connection with at most two streams. Neither side reads more than `piece` bytes at once.
 pub(crate) fn serve(
     versions: Versions,
@@ -65,8 +72,8 @@ pub(crate) fn serve(
     let settings = Settings {
         versions,
         concurrent_streams_max: 2,
-        ping_interval: None,
-        ping_timeout: Duration::ZERO,
+        ping_interval: Some(PING_TIME),
+        ping_timeout: PING_TIME,
         ping_min: None,
     };
     let served = async move { crate::serve(far, remote, Echo, Extensions::new(), &settings).await };

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use h2::{RecvStream, server::SendResponse};
 use http::request::Parts;
 
-use super::exchange::Received;
+use super::exchange::{Received, UnreadBody};
 use crate::{Application, Held, framing, grpc::PREFIX_BYTES, payload::Payload};
 
 /// A call, and the part of its message that has arrived.
@@ -16,6 +16,8 @@ pub struct Call {
     stream: RecvStream,
     respond: SendResponse<Payload>,
     is_refused: bool,
+    /// Receives the stream if the message is complete but the client has not closed its side.
+    pub(super) rest: Option<UnreadBody>,
 }
 
 impl Call {
@@ -32,6 +34,9 @@ impl Call {
 
     /// Stops receiving, and returns the request's headers and the sender for its response.
     pub fn accept(self) -> (Parts, SendResponse<Payload>) {
+        if let Some(rest) = self.rest {
+            rest.keep(self.stream);
+        }
         (self.head, self.respond)
     }
 
@@ -66,7 +71,8 @@ impl<M> Receiving<M> {
         stream: RecvStream,
         respond: SendResponse<Payload>,
     ) -> Receiving<M> {
-        let call = Call { head, data: Bytes::new(), stream, respond, is_refused: false };
+        let call =
+            Call { head, data: Bytes::new(), stream, respond, is_refused: false, rest: None };
         Receiving { method, call, pieces: BytesMut::new(), is_gone: false, held: None }
     }
 
@@ -80,6 +86,10 @@ impl<M> Receiving<M> {
                 return true;
             }
             match self.call.stream.poll_data(&mut cx) {
+                Poll::Pending if self.has_message() => {
+                    self.call.rest = Some(UnreadBody::default());
+                    return true;
+                }
                 Poll::Pending => {
                     self.call.is_refused = !self.reserve(application);
                     return self.call.is_refused;
@@ -97,11 +107,20 @@ impl<M> Receiving<M> {
         }
     }
 
+    fn received(&self) -> &[u8] {
+        if self.pieces.is_empty() { &self.call.data } else { &self.pieces }
+    }
+
+    fn has_message(&self) -> bool {
+        let received = self.received();
+        framing::prefix(received).is_some_and(|(_, length)| received.len() >= PREFIX_BYTES + length)
+    }
+
     /// Reserves memory for the rest of the message once its length is known. Returns false if that is
     /// refused.
     fn reserve(&mut self, application: &impl Application) -> bool {
-        let received: &[u8] = if self.pieces.is_empty() { &self.call.data } else { &self.pieces };
-        let Some((_, length)) = framing::prefix(received).filter(|_| self.held.is_none()) else {
+        let Some((_, length)) = framing::prefix(self.received()).filter(|_| self.held.is_none())
+        else {
             return true;
         };
         let expected = length.min(application.receive_max()) + PREFIX_BYTES;

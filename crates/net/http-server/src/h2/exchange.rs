@@ -1,4 +1,8 @@
 //! Adapts HTTP/2 streams to the requests and responses of the `http` crate.
+//!
+//! A request body never reports that its stream was reset or its connection closed. It stays pending, and
+//! the sending side, which sees the same event, drops the call. No service can therefore mistake a
+//! client's departure for the end of its requests or for an error, and every such call counts as canceled.
 
 use std::{
     future::poll_fn,
@@ -13,9 +17,10 @@ use http::{HeaderMap, Response, header};
 use http_base::limits::{REST_MAX_BYTES, REST_PATIENCE};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tonic::body::Body;
 
-use crate::payload::Payload;
+use crate::{framing, grpc::PREFIX_BYTES, payload::Payload};
 
 /// A frame up to this size is passed to the library without checking the flow control window. The check
 /// would wake the task needlessly, because the frame has been sent by then.
@@ -35,13 +40,45 @@ pub struct Received {
     stream: Option<RecvStream>,
     data_ended: bool,
     rest: Option<UnreadBody>,
+    /// The progress of the only message, if this is the body of a call that has just one.
+    message: Option<Progress>,
+}
+
+/// The amount of a gRPC message that has been read.
+#[derive(Default)]
+struct Progress {
+    prefix: [u8; PREFIX_BYTES],
+    bytes: usize,
+}
+
+impl Progress {
+    fn pass(&mut self, data: &[u8]) {
+        self.prefix.iter_mut().skip(self.bytes).zip(data).for_each(|(to, from)| *to = *from);
+        self.bytes += data.len();
+    }
+
+    fn is_complete(&self) -> bool {
+        framing::prefix(&self.prefix).is_some_and(|(_, length)| self.bytes >= PREFIX_BYTES + length)
+    }
 }
 
 impl Received {
     /// Creates a body that begins with `first` and continues in `stream`.
     pub(super) fn new(first: Bytes, stream: RecvStream) -> Received {
         let first = Some(first).filter(|first| !first.is_empty());
-        Received { first, stream: Some(stream), data_ended: false, rest: None }
+        Received { first, stream: Some(stream), data_ended: false, rest: None, message: None }
+    }
+
+    /// Ends the body after its first gRPC message, without waiting for the client to close its side.
+    pub(super) fn end_after_message(&mut self) {
+        self.message = Some(Progress::default());
+    }
+
+    fn data(&mut self, data: Bytes) -> Poll<Option<Result<Frame<Bytes>, h2::Error>>> {
+        if let Some(message) = &mut self.message {
+            message.pass(&data);
+        }
+        Poll::Ready(Some(Ok(Frame::data(data))))
     }
 
     /// Keeps the unread part of the body after it is dropped.
@@ -67,6 +104,11 @@ impl Drop for Received {
 pub(super) struct UnreadBody(Arc<Mutex<Option<RecvStream>>>);
 
 impl UnreadBody {
+    /// Takes over a stream whose remaining data is not needed.
+    pub(super) fn keep(&self, stream: RecvStream) {
+        *self.0.lock() = Some(stream);
+    }
+
     /// Discards data until the client has finished sending, within limits on time and size.
     pub(super) async fn read(self) {
         let Some(mut stream) = self.0.lock().take() else { return };
@@ -86,11 +128,6 @@ impl UnreadBody {
     }
 }
 
-/// Returns whether the client cancelled the call deliberately.
-fn is_farewell(error: &h2::Error) -> bool {
-    matches!(error.reason(), Some(Reason::NO_ERROR | Reason::CANCEL))
-}
-
 impl HttpBody for Received {
     type Data = Bytes;
     type Error = h2::Error;
@@ -100,25 +137,25 @@ impl HttpBody for Received {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, h2::Error>>> {
         if let Some(first) = self.first.take() {
-            return Poll::Ready(Some(Ok(Frame::data(first))));
+            return self.data(first);
         }
         if !self.data_ended {
-            match ready!(self.stream().poll_data(cx)) {
-                Some(Ok(data)) => {
+            match self.stream().poll_data(cx) {
+                Poll::Ready(Some(Ok(data))) => {
                     // This fails only if the stream has closed.
                     let _over = self.stream().flow_control().release_capacity(data.len());
-                    return Poll::Ready(Some(Ok(Frame::data(data))));
+                    return self.data(data);
                 }
-                Some(Err(error)) if is_farewell(&error) => return Poll::Ready(None),
-                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
-                None => self.data_ended = true,
+                Poll::Pending if self.message.as_ref().is_some_and(Progress::is_complete) => {
+                    return Poll::Ready(None);
+                }
+                Poll::Pending | Poll::Ready(Some(Err(_))) => return Poll::Pending,
+                Poll::Ready(None) => self.data_ended = true,
             }
         }
         match ready!(self.stream().poll_trailers(cx)) {
-            Ok(Some(trailers)) => Poll::Ready(Some(Ok(Frame::trailers(trailers)))),
-            Ok(None) => Poll::Ready(None),
-            Err(error) if is_farewell(&error) => Poll::Ready(None),
-            Err(error) => Poll::Ready(Some(Err(error))),
+            Ok(trailers) => Poll::Ready(trailers.map(|trailers| Ok(Frame::trailers(trailers)))),
+            Err(_) => Poll::Pending,
         }
     }
 
@@ -146,15 +183,21 @@ pub(super) async fn while_wanted<T>(
     .await
 }
 
-/// Sends a whole response. It is not an error if the client disconnects first.
-pub(super) async fn send(mut respond: SendResponse<Payload>, response: Response<Body>) {
+/// Sends a whole response. It is not an error if the client disconnects first. If flow control still
+/// blocks the response at `deadline`, no status can reach the client, so the stream is reset.
+pub(super) async fn send(
+    mut respond: SendResponse<Payload>,
+    response: Response<Body>,
+    deadline: Option<Instant>,
+) {
     // Any error means that the stream or the connection has closed.
-    let _over = try_send(&mut respond, response).await;
+    let _over = try_send(&mut respond, response, deadline).await;
 }
 
 async fn try_send(
     respond: &mut SendResponse<Payload>,
     response: Response<Body>,
+    deadline: Option<Instant>,
 ) -> Result<(), h2::Error> {
     let (mut head, mut body) = response.into_parts();
     strip(&mut head.headers);
@@ -187,7 +230,13 @@ async fn try_send(
                 Ok(data) => {
                     unasked += data.len();
                     if data.len() > SHORT_BYTES || unasked > UNASKED_MAX_BYTES {
-                        if !has_room(&mut stream, data.len()).await {
+                        let room = has_room(&mut stream, data.len());
+                        let is_open = match deadline {
+                            Some(at) => tokio::time::timeout_at(at, room).await == Ok(true),
+                            None => room.await,
+                        };
+                        if !is_open {
+                            stream.send_reset(Reason::CANCEL);
                             return Ok(());
                         }
                         unasked = 0;
@@ -238,7 +287,6 @@ mod tests {
     use std::time::Duration;
 
     use http::Request;
-    use tokio::time::Instant;
 
     use super::*;
 

@@ -1,5 +1,7 @@
-//! Pings to a client that was silent for long, and the end of one that does not answer
+//! Pings a client that has been idle, and closes the connection if the client then sends nothing
 //! (`--grpc-keepalive-interval`, `--grpc-keepalive-timeout`).
+//!
+//! As in etcd's gRPC library, any data from the client counts as a response to the ping.
 
 use std::{
     pin::Pin,
@@ -10,7 +12,7 @@ use std::{
 use h2::{Ping, PingPong};
 use tokio::time::{Instant, Sleep, sleep};
 
-/// The client did not answer in time.
+/// The client sent nothing after a ping.
 pub(super) struct Silent;
 
 /// The pings of one connection.
@@ -18,9 +20,10 @@ pub(super) struct KeepAlive {
     pings: PingPong,
     interval: Duration,
     timeout: Duration,
-    /// When to look again.
+    /// Expires at the next check.
     timer: Pin<Box<Sleep>>,
     heard_at: Instant,
+    /// Whether nothing has been received since the last ping.
     asked: bool,
 }
 
@@ -31,14 +34,13 @@ impl KeepAlive {
         KeepAlive { pings, interval, timeout, timer, heard_at, asked: false }
     }
 
-    /// Does what is due; `heard` says whether the client was heard of since the last call.
+    /// Sends a ping if one is due. `heard` means that data was received since the last call.
     pub(super) fn poll(&mut self, heard: bool, cx: &mut Context<'_>) -> Result<(), Silent> {
         if heard {
             self.heard_at = Instant::now();
-        }
-        if self.asked && self.pings.poll_pong(cx).is_ready() {
-            self.asked = false;
-            self.timer.as_mut().reset(self.heard_at + self.interval);
+            if std::mem::take(&mut self.asked) {
+                self.timer.as_mut().reset(self.heard_at + self.interval);
+            }
         }
         while let Poll::Ready(()) = self.timer.as_mut().poll(cx) {
             if self.asked {
@@ -49,11 +51,50 @@ impl KeepAlive {
                 self.timer.as_mut().reset(quiet_until);
                 continue;
             }
-            // Fails only when the connection is over anyway.
-            self.asked = self.pings.send_ping(Ping::opaque()).is_ok();
-            let next = if self.asked { self.timeout } else { self.interval };
-            self.timer.as_mut().reset(Instant::now() + next);
+            // The library sends a ping only after the response to the previous one has been taken. If
+            // that response is still missing, the previous ping stands for this one.
+            let _previous = self.pings.poll_pong(cx);
+            let _outstanding = self.pings.send_ping(Ping::opaque());
+            self.asked = true;
+            self.timer.as_mut().reset(Instant::now() + self.timeout);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncWriteExt as _, DuplexStream};
+
+    use crate::{
+        Broken, Versions,
+        h2::frames::{ACK, PING},
+        testing::{PING_TIME, frame, greeting, read_frame, serve},
+    };
+
+    async fn next_ping(connection: &mut DuplexStream) -> Vec<u8> {
+        loop {
+            let (head, payload) = read_frame(connection).await.expect("the connection is open");
+            if head.kind == PING {
+                return payload;
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn any_frame_counts_as_a_response_to_a_ping() {
+        const WINDOW_UPDATE: u8 = 8;
+        let (mut connection, server) = serve(Versions::All, None, 1 << 16);
+        connection.write_all(&greeting()).await.unwrap();
+        let payload = next_ping(&mut connection).await;
+        for _ in 0..6 {
+            tokio::time::sleep(PING_TIME / 2).await;
+            let written = connection.write_all(&frame(WINDOW_UPDATE, 0, 0, &[0, 0, 0, 1])).await;
+            written.expect("the connection is open");
+        }
+        connection.write_all(&frame(PING, ACK, 0, &payload)).await.unwrap();
+        // The server pings again, and gives up on a client that sends nothing at all.
+        next_ping(&mut connection).await;
+        assert!(matches!(server.await.unwrap(), Err(Broken::Silent)));
     }
 }

@@ -36,7 +36,10 @@ use futures_util::stream::FuturesUnordered;
 use h2::{RecvStream, server::SendResponse};
 use http::{Extensions, Request, request::Parts};
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    time::Instant,
+};
 
 use crate::{
     application::{Application, Held, Next},
@@ -268,6 +271,9 @@ where
             }
             // A call is dropped if its client has cancelled it.
             let Some((method, call)) = self.calls.swap_remove(at).take() else { continue };
+            if let Some(rest) = &call.rest {
+                self.work.push(Box::pin(rest.clone().read()));
+            }
             let next = match is_whole {
                 true => self.application.answer(method, call),
                 false => Next::Route(Box::new(call)),
@@ -291,14 +297,20 @@ where
     fn serve(&mut self, head: Parts, body: Received, mut respond: SendResponse<Payload>) {
         let application = self.application.clone();
         let mut request = Request::from_parts(head, body);
-        // gRPC clients accept a response before they have sent the whole request, but other clients may
-        // not.
-        let rest = (!grpc::is_call(&request)).then(|| request.body_mut().keep_rest());
+        let deadline = grpc::deadline(request.headers()).map(|timeout| Instant::now() + timeout);
+        let is_call = grpc::is_call(&request);
+        let is_stream = is_call && application.streams_requests(request.uri().path());
+        if is_call && !is_stream {
+            request.body_mut().end_after_message();
+        }
+        // The client of a stream expects a response before it has sent the whole request, but other
+        // clients may not.
+        let rest = (!is_stream).then(|| request.body_mut().keep_rest());
         let request = request.map(Incoming::Http2);
         self.work.push(Box::pin(tokio::task::unconstrained(async move {
             let routed = exchange::while_wanted(&mut respond, application.route(request)).await;
             if let Some(response) = routed {
-                exchange::send(respond, response).await;
+                exchange::send(respond, response, deadline).await;
                 if let Some(rest) = rest {
                     rest.read().await;
                 }

@@ -24,11 +24,14 @@ use api::{
     v3lockpb::lock_server::LockServer,
 };
 use http::{HeaderMap, HeaderValue, Request, Response};
-use http_server::grpc::{ENCODING, deadline, split_path, translate, unknown_service};
+use http_server::{
+    cutoff,
+    grpc::{ENCODING, deadline, split_path, translate, unknown_service},
+};
 use tonic::{Status, body::Body, codec::CompressionEncoding};
 use tower_service::Service;
 
-use super::{leader_bound::LeaderBound, recorded, watch_stream};
+use super::{gzip, recorded, watch_stream};
 use member_runtime::{
     calls::{self, Connection, Encoding, Need, Record},
     failure::Failure,
@@ -150,17 +153,23 @@ impl Grpc {
         answer_in_kind(request.headers_mut());
         let path = request.uri().path().to_owned();
         let encoding = request.headers().get(ENCODING).cloned();
-        let bound = STREAMS.contains(&path.as_str()) && asks_for_leader(request.headers());
+        let is_gzip = encoding.as_ref().is_some_and(|encoding| encoding == "gzip");
+        let is_stream = STREAMS.contains(&path.as_str());
+        let needs_leader = is_stream && asks_for_leader(request.headers());
+        // `run` applies the deadline until the response begins, and this timer from then on.
+        let expiry = is_stream.then(|| cutoff::expiry(request.headers())).flatten();
         let (metrics, path) = (&self.observers.metrics().grpc, path.as_str());
-        let mut record =
-            Record::new(connection.clone(), method_name(path), STREAMS.contains(&path));
+        let mut record = Record::new(connection.clone(), method_name(path), is_stream);
         if let Some(encoding) = request.extensions().get::<Encoding>() {
             record.set_encoding(*encoding);
         }
         let received = recorded::Received::new(connection, need(path, 0), self.receive_max);
         let request = request.map(|body| received.follow(body));
         let mut work = |request, call: Option<&Call>| -> Serving<'_, _> {
-            let request = metrics.requests(call, request);
+            let mut request = metrics.requests(call, request);
+            if is_gzip {
+                request = request.map(|body| gzip::decompress(body, self.receive_max));
+            }
             Box::pin(async move { Ok(self.dispatch(path, request).await) })
         };
         let (served, call, record) =
@@ -168,12 +177,30 @@ impl Grpc {
         let response = match served {
             Ok(mut response) => {
                 translate(path, encoding.as_ref(), self.receive_max, &mut response);
-                let bind = |stream| Body::new(LeaderBound::new(&self.status, stream));
-                if bound { response.map(bind) } else { response }
+                if needs_leader {
+                    response = response.map(|stream| cutoff::until(stream, self.leader_lost()));
+                }
+                if let Some(expiry) = expiry {
+                    response = response.map(|stream| cutoff::until(stream, expiry));
+                }
+                response
             }
             Err(status) => status.into_http(),
         };
         metrics.responses(call, recorded::respond(record, received, self.slow_request(), response))
+    }
+
+    /// Resolves when there has been no leader for three election timeouts (`docs/internals/spec/grpc.md`,
+    /// section 3.1).
+    fn leader_lost(&self) -> impl Future<Output = Status> + Send + use<> {
+        let mut leaderless = self.status.events().watch_leaderless();
+        async move {
+            // The sender is dropped with the member, which closes its streams anyway.
+            if leaderless.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+            Failure::from(Error::NoLeader).into()
+        }
     }
 
     /// Runs a call in etcd's order: it counts the call, starts its span, admits or rejects it, and runs

@@ -183,6 +183,10 @@ impl Application for Router {
         unary::method(self, head)
     }
 
+    fn streams_requests(&self, path: &str) -> bool {
+        protojson::method(path).is_some_and(|method| method.client_streams)
+    }
+
     fn receive_max(&self) -> usize {
         self.grpc.receive_max()
     }

@@ -6,12 +6,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, Response};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use prometheus::{
     Encoder as _, IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder, core::Collector,
 };
-use tonic::{Status, body::Body};
+use tonic::{Code, Status, body::Body};
 
 /// The series of one proxy.
 pub(crate) struct Metrics {
@@ -87,20 +87,45 @@ impl Metrics {
     }
 }
 
-/// A body whose trailers are looked at. One that goes without was cancelled by its client.
-pub(crate) struct Ending<F: FnOnce(&HeaderMap)> {
-    body: Body,
-    end: Option<F>,
-}
+/// Reports the status of a call once. A call that is dropped without one was canceled by its client.
+pub(crate) struct Outcome(Option<Box<dyn FnOnce(Code) + Send>>);
 
-impl<F: FnOnce(&HeaderMap)> Ending<F> {
-    /// Calls `end` with the trailers of the body.
-    pub(crate) fn new(body: Body, end: F) -> Ending<F> {
-        Ending { body, end: Some(end) }
+impl Outcome {
+    pub(crate) fn new(report: impl FnOnce(Code) + Send + 'static) -> Outcome {
+        Outcome(Some(Box::new(report)))
+    }
+
+    /// Takes the status from the headers of a response, or later from its trailers.
+    pub(crate) fn follow(mut self, response: Response<Body>) -> Response<Body> {
+        if response.headers().contains_key(Status::GRPC_STATUS) {
+            self.end(response.headers());
+            return response;
+        }
+        response.map(|body| Body::new(Ending { body, outcome: self }))
+    }
+
+    fn end(&mut self, headers: &HeaderMap) {
+        if let Some(report) = self.0.take() {
+            report(Status::from_header_map(headers).map_or(Code::Ok, |status| status.code()));
+        }
     }
 }
 
-impl<F: FnOnce(&HeaderMap) + Unpin> HttpBody for Ending<F> {
+impl Drop for Outcome {
+    fn drop(&mut self) {
+        if let Some(report) = self.0.take() {
+            report(Code::Cancelled);
+        }
+    }
+}
+
+/// A response body whose trailers decide the outcome of its call.
+struct Ending {
+    body: Body,
+    outcome: Outcome,
+}
+
+impl HttpBody for Ending {
     type Data = Bytes;
     type Error = Status;
 
@@ -111,9 +136,8 @@ impl<F: FnOnce(&HeaderMap) + Unpin> HttpBody for Ending<F> {
         let polled = Pin::new(&mut self.body).poll_frame(cx);
         if let Poll::Ready(Some(Ok(frame))) = &polled
             && let Some(trailers) = frame.trailers_ref()
-            && let Some(end) = self.end.take()
         {
-            end(trailers);
+            self.outcome.end(trailers);
         }
         polled
     }
@@ -124,15 +148,5 @@ impl<F: FnOnce(&HeaderMap) + Unpin> HttpBody for Ending<F> {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
-    }
-}
-
-impl<F: FnOnce(&HeaderMap)> Drop for Ending<F> {
-    fn drop(&mut self) {
-        if let Some(end) = self.end.take() {
-            let mut canceled = HeaderMap::new();
-            canceled.insert("grpc-status", HeaderValue::from_static("1"));
-            end(&canceled);
-        }
     }
 }

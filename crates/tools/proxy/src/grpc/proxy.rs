@@ -9,12 +9,12 @@ use client::{client::Client, endpoint::Endpoint};
 use http::{HeaderMap, Request, Response, StatusCode, Version, header, request::Parts as Head};
 use http_body_util::BodyExt as _;
 use http_server::{
-    Application, Call, Incoming, Next, Settings, Versions,
-    grpc::{ENCODING, deadline, is_call, not_grpc, split_path, translate, unknown_service},
+    Application, Call, Incoming, Next, Settings, Versions, cutoff,
+    grpc::{ENCODING, is_call, not_grpc, split_path, translate, unknown_service},
     reply::{go_error, reply},
 };
 use prost::Message as _;
-use tonic::{Status, body::Body};
+use tonic::{Code, Status, body::Body};
 use tower_service::Service as _;
 
 use super::{
@@ -26,7 +26,7 @@ use super::{
     kv::KvProxy,
     leader::Leader,
     lease::{Keepers, LeaseProxy},
-    metrics::Metrics,
+    metrics::{Metrics, Outcome},
     options::Options,
     security::{Side, to_metrics},
     upstream::Upstream,
@@ -184,41 +184,46 @@ impl Proxy {
         let path = request.uri().path().to_owned();
         let method = protojson::METHODS.iter().find(|method| method.path == path);
         let is_stream = method.is_some_and(|method| method.server_streams);
-        let counted = method.map(|method| {
+        let outcome = method.map(|method| {
             let kind = match (method.client_streams, method.server_streams) {
                 (false, false) => "unary",
                 (true, false) => "client_stream",
                 (false, true) => "server_stream",
                 (true, true) => "bidi_stream",
             };
-            let (service, name) = split_path(&path);
-            self.0.metrics.started.with_label_values(&[kind, service, name]).inc();
-            [kind, service, name]
+            let (service, name) = split_path(method.path);
+            self.count([kind, service, name])
         });
-        let timeout = deadline(request.headers());
+        let expiry = cutoff::expiry(request.headers());
         let encoding = request.headers().get(ENCODING).cloned();
         let called = self.dispatch(&path, is_stream, request);
-        let mut response = match timeout {
+        let mut response = match expiry.map(Box::pin) {
             None => called.await,
-            Some(limit) => tokio::time::timeout(limit, called).await.unwrap_or_else(|_| {
-                Status::deadline_exceeded("context deadline exceeded").into_http()
-            }),
+            Some(mut expiry) => tokio::select! {
+                // The upstream call expires at about the same time, but may report another status.
+                biased;
+                expired = &mut expiry => expired.into_http(),
+                response = called => match is_stream {
+                    true => response.map(|stream| cutoff::until(stream, expiry)),
+                    false => response,
+                },
+            },
         };
         translate(&path, encoding.as_ref(), forward::REQUEST_MAX, &mut response);
-        self.told(counted, response)
+        match outcome {
+            Some(outcome) => outcome.follow(response),
+            None => response,
+        }
     }
 
-    /// Counts and logs a call once it is over.
-    fn told(&self, counted: Option<[&str; 3]>, response: Response<Body>) -> Response<Body> {
-        let Some([kind, service, method]) = counted else { return response };
-        let (parts, log) = (self.0.clone(), self.0.log_calls);
-        let labels = [kind.to_owned(), service.to_owned(), method.to_owned()];
-        let end = move |headers: &HeaderMap| {
-            let code = Status::from_header_map(headers).map_or(tonic::Code::Ok, |s| s.code());
-            let code = client::error::code_name(code);
-            let [kind, service, method] = &labels;
-            parts.metrics.handled.with_label_values::<&str>(&[kind, service, method, code]).inc();
-            if log {
+    /// Counts the start of a call. The result counts and logs its end.
+    fn count(&self, labels: [&'static str; 3]) -> Outcome {
+        self.0.metrics.started.with_label_values(&labels).inc();
+        let parts = self.0.clone();
+        Outcome::new(move |code: Code| {
+            let ([kind, service, method], code) = (labels, client::error::code_name(code));
+            parts.metrics.handled.with_label_values(&[kind, service, method, code]).inc();
+            if parts.log_calls {
                 tracing::info!(
                     "grpc.service" = service,
                     "grpc.method" = method,
@@ -226,12 +231,7 @@ impl Proxy {
                     "finished call"
                 );
             }
-        };
-        if response.headers().contains_key("grpc-status") {
-            end(response.headers());
-            return response;
-        }
-        response.map(|body| Body::new(super::metrics::Ending::new(body, end)))
+        })
     }
 
     async fn dispatch(&self, path: &str, stream: bool, request: Request<Body>) -> Response<Body> {
@@ -283,6 +283,10 @@ impl Application for Entrance {
 
     fn method(&self, _: &Head) -> Option<Infallible> {
         None
+    }
+
+    fn streams_requests(&self, path: &str) -> bool {
+        protojson::method(path).is_some_and(|method| method.client_streams)
     }
 
     fn receive_max(&self) -> usize {

@@ -64,18 +64,25 @@ pub(super) fn metadata(request: &HeaderMap) -> Result<HeaderMap, Status> {
     Ok(metadata)
 }
 
-/// A number and a unit, or the error for anything else.
+/// Checks a timeout, which is any number and a unit, and converts it to gRPC's limit of eight digits.
 fn checked_timeout(value: &HeaderValue) -> Result<HeaderValue, Status> {
+    /// Each unit, and how many of it make the next one.
+    const UNITS: [(&str, u64); 6] =
+        [("n", 1000), ("u", 1000), ("m", 1000), ("S", 60), ("M", 60), ("H", 1)];
+    const COUNT_MAX: u64 = 99_999_999;
     let text = String::from_utf8_lossy(value.as_bytes());
-    let fine = value.to_str().ok().and_then(|text| {
+    let converted = || {
         let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-        digits.parse::<i64>().ok()?;
-        Some(["H", "M", "S", "m", "u", "n"].contains(&unit))
-    });
-    match fine {
-        Some(true) => Ok(value.clone()),
-        _ => Err(Status::invalid_argument(format!("invalid grpc-timeout: {text}"))),
-    }
+        let mut count = digits.parse::<i64>().ok()?.max(0).unsigned_abs();
+        for (unit, factor) in UNITS.into_iter().skip_while(|(name, _)| *name != unit) {
+            if count <= COUNT_MAX || unit == "H" {
+                return HeaderValue::try_from(format!("{}{unit}", count.min(COUNT_MAX))).ok();
+            }
+            count = count.div_ceil(factor);
+        }
+        None
+    };
+    converted().ok_or_else(|| Status::invalid_argument(format!("invalid grpc-timeout: {text}")))
 }
 
 /// A binary header must be base64, for the call would not get through otherwise.
@@ -128,6 +135,10 @@ mod tests {
             pairs(&[("hasleader", "true")])
         );
         assert_eq!(passed(&[("grpc-timeout", "5S")]), pairs(&[("grpc-timeout", "5S")]));
+        assert_eq!(
+            passed(&[("grpc-timeout", "1000000000n")]),
+            pairs(&[("grpc-timeout", "1000000u")])
+        );
         assert_eq!(passed(&[("grpc-timeout", "x")]), Err("invalid grpc-timeout: x".to_owned()));
         assert_eq!(passed(&[("grpc-timeout", "S")]), Err("invalid grpc-timeout: S".to_owned()));
         assert!(passed(&[("grpc-metadata-a-bin", "*")]).unwrap_err().starts_with("invalid binary"));

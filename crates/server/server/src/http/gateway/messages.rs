@@ -14,8 +14,17 @@ use tokio::{sync::mpsc, task::JoinHandle};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};
 
-/// A task that ends when nobody wants its work any more.
-pub(super) struct Feeding(JoinHandle<()>);
+/// The task that passes the requests of a stream to its call. It is aborted when this is dropped.
+pub(super) struct Feeding(JoinHandle<()>, mpsc::Receiver<()>);
+
+impl Feeding {
+    /// Resolves if the request body fails, which means that the client has disconnected.
+    pub(super) async fn client_left(&mut self) {
+        if self.1.recv().await.is_none() {
+            std::future::pending::<()>().await;
+        }
+    }
+}
 
 impl Drop for Feeding {
     fn drop(&mut self) {
@@ -37,11 +46,14 @@ pub(super) struct Values {
     limit: usize,
     /// The memory of the largest value so far, because the splitter keeps its buffer.
     memory: Reservation,
+    /// Whether reading the body has failed.
+    is_broken: bool,
 }
 
 impl Values {
     pub(super) fn new(body: Body, limit: usize, connection: &Arc<Connection>) -> Values {
-        Values { body, splitter: Splitter::default(), limit, memory: connection.hold(0) }
+        let (splitter, memory) = (Splitter::default(), connection.hold(0));
+        Values { body, splitter, limit, memory, is_broken: false }
     }
 
     /// The next value; `None` at the end.
@@ -61,7 +73,10 @@ impl Values {
             }
             match self.body.frame().await {
                 None => return self.splitter.finish().map_err(broken),
-                Some(Err(error)) => return Err(Status::invalid_argument(error.to_string())),
+                Some(Err(error)) => {
+                    self.is_broken = true;
+                    return Err(Status::invalid_argument(error.to_string()));
+                }
                 Some(Ok(frame)) => {
                     if let Ok(data) = frame.into_data() {
                         // A buffer that grows doubles its capacity.
@@ -94,6 +109,7 @@ pub(super) async fn single(method: &Method, mut values: Values) -> Result<Body, 
 /// requests and nothing else, as in etcd.
 pub(super) fn stream(method: &'static Method, mut values: Values) -> (Body, Feeding) {
     let (frames, requests) = mpsc::channel::<Bytes>(1);
+    let (leave, left) = mpsc::channel(1);
     let feeding = executor::spawn(async move {
         loop {
             let frame = match values.next().await {
@@ -107,6 +123,11 @@ pub(super) fn stream(method: &'static Method, mut values: Values) -> (Body, Feed
                         return;
                     }
                 }
+                Err(_) if values.is_broken => {
+                    let _dropped = leave.send(()).await;
+                    // The call is about to be canceled, and must not see a regular end of its requests.
+                    return frames.closed().await;
+                }
                 Err(status) => {
                     tracing::debug!(error = status.message(), "failed to decode a request");
                     return;
@@ -115,7 +136,7 @@ pub(super) fn stream(method: &'static Method, mut values: Values) -> (Body, Feed
         }
     });
     let requests = ReceiverStream::new(requests).map(|data| Ok::<_, Status>(Frame::data(data)));
-    (Body::new(StreamBody::new(requests)), Feeding(feeding))
+    (Body::new(StreamBody::new(requests)), Feeding(feeding, left))
 }
 
 /// The messages of a gRPC answer.
@@ -124,13 +145,14 @@ pub(super) struct Answers {
     decoder: Decoder,
     /// The status from the headers, when there is no body.
     status: Option<Status>,
+    feeding: Option<Feeding>,
 }
 
 impl Answers {
-    pub(super) fn new(response: Response<Body>) -> Answers {
+    pub(super) fn new(response: Response<Body>, feeding: Option<Feeding>) -> Answers {
         let (parts, body) = response.into_parts();
         let status = Status::from_header_map(&parts.headers);
-        Answers { body, decoder: Decoder::default(), status }
+        Answers { body, decoder: Decoder::default(), status, feeding }
     }
 
     /// The next message; `None` at a good end.
@@ -143,7 +165,14 @@ impl Answers {
             if let Some(message) = message.map_err(|error| Status::internal(error.to_string()))? {
                 return Ok(Some(message));
             }
-            let frame = match self.body.frame().await {
+            let frame = match &mut self.feeding {
+                None => self.body.frame().await,
+                Some(feeding) => tokio::select! {
+                    frame = self.body.frame() => frame,
+                    () = feeding.client_left() => return Err(Status::cancelled("context canceled")),
+                },
+            };
+            let frame = match frame {
                 Some(frame) => frame?,
                 None => return Err(Status::internal("the gRPC response ended without a status")),
             };

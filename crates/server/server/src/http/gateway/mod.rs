@@ -26,7 +26,7 @@ use member_runtime::{
     calls::{Connection, Encoding},
     member_status::MemberStatus,
 };
-use messages::{Answers, Feeding, Values};
+use messages::{Answers, Values};
 
 /// How much longer JSON may be than the message that it says: base64 whose every character is
 /// escaped.
@@ -90,9 +90,9 @@ impl Gateway {
         let mut call = Request::post(method.path).body(body).expect("paths are URIs");
         *call.headers_mut() = metadata;
         call.extensions_mut().insert(Encoding::Json);
-        let mut answers = Answers::new(self.grpc.call(call, &self.connection).await);
+        let mut answers = Answers::new(self.grpc.call(call, &self.connection).await, feeding);
         if method.server_streams {
-            return Ok(self.lines(method, answers, feeding).await);
+            return Ok(self.lines(method, answers).await);
         }
         let message = answers.next().await?;
         let message =
@@ -114,12 +114,7 @@ impl Gateway {
     }
 
     /// A stream of answers, one a line. How it began is known with the first of them.
-    async fn lines(
-        &self,
-        method: &'static Method,
-        mut answers: Answers,
-        feeding: Option<Feeding>,
-    ) -> Response<Body> {
+    async fn lines(&self, method: &'static Method, mut answers: Answers) -> Response<Body> {
         let first = match next_line(method, &mut answers).await {
             Err(status) => {
                 let mut response = failure(&status);
@@ -137,12 +132,13 @@ impl Gateway {
         let connection = self.connection.clone();
         #[expect(clippy::disallowed_methods, reason = "long answers are made where they are sent")]
         tokio::spawn(async move {
-            let _feeding = feeding;
             let mut line = first;
             while lines.send(unsent(&connection, line)).await.is_ok() {
                 let next = tokio::select! {
-                    next = next_line(method, &mut answers) => next,
+                    // A client that has left cancels the call, even if its requests have ended too.
+                    biased;
                     () = lines.closed() => return,
+                    next = next_line(method, &mut answers) => next,
                 };
                 line = match next {
                     Ok(Some(line)) => line,

@@ -114,7 +114,8 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
     let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(limits)).await;
     let (mut sink, mut source) = socket.split();
     let (requests, body) = mpsc::channel::<Bytes>(1);
-    let read = async move {
+    // `requests` outlives the response, so a client that leaves cancels the call instead of finishing it.
+    let read = async {
         while let Some(Ok(message)) = source.next().await {
             let data = match message {
                 Message::Text(text) => Bytes::from(text),
