@@ -31,6 +31,7 @@ use crate::{
     apply::At,
     disk::{DiskWatch, Verdict},
     priority::Priority,
+    removal::Removal,
     snapshots::Snapshots,
     wal_writer::PersistRequest,
 };
@@ -67,6 +68,8 @@ pub enum Job {
     Dropped(u64),
     /// A message from another member was rejected.
     Refused(MemberId, Refusal),
+    /// This member was removed from the cluster and must exit now. The job is repeated with every tick.
+    Exit,
 }
 
 impl Job {
@@ -118,6 +121,7 @@ pub struct Consensus {
     snapshots: Snapshots,
     disk: DiskWatch,
     priority: Priority,
+    removal: Option<Removal>,
     /// The last result of [`Consensus::set_health`].
     is_healthy: bool,
     role: Role,
@@ -148,6 +152,7 @@ impl Consensus {
             snapshots,
             disk: DiskWatch::new(election_timeout_ms),
             priority: Priority::new(election_timeout_ms),
+            removal: None,
             is_healthy: true,
             role: Role::Follower,
             serves_reads: false,
@@ -173,6 +178,15 @@ impl Consensus {
         let reachable =
             voters.iter().filter(|id| **id == self.id.0 || is_connected(MemberId(**id)));
         self.is_healthy = works && reachable.count() > voters.len() / 2;
+    }
+
+    /// Reports that this member was removed from the cluster. `peer` is the member that has rejected it
+    /// for that reason, or `None` if this member has applied the removal itself. [`Job::Exit`] follows
+    /// once the others no longer need it.
+    pub fn removed(&mut self, peer: Option<MemberId>, now_ms: u64) {
+        let learners = &self.snapshots.members().learners;
+        let removal = self.removal.get_or_insert_with(|| Removal::new(now_ms));
+        removal.is_confirmed |= peer.is_some_and(|peer| !learners.contains(&peer.0));
     }
 
     /// Returns the Raft node, for inspection.
@@ -227,6 +241,9 @@ impl Consensus {
     /// leader transfers leadership, and any other member does not campaign, because it could not
     /// persist its vote.
     pub fn tick(&mut self, now_ms: u64) -> Ticked {
+        if self.removal.as_mut().is_some_and(|removal| removal.tick(now_ms)) {
+            self.jobs.push(Job::Exit);
+        }
         let leads = self.leads();
         let verdict = self.check_disk(now_ms);
         let can_lead =
@@ -377,7 +394,14 @@ impl Consensus {
                 let bytes = entries.iter().map(|entry| entry.data.len()).sum();
                 // A member without peers needs every acknowledgement to return to the inline mode.
                 let can_wait = !must_sync && self.has_others();
-                Job::Persist(PersistRequest { ready, hard_state, entries, bytes, can_wait })
+                Job::Persist(PersistRequest {
+                    ready,
+                    hard_state,
+                    entries,
+                    bytes,
+                    must_sync,
+                    can_wait,
+                })
             }
             Output::Apply { entries } => Job::Apply(entries),
             Output::Restore { snapshot } => {

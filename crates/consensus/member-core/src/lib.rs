@@ -18,6 +18,8 @@ pub mod lookout;
 pub mod order;
 mod priority;
 pub mod reads;
+pub mod reconfig;
+mod removal;
 pub mod renewals;
 pub mod snapshots;
 pub mod stall;

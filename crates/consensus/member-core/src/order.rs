@@ -15,9 +15,12 @@
 //! leader        9  that ready is synced                         the backend is replaced, or segments purged
 //!              10  the backend is replaced in one transaction   anything is read from it or reported
 //!              11  the backend is replaced                      the received database is deleted
+//!
+//! a membership 12  this member has synced its commit index      it applies the change
+//! change
 //! ```
 //!
-//! `raft-node` (`node/ready.rs`) enforces rules 1, 5 and 6, and [`crate::apply`] enforces 2 and 10.
+//! `raft-node` (`node/ready.rs`) enforces rules 1, 5, 6 and 12, and [`crate::apply`] enforces 2 and 10.
 //! `backend::Window` and [`crate::snapshots`] enforce 3, [`crate::wal_writer`] enforces 4, 8 and 9, and the
 //! receiver of the database enforces 7. After a crash between 9 and 10, startup finds a record that the
 //! backend does not cover, and installs the received database.

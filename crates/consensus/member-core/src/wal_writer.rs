@@ -40,6 +40,8 @@ pub struct PersistRequest {
     pub entries: Vec<Entry>,
     /// The total size of the entries' data.
     pub bytes: usize,
+    /// Whether the ready must be synced even if it changes only the commit index.
+    pub must_sync: bool,
     /// Whether the job may stay queued until another WAL job follows it, or the WAL is closed. Such a job
     /// changes only the commit index, which the WAL would buffer until then anyway.
     pub can_wait: bool,
@@ -160,8 +162,9 @@ struct Batch {
 
 impl Batch {
     fn add(&mut self, request: PersistRequest) {
-        let PersistRequest { ready, hard_state, entries, bytes, .. } = request;
+        let PersistRequest { ready, hard_state, entries, bytes, must_sync, .. } = request;
         self.ready = Some(ready);
+        self.must_sync |= must_sync;
         self.bytes += bytes;
         if hard_state.is_some() {
             self.hard_state = hard_state;
@@ -263,10 +266,13 @@ impl<T> WalWriter<T> {
         const FAILED: &str = "failed to write to the WAL";
         let Batch { ready, hard_state, entries, bytes, must_sync } =
             std::mem::take(&mut self.batch);
+        let syncs = self.wal.stats().syncs;
         if ready.is_some() {
             self.wal.save(hard_state.as_ref(), &entries).attempt(FAILED)?;
         }
-        if must_sync && entries.is_empty() {
+        // The WAL itself syncs entries and votes.
+        let is_left_to_wal = !entries.is_empty() || is_on(Mutant::VoteForgotten);
+        if must_sync && !is_left_to_wal && self.wal.stats().syncs == syncs {
             self.wal.sync().attempt(FAILED)?;
         }
         Ok(ready.map(|ready| WalStep::Persisted { ready, bytes }))

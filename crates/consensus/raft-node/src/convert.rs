@@ -34,10 +34,11 @@ pub(crate) fn payload_len(entry: &Entry) -> usize {
     entry.data.len() + entry.context.len()
 }
 
-/// A conf change to be proposed, in etcd's encoding.
-pub(crate) fn conf_change_proposal(change: &raftpb::ConfChange) -> Entry {
+/// Encodes a membership change for proposing. Until the leader appends it, the entry's index holds the
+/// index at which it was checked. etcd sends 0 there, and ignores what it receives.
+pub(crate) fn conf_change_proposal(change: &raftpb::ConfChange, checked_at: u64) -> Entry {
     let context = prost::Message::encode_to_vec(change).into();
-    Entry { context, entry_type: EntryType::EntryConfChange, ..Entry::default() }
+    Entry { context, index: checked_at, entry_type: EntryType::EntryConfChange, ..Entry::default() }
 }
 
 /// A message for raft that carries entries alone; raft fills in the rest.

@@ -31,12 +31,13 @@ pub enum Input {
     },
     /// Proposes a membership change. Changes are made one at a time (Raft thesis, section 4.1), so it
     /// is queued while no leader is known or, on the leader, while an earlier change is not applied
-    /// yet.
+    /// yet. The leader discards it if the log has another change after `checked_at`. The proposer
+    /// notices that when it applies the other change, and may then check and propose its own again.
     ProposeConfChange {
-        /// The proposer's ID for this proposal.
-        ticket: u64,
-        /// The change.
+        /// The change. Its ID is the ticket.
         change: ConfChange,
+        /// The index that the proposer had applied when it checked that the change is safe.
+        checked_at: RaftIndex,
     },
     /// Proposes a membership change that this leader decided on. It is neither queued nor forwarded. It
     /// is [dropped](crate::Output::Dropped) if the term or the membership has changed, or if a change

@@ -4,6 +4,7 @@
 //! Most inputs only change the state. [`Node::poll_ready`] then returns all the work that has become
 //! due, so a caller that handles many inputs before it polls gets them as one batch.
 
+mod commit_by_vote;
 mod fewer;
 mod guard;
 mod leading;
@@ -47,6 +48,8 @@ pub struct Node {
     saved_term: u64,
     /// The readies that have been issued but not acknowledged.
     outstanding: VecDeque<ready::Outstanding>,
+    /// The commit index that was durable at startup.
+    recovered_commit: u64,
     /// The last entry given to the state machine.
     handed: u64,
     /// The last entry that the caller reported as applied.
@@ -107,6 +110,7 @@ impl Node {
             reads: Reads::new(config.max_deferred_reads),
             saved_term: raw.raft.term,
             outstanding: VecDeque::new(),
+            recovered_commit: raw.raft.raft_log.committed,
             handed: applied,
             applied,
             conf_changes: VecDeque::new(),
@@ -148,9 +152,9 @@ impl Node {
             Input::ChangeAsLeader { change, term, members_at } => {
                 self.change_as_leader(&change, term, members_at, out);
             }
-            Input::ProposeConfChange { ticket, change } => {
-                let entry = convert::conf_change_proposal(&change);
-                self.propose(ticket, entry, true, now_ms, out);
+            Input::ProposeConfChange { change, checked_at } => {
+                let entry = convert::conf_change_proposal(&change, checked_at.0);
+                self.propose(change.id, entry, true, now_ms, out);
             }
             Input::ReadIndex { id } => self.read(reads::request(id)),
             Input::HurryReads => self.ask_all(),
@@ -254,6 +258,9 @@ impl Node {
         }
         // The leader turns a conf change into an empty entry while another is unapplied.
         let leads = self.raw.raft.state == StateRole::Leader;
+        if leads && !is_on(Mutant::StaleChangeAccepted) {
+            self.proposals.discard_outdated(self.conf_index);
+        }
         while !(leads && self.raw.raft.has_pending_conf()) {
             let Some(entry) = self.proposals.take_conf_change() else { break };
             self.step_proposal(vec![entry]);
@@ -313,6 +320,7 @@ impl Node {
             return self.read(message);
         }
         self.count_heartbeat(&message);
+        self.learn_commit(&mut message);
         if !self.admit(&mut message) {
             return;
         }

@@ -1,9 +1,8 @@
 //! The queue of proposals. They wait here for the next ready, which takes them all at once, and for a
 //! leader if there is none. A membership change also waits for the previous one to be applied.
 //!
-//! etcd blocks the proposer until a leader is known, and drops a membership change that is proposed
-//! while another is unapplied, so that its client times out. Here both wait in this bounded queue, as
-//! do the proposals that followers forward.
+//! A membership change is only valid for the membership against which it was checked, so it is discarded
+//! if another change takes effect first. etcd discards only those that arrive while another is pending.
 
 use std::collections::VecDeque;
 
@@ -75,6 +74,19 @@ impl Proposals {
         let entry = self.conf_changes.pop_front()?.entry;
         self.bytes -= payload_len(&entry);
         Some(entry)
+    }
+
+    /// Discards the membership changes that were checked before the change at `conf_index`. Those from
+    /// etcd members do not say when they were checked, and count as checked on their arrival.
+    pub(crate) fn discard_outdated(&mut self, conf_index: u64) {
+        self.conf_changes.retain_mut(|Waiting { entry, .. }| {
+            if entry.index == 0 {
+                entry.index = conf_index;
+            }
+            let is_outdated = entry.index < conf_index;
+            self.bytes -= if is_outdated { payload_len(entry) } else { 0 };
+            !is_outdated
+        });
     }
 
     /// Drops the proposals that were queued before `since_ms`.

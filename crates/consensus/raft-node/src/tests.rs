@@ -10,3 +10,8 @@ mod pace;
 mod reads;
 mod single;
 mod snapshot;
+
+/// Proposes a membership change without the index at which it was checked, as etcd does.
+fn change_from_etcd(change: api::raftpb::ConfChange) -> crate::Input {
+    crate::Input::ProposeConfChange { change, checked_at: api::ids::RaftIndex(0) }
+}

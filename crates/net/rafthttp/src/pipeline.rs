@@ -88,7 +88,7 @@ impl Worker {
             if let Err(error) = &posted {
                 status.deactivate(Failure { action: "write", source: "pipeline" }, error);
                 if matches!(error, PostError::Removed) {
-                    sink.removed();
+                    sink.removed(*peer);
                 }
                 sink.unreachable(*peer);
                 stats.sent_failures.add(1);

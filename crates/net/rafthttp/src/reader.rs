@@ -131,7 +131,7 @@ impl Reader {
         if let Err(error) = &dialed {
             self.picker.unreachable(&url);
             if matches!(error, DialError::Removed) {
-                self.inbound.sink.removed();
+                self.inbound.sink.removed(self.peer);
             }
         }
         dialed

@@ -32,8 +32,8 @@ pub trait Sink: Send + Sync + 'static {
     /// Sending the store to `id` came to its end.
     fn snapshot_status(&self, id: MemberId, ok: bool);
 
-    /// A peer says that this member was removed from the cluster: it has to stop. May come often.
-    fn removed(&self);
+    /// Reports that `peer` has rejected this member as removed from the cluster. It may be repeated.
+    fn removed(&self, peer: MemberId);
 
     /// Whether this member waits for others to found a cluster with it, and has never had a leader.
     fn is_founding(&self) -> bool {

@@ -159,7 +159,7 @@ impl Transfer {
                 "failed to send database snapshot"
             );
             if matches!(error, PostError::Removed) {
-                sink.removed();
+                sink.removed(*peer);
             }
             status.deactivate(Failure { action: "post", source: "sendMsgSnap" }, error);
             stats.sent_failures.add(1);

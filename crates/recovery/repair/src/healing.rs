@@ -181,7 +181,7 @@ fn may_leave(view: &View, old: MemberId, has_replacement: bool) -> Result<(), St
 }
 
 fn add_replacement(members: &Membership, corrupt: &Member) -> Result<Step, String> {
-    if members.learners().count() >= members.max_learners() {
+    if members.learners().count() >= members.learner_limit() {
         return Err(
             "the --max-learners limit does not allow adding the replacement member as a learner"
                 .to_owned(),
@@ -195,9 +195,9 @@ fn add_replacement(members: &Membership, corrupt: &Member) -> Result<Step, Strin
     })?;
     let new =
         Member { id, peer_urls: placeholder(corrupt.id), is_learner: true, ..Member::default() };
-    Ok(propose(ConfChangeType::ConfChangeAddLearnerNode, id, membership::member_to_json(&new)))
+    Ok(Step::Propose(members.addition(&new)))
 }
 
-pub(crate) fn propose(kind: ConfChangeType, id: MemberId, context: Vec<u8>) -> Step {
+fn propose(kind: ConfChangeType, id: MemberId, context: Vec<u8>) -> Step {
     Step::Propose(ConfChange { r#type: kind as i32, node_id: id.0, context: context.into(), id: 0 })
 }

@@ -4,7 +4,7 @@
 //! the recovery has reserved for it. From then on it is a replacement member like that of a corrupt member,
 //! and [`healing`] promotes it. The membership alone shows how far a member is, so any leader can continue.
 
-use api::{ids::MemberId, raftpb::ConfChangeType};
+use api::ids::MemberId;
 use membership::{Member, Membership};
 use mutants::{Mutant, is_on};
 
@@ -70,7 +70,7 @@ pub fn next_step(recoveries: &[Recovery], members: &Membership, urls: &[String])
         let (name, id) = (other.peer.label(), MemberId(other.successor));
         return wait(format!("{name} must finish rejoining first, as member {id}"));
     }
-    let free = members.max_learners().saturating_sub(members.learners().count());
+    let free = members.learner_limit().saturating_sub(members.learners().count());
     if free == 0 {
         return wait("the --max-learners limit does not allow another learner".to_owned());
     }
@@ -82,11 +82,7 @@ pub fn next_step(recoveries: &[Recovery], members: &Membership, urls: &[String])
     }
     let is_learner = !is_on(Mutant::RejoinsAsVoter);
     let new = Member { id, peer_urls: own.peer.urls.clone(), is_learner, ..Member::default() };
-    let kind = match is_learner {
-        true => ConfChangeType::ConfChangeAddLearnerNode,
-        false => ConfChangeType::ConfChangeAddNode,
-    };
-    healing::propose(kind, id, membership::member_to_json(&new))
+    Step::Propose(members.addition(&new))
 }
 
 /// What a member with `--self-heal` and no data does.

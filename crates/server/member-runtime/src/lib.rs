@@ -34,7 +34,6 @@ pub mod peers;
 pub mod progress;
 pub mod proposal;
 pub mod reader;
-pub mod reconfig;
 pub mod request_id;
 pub mod room;
 pub mod running;

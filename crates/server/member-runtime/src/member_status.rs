@@ -9,12 +9,13 @@ use api::{
     ids::{ClusterId, MemberId},
 };
 use apply::Shared;
+use member_core::reconfig::Links;
 use membership::Member;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::{
     clock::Clock, failure::Failure, limits::Limits, member_events::MemberEvents,
-    peers::connections::Connections, progress::Progress, reconfig::Links,
+    peers::connections::Connections, progress::Progress,
 };
 
 /// The number of Raft ticks that a leader may miss before it has to confirm its leadership.
@@ -134,15 +135,17 @@ impl MemberStatus {
     /// Returns whether this member was disconnected at any time since `began_ms`: from a quorum if it
     /// is the leader, and otherwise from the leader.
     pub(crate) fn was_cut_off_since(&self, began_ms: u64) -> bool {
-        let now = std::time::Instant::now();
         let age = Duration::from_millis(self.clock.now_ms().saturating_sub(began_ms));
-        let since = now.checked_sub(age).expect("the request began after the clock");
-        let active_since = |id| self.active_since(id);
         if self.leads() {
-            let links = Links { own: self.member, now, active_since: &active_since };
-            return !links.has_quorum_since(&self.shared.membership(), since);
+            let links = Links { own: self.member, connected_for: &|id| self.connected_for(id) };
+            return !links.has_had_quorum_for(&self.shared.membership(), age);
         }
-        active_since(self.progress.leader()).is_none_or(|active| active >= since)
+        self.connected_for(self.progress.leader()).is_none_or(|lasted| lasted < age)
+    }
+
+    /// Returns for how long the given member has been connected, or `None` if it is disconnected.
+    pub(crate) fn connected_for(&self, id: MemberId) -> Option<Duration> {
+        self.active_since(id).map(|since| since.elapsed())
     }
 
     /// Waits up to a second until this member has applied everything that is committed now. Lease

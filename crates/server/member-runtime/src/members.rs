@@ -1,22 +1,24 @@
-//! Changes of members, as clients and other members ask for them: whether they are safe now
-//! (`reconfig`), then through raft (`docs/internals/spec/grpc.md`, section 7; `docs/internals/spec/raft-server.md`,
-//! section 7).
+//! The membership changes that clients request (`docs/internals/spec/grpc.md`, section 7). Each is
+//! proposed together with its check from [`member_core::reconfig`].
 //!
-//! Only the leader knows how far a learner is. A promotion asked of another member is passed on to
-//! it, over and over until the request's time is up.
+//! Only the leader knows whether a learner has caught up, so a promotion at another member involves the
+//! leader, and is retried until the request times out.
 
 use std::{
     sync::Arc,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use api::{
-    error::Error,
+    error::{Code, Error},
     ids::MemberId,
     raftpb::{ConfChange, ConfChangeType},
 };
 use http::HeaderValue;
-use member_core::autopilot::Step;
+use member_core::{
+    autopilot::Step,
+    reconfig::{self, Links},
+};
 use membership::{Member, Membership};
 use tokio::time::{Instant as Deadline, sleep};
 
@@ -29,7 +31,6 @@ use crate::{
     oversight::Oversight,
     peer_client::{PeerClient, promote::Promotion},
     proposal::Proposer,
-    reconfig::{self, Links},
 };
 
 /// The port that changes the members.
@@ -77,31 +78,34 @@ pub(crate) fn new_member_at(
     Ok(Member { id, peer_urls, is_learner, ..Member::default() })
 }
 
-/// Adds a member; returns all of them.
+/// Adds a member, and returns all members.
 pub async fn add(ports: &Members, new: &Member) -> Result<Vec<Member>, Failure> {
-    if ports.status.limits().strict_reconfig {
-        judge(ports, "add", new.id, |members, links| {
+    let check = || {
+        check_strictly(ports, "add", new.id, |members, links| {
             match new.is_learner && ports.oversight.policy(members).enabled {
                 true => reconfig::may_add_successor(members, links),
                 false => reconfig::may_add(members, new, links),
             }
-        })?;
-    }
-    let kind = match new.is_learner {
-        true => ConfChangeType::ConfChangeAddLearnerNode,
-        false => ConfChangeType::ConfChangeAddNode,
+        })
     };
-    let context = membership::member_to_json(new);
-    ports.proposer.propose_conf_change(change(kind, new.id, context)).await
+    let addition = ports.status.shared().membership().addition(new);
+    ports.proposer.propose_conf_change(addition, check).await
 }
 
-/// Removes a member; returns those that are left.
+/// Removes a member, and returns the remaining ones.
 pub async fn remove(ports: &Members, id: MemberId) -> Result<Vec<Member>, Failure> {
-    if ports.status.limits().strict_reconfig {
-        judge(ports, "remove", id, |members, links| reconfig::may_remove(members, id, links))?;
-    }
+    let check = || {
+        check_strictly(ports, "remove", id, |members, links| {
+            reconfig::may_remove(members, id, links)
+        })?;
+        // Applying this entry would have no effect here, but etcd members would panic.
+        match ports.status.shared().membership().is_last_voter(id) {
+            true => Err(Error::NotEnoughStartedMembers.into()),
+            false => Ok(()),
+        }
+    };
     let kind = ConfChangeType::ConfChangeRemoveNode;
-    ports.proposer.propose_conf_change(change(kind, id, Vec::new())).await
+    ports.proposer.propose_conf_change(change(kind, id, Vec::new()), check).await
 }
 
 /// Moves a member to other peer URLs; returns all members.
@@ -116,56 +120,82 @@ pub async fn update(
     }
     let context = membership::member_to_json(&Member { id, peer_urls, ..Member::default() });
     let kind = ConfChangeType::ConfChangeUpdateNode;
-    ports.proposer.propose_conf_change(change(kind, id, context)).await
+    ports.proposer.propose_conf_change(change(kind, id, context), || Ok(())).await
 }
 
-/// Makes a learner a voter; returns all members. `token` names who asks, for the leader to judge.
+/// Promotes a learner for a caller whose permission was checked, and returns all members. If the caller
+/// sent a `token`, the leader checks it too.
 pub async fn promote(
     ports: &Members,
     id: MemberId,
     token: Option<&HeaderValue>,
 ) -> Result<Vec<Member>, Failure> {
-    let not_leader = Failure::from(Error::NotLeader);
-    match promote_here(ports, id).await {
-        Err(failure) if failure == not_leader => promote_at_leader(ports, id, token).await,
-        done => {
-            ports
-                .observers
-                .metrics()
-                .promoted(done.as_ref().err().map(|failure| failure.message()));
-            done
+    let promoted = match check_in_sync(ports, id).await {
+        Ok(()) => propose_promotion(ports, id).await,
+        Err(failure) if failure.is(Error::NotLeader) => {
+            return promote_with_leader(ports, id, token).await;
         }
-    }
+        Err(failure) => Err(failure),
+    };
+    ports.observers.metrics().promoted(promoted.as_ref().err().map(Failure::message));
+    promoted
 }
 
-async fn promote_here(ports: &Members, id: MemberId) -> Result<Vec<Member>, Failure> {
+/// Fails unless this member is the leader and the learner has caught up with it.
+pub async fn check_in_sync(ports: &Members, id: MemberId) -> Result<(), Failure> {
     ports.status.catch_up().await?;
     let inspection = ports.proposer.inspect().await.ok_or(Error::Stopped)?;
-    reconfig::learner_in_sync(&inspection.peers, ports.status.member(), id)?;
-    if ports.status.limits().strict_reconfig {
-        judge(ports, "promote", id, |members, _| reconfig::may_promote(members))?;
-    }
-    ports.proposer.propose_conf_change(Step::Promote(id).change()).await
+    Ok(reconfig::learner_in_sync(&inspection.peers, ports.status.member(), id)?)
 }
 
-async fn promote_at_leader(
+async fn propose_promotion(ports: &Members, id: MemberId) -> Result<Vec<Member>, Failure> {
+    let check =
+        || check_strictly(ports, "promote", id, |members, _| reconfig::may_promote(members));
+    ports.proposer.propose_conf_change(Step::Promote(id).change(), check).await
+}
+
+async fn promote_with_leader(
     ports: &Members,
     id: MemberId,
     token: Option<&HeaderValue>,
 ) -> Result<Vec<Member>, Failure> {
     let deadline = Deadline::now() + ports.status.limits().request_timeout;
+    // A client's certificate cannot be forwarded, so this member then proposes the promotion itself.
+    let has_certificate = token.is_none() && ports.status.shared().auth().is_enabled();
     while Deadline::now() < deadline {
         let leader = ports.status.wait_leader(deadline).await?;
-        if leader.id == ports.status.member() {
-            match promote_here(ports, id).await {
-                Err(failure) if failure == Error::NotLeader.into() => {}
-                done => return done,
-            }
-        }
-        for url in leader.peer_urls.iter().filter(|_| leader.id != ports.status.member()) {
-            match ports.peers.promote(url, id, token, time_left(deadline)).await {
+        for url in &leader.peer_urls {
+            let promotion = if leader.id == ports.status.member() {
+                match check_in_sync(ports, id).await {
+                    Ok(()) => Promotion::InSync,
+                    Err(failure) if failure.is(Error::NotLeader) => break,
+                    Err(failure) => Promotion::Refused(failure),
+                }
+            } else if has_certificate {
+                ports.peers.check_learner(url, id, time_left(deadline)).await
+            } else {
+                ports.peers.promote(url, id, token, time_left(deadline)).await
+            };
+            match promotion {
                 Promotion::Done(members) => return Ok(members),
+                Promotion::InSync => {
+                    let promoted = propose_promotion(ports, id).await;
+                    ports
+                        .observers
+                        .metrics()
+                        .promoted(promoted.as_ref().err().map(Failure::message));
+                    return promoted;
+                }
                 Promotion::Refused(failure) => return Err(failure),
+                Promotion::NeedsToken => {
+                    let message = format!(
+                        "etcdserver: the leader cannot promote a learner for a client certificate \
+                         that another member has verified; send the request to the leader, {} ({})",
+                        leader.name,
+                        leader.client_urls.join(",")
+                    );
+                    return Err(Failure::new(Code::FailedPrecondition, message.into()));
+                }
                 Promotion::Retry(error) => {
                     tracing::debug!(%url, %error, "failed to forward a member promotion to the leader");
                 }
@@ -181,18 +211,20 @@ fn change(kind: ConfChangeType, id: MemberId, context: Vec<u8>) -> ConfChange {
     ConfChange { r#type, node_id: id.0, context, ..ConfChange::default() }
 }
 
-/// Runs a check on the members as they are and the connections as they are.
-fn judge(
+/// Runs a check on the current members and connections, unless `--strict-reconfig-check` is off.
+fn check_strictly(
     ports: &Members,
     what: &str,
     id: MemberId,
     check: impl Fn(&Membership, &Links) -> Result<(), Error>,
 ) -> Result<(), Failure> {
-    let active_since = |id| ports.status.active_since(id);
-    let links =
-        Links { own: ports.status.member(), now: Instant::now(), active_since: &active_since };
-    let judged = check(&ports.status.shared().membership(), &links);
-    judged.map_err(|error| {
+    if !ports.status.limits().strict_reconfig {
+        return Ok(());
+    }
+    let connected_for = |id| ports.status.connected_for(id);
+    let links = Links { own: ports.status.member(), connected_for: &connected_for };
+    let checked = check(&ports.status.shared().membership(), &links);
+    checked.map_err(|error| {
         let reason = error.message();
         tracing::warn!(
             "local-member-id" = %ports.status.member(),

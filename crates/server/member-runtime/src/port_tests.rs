@@ -273,11 +273,36 @@ async fn adding_a_learner_proposes_it_and_returns_the_members() {
     let mut added = pin!(members::add(&port, &new));
     assert!(added.as_mut().now_or_never().is_none());
     let events = drain(&proposer);
-    let [NodeEvent::ProposeConfChange { change }] = &events[..] else { panic!("not one change") };
+    let [NodeEvent::ProposeConfChange { change, .. }] = &events[..] else {
+        panic!("not one change")
+    };
     assert_eq!(change.r#type(), ConfChangeType::ConfChangeAddLearnerNode);
     assert_eq!(change.node_id, new.id.0);
     proposer.waiters().answer([(change.id, Ok(Response::Members(vec![new.clone()])))]);
     assert_eq!(added.await, Ok(vec![new.clone()]));
+}
+
+#[tokio::test]
+async fn an_overtaken_change_is_checked_again_before_it_is_proposed_again() {
+    let (_, proposer) = members_port(false);
+    let progress = proposer.status().progress();
+    let check = || match progress.applied().0 {
+        ..20 => Ok(()),
+        _ => Err(Error::UnhealthyCluster.into()),
+    };
+    let mut changed = pin!(proposer.propose_conf_change(Default::default(), check));
+    for index in [10, 20].map(RaftIndex) {
+        assert!(changed.as_mut().now_or_never().is_none());
+        let events = drain(&proposer);
+        let [NodeEvent::ProposeConfChange { checked_at, .. }] = &events[..] else {
+            panic!("not one change")
+        };
+        assert_eq!(*checked_at, progress.applied());
+        progress.set_applied(index);
+        progress.set_members_changed(index);
+    }
+    assert!(changed.await.unwrap_err().is(Error::UnhealthyCluster));
+    assert!(drain(&proposer).is_empty());
 }
 
 #[tokio::test]

@@ -25,6 +25,7 @@ pub struct Progress {
     appends: OnceLock<Mutex<Appends>>,
     log_held_from: AtomicU64,
     applied: watch::Sender<u64>,
+    members_changed: watch::Sender<u64>,
     leader_since_ms: AtomicU64,
     db_allocated: AtomicU64,
     db_in_use: AtomicU64,
@@ -58,6 +59,7 @@ impl Progress {
             appends: OnceLock::new(),
             log_held_from: AtomicU64::new(u64::MAX),
             applied: watch::Sender::new(applied.0),
+            members_changed: watch::Sender::new(0),
             leader_since_ms: AtomicU64::new(0),
             db_allocated: AtomicU64::new(0),
             db_in_use: AtomicU64::new(0),
@@ -341,6 +343,18 @@ impl Progress {
     pub async fn wait_peers_stopping(&self) {
         let mut stopping = self.peers_stopping.subscribe();
         stopping.wait_for(|stopping| *stopping).await.expect("the sender is in self");
+    }
+
+    /// Records that the batch of entries that ends at `index` had a membership change, and that its
+    /// results were delivered.
+    pub(crate) fn set_members_changed(&self, index: RaftIndex) {
+        self.members_changed.send_replace(index.0);
+    }
+
+    /// Resolves when a membership change after `index` has been applied or rejected.
+    pub(crate) async fn wait_members_changed(&self, index: RaftIndex) {
+        let mut changed = self.members_changed.subscribe();
+        changed.wait_for(|changed| *changed > index.0).await.expect("the sender is in self");
     }
 
     /// Records that this member was removed from the cluster and must stop.

@@ -32,7 +32,7 @@ use member_runtime::{
         CLUSTER_ID,
         hash_kv::{HashAnswer, HashHeader, HashRequest},
         lease::{ManyRenewals, ManyRenewed, RENEWALS},
-        promote::NOT_LEARNER,
+        promote::{IN_SYNC, NOT_LEARNER},
     },
     reader::Reader,
     store_handle::StoreHandle,
@@ -87,6 +87,10 @@ pub(crate) async fn route(ports: &PeerPaths, request: Request<Incoming>) -> Resp
         "/version" => {
             get(&request).unwrap_or_else(|| reply(StatusCode::OK, JSON, version_json(&ports.store)))
         }
+        _ if path.starts_with(IN_SYNC) => match get(&request) {
+            Some(refusal) => refusal,
+            None => in_sync(ports, &path[IN_SYNC.len()..]).await,
+        },
         _ => match path.strip_prefix(PROMOTE) {
             Some(_) if request.method() != Method::POST => method_not_allowed("POST"),
             Some(id) => promote(ports, id, request.headers()).await,
@@ -141,6 +145,16 @@ async fn promote(ports: &PeerPaths, id: &str, headers: &HeaderMap) -> Response<B
     with_cluster(ports, response)
 }
 
+/// Reports whether a learner has caught up with this leader.
+async fn in_sync(ports: &PeerPaths, id: &str) -> Response<Body> {
+    let id = MemberId(id.parse().unwrap_or(0));
+    let response = match members::check_in_sync(&ports.members, id).await {
+        Ok(()) => reply(StatusCode::NO_CONTENT, JSON, ""),
+        Err(failure) => refuse_promotion(&failure),
+    };
+    with_cluster(ports, response)
+}
+
 /// Returns the original caller of a forwarded request.
 fn caller(token: Option<&HeaderValue>) -> Caller {
     let headers = token.map(|token| (HeaderName::from_static("token"), token.clone()));
@@ -153,7 +167,7 @@ fn refuse_promotion(failure: &Failure) -> Response<Body> {
         go_error(StatusCode::NOT_FOUND, "membership: ID not found")
     } else if failure.is(Error::MemberNotLearner) {
         go_error(StatusCode::PRECONDITION_FAILED, NOT_LEARNER)
-    } else if failure.is(Error::LearnerNotReady) {
+    } else if failure.is(Error::LearnerNotReady) || failure.is(Error::NotEnoughStartedMembers) {
         go_error(StatusCode::PRECONDITION_FAILED, failure.message())
     } else {
         let json = r#"{"message":"Internal Server Error"}"#;

@@ -27,6 +27,9 @@ struct MemberJson {
     /// Only in the context of adding and promoting.
     #[serde(rename = "isPromote", skip_serializing_if = "Option::is_none")]
     is_promote: Option<bool>,
+    /// The proposer's learner limit, only in the context of adding a learner. etcd ignores it.
+    #[serde(rename = "maxLearners", skip_serializing_if = "Option::is_none")]
+    max_learners: Option<usize>,
 }
 
 impl Default for MemberJson {
@@ -44,6 +47,7 @@ impl MemberJson {
             name: member.name.clone(),
             client_urls: member.client_urls.clone(),
             is_promote,
+            max_learners: None,
         }
     }
 
@@ -112,11 +116,19 @@ pub fn change_context(member: &Member, is_promote: bool) -> Vec<u8> {
     encode(&MemberJson::new(member, Some(is_promote)))
 }
 
-/// Reads the context of a conf change: the member and whether it is promoted.
-pub(crate) fn read_change_context(json: &[u8]) -> Result<(Member, bool), serde_json::Error> {
+/// Returns the context of a conf change that adds a member. That of a learner includes the limit.
+pub(crate) fn addition_context(member: &Member, max_learners: usize) -> Vec<u8> {
+    let max_learners = member.is_learner.then_some(max_learners);
+    encode(&MemberJson { max_learners, ..MemberJson::new(member, None) })
+}
+
+/// Reads the context of a conf change: the member, whether it is promoted, and the learner limit.
+pub(crate) fn read_change_context(
+    json: &[u8],
+) -> Result<(Member, bool, Option<usize>), serde_json::Error> {
     let read: MemberJson = serde_json::from_slice(json)?;
-    let is_promote = read.is_promote.unwrap_or(false);
-    Ok((read.member(), is_promote))
+    let (is_promote, max_learners) = (read.is_promote.unwrap_or(false), read.max_learners);
+    Ok((read.member(), is_promote, max_learners))
 }
 
 /// The downgrade record of the cluster bucket.
@@ -192,8 +204,8 @@ mod tests {
         let member = Member { id: MemberId(7), ..Member::default() };
         let json = text(change_context(&member, true));
         assert_eq!(json, r#"{"id":7,"peerURLs":[],"isPromote":true}"#);
-        assert_eq!(read_change_context(json.as_bytes()).unwrap(), (member, true));
-        let (boot, promote) = read_change_context(br#"{"id":9,"peerURLs":null,"x":1}"#).unwrap();
+        assert_eq!(read_change_context(json.as_bytes()).unwrap(), (member, true, None));
+        let (boot, promote, _) = read_change_context(br#"{"id":9,"peerURLs":null,"x":1}"#).unwrap();
         assert_eq!((boot.id, promote), (MemberId(9), false));
     }
 

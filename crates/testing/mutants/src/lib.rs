@@ -178,6 +178,12 @@ mutants! {
         "a compaction is reported as finished only when no later one is queued";
     FormerPeersForgotten = "former-peers-forgotten", "oxetcd", "repair::fence",
         "a recovered member forgets its former peers, so two recovered clusters never meet";
+    StaleChangeAccepted = "stale-change-accepted", "oxetcd", "raft_node::Node",
+        "a queued membership change is appended although the membership has changed since its check";
+    ChangeNotDurable = "change-not-durable", "oxetcd", "raft_node::Node",
+        "a membership change is applied and acknowledged before its commit index is synced";
+    RemovedExitsEarly = "removed-exits-early", "oxetcd", "member_core::removal",
+        "a removed member exits after a second, although a remaining voter still needs its vote";
 }
 
 #[cfg(feature = "switch")]

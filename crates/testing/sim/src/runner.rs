@@ -11,7 +11,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::cluster::{Report, run};
+use rand::{SeedableRng, rngs::StdRng};
+
+use crate::{
+    cluster::{Report, Swarm, run},
+    verdict::Failure,
+};
 
 /// Which seeds to run.
 #[derive(Clone, Copy, Debug)]
@@ -107,9 +112,12 @@ pub fn remember_panics() {
 
 /// Runs one seed; a member that stopped for a broken invariant is a failure like any other.
 pub fn run_one(seed: u64) -> Result<Report, String> {
-    catch_unwind(|| run(seed)).unwrap_or_else(|_| {
+    let outcome = catch_unwind(|| run(seed)).unwrap_or_else(|_| {
         let what = LAST_PANIC.with_borrow(Clone::clone);
-        Err(format!("seed {seed}: a broken invariant stopped a member: {what}"))
+        Err(Failure::Safety(format!("a broken invariant stopped a member: {what}")))
+    });
+    outcome.map_err(|failure| {
+        format!("seed {seed}: {failure}\n{:?}", Swarm::draw(&mut StdRng::seed_from_u64(seed)))
     })
 }
 

@@ -1,4 +1,34 @@
-//! Identifies which of the simulator's checks failed, from the failure message.
+//! Classifies the failure of a run: by its kind, and by the check that reported it.
+
+use std::fmt;
+
+/// A failure message is cut to this length, because it may quote large values.
+const FAILURE_CHARS_MAX: usize = 6_000;
+
+/// The reason why a run failed. Neither kind is ever excused: the simulator only injects faults after which
+/// a cluster can recover.
+#[derive(Debug)]
+pub enum Failure {
+    /// Something happened that must never happen. Every check that is not a deadline reports this.
+    Safety(String),
+    /// The faults have ended, but the cluster did not make progress in time.
+    Liveness(String),
+}
+
+impl From<String> for Failure {
+    fn from(what: String) -> Failure {
+        Failure::Safety(what)
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Failure::Safety(what) => write!(f, "safety: {what:.FAILURE_CHARS_MAX$}"),
+            Failure::Liveness(what) => write!(f, "liveness: {what:.FAILURE_CHARS_MAX$}"),
+        }
+    }
+}
 
 /// Fragments of failure messages, each with the name of its check. The first match wins.
 const CHECKERS: &[(&str, &str)] = &[
@@ -16,6 +46,8 @@ const CHECKERS: &[(&str, &str)] = &[
     ("two clusters accept", "recovery: unique cluster IDs"),
     ("a recovery failed", "recovery: the new cluster works"),
     ("at the cost of the quorum", "self-healing: quorum is preserved"),
+    ("was checked at", "membership: a check holds when its change takes effect"),
+    ("forgotten the membership change", "membership: an applied change is durable"),
     ("still waits for compaction", "liveness: compactions release their waiters"),
     ("before it has finished", "compaction: durable when reported"),
     ("the quota counts", "quota: at most the size of etcd's file"),

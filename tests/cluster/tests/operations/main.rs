@@ -8,6 +8,7 @@ mod doctor;
 #[path = "../patient/mod.rs"]
 mod patient;
 mod priority;
+mod reconfiguration;
 mod remedy;
 mod restores;
 mod usage;

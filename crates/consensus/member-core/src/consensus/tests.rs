@@ -26,6 +26,7 @@ impl JobRunner for Recorder {
                 Some(format!("persist {}", request.entries.len()))
             }
             Job::Persist(request) if request.can_wait => Some("persist later".to_owned()),
+            Job::Exit => Some("exit".to_owned()),
             Job::SyncCommit => Some("sync commit".to_owned()),
             Job::Apply(entries) => Some(format!("apply {}", entries.len())),
             Job::ServesReads(serves) => Some(format!("reads: {serves}")),
@@ -80,7 +81,8 @@ fn with_a_learner_others_work_while_this_thread_goes_on() {
         node_id: 2,
         ..ConfChange::default()
     };
-    consensus.handle(Input::ProposeConfChange { ticket: 1, change: change.clone() }, 0);
+    consensus
+        .handle(Input::ProposeConfChange { change: change.clone(), checked_at: RaftIndex(6) }, 0);
     assert_eq!(settle(&mut consensus), ["persist 1", "reads: true", "apply 1"]);
     consensus.handle(Input::ApplyConfChange { change }, 0);
     assert_eq!(settle(&mut consensus), ["inline: false", "reads: false"]);
@@ -160,4 +162,19 @@ fn a_new_single_member_leads_without_a_tick() {
             (leads, 1 + u64::from(leads))
         );
     }
+}
+
+#[test]
+fn a_removed_member_exits_once_a_voter_knows_or_after_a_minute() {
+    let exits_at_ms = |rejected_by: Option<u64>| {
+        let mut consensus = member(&[2, 3]);
+        let members = ConfState { voters: vec![2, 3], learners: vec![4], ..ConfState::default() };
+        consensus.snapshots.members_changed(members, RaftIndex(6));
+        consensus.removed(rejected_by.map(MemberId), 0);
+        (100..100_000).step_by(100).find(|now_ms| {
+            consensus.tick(*now_ms);
+            settle(&mut consensus).contains(&"exit".to_owned())
+        })
+    };
+    assert_eq!([Some(2), Some(4), None].map(exits_at_ms), [1_000, 60_000, 60_000].map(Some));
 }

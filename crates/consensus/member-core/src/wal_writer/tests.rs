@@ -28,6 +28,7 @@ fn save(ready: u64, indexes: std::ops::RangeInclusive<u64>) -> WalJob<&'static s
     let hard_state = Some(HardState { term: 1, vote: 1, commit });
     WalJob::Persist(PersistRequest {
         can_wait: false,
+        must_sync: false,
         ready,
         hard_state,
         entries: indexes.map(entry).collect(),
@@ -110,6 +111,7 @@ fn the_store_follows_the_leader_only_when_the_log_is_sure_to() {
     let hard_state = Some(HardState { term: 1, vote: 1, commit: 50 });
     let mut jobs = vec![WalJob::Persist(PersistRequest {
         can_wait: false,
+        must_sync: false,
         ready: 2,
         hard_state,
         entries: Vec::new(),
@@ -132,9 +134,16 @@ fn a_commit_index_becomes_durable_on_request() {
     let syncs = log.stats().syncs;
     let hard_state = Some(HardState { term: 1, vote: 1, commit: 2 });
     let entries = vec![Entry { index: 2, term: 1, ..Entry::default() }];
-    let append = PersistRequest { ready: 2, hard_state: None, entries, bytes: 0, can_wait: false };
-    let commit =
-        PersistRequest { ready: 3, hard_state, entries: Vec::new(), bytes: 0, can_wait: true };
+    let request = |ready, hard_state, entries, must_sync| PersistRequest {
+        ready,
+        hard_state,
+        entries,
+        bytes: 0,
+        must_sync,
+        can_wait: !must_sync,
+    };
+    let append = request(2, None, entries, true);
+    let commit = request(3, hard_state, Vec::new(), false);
     run(&mut log, &fs, vec![WalJob::Persist(append)]);
     run(&mut log, &fs, vec![WalJob::Persist(commit)]);
     let on_file = || {
@@ -147,4 +156,9 @@ fn a_commit_index_becomes_durable_on_request() {
     assert_eq!((on_file(), log.stats().syncs), (2, syncs + 2));
     run(&mut log, &fs, vec![WalJob::SyncCommit, save(4, 3..=3)]);
     assert_eq!((on_file(), log.stats().syncs), (3, syncs + 3), "entries share the sync");
+    let hard_state = Some(HardState { term: 1, vote: 1, commit: 4 });
+    let entries = vec![Entry { index: 4, term: 1, ..Entry::default() }];
+    run(&mut log, &fs, vec![WalJob::Persist(request(5, None, entries, true))]);
+    run(&mut log, &fs, vec![WalJob::Persist(request(6, hard_state, Vec::new(), true))]);
+    assert_eq!((on_file(), log.stats().syncs), (4, syncs + 5), "a ready can require the sync");
 }

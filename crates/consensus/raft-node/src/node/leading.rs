@@ -41,6 +41,7 @@ impl Node {
         if !settled || self.conf_index != members_at.0 {
             return out.push(Output::Dropped { ticket: change.id });
         }
-        self.propose_as_leader(change.id, convert::conf_change_proposal(change), term, out);
+        let entry = convert::conf_change_proposal(change, members_at.0);
+        self.propose_as_leader(change.id, entry, term, out);
     }
 }

@@ -12,6 +12,9 @@
 //! with earlier ones of the same index and term. That would violate section 5.3 of the Raft paper: a
 //! leader creates at most one entry with a given index in a term. raft-rs itself would send these
 //! messages immediately.
+//!
+//! A committed membership change is applied only after the commit index has been synced. Otherwise a
+//! member could acknowledge a removal, crash, and then wait for the vote of the removed member.
 
 use api::{
     ids::{MemberId, RaftIndex, Term},
@@ -33,6 +36,8 @@ pub(super) struct Outstanding {
     term: u64,
     must_sync: bool,
     messages: Vec<raftpb::Message>,
+    /// The committed entries that wait for a membership change among or before them to be durable.
+    committed: Vec<convert::Entry>,
 }
 
 impl Node {
@@ -60,7 +65,11 @@ impl Node {
         if restores {
             self.restore(&ready, out);
         }
-        self.hand_out(ready.take_committed_entries(), out);
+        let mut committed = ready.take_committed_entries();
+        let syncs_commit = committed.iter().any(|entry| self.needs_durable_commit(entry));
+        if !syncs_commit && self.outstanding.iter().all(|ready| ready.committed.is_empty()) {
+            self.hand_out(std::mem::take(&mut committed), out);
+        }
         let term = self.raw.raft.term;
         let mut messages = ready.take_messages();
         let mut early = Vec::new();
@@ -71,21 +80,29 @@ impl Node {
             out.push(Output::Send(messages.into_iter().map(convert::message_out).collect()));
         }
         let number = ready.number();
-        let must_sync = ready.must_sync();
+        let must_sync = ready.must_sync() || syncs_commit;
         let hard_state = ready.hs().map(convert::hard_state_out);
         let entries = ready.take_entries();
-        if hard_state.is_some() || !entries.is_empty() || restores {
+        if hard_state.is_some() || !entries.is_empty() || restores || syncs_commit {
             let entries = entries.iter().cloned().map(convert::entry_out).collect();
             out.push(Output::Persist { ready: number, hard_state, entries, must_sync });
         }
         let mut waiting = thin_out(ready.take_persisted_messages());
+        self.announce_commit(&mut waiting);
         if mutants::is_on(mutants::Mutant::EarlyAcknowledgement) && !waiting.is_empty() {
             out.push(Output::Send(std::mem::take(&mut waiting)));
         }
         waiting.extend(early.into_iter().map(convert::message_out));
         self.raw.mut_store().append(entries);
         self.raw.advance_append_async(ready);
-        self.wait_for_disk(Outstanding { number, term, must_sync, messages: waiting }, out);
+        let ready = Outstanding { number, term, must_sync, messages: waiting, committed };
+        self.wait_for_disk(ready, out);
+    }
+
+    fn needs_durable_commit(&self, entry: &convert::Entry) -> bool {
+        entry.entry_type == EntryType::EntryConfChange
+            && entry.index > self.recovered_commit
+            && !mutants::is_on(mutants::Mutant::ChangeNotDurable)
     }
 
     /// Queues a ready behind those in flight. If there are none and it needs no sync, it completes
@@ -112,6 +129,7 @@ impl Node {
             let ready = self.outstanding.pop_front().expect("the front was just seen");
             last = Some(ready.number);
             self.saved_term = self.saved_term.max(ready.term);
+            self.hand_out(ready.committed, out);
             if messages.is_empty() {
                 messages = ready.messages;
             } else {
@@ -141,6 +159,7 @@ impl Node {
         let metadata = snapshot.get_metadata();
         let index = metadata.index;
         self.raw.mut_store().restore(metadata.clone());
+        self.outstanding.iter_mut().for_each(|ready| ready.committed.clear());
         self.handed = index;
         self.conf_index = index;
         self.restoring = Some(index);

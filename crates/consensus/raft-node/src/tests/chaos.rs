@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use api::raftpb::{ConfChange, ConfChangeType};
 
+use super::change_from_etcd;
 use super::{harness::Member, network::Network};
 use crate::{Input, Output, Role, timeout::SplitMix64};
 
@@ -156,7 +157,7 @@ impl Chaos {
             _ => (ConfChangeType::ConfChangeUpdateNode, self.any_member()),
         };
         let change = ConfChange { r#type: kind as i32, node_id, ..ConfChange::default() };
-        self.network.member(id).step(Input::ProposeConfChange { ticket: 0, change });
+        self.network.member(id).step(change_from_etcd(change));
     }
 
     fn check(&mut self) {

@@ -7,7 +7,13 @@ use crate::{Input, ReplicationState, Role};
 
 fn change(kind: ConfChangeType, node_id: u64) -> Input {
     let change = ConfChange { r#type: kind as i32, node_id, ..ConfChange::default() };
-    Input::ProposeConfChange { ticket: 0, change }
+    super::change_from_etcd(change)
+}
+
+fn checked_change(network: &Network, at: u64, kind: ConfChangeType, node_id: u64) -> Input {
+    let change = ConfChange { r#type: kind as i32, node_id, ..ConfChange::default() };
+    let checked_at = network.members[&at].node.positions().applied;
+    Input::ProposeConfChange { change, checked_at }
 }
 
 fn conf_state(network: &Network, id: u64) -> (Vec<u64>, Vec<u64>) {
@@ -184,7 +190,7 @@ fn a_removed_leader_stays_until_the_others_know() {
 }
 
 #[test]
-fn changes_wait_for_each_other() {
+fn a_change_from_etcd_is_discarded_while_another_is_pending() {
     let mut network = Network::led(&[1], 5);
     let leader = network.member(1);
     leader.disk_stalls = true;
@@ -194,7 +200,8 @@ fn changes_wait_for_each_other() {
     leader.run();
     assert_eq!(leader.node.status().waiting_proposals, 1);
     leader.unstall();
-    assert_eq!(conf_state(&network, 1), (vec![1], vec![2, 3]));
+    assert_eq!(conf_state(&network, 1), (vec![1], vec![2]));
+    assert_eq!(network.members[&1].node.status().waiting_proposals, 0);
 }
 
 #[test]
@@ -226,10 +233,12 @@ fn the_survivor_of_two_does_not_lead_before_its_disk_has_synced() {
     let old = network.leader().expect("elected");
     let survivor = network.follower();
     // The survivor has the removal on disk and what follows it in memory alone.
-    network.member(old).disk_stalls = true;
+    network.member(old).machine_stalls = true;
+    network.member(survivor).machine_stalls = true;
     network.act(old, change(ConfChangeType::ConfChangeRemoveNode, old));
     network.member(survivor).disk_stalls = true;
     network.propose(old, "a");
+    network.member(survivor).apply_one_batch();
     network.member(old).unstall();
     network.deliver();
     assert_eq!(conf_state(&network, survivor).0, [survivor]);
@@ -258,21 +267,70 @@ fn members_survive_a_restart() {
 }
 
 #[test]
-fn a_forwarded_change_waits_for_the_one_before_it() {
+fn a_forwarded_change_waits_for_the_one_that_its_proposer_has_seen() {
+    use ConfChangeType::{ConfChangeAddLearnerNode, ConfChangeRemoveNode};
+
     let mut network = Network::led(&[1, 2, 3], 5);
     let (leader, follower) = (network.leader().expect("elected"), network.follower());
-    // The first is committed, and not applied by the leader, when the others come.
+    // The first change is committed, but not applied by the leader, when the others arrive.
     network.member(leader).machine_stalls = true;
-    network.act(follower, change(ConfChangeType::ConfChangeAddLearnerNode, 4));
+    network.act(follower, checked_change(&network, follower, ConfChangeAddLearnerNode, 4));
     assert_eq!(conf_state(&network, follower).1, [4]);
-    network.propose(follower, "beside");
-    network.act(follower, change(ConfChangeType::ConfChangeRemoveNode, 4));
-    network.act(follower, change(ConfChangeType::ConfChangeAddLearnerNode, 5));
+    network.propose(follower, "a");
+    network.act(follower, checked_change(&network, follower, ConfChangeAddLearnerNode, 5));
     network.member(leader).machine_stalls = false;
     network.member(leader).unstall();
     network.ticks(3);
+    assert_eq!(conf_state(&network, leader).1, [4, 5]);
+
+    // A change that is delayed until another one has taken effect is discarded.
+    let delayed = checked_change(&network, follower, ConfChangeRemoveNode, 4);
+    network.act(leader, checked_change(&network, leader, ConfChangeRemoveNode, 5));
+    network.act(follower, delayed);
+    network.ticks(3);
     for id in [leader, follower] {
-        assert_eq!(conf_state(&network, id), (vec![1, 2, 3], vec![5]));
+        assert_eq!(conf_state(&network, id), (vec![1, 2, 3], vec![4]));
     }
-    network.assert_payloads(&["beside"]);
+    network.assert_payloads(&["a"]);
+}
+
+#[test]
+fn a_change_and_later_entries_are_applied_after_the_commit_index_is_synced() {
+    let mut network = Network::led(&[1, 2, 3], 5);
+    let (leader, follower) = (network.leader().expect("elected"), network.follower());
+    // The follower has both entries on disk before it learns that they are committed.
+    let third = 6 - leader - follower;
+    network.member(third).disk_stalls = true;
+    network.member(leader).disk_stalls = true;
+    network.act(leader, change(ConfChangeType::ConfChangeAddLearnerNode, 4));
+    network.propose(leader, "a");
+    network.member(follower).disk_stalls = true;
+    network.member(leader).unstall();
+    network.ticks(2);
+    assert_eq!(conf_state(&network, leader).1, [4]);
+    let positions = network.members[&follower].node.positions();
+    assert_eq!(positions.committed, positions.persisted);
+    assert_eq!(positions.committed.0, positions.applied.0 + 2);
+    network.member(follower).unstall();
+    assert_eq!(conf_state(&network, follower).1, [4]);
+    assert_eq!(network.members[&follower].payloads(), ["a"]);
+}
+
+#[test]
+fn a_removed_member_with_a_longer_log_passes_on_the_commit_index() {
+    let mut network = Network::led(&[1, 2], 10);
+    let (old, other) = (network.leader().expect("elected"), network.follower());
+    network.member(other).disk_stalls = true;
+    network.act(old, change(ConfChangeType::ConfChangeRemoveNode, old));
+    network.cut.insert((old, other));
+    network.propose(old, "only in the removed member's log");
+    network.member(other).unstall();
+    network.deliver();
+    assert_eq!(conf_state(&network, other).0, [1, 2]);
+    // After its restart the removed member cannot campaign, and refuses to vote for a shorter log.
+    network.restart(old);
+    network.heal();
+    network.ticks(50);
+    assert_eq!(conf_state(&network, other).0, [other]);
+    assert_eq!(network.members[&other].node.status().role, Role::Leader);
 }

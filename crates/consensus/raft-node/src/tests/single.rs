@@ -5,6 +5,7 @@ use api::{
     raftpb::{ConfChange, ConfChangeType, ConfState, Entry, HardState, Message, MessageType},
 };
 
+use super::change_from_etcd;
 use super::harness::{Disk, Machine, Member, config};
 use crate::{Error, Input, Node, Output, Recovered, Refusal, Role};
 
@@ -194,7 +195,7 @@ fn a_member_without_others_serves_reads_once_it_has_applied_in_its_term() {
     // A member that joins may hear of commits, and acknowledge them, before they are applied here.
     let kind = ConfChangeType::ConfChangeAddLearnerNode as i32;
     let change = ConfChange { r#type: kind, node_id: 2, ..ConfChange::default() };
-    member.step(Input::ProposeConfChange { ticket: 1, change });
+    member.step(change_from_etcd(change));
     assert_eq!(member.machine.conf_state.learners, [2]);
     assert!(!member.node.serves_reads_alone());
 }

@@ -5,6 +5,7 @@ use api::{
     raftpb::{ConfChange, ConfChangeType, MessageType},
 };
 
+use super::change_from_etcd;
 use super::network::Network;
 use crate::{Input, Output, ReplicationState};
 
@@ -122,7 +123,7 @@ fn a_new_member_of_a_compacted_cluster_starts_from_the_snapshot() {
     let kind = ConfChangeType::ConfChangeAddNode as i32;
     let change = ConfChange { r#type: kind, node_id: 2, ..ConfChange::default() };
     network.isolate(2);
-    network.member(1).step(Input::ProposeConfChange { ticket: 0, change });
+    network.member(1).step(change_from_etcd(change));
     network.member(1).snapshot(0);
     network.heal();
     network.ticks(3);
@@ -139,7 +140,7 @@ fn a_change_answered_after_a_restore_is_history() {
     let (leader, follower) = (network.leader().expect("elected"), network.follower());
     let change = |kind: ConfChangeType, node_id| {
         let change = ConfChange { r#type: kind as i32, node_id, ..ConfChange::default() };
-        Input::ProposeConfChange { ticket: 0, change }
+        change_from_etcd(change)
     };
     // The follower's state machine has not judged the addition yet; of the removal it learns only from
     // the snapshot.

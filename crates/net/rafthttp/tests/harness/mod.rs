@@ -54,7 +54,7 @@ impl Sink for Recorder {
         self.statuses.lock().push((id, ok));
     }
 
-    fn removed(&self) {
+    fn removed(&self, _peer: MemberId) {
         self.removed_calls.fetch_add(1, Relaxed);
     }
 

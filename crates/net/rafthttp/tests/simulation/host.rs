@@ -173,7 +173,7 @@ impl Sink for Member {
         }
     }
 
-    fn removed(&self) {
+    fn removed(&self, _peer: MemberId) {
         self.world.lock().check(Err(format!("member {} was wrongly reported as removed", self.id)));
     }
 

@@ -1,4 +1,4 @@
-//! Promoting a learner, asked of the leader by the member whose client wants it.
+//! The requests that a follower sends to the leader in order to promote a learner.
 
 use std::time::Duration;
 
@@ -11,11 +11,18 @@ use crate::failure::Failure;
 
 const ANSWER_MAX: usize = 4 << 20;
 
+/// The peer route at which an oxetcd leader reports whether the learner whose ID follows has caught up.
+pub const IN_SYNC: &str = "/members/in-sync/";
+
 /// The outcome of a promotion that was forwarded to the leader.
 #[derive(Debug)]
 pub enum Promotion {
     /// Done: the members now.
     Done(Vec<Member>),
+    /// The learner has caught up, and the follower may propose its promotion.
+    InSync,
+    /// The leader runs etcd or an earlier release, and does not accept the request without a token.
+    NeedsToken,
     /// It refused for good.
     Refused(Failure),
     /// Ask again: it was not reached, does not lead, or cannot at the moment.
@@ -36,23 +43,41 @@ impl PeerClient {
             headers.insert(header::AUTHORIZATION, token.clone());
         }
         let path = format!("/members/promote/{}", id.0);
-        let ask = Ask {
-            method: Method::POST,
-            url,
-            path: &path,
-            headers,
-            body: Default::default(),
-            limit,
-            answer_max: ANSWER_MAX,
-        };
-        match self.ask(ask).await {
+        match self.ask(request(Method::POST, url, &path, headers, limit)).await {
+            Ok(answer) => read(&answer),
+            Err(error) => Promotion::Retry(error.to_string()),
+        }
+    }
+
+    /// Asks the leader at `url` whether the learner `id` has caught up. A leader without that route is
+    /// asked to promote it, which older etcd releases do without authenticating the caller.
+    pub async fn check_learner(&self, url: &str, id: MemberId, limit: Duration) -> Promotion {
+        let path = format!("{IN_SYNC}{}", id.0);
+        match self.ask(request(Method::GET, url, &path, HeaderMap::new(), limit)).await {
+            Ok(answer) if answer.status == StatusCode::NO_CONTENT => Promotion::InSync,
+            Ok(answer) if answer.text().starts_with("404 page not found") => {
+                match self.promote(url, id, None, limit).await {
+                    Promotion::Retry(_) => Promotion::NeedsToken,
+                    promotion => promotion,
+                }
+            }
             Ok(answer) => read(&answer),
             Err(error) => Promotion::Retry(error.to_string()),
         }
     }
 }
 
-/// Decodes the leader's response. Both refusals have the same status.
+fn request<'a>(
+    method: Method,
+    url: &'a str,
+    path: &'a str,
+    headers: HeaderMap,
+    limit: Duration,
+) -> Ask<'a> {
+    Ask { method, url, path, headers, body: Default::default(), limit, answer_max: ANSWER_MAX }
+}
+
+/// Decodes the leader's response. Several refusals have the same status.
 fn read(answer: &Answer) -> Promotion {
     let refused = |error: Error| Promotion::Refused(error.into());
     let text = answer.text();
@@ -67,6 +92,11 @@ fn read(answer: &Answer) -> Promotion {
         }
         StatusCode::PRECONDITION_FAILED if text.contains(NOT_LEARNER) => {
             refused(Error::MemberNotLearner)
+        }
+        StatusCode::PRECONDITION_FAILED
+            if text.contains(Error::NotEnoughStartedMembers.message()) =>
+        {
+            refused(Error::NotEnoughStartedMembers)
         }
         _ => Promotion::Retry(format!("member promote: unknown error({text})")),
     }

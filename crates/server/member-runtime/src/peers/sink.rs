@@ -92,8 +92,8 @@ impl Sink for MemberSink {
         self.0.node_inbox().push_always(NodeEvent::SnapshotStatus { to: id, delivered: ok });
     }
 
-    fn removed(&self) {
-        self.0.progress().set_removed();
+    fn removed(&self, peer: MemberId) {
+        self.0.node_inbox().push_always(NodeEvent::Removed(Some(peer)));
     }
 
     fn is_founding(&self) -> bool {

@@ -1,9 +1,7 @@
 //! Membership changes and leadership transfers (`docs/internals/spec/raft-server.md`, sections 6 and
 //! 7).
-//!
-//! Nothing here validates a change. The callers do that, in etcd's order.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use api::{
     error::{Code, Error},
@@ -14,7 +12,7 @@ use apply::Response;
 use membership::Member;
 use tokio::time::{sleep, timeout};
 
-use super::Proposer;
+use super::{Outcome, Proposer};
 use crate::{
     failure::Failure,
     threads::{
@@ -24,23 +22,41 @@ use crate::{
 };
 
 impl Proposer {
-    /// Proposes a membership change and returns the members after it. The change's ID is assigned here.
-    /// A leader that is about to be removed transfers leadership first.
+    /// Proposes a membership change if `check` permits it, and returns the members after it. The change's
+    /// ID is assigned here. A leader that is about to be removed transfers leadership first.
+    ///
+    /// If another change takes effect first, the leader discards this one. It is then checked against the
+    /// new membership and proposed again, within the same request timeout.
     pub async fn propose_conf_change(
         &self,
         mut change: ConfChange,
+        check: impl Fn() -> Result<(), Failure>,
     ) -> Result<Vec<Member>, Failure> {
-        if self.status().progress().stopping() {
+        let progress = self.status().progress();
+        if progress.stopping() {
             return Err(Error::Stopped.into());
         }
         change.id = self.next_id();
         if change.r#type() == ConfChangeType::ConfChangeRemoveNode
             && change.node_id == self.status().member().0
         {
+            check()?;
             // Otherwise the cluster would have no leader for an election timeout.
             self.hand_over_leadership().await;
         }
-        self.change_members(change.id, NodeEvent::ProposeConfChange { change }).await
+        let mut outcome = pin!(self.outcome(self.wait_for(change.id)));
+        while self.waiters().waits(change.id) {
+            // The index is read first, so that the check sees at least this state.
+            let checked_at = progress.applied();
+            check()?;
+            let change = change.clone();
+            self.node_inbox.push_always(NodeEvent::ProposeConfChange { change, checked_at });
+            tokio::select! {
+                outcome = &mut outcome => return members_in(outcome),
+                () = progress.wait_members_changed(checked_at) => {}
+            }
+        }
+        members_in(outcome.await)
     }
 
     /// Proposes a change that this leader decided on when its status was `seen`. Fails with "too many
@@ -51,17 +67,9 @@ impl Proposer {
         seen: &raft_node::Status,
     ) -> Result<Vec<Member>, Failure> {
         change.id = self.next_id();
-        let (term, members_at) = (seen.term, seen.members_at);
-        self.change_members(change.id, NodeEvent::ChangeAsLeader { change, term, members_at }).await
-    }
-
-    async fn change_members(&self, id: u64, event: NodeEvent) -> Result<Vec<Member>, Failure> {
-        let sent = self.wait_for(id);
-        self.node_inbox.push_always(event);
-        match self.outcome(sent).await? {
-            Response::Members(members) => Ok(members),
-            other => panic!("a change of members is answered with members: {other:?}"),
-        }
+        let (sent, term, members_at) = (self.wait_for(change.id), seen.term, seen.members_at);
+        self.node_inbox.push_always(NodeEvent::ChangeAsLeader { change, term, members_at });
+        members_in(self.outcome(sent).await)
     }
 
     /// Transfers leadership to `target`, and waits up to `limit` until this member sees it as the
@@ -129,5 +137,12 @@ impl Proposer {
     /// Returns the current Raft state, on which a membership change can be decided.
     pub async fn inspect(&self) -> Option<Inspection> {
         events::inspect(&self.node_inbox).await
+    }
+}
+
+fn members_in(outcome: Outcome) -> Result<Vec<Member>, Failure> {
+    match outcome? {
+        Response::Members(members) => Ok(members),
+        other => panic!("the result of a membership change is a list of members, not {other:?}"),
     }
 }

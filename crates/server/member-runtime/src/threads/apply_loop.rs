@@ -12,7 +12,7 @@ use api::{
     error::Error,
     event::Changes,
     ids::{RaftIndex, Term},
-    raftpb::{Entry, Snapshot},
+    raftpb::{Entry, EntryType, Snapshot},
 };
 use apply::{Applied, ApplyError, Context, Effect, Payload, RequestKind, Response};
 use backend::Op;
@@ -67,10 +67,6 @@ pub(crate) fn size_of_entries(entries: &[Entry]) -> usize {
     entries.iter().map(|entry| entry.data.len() + ENTRY_BYTES).sum()
 }
 
-/// The time that a removed member keeps running, so that the client can receive the response to the
-/// removal.
-const REMOVAL_GRACE: Duration = Duration::from_secs(1);
-
 /// Runs the apply thread.
 pub(crate) fn run(handle: &Handle, thread: WorkerThread<ApplyLoop, ApplyJob>) {
     thread.run(|apply, batch| {
@@ -97,6 +93,9 @@ impl ApplyLoop {
             self.applier.request_snapshot();
         }
         self.applier.run(entries, &mut MemberHooks::new(handle, &self.outputs));
+        if entries.iter().any(|entry| entry.r#type() == EntryType::EntryConfChange) {
+            handle.progress().set_members_changed(self.applier.at().0);
+        }
     }
 
     /// Installs a snapshot from the leader, once the WAL has recorded it.
@@ -203,13 +202,7 @@ impl ApplyHooks for MemberHooks<'_> {
                 handle.status().network().update(id, &peer_urls)
             }
             Effect::RemovePeer(id) => handle.status().network().remove(id),
-            Effect::RemovedSelf => {
-                let handle = handle.clone();
-                self.outputs.tasks.spawn(async move {
-                    tokio::time::sleep(REMOVAL_GRACE).await;
-                    handle.progress().set_removed();
-                });
-            }
+            Effect::RemovedSelf => super::node_loop::announce_removal(handle),
         }
     }
 

@@ -34,6 +34,8 @@ pub(crate) enum NodeEvent {
     ProposeConfChange {
         /// The change.
         change: raftpb::ConfChange,
+        /// The applied index at which it was checked.
+        checked_at: RaftIndex,
     },
     /// This leader proposes a membership change of its own. See [`raft_node::Input::ChangeAsLeader`].
     ChangeAsLeader {
@@ -58,6 +60,8 @@ pub(crate) enum NodeEvent {
     },
     /// A message could not be delivered to the given member.
     Unreachable(MemberId),
+    /// This member was removed, according to the given peer or to its own state machine.
+    Removed(Option<MemberId>),
     /// A snapshot transfer has finished.
     SnapshotStatus {
         /// The recipient.

@@ -58,6 +58,9 @@ impl NodeLoop {
 
     /// Runs until [`NodeEvent::Stop`].
     pub(crate) fn run(self, handle: &Handle) {
+        if handle.shared().membership().is_removed(handle.member()) {
+            announce_removal(handle);
+        }
         let mut batch = Vec::new();
         let mut next_tick = Instant::now() + self.tick;
         let mut deadline = next_tick;
@@ -156,8 +159,8 @@ impl NodeLoop {
                     Some(term) => Input::ProposeAsLeader { ticket: id, data, term },
                 }
             }
-            NodeEvent::ProposeConfChange { change } => {
-                Input::ProposeConfChange { ticket: change.id, change }
+            NodeEvent::ProposeConfChange { change, checked_at } => {
+                Input::ProposeConfChange { change, checked_at }
             }
             NodeEvent::ChangeAsLeader { change, term, members_at } => {
                 Input::ChangeAsLeader { change, term, members_at }
@@ -176,6 +179,7 @@ impl NodeLoop {
                 return;
             }
             NodeEvent::Unreachable(member) => Input::Unreachable(member),
+            NodeEvent::Removed(peer) => return self.consensus.removed(peer, now_ms),
             NodeEvent::SnapshotStatus { to, delivered } => Input::SnapshotStatus { to, delivered },
             NodeEvent::AdvanceTicks(count) => return self.consensus.advance_ticks(count),
             NodeEvent::SnapshotCreated(snapshot) => {
@@ -243,6 +247,7 @@ impl JobRunner for Workers {
             Job::Apply(entries) => self.submit_to_apply(entries),
             Job::Restore(snapshot) => self.restore(snapshot),
             Job::Send(messages) => peers::send(handle, messages),
+            Job::Exit => handle.progress().set_removed(),
             Job::Term(term) => handle.progress().set_term(term),
             Job::Leader(leader, _) => leader_changed(handle, leader),
             Job::ServesReads(serves) => handle.progress().set_serves_reads(serves),
@@ -308,6 +313,15 @@ impl Workers {
         self.wal.stop().close();
         self.apply.stop();
     }
+}
+
+/// Passes on that this member has applied its own removal.
+pub(super) fn announce_removal(handle: &Handle) {
+    tracing::info!(
+        "this member was removed from the cluster; it exits once a remaining voter has confirmed \
+         the removal, or after 600 heartbeat intervals"
+    );
+    handle.node_inbox().push_always(NodeEvent::Removed(None));
 }
 
 fn leader_changed(handle: &Handle, leader: MemberId) {

@@ -40,6 +40,31 @@ pub enum Invalid {
 }
 
 impl Membership {
+    /// Returns the conf change that adds a member. It carries this member's learner limit, so that all
+    /// members reach the same result whatever their own `--max-learners` is.
+    pub fn addition(&self, member: &Member) -> ConfChange {
+        let kind = match member.is_learner {
+            true => ConfChangeType::ConfChangeAddLearnerNode,
+            false => ConfChangeType::ConfChangeAddNode,
+        };
+        let context = json::addition_context(member, self.learner_limit()).into();
+        ConfChange { id: 0, r#type: kind as i32, node_id: member.id.0, context }
+    }
+
+    /// Returns the limit for the learners that this member adds. etcd 3.4 and 3.5 have no such flag and
+    /// would reject a second learner, so the limit is 1 while the cluster has their version.
+    pub fn learner_limit(&self) -> usize {
+        match self.cluster_version().map(|version| (version.major, version.minor)) {
+            Some((3, 4 | 5)) => self.max_learners().min(1),
+            _ => self.max_learners(),
+        }
+    }
+
+    /// Returns whether this member is the only voter.
+    pub fn is_last_voter(&self, id: MemberId) -> bool {
+        self.voters().map(|voter| voter.id).eq([id])
+    }
+
     /// Checks a conf change against the members as they are when it is applied. Every member comes
     /// to the same result.
     pub fn validate(&self, change: &ConfChange) -> Result<Change, Invalid> {
@@ -52,6 +77,9 @@ impl Membership {
             Ok(ConfChangeType::ConfChangeAddLearnerNode) => self.validate_add(change, true),
             Ok(ConfChangeType::ConfChangeRemoveNode) => {
                 self.require(id)?;
+                if self.is_last_voter(id) {
+                    return Err(Invalid::Refused(Error::NotEnoughStartedMembers));
+                }
                 Ok(Change::Remove(id))
             }
             Ok(ConfChangeType::ConfChangeUpdateNode) => self.validate_update(change),
@@ -62,7 +90,7 @@ impl Membership {
     fn validate_add(&self, change: &ConfChange, as_learner: bool) -> Result<Change, Invalid> {
         let id = MemberId(change.node_id);
         let context = json::read_change_context(&change.context);
-        let (member, is_promote) = context.map_err(|error| malformed(&error))?;
+        let (member, is_promote, max_learners) = context.map_err(|error| malformed(&error))?;
         if is_promote {
             if !self.require(id)?.is_learner {
                 return Err(Invalid::Refused(Error::MemberNotLearner));
@@ -74,8 +102,9 @@ impl Membership {
             return Err(Invalid::Refused(Error::MemberExist));
         }
         self.require_free_urls(&member, None)?;
-        let learners = self.learners().count();
-        if member.is_learner && as_learner && learners + 1 > self.max_learners() {
+        // Entries from etcd and from earlier releases carry no limit. Their proposers use the local flag.
+        let max_learners = max_learners.unwrap_or(self.max_learners());
+        if member.is_learner && as_learner && self.learners().count() >= max_learners {
             return Err(Invalid::Refused(Error::TooManyLearners));
         }
         same_id(id, &member)?;

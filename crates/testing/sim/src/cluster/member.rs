@@ -80,6 +80,8 @@ pub(super) enum Happened {
     Counted(&'static str),
     /// This member was removed.
     RemovedSelf,
+    /// This removed member has decided to exit.
+    Exit,
 }
 
 impl Happened {

@@ -213,6 +213,7 @@ impl consensus::JobRunner for Workers {
                 }
                 self.env.happened.push(Happened::Send(letters));
             }
+            Job::Exit => self.env.happened.push(Happened::Exit),
             Job::Term(term) => self.env.term = term,
             Job::Leader(leader, role) => self.env.leader_changed(leader, role),
             Job::ReadReady(id, index) => {

@@ -8,6 +8,7 @@ mod clients;
 mod faults;
 mod healing;
 mod lockers;
+mod membership;
 mod network;
 mod operator;
 mod priority;
@@ -15,6 +16,8 @@ mod reads;
 mod recovery;
 mod restore;
 pub(super) mod run;
+#[cfg(test)]
+mod scenarios;
 mod steps;
 mod watchers;
 
@@ -22,11 +25,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::backup::{Backup, Errand, Incident};
 use ::backup::shipper::Answer;
+use ::membership::{Member, Membership};
 use api::{
     etcdserverpb::InternalRaftRequest,
     ids::{MemberId, RaftIndex, Term},
 };
-use membership::{Member, Membership};
 use rand::rngs::StdRng;
 
 use super::{
@@ -89,7 +92,7 @@ pub(super) enum Event {
     Replace { member: u64 },
     Fault(FaultKind),
     Heal,
-    Stop { member: u64 },
+    Exit { member: u64 },
     Ship { member: u64, life: u64 },
     Bucket { member: u64, life: u64, number: u64, errand: Box<Errand> },
     Shipped { member: u64, life: u64, number: u64, answer: Box<Answer> },
@@ -233,9 +236,10 @@ struct Priorities {
 struct Operator {
     has_set_up: bool,
     compacted_us: u64,
-    /// The members whose removal from a cluster of two voters was requested, and those that have exited
-    /// after a removal. The latter can have been requested while there were more voters.
-    halved: Vec<u64>,
-    /// Whether requests that were pending at the same time have removed every voter.
-    has_removed_all: bool,
+    /// The index at which each requested membership change was checked, by its ID.
+    checked_at: BTreeMap<u64, RaftIndex>,
+    /// The indexes of the membership changes that any member has applied.
+    changes: BTreeSet<u64>,
+    /// The last membership change that each member has applied.
+    last_change: BTreeMap<u64, u64>,
 }

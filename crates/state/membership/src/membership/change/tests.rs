@@ -84,3 +84,26 @@ fn malformed_changes_are_told_apart() {
     let unknown = ConfChange { r#type: 42, node_id: 1, ..ConfChange::default() };
     assert!(matches!(cluster().validate(&unknown), Err(Invalid::Malformed(_))));
 }
+
+#[test]
+fn the_proposers_learner_limit_applies_on_every_member() {
+    let limited = |max_learners| Membership { max_learners, ..cluster() };
+    let second = member(4, "http://z:1", true);
+    let (accepted, refused) =
+        (Ok(Change::Add(second.clone())), Err(Invalid::Refused(Error::TooManyLearners)));
+    assert_eq!(limited(1).validate(&limited(2).addition(&second)), accepted);
+    assert_eq!(limited(2).validate(&limited(1).addition(&second)), refused);
+
+    let mut with_etcd_3_5 = limited(2);
+    with_etcd_3_5.set_version(crate::Version::parse("3.5.0").unwrap(), &mut Vec::new());
+    assert_eq!(with_etcd_3_5.validate(&with_etcd_3_5.addition(&second)), refused);
+}
+
+#[test]
+fn the_last_voter_is_never_removed() {
+    let mut cluster = cluster();
+    cluster.apply(&Change::Remove(MemberId(2)), &mut Vec::new());
+    let refused = Err(Invalid::Refused(Error::NotEnoughStartedMembers));
+    assert_eq!(cluster.validate(&change(REMOVE, 1, Vec::new())), refused);
+    assert_eq!(cluster.validate(&change(REMOVE, 3, Vec::new())), Ok(Change::Remove(MemberId(3))));
+}

@@ -4,10 +4,7 @@
 //! It removes none of those: the run ends well only if the autopilot does. Each step is also judged
 //! against what the world knows and the leader does not.
 
-use api::{
-    oxetcdpb::replication::State,
-    raftpb::{ConfChange, ConfChangeType},
-};
+use api::{oxetcdpb::replication::State, raftpb::ConfChange};
 use member_core::{
     autopilot::{Autopilot, Policy, STABLE_MS, Step},
     lookout::{LOOK_MS, Lookout, Standing},
@@ -165,10 +162,8 @@ impl World {
         if self.faulty && self.rng.random_bool(0.25) {
             self.stop_removed(id);
         }
-        let r#type = ConfChangeType::ConfChangeAddLearnerNode as i32;
-        let context = membership::change_context(&member_of(id, true), false).into();
-        let change = ConfChange { id: self.id(), r#type, node_id: id, context };
-        self.feed(leader, Input::ProposeConfChange { ticket: change.id, change })
+        let change = self.membership(|members| members.addition(&member_of(id, true)));
+        self.propose_change(leader, change)
     }
 
     /// Says whether a member that will never run may still be one: nobody else changes members then.

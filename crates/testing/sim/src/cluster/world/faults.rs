@@ -1,14 +1,11 @@
 //! The faults that are injected, each at random times.
 
-use api::{
-    ids::MemberId,
-    raftpb::{ConfChange, ConfChangeType},
-};
+use api::ids::MemberId;
 use raft_node::Input;
 use rand::Rng;
 use vfs::fault::{Fault, Operation};
 
-use super::{Event, World, member_of};
+use super::{Event, World, membership::removal};
 use crate::cluster::{
     member::{Died, Ended, wal_dir},
     readers::Readers,
@@ -189,14 +186,7 @@ impl World {
         }
         self.after(2_000_000, Event::Replace { member });
         let Some(leader) = self.leader() else { return Ok(()) };
-        self.next_id += 1;
-        let change = ConfChange {
-            id: self.next_id,
-            r#type: ConfChangeType::ConfChangeRemoveNode as i32,
-            node_id: member,
-            context: bytes::Bytes::new(),
-        };
-        self.feed(leader, Input::ProposeConfChange { ticket: change.id, change })
+        self.propose_change(leader, removal(member))
     }
 
     /// A member loses power, or only its process ends, and it comes back after a while. Now and then
@@ -313,87 +303,8 @@ impl World {
         self.slots.keys().find(leads).copied()
     }
 
-    /// Adds a learner, promotes one or removes a member, as an operator with care would: while all
-    /// voters run, and never the last one.
-    fn change_members(&mut self) -> Result<(), String> {
-        let Some(leader) = self.leader().filter(|_| !self.is_replacing()) else { return Ok(()) };
-        let Some(live) = &self.slots[&leader].live else { return Ok(()) };
-        let shared = live.shared();
-        let membership = shared.membership();
-        let voters: Vec<u64> = membership.voters().map(|member| member.id.0).collect();
-        let learner = membership.learners().map(|member| member.id.0).next();
-        drop(membership);
-        let status = live.consensus.node().status();
-        let all_run = voters.iter().all(|id| self.slots.get(id).is_some_and(|s| s.live.is_some()));
-        if !all_run {
-            return Ok(());
-        }
-        let (kind, member, context) = match learner {
-            Some(id) if self.rng.random_bool(0.7) => {
-                let context = membership::change_context(&member_of(id, false), true);
-                (ConfChangeType::ConfChangeAddNode, id, context)
-            }
-            Some(id) => (ConfChangeType::ConfChangeRemoveNode, id, Vec::new()),
-            None if voters.len() > 3 || (voters.len() > 1 && self.rng.random_bool(0.4)) => {
-                let id = voters[self.rng.random_range(0..voters.len())];
-                (ConfChangeType::ConfChangeRemoveNode, id, Vec::new())
-            }
-            None => {
-                let id = self.next_member;
-                self.next_member += 1;
-                self.add_slot(id, Vec::new());
-                let context = membership::change_context(&member_of(id, true), false);
-                (ConfChangeType::ConfChangeAddLearnerNode, id, context)
-            }
-        };
-        self.count("changes of members");
-        if self.rng.random_bool(0.5) {
-            // Members then act on different memberships for a while.
-            self.count("state machines that stall at a change of members");
-            let any = voters.get(self.rng.random_range(0..voters.len().max(1))).copied();
-            let victim = any.filter(|_| self.rng.random_bool(0.5)).unwrap_or(leader);
-            self.slot(victim).stalled_until_us = self.now_us + self.rng.random_range(0..1_000_000);
-        }
-        self.members_changed_us = self.now_us;
-        self.next_id += 1;
-        let change = ConfChange {
-            id: self.next_id,
-            r#type: kind as i32,
-            node_id: member,
-            context: context.into(),
-        };
-        if kind == ConfChangeType::ConfChangeRemoveNode && learner.is_none() && voters.len() == 2 {
-            self.count("removals that leave one member");
-            self.operator.halved.push(member);
-            // An outdated decision could remove the last voter.
-            let (term, members_at) = (status.term, status.members_at);
-            return self.feed(leader, Input::ChangeAsLeader { change, term, members_at });
-        }
-        self.feed(leader, Input::ProposeConfChange { ticket: change.id, change })
-    }
-
-    /// Changes, asked of several members at once, of what is known of a member to what it is already:
-    /// a leader takes one, and leaves empty entries in the place of those that others forward to it.
-    pub(super) fn update_at_once(&mut self, leader: u64) -> Result<(), String> {
-        self.count("changes of members at once");
-        let running = self.slots.iter().filter(|(_, slot)| slot.live.is_some());
-        for member in running.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.next_id += 1;
-            let change = ConfChange {
-                id: self.next_id,
-                r#type: ConfChangeType::ConfChangeUpdateNode as i32,
-                node_id: leader,
-                context: membership::change_context(&member_of(leader, false), false).into(),
-            };
-            self.feed(member, Input::ProposeConfChange { ticket: change.id, change })?;
-        }
-        Ok(())
-    }
-
     /// A removed member stops for good.
     pub(super) fn stop_removed(&mut self, member: u64) {
-        self.operator.has_removed_all |=
-            self.slots[&member].live.is_some() && self.voters().is_empty();
         let slot = self.slot(member);
         slot.live = None;
         slot.disk = None;

@@ -2,7 +2,6 @@
 
 use ::repair::healing::{self, Answer, Request, Step, View};
 use api::ids::MemberId;
-use raft_node::Input;
 use rand::Rng;
 
 use super::{Event, World, member_of};
@@ -28,7 +27,7 @@ impl World {
             self.crash(victim, false)?;
         }
         match self.ask_leader(member) {
-            Some((leader, Step::Propose(mut change), voters)) => {
+            Some((leader, Step::Propose(change), voters)) => {
                 let runs = |id: &&u64| self.slots.get(id).is_some_and(|slot| slot.live.is_some());
                 let is_quorum = voters.iter().filter(runs).count() > voters.len() / 2;
                 if voters.contains(&member) && !is_quorum {
@@ -36,8 +35,7 @@ impl World {
                         "member {member} heals at the cost of the quorum of {voters:?}"
                     ));
                 }
-                change.id = self.id();
-                self.feed(leader, Input::ProposeConfChange { ticket: change.id, change })?;
+                self.propose_change(leader, change)?;
             }
             Some((_, Step::Answer(Answer::Join { heir, .. }), _))
                 if !self.slots.contains_key(&heir) =>

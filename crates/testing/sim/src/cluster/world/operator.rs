@@ -63,15 +63,6 @@ impl World {
         let request = InternalRaftRequest { header: Some(live.root_header(id)), ..request };
         self.feed(member, Input::Propose { ticket: id, data: request.encode_to_vec().into() })
     }
-
-    /// Returns whether a cluster of two voters has removed one, which has exited, while the other still
-    /// needs its vote. Raft has no way out of this state, in etcd either: it takes a quorum recovery. The
-    /// same holds if the operator has removed every voter.
-    pub(super) fn is_stranded(&self) -> bool {
-        let voters = self.voters();
-        let has_left = |id: &u64| self.operator.halved.contains(id) && self.slots[id].gone;
-        self.operator.has_removed_all || voters.len() == 2 && voters.iter().any(has_left)
-    }
 }
 
 impl Live {

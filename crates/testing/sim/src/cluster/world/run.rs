@@ -17,6 +17,7 @@ use crate::cluster::{
     swarm::Swarm,
     tuning::Steps,
 };
+use crate::verdict::Failure;
 
 /// After the last fault the cluster may take so long to be well again.
 const RECOVERY_US: u64 = 60_000_000;
@@ -28,14 +29,11 @@ const TOLD_US: u64 = 3_000_000;
 const FLUSHES_MAX: usize = 10_000;
 /// The number of clients that act when a member changes its view of the cluster.
 const PROBES: usize = 3;
-/// A failure message is cut to this length, because it may quote large values.
-const FAILURE_CHARS_MAX: usize = 6_000;
 
-/// Runs one seed. An error tells what went wrong; the same seed shows it again.
-pub fn run(seed: u64) -> Result<Report, String> {
+/// Runs one seed. The same seed always has the same result.
+pub fn run(seed: u64) -> Result<Report, Failure> {
     let mut rng = StdRng::seed_from_u64(seed);
     let swarm = Swarm::draw(&mut rng);
-    let told = |what: String| format!("seed {seed}: {what:.FAILURE_CHARS_MAX$}\n{swarm:?}");
     let mut world = World::new(rng, swarm.clone());
     world.backup = Backup::draw(seed);
     if swarm.tuning.lmdb {
@@ -48,25 +46,29 @@ pub fn run(seed: u64) -> Result<Report, String> {
     world.plan_incidents();
     world.draw_autopilot(seed);
     world.draw_priorities(seed);
-    world.work().map_err(told)?;
-    world.try_recoveries(seed).map_err(told)?;
-    if let Err(what) = world.recover() {
-        if !world.is_stranded() {
-            return Err(told(what));
-        }
-        world.count("clusters that lose their quorum by a removal");
-        world.history.check().map_err(told)?;
-        return Ok(world.into_report(0));
-    }
-    world.check_backup_health().map_err(told)?;
-    world.catch_up().map_err(told)?;
-    let (model, positions) = world.history.check().map_err(told)?;
-    world.check_backup(&model, &positions).map_err(told)?;
-    let events = world.check_watchers(model.keys()).map_err(told)?;
-    Ok(world.into_report(events))
+    world.work()?;
+    world.try_recoveries(seed)?;
+    world.finish()
 }
 
 impl World {
+    /// Ends the faults, and checks that the cluster recovers and that its history is valid.
+    pub(super) fn finish(mut self) -> Result<Report, Failure> {
+        if let Err(failure) = self.recover() {
+            if matches!(failure, Failure::Liveness(_)) {
+                // A safety failure is more serious, and may be the cause.
+                self.history.check()?;
+            }
+            return Err(failure);
+        }
+        self.check_backup_health()?;
+        self.catch_up()?;
+        let (model, positions) = self.history.check()?;
+        self.check_backup(&model, &positions)?;
+        let events = self.check_watchers(model.keys())?;
+        Ok(self.into_report(events))
+    }
+
     fn into_report(self, events: u64) -> Report {
         let (operations, answered) = self.history.counts();
         let (kinds, entries) = (self.history.kinds(), self.history.committed());
@@ -74,7 +76,7 @@ impl World {
         Report { simulated_us, operations, answered, events, entries, kinds, ..self.report }
     }
 
-    fn new(rng: StdRng, swarm: Swarm) -> World {
+    pub(super) fn new(rng: StdRng, swarm: Swarm) -> World {
         let mut world = World {
             rng,
             now_us: 0,
@@ -168,7 +170,7 @@ impl World {
     }
 
     /// Faults stop; all must be well soon.
-    fn recover(&mut self) -> Result<(), String> {
+    fn recover(&mut self) -> Result<(), Failure> {
         self.faulty = false;
         self.cut.clear();
         let ids: Vec<u64> = self.slots.keys().copied().collect();
@@ -194,11 +196,11 @@ impl World {
                 return self.quieten();
             }
         }
-        Err(format!("the cluster does not recover: {}", self.describe()))
+        Err(Failure::Liveness(format!("the cluster does not recover: {}", self.describe())))
     }
 
     /// Nobody asks for anything more; everything that is under way ends.
-    fn quieten(&mut self) -> Result<(), String> {
+    fn quieten(&mut self) -> Result<(), Failure> {
         self.quiet = true;
         let deadline = self.now_us + RECOVERY_US;
         let mut settled = self.now_us + QUIET_US;
@@ -210,16 +212,17 @@ impl World {
             }
             let ended = self.leases() == 0;
             if self.is_even() && ended && all_ended {
-                return self.check_hashes();
+                return Ok(self.check_hashes()?);
             }
             // Watchers are told of the last end of a lease, too.
             all_ended = ended;
             settled = self.now_us + TOLD_US;
         }
-        if self.is_even() {
-            return Err(format!("{} leases are forgotten: {}", self.leases(), self.describe()));
-        }
-        Err(format!("the members do not become even: {}", self.describe()))
+        let what = match self.is_even() {
+            true => format!("{} leases are forgotten", self.leases()),
+            false => "the members do not become even".to_owned(),
+        };
+        Err(Failure::Liveness(format!("{what}: {}", self.describe())))
     }
 
     /// The leases that are alive: all are short, and nobody renews them any more.

@@ -44,6 +44,7 @@ impl World {
                     let pace = self.slots[&member].tick_pace;
                     self.after(TICK_US * pace / 1000, Event::Tick { member, life });
                     self.report_priority(member);
+                    self.dial_peers(member);
                     self.feed(member, Input::Tick)?;
                 }
             }
@@ -96,13 +97,10 @@ impl World {
             Event::Look => self.look()?,
             Event::GiveUp { client, operation } => self.client_gives_up(client, operation),
             Event::Fault(kind) => self.fault(kind)?,
+            Event::Exit { member } => self.stop_removed(member),
             Event::Heal => self.cut.clear(),
             Event::PowerLoss { member } => self.lose_power(member)?,
             Event::End { member, life } => self.end_in_order(member, life)?,
-            Event::Stop { member } => {
-                self.operator.halved.push(member);
-                self.stop_removed(member);
-            }
             Event::Ship { member, life } => {
                 if self.lives(member, life) {
                     self.ship(member, life)?;
@@ -168,6 +166,8 @@ impl World {
             Err(what) if slot.damaged => return self.found_damage(member, &what),
             Err(what) => return Err(format!("member {member} cannot start: {what}")),
         }
+        self.check_change_is_kept(member)?;
+        let slot = self.slot(member);
         slot.life += 1;
         if slot.damaged && !self.faulty {
             return self.found_damage(member, "found by a scrub");
@@ -341,6 +341,7 @@ impl World {
                 self.mix(entry.index);
                 if entry.r#type == EntryType::EntryConfChange as i32 {
                     self.after(0, Event::Probe { member });
+                    self.change_applied(member, &entry)?;
                 }
                 self.history.applied(member, entry, &ops, self.now_us)?;
             }
@@ -384,7 +385,8 @@ impl World {
             Happened::Unreadable(why) => {
                 return Err(format!("member {member} cannot read its intact backend: {why}"));
             }
-            Happened::RemovedSelf => self.after(1_000_000, Event::Stop { member }),
+            Happened::RemovedSelf => self.report_removal(member, None),
+            Happened::Exit => self.after(0, Event::Exit { member }),
         }
         Ok(())
     }

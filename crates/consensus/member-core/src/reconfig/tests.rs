@@ -28,12 +28,11 @@ fn learner() -> Member {
 
 /// Runs `check` where these members are connected since so many milliseconds.
 fn with<T>(connected: &[(u64, u64)], check: impl Fn(&Links) -> T) -> T {
-    let now = Instant::now() + Duration::from_secs(100);
-    let active_since = |id: MemberId| {
+    let connected_for = |id: MemberId| {
         let found = connected.iter().find(|(other, _)| *other == id.0);
-        found.map(|(_, age)| now - Duration::from_millis(*age))
+        found.map(|(_, age)| Duration::from_millis(*age))
     };
-    check(&Links { own: OWN, now, active_since: &active_since })
+    check(&Links { own: OWN, connected_for: &connected_for })
 }
 
 const LONG: u64 = 5001;
@@ -68,7 +67,7 @@ fn growing_needs_connections_that_have_lasted() {
         (&[(2, LONG), (3, LONG)][..], Ok(())),
         // A quorum of four is three: this member and two more.
         (&[(2, LONG)], Err(Error::UnhealthyCluster)),
-        (&[(2, LONG), (3, 5000)], Err(Error::UnhealthyCluster)),
+        (&[(2, LONG), (3, 4999)], Err(Error::UnhealthyCluster)),
         (&[], Err(Error::UnhealthyCluster)),
     ] {
         with(connected, |links| {
@@ -122,6 +121,13 @@ fn a_connected_voter_goes_only_if_a_quorum_of_the_rest_is_connected() {
     });
 }
 
+#[test]
+fn a_disconnected_voter_is_removed_only_if_a_quorum_of_the_rest_is_connected() {
+    let remove = |links: &Links| may_remove(&cluster(3, 0, 0), MemberId(3), links);
+    assert_eq!(with(&[], remove), Err(Error::UnhealthyCluster));
+    assert_eq!(with(&[(2, 0)], remove), Ok(()));
+}
+
 fn progress(id: u64, matched: u64) -> PeerProgress {
     PeerProgress {
         id: MemberId(id),
@@ -160,7 +166,7 @@ fn promoting_counts_the_learner_as_started() {
 fn quorum_of_all_members_since_a_time() {
     let three = cluster(3, 0, 0);
     with(&[(2, 100)], |links| {
-        assert!(links.has_quorum_since(&three, links.now - Duration::from_millis(50)));
-        assert!(!links.has_quorum_since(&three, links.now - Duration::from_millis(100)));
+        assert!(links.has_had_quorum_for(&three, Duration::from_millis(50)));
+        assert!(!links.has_had_quorum_for(&three, Duration::from_millis(101)));
     });
 }

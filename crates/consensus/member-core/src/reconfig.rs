@@ -1,52 +1,45 @@
-//! Which changes of members are safe now (`docs/internals/spec/raft-server.md`, section 7): the checks that
-//! etcd makes before it proposes one, under `--strict-reconfig-check`.
+//! The checks of `--strict-reconfig-check`, which reject a membership change that would cost the quorum
+//! (`docs/internals/spec/raft-server.md`, section 7).
 //!
-//! Pure: connections are given as a function from a member to the time since when it is connected.
-//! The change itself (ids, URLs, the learner limit) is checked when it is applied.
-//!
-//! Two numbers count: how many voters have *started* (published a name), so that the quorum after the
-//! change exists at all, and how many have been *connected* to this member for five seconds, so that
-//! it is alive now.
+//! They count the voters that have *started* (published a name) and those that are connected to this
+//! member. A result is only valid for the membership that was checked, so the change must be proposed with
+//! the applied index ([`raft_node::Input::ProposeConfChange`]). IDs, URLs and the learner limit are
+//! validated when the change is applied.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::{error::Error, ids::MemberId};
 use membership::{Member, Membership};
 use raft_node::PeerProgress;
 
-/// How long a connection must have lasted to count.
-pub(crate) const HEALTH: Duration = Duration::from_secs(5);
+/// How long a connection must have lasted to count as healthy.
+const HEALTH: Duration = Duration::from_secs(5);
 /// The share of the leader's log that a learner must have to be promoted.
 const READY_PART: f64 = 0.9;
 
 /// This member's connections at one moment.
 pub struct Links<'a> {
-    /// This member: always connected to itself.
+    /// This member, which counts as connected.
     pub own: MemberId,
-    /// Now.
-    pub now: Instant,
-    /// Since when another member is connected; `None` when it is not.
-    pub active_since: &'a dyn Fn(MemberId) -> Option<Instant>,
+    /// Returns for how long another member has been connected, or `None` if it is disconnected.
+    pub connected_for: &'a dyn Fn(MemberId) -> Option<Duration>,
 }
 
 impl Links<'_> {
-    /// How many of these are this member, or connected to it since before `since`.
-    fn connected(&self, members: impl Iterator<Item = MemberId>, since: Instant) -> usize {
-        let is_connected =
-            |id: MemberId| (self.active_since)(id).is_some_and(|active| active < since);
-        members.filter(|id| *id == self.own || is_connected(*id)).count()
+    /// Counts the members that have been connected for at least `age`.
+    fn connected<'m>(&self, members: impl Iterator<Item = &'m Member>, age: Duration) -> usize {
+        let is_connected = |id| (self.connected_for)(id).is_some_and(|lasted| lasted >= age);
+        members.filter(|member| member.id == self.own || is_connected(member.id)).count()
     }
 
-    /// How many voters have been connected for long enough.
+    /// Counts the voters that have a healthy connection.
     fn healthy(&self, membership: &Membership) -> usize {
-        let since = self.now.checked_sub(HEALTH).expect("the clock began long ago");
-        self.connected(membership.voters().map(|member| member.id), since)
+        self.connected(membership.voters(), HEALTH)
     }
 
-    /// Whether this member has been connected to a quorum of all members since before `since`.
-    pub(crate) fn has_quorum_since(&self, membership: &Membership, since: Instant) -> bool {
-        let count = membership.members().count();
-        self.connected(membership.members().map(|member| member.id), since) >= quorum(count)
+    /// Returns whether this member has been connected to a quorum of all members for at least `age`.
+    pub fn has_had_quorum_for(&self, membership: &Membership, age: Duration) -> bool {
+        self.connected(membership.members(), age) >= quorum(membership.members().count())
     }
 }
 
@@ -80,11 +73,17 @@ pub fn may_remove(membership: &Membership, id: MemberId, links: &Links) -> Resul
     if !membership.is_ready_to_remove_voter(id) {
         return Err(Error::NotEnoughStartedMembers);
     }
-    // One that is down is no part of the quorum that is alive.
-    if id != links.own && (links.active_since)(id).is_none() {
-        return Ok(());
-    }
     let voters = membership.voters().count();
+    if id != links.own && (links.connected_for)(id).is_none() {
+        // etcd always permits this. But the member may return and help to commit its own removal, while
+        // another one stays down.
+        let is_unknown = membership.member(id).is_none();
+        let connected = links.connected(membership.voters(), Duration::ZERO);
+        return match is_unknown || connected >= quorum(voters - 1) {
+            true => Ok(()),
+            false => Err(Error::UnhealthyCluster),
+        };
+    }
     let left = links.healthy(membership).saturating_sub(1);
     if left < 1 + voters.saturating_sub(1) / 2 {
         return Err(Error::UnhealthyCluster);
