@@ -8,8 +8,7 @@ use crate::{dial::Dial, version::Versions};
 
 /// Messages that wait for one stream to one peer.
 pub const STREAM_MESSAGES_MAX: usize = 4096;
-/// Bytes of entries that wait for one stream to one peer. etcd counts messages only; a stuck peer
-/// must not keep that many megabytes of the log in memory.
+/// The usual value of [`Config::stream_bytes_max`].
 pub const STREAM_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// The sender writes a batch with at most this many bytes of entries itself. Larger ones are encoded and
 /// encrypted by the tasks of their connections, in parallel.
@@ -42,6 +41,9 @@ pub struct Config {
     pub dial: Arc<dyn Dial>,
     /// Where connections and timers run.
     pub runtime: tokio::runtime::Handle,
+    /// The bytes of entries that may wait for one stream to one peer. etcd only counts messages, so a
+    /// stalled peer can keep gigabytes in memory there.
+    pub stream_bytes_max: usize,
     /// How long things may take.
     pub timing: Timing,
 }

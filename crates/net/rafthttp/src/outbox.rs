@@ -24,7 +24,7 @@ use tokio::time::{Instant, Sleep};
 
 use crate::{
     codec::{MsgAppV2Encoder, Output, encode_message, link_heartbeat},
-    config::{STREAM_BYTES_MAX, STREAM_MESSAGES_MAX},
+    config::STREAM_MESSAGES_MAX,
     sink::Sink,
     stats::PeerStats,
     status::{Failure, Status},
@@ -42,6 +42,7 @@ pub(crate) struct Outbox {
     stats: Arc<PeerStats>,
     sink: Arc<dyn Sink>,
     link_heartbeat: Duration,
+    bytes_max: usize,
     state: Mutex<State>,
 }
 
@@ -75,9 +76,10 @@ impl Outbox {
         stats: Arc<PeerStats>,
         sink: Arc<dyn Sink>,
         link_heartbeat: Duration,
+        bytes_max: usize,
     ) -> Outbox {
         let state = Mutex::default();
-        Outbox { kind, peer, status, stats, sink, link_heartbeat, state }
+        Outbox { kind, peer, status, stats, sink, link_heartbeat, bytes_max, state }
     }
 
     /// Its name in etcd's log of dropped messages.
@@ -99,7 +101,7 @@ impl Outbox {
         if !state.attached {
             return Pushed::Detached;
         }
-        let full = state.bytes + bytes > STREAM_BYTES_MAX && !state.queue.is_empty();
+        let full = state.bytes + bytes > self.bytes_max && !state.queue.is_empty();
         if full || state.queue.len() >= STREAM_MESSAGES_MAX {
             return Pushed::Full;
         }

@@ -204,6 +204,7 @@ fn outbox(kind: StreamKind, pipe: &Pipe) -> Arc<Outbox> {
         pipe.stats.clone(),
         pipe.sink.clone(),
         pipe.config.timing.link_heartbeat,
+        pipe.config.stream_bytes_max,
     ))
 }
 

@@ -302,6 +302,7 @@ fn start_network(
         peer_urls: options.peer_urls.clone(),
         dial: options.dial.clone(),
         runtime: handle.tasks().clone(),
+        stream_bytes_max: options.limits.peer_stream_bytes_max,
         timing: rafthttp::Timing { stalled: options.peer_stalled, ..rafthttp::Timing::default() },
     };
     let sink = Arc::new(peers::MemberSink(handle.clone()));

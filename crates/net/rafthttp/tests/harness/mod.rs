@@ -193,6 +193,7 @@ impl Member {
             peer_urls: vec![format!("{scheme}://{address}")],
             dial,
             runtime: Handle::current(),
+            stream_bytes_max: rafthttp::config::STREAM_BYTES_MAX,
             timing,
         };
         let transport = Transport::new(config, sink.clone());

@@ -87,6 +87,7 @@ pub(crate) async fn run(id: u64, world: Shared, host: Rc<Host>) -> turmoil::Resu
         peer_urls: vec![url(id, PORT)],
         dial: member.clone(),
         runtime: Handle::current(),
+        stream_bytes_max: rafthttp::config::STREAM_BYTES_MAX,
         timing: Timing::default(),
     };
     let transport = Transport::new(config, member);
