@@ -101,8 +101,8 @@ fn with_mutants(options: &Options) -> Result<bool, String> {
                     let name = mutant.name();
                     match &row.caught {
                         // Of one mutant everything is told.
-                        Some((.., what)) if asked.len() == 1 => println!("{name}: {what}"),
-                        Some((.., what)) => {
+                        Some((_, what)) if asked.len() == 1 => println!("{name}: {what}"),
+                        Some((_, what)) => {
                             let line = what.lines().next().unwrap_or_default();
                             let line: String = line.chars().take(200).collect();
                             println!("{name}: {} ({line})", verdict::checker(what));

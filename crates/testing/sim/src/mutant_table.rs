@@ -3,6 +3,7 @@
 use mutants::Mutant;
 
 use crate::{
+    cluster::kill_then_lose_power,
     runner::{Seeds, run_one},
     verdict::checker,
 };
@@ -12,26 +13,27 @@ use crate::{
 pub struct Row {
     /// The mutant.
     pub mutant: Mutant,
-    /// The first seed that fails with it, the number of seeds run, and the failure message.
-    pub caught: Option<(u64, u64, String)>,
+    /// The number of seeds that were run until one failed, and the failure message. The number is 0 if the
+    /// scripted run failed.
+    pub caught: Option<(u64, String)>,
 }
 
 /// Runs seeds with a mutant until one fails, at most `seeds`. A seed that fails without the mutant
-/// does not count.
+/// does not count. The scripted run comes first.
 pub fn hunt(mutant: Mutant, seeds: Seeds) -> Row {
-    let mut caught = None;
-    for at in 0..seeds.count {
-        let seed = seeds.from + at * seeds.every;
+    let failure = |run: &dyn Fn() -> Result<(), String>| {
         mutants::switch(Some(mutant));
-        let outcome = run_one(seed);
+        let outcome = run();
         mutants::switch(None);
-        if let Err(what) = outcome
-            && run_one(seed).is_ok()
-        {
-            caught = Some((seed, at + 1, what));
-            break;
-        }
-    }
+        outcome.err().filter(|_| run().is_ok())
+    };
+    // A mutant that makes the script itself panic is left to the seeds.
+    let scripted = failure(&|| std::panic::catch_unwind(kill_then_lose_power).unwrap_or(Ok(())));
+    let seeded = |at| {
+        let what = failure(&|| run_one(seeds.from + at * seeds.every).map(drop))?;
+        Some((at + 1, what))
+    };
+    let caught = scripted.map(|what| (0, what)).or_else(|| (0..seeds.count).find_map(seeded));
     Row { mutant, caught }
 }
 
@@ -45,7 +47,8 @@ pub fn table(rows: &[Row], seeds: u64) -> String {
          [the simulator](simulator.md) detects it. The bugs come from etcd's robustness track record (numbers\n\
          are etcd's GitHub issues), from Jepsen reports, and from oxetcd itself.\n\n\
          For each mutant, seeds run from 0 until one fails, up to a limit of {seeds}. The `Seeds` column is the\n\
-         number of seeds that this took. A location marked \"as the simulator has it\" is server or client\n\
+         number of seeds that this took, or 0 if the scripted run before them fails.\n\
+         A location marked \"as the simulator has it\" is server or client\n\
          logic that the simulator reimplements instead of running the production code.\n\n\
          The simulator catches {caught} of {} mutants.\n\n\
          | Mutant | Origin | Location | Defect | Seeds | Caught by |\n\
@@ -54,7 +57,7 @@ pub fn table(rows: &[Row], seeds: u64) -> String {
     );
     for Row { mutant, caught } in rows {
         let (count, by) = match caught {
-            Some((_, count, what)) => (count.to_string(), checker(what)),
+            Some((count, what)) => (count.to_string(), checker(what)),
             None => (format!("> {seeds}"), "**not caught**"),
         };
         let (name, origin) = (mutant.name(), mutant.origin());

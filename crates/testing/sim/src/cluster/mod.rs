@@ -15,6 +15,7 @@ mod member;
 mod older;
 mod pilots;
 mod readers;
+mod restart;
 mod sizes;
 mod snapshots;
 mod storage;
@@ -26,6 +27,7 @@ mod workers;
 mod world;
 
 pub use self::{
+    restart::kill_then_lose_power,
     swarm::Swarm,
     tuning::Tuning,
     world::{Report, run::run},

@@ -3,7 +3,7 @@
 
 use rand::{SeedableRng, rngs::StdRng};
 
-use super::{Report, Swarm, run};
+use super::{Report, Swarm, kill_then_lose_power, run};
 
 /// The most seeds that a test runs to see all of its events.
 const RUNS_MAX: usize = 30;
@@ -84,6 +84,11 @@ fn leadership_moves_to_a_member_with_a_higher_priority() {
 }
 
 #[test]
+fn an_entry_that_a_restarted_member_has_found_and_acknowledged_outlasts_a_power_loss() {
+    kill_then_lose_power().unwrap();
+}
+
+#[test]
 fn the_same_seed_gives_the_same_run() {
     let seed = seeds(|_, swarm| swarm.tuning.lmdb && swarm.quota_bytes.is_some()).next().unwrap();
     let (one, other) = (run_clean(seed), run_clean(seed));
@@ -98,7 +103,12 @@ fn known_bugs_are_caught() {
 
     use crate::runner::Seeds;
 
-    for mutant in [Mutant::FutureEvents, Mutant::TxnRetried, Mutant::CompactedReadable] {
+    for mutant in [
+        Mutant::FutureEvents,
+        Mutant::TxnRetried,
+        Mutant::CompactedReadable,
+        Mutant::FoundNotDurable,
+    ] {
         let row = crate::mutant_table::hunt(mutant, Seeds { from: 0, count: 20, every: 1 });
         assert!(row.caught.is_some(), "{} is not caught by 20 seeds", mutant.name());
     }
