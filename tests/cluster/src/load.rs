@@ -189,6 +189,27 @@ impl Load {
         Ok(result?.revision)
     }
 
+    /// Sends transactions that put a key and then fail, because they read a future or a compacted revision.
+    /// They are not part of the history, so the checkers report their put if it ever takes effect.
+    pub async fn fail_transactions(&self, slot: usize) -> Result<()> {
+        let connection = Connection::to(&self.shared.servers[slot], SLOW_CALL_LIMIT)?;
+        let key = Bytes::from_static(b"failed");
+        let first = Request { consistency: Consistency::At(1), ..Request::get(key.clone()) };
+        let read = keys::call(&connection, &first, false).await;
+        let is_compacted = read.is_err_and(|status| status.message().contains("been compacted"));
+        for revision in [i64::MAX / 2].into_iter().chain(is_compacted.then_some(1)) {
+            let success = vec![
+                Step::Put { key: key.clone(), value: "never".into(), lease: 0 },
+                Step::Range { key: key.clone(), end: Bytes::new() },
+            ];
+            let consistency = Consistency::At(revision);
+            let request = Request { success, consistency, ..Request::default() };
+            let result = keys::call(&connection, &request, false).await;
+            ensure!(result.is_err(), "a transaction has read revision {revision}: {result:?}");
+        }
+        Ok(())
+    }
+
     /// Compacts as much history as possible through one member.
     pub async fn compact(&self, slot: usize, physical: bool) -> Result<()> {
         let connection = Connection::to(&self.shared.servers[slot], SLOW_CALL_LIMIT)?;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tokio::{sync::watch, task::JoinSet};
 use tonic::Status;
 
-use crate::connection::Connection;
+use crate::{cluster::READY_LIMIT, connection::Connection};
 
 /// Durations that were measured.
 #[derive(Clone, Debug, Default)]
@@ -163,8 +163,10 @@ pub async fn fill(
                 }
                 let key = format!("fill/{number:08}").into();
                 let request = pb::PutRequest { key, value: value.clone(), ..Default::default() };
+                let deadline = Instant::now() + 5 * READY_LIMIT;
                 while let Err(status) = kv.put(request.clone()).await {
-                    if status.message() != "etcdserver: too many requests" {
+                    let is_busy = status.message() == "etcdserver: too many requests";
+                    if !is_busy || Instant::now() > deadline {
                         return Err(status);
                     }
                     tokio::time::sleep(Duration::from_millis(50)).await;

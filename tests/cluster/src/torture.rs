@@ -8,11 +8,15 @@
 //! | `model` | the expected key space, across recoveries and restores |
 //! | `doctor`, `backups` | checks of what the product claims about itself |
 //! | `repairs`, `recoveries` | the procedures of an operator |
+//! | `members`, `concurrency`, `durability` | membership changes, also concurrent ones, and crashes right after acknowledgements |
 //! | [`shrink`] | the search for a shorter schedule that fails in the same way |
 //! | [`tally`] | the counts of steps and claims |
 
 mod backups;
+mod concurrency;
 mod doctor;
+mod durability;
+mod members;
 mod model;
 mod recoveries;
 mod repairs;

@@ -13,6 +13,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use cluster::{
     binary::{Binary, Kind},
+    cgroup::Cgroup,
     network::Network,
     torture::{
         Failure, Scenario,
@@ -41,7 +42,7 @@ struct Arguments {
     /// A real etcd, 3.5 or later. The default is `OXETCD_REFERENCE_ETCD`.
     #[arg(long)]
     etcd: Option<PathBuf>,
-    /// Fails if the machine lacks network namespaces, FUSE or etcd.
+    /// Fails if the machine lacks network namespaces, FUSE, memory cgroups or etcd.
     #[arg(long)]
     strict: bool,
     /// Fails unless each of these claims was checked.
@@ -85,6 +86,10 @@ fn main() -> Result<ExitCode> {
     let facilities = Facilities {
         namespaces: has("network faults", Network::wired_is_impossible()),
         fuse: has("power loss and disk faults", Volatile::is_impossible()),
+        cgroups: has(
+            "memory limits",
+            Cgroup::with_memory(1 << 30).err().map(|error| format!("{error:#}")),
+        ),
         etcd: has("export and takeover", etcd.as_ref().err().map(|error| format!("{error:#}"))),
     };
     let (untested, etcd) = (untested.concat(), etcd.ok());

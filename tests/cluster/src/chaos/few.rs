@@ -106,8 +106,7 @@ impl Nemesis<'_> {
 
     async fn promote(&mut self, cluster: &mut Cluster, learner: usize) -> Result<()> {
         self.count(Fault::Promote, &format!("[{learner}]"));
-        self.insist(cluster, Change::Promote(learner)).await?;
-        Ok(())
+        self.insist(cluster, Change::Promote(learner)).await
     }
 
     /// One of two goes: the learner, or either of two voters.

@@ -1,15 +1,15 @@
 //! Changes of membership under faults: tried until they are done or undone.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 use rand::{Rng, seq::IndexedRandom};
 
 use super::nemesis::Nemesis;
 use crate::cluster::Cluster;
 
-/// How often one change is tried before the run fails; the network is made whole on the way.
-const TRIES: usize = 90;
+/// How long one change is tried before the run fails.
+const CHANGE_LIMIT: Duration = Duration::from_secs(300);
 /// After so many tries the network is made whole.
 const TRIES_UNDER_FAULTS: usize = 4;
 /// How long a removed member may take to end by itself.
@@ -21,14 +21,10 @@ impl Nemesis<'_> {
         let Some(&newcomer) = cluster.spare().first() else { return Ok(()) };
         let all = cluster.configured();
         let leaving = *all.choose(&mut self.rng).expect("a cluster has members");
-        if !self.insist(cluster, Change::AddLearner(newcomer)).await? {
-            return Ok(());
-        }
+        self.insist(cluster, Change::AddLearner(newcomer)).await?;
         cluster.member(newcomer).start()?;
         self.say(&format!("learner {newcomer} started"));
-        if !self.insist(cluster, Change::Promote(newcomer)).await? {
-            bail!("learner {newcomer} was never promoted");
-        }
+        self.insist(cluster, Change::Promote(newcomer)).await?;
         self.say(&format!("learner {newcomer} promoted"));
         self.leave(cluster, leaving).await
     }
@@ -41,9 +37,7 @@ impl Nemesis<'_> {
             cluster.member(slot).kill();
         }
         self.leave(cluster, slot).await?;
-        if !self.insist(cluster, Change::Add(slot)).await? {
-            bail!("the wiped member {slot} could not be added again");
-        }
+        self.insist(cluster, Change::Add(slot)).await?;
         cluster.member(slot).start()?;
         self.say(&format!("wiped member {slot} is back"));
         Ok(())
@@ -51,9 +45,7 @@ impl Nemesis<'_> {
 
     /// A member is removed, ends by itself, and its data is wiped.
     async fn leave(&mut self, cluster: &mut Cluster, slot: usize) -> Result<()> {
-        if !self.insist(cluster, Change::Remove(slot)).await? {
-            bail!("member {slot} could not be removed");
-        }
+        self.insist(cluster, Change::Remove(slot)).await?;
         self.end_removed(cluster, slot).await;
         cluster.member(slot).replace()?;
         self.say(&format!("member {slot} is gone"));
@@ -73,22 +65,24 @@ impl Nemesis<'_> {
         member.kill();
     }
 
-    /// Tries a change until it is made. False when it was not and could not have been.
-    pub(super) async fn insist(&mut self, cluster: &mut Cluster, change: Change) -> Result<bool> {
-        let mut last = None;
-        for attempt in 0..TRIES {
+    /// Tries a change until it is made, and fails after [`CHANGE_LIMIT`].
+    pub(super) async fn insist(&mut self, cluster: &mut Cluster, change: Change) -> Result<()> {
+        let (deadline, mut attempt) = (Instant::now() + CHANGE_LIMIT, 0);
+        loop {
             if attempt == TRIES_UNDER_FAULTS {
                 self.end_network(cluster)?;
                 self.start_all_but(cluster, change)?;
             }
             let tried = tokio::time::timeout(Duration::from_secs(20), change.make(cluster)).await;
-            match tried {
-                Ok(Ok(())) => return Ok(true),
-                Ok(Err(error)) => last = Some(format!("{error:#}")),
-                Err(_) => last = Some("no answer".to_owned()),
-            }
+            let error = match tried {
+                Ok(Ok(())) => return Ok(()),
+                Ok(Err(error)) => format!("{error:#}"),
+                Err(_) => "no response".to_owned(),
+            };
+            ensure!(Instant::now() < deadline, "{change:?} fails for {CHANGE_LIMIT:?}: {error}");
+            attempt += 1;
             self.summary.failed_changes += 1;
-            self.say(&format!("{change:?}: {}", last.as_deref().unwrap_or_default()));
+            self.say(&format!("{change:?}: {error}"));
             let crashes = cluster.crashes();
             if !crashes.is_empty() {
                 self.summary.crashes.extend(crashes);
@@ -96,7 +90,6 @@ impl Nemesis<'_> {
             }
             tokio::time::sleep(Duration::from_millis(700)).await;
         }
-        bail!("{change:?} could not be made in {TRIES} tries: {}", last.unwrap_or_default())
     }
 
     /// Starts every member that does not run, but for one that is to go and that no quorum needs.

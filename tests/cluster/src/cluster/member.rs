@@ -41,7 +41,7 @@ pub struct Member {
     pub successor: Option<Binary>,
     /// Further environment variables of its processes.
     pub environment: Vec<(&'static str, String)>,
-    /// The memory limit of its next processes, in bytes. It requires root and memory cgroups.
+    /// The memory limit of its next oxetcd processes, in bytes. It requires root and memory cgroups.
     pub memory_limit: Option<u64>,
     /// The user that it runs as, instead of ours.
     pub(super) user: Option<u32>,
@@ -294,7 +294,9 @@ impl Member {
         ensure!(self.process.is_none(), "{} runs already", self.name());
         let mut arguments = self.arguments()?;
         arguments.append(&mut self.once);
-        self.cgroup = self.memory_limit.map(Cgroup::with_memory).transpose()?.map(Into::into);
+        self.ensure_within_memory()?;
+        let limit = self.memory_limit.filter(|_| self.binary.kind() == Kind::Oxetcd);
+        self.cgroup = limit.map(Cgroup::with_memory).transpose()?.map(Into::into);
         let program = Program {
             path: self.binary.path().to_owned(),
             arguments,
@@ -376,10 +378,16 @@ impl Member {
         let Some(process) = &mut self.process else { return Ok(()) };
         if let Some(status) = process.status()? {
             let name = self.name();
-            let kills = self.cgroup.as_ref().map_or(Ok(0), |cgroup| cgroup.oom_kills())?;
-            ensure!(kills == 0, "{name} exceeded its memory limit\n{}", self.log_tail(20));
+            self.ensure_within_memory()?;
             bail!("{name} ended by itself: {status}\n{}", self.log_tail(20));
         }
+        Ok(())
+    }
+
+    /// Fails if the kernel has killed its running or last process for lack of memory.
+    fn ensure_within_memory(&self) -> Result<()> {
+        let kills = self.cgroup.as_ref().map_or(Ok(0), |cgroup| cgroup.oom_kills())?;
+        ensure!(kills == 0, "{} exceeded its memory limit\n{}", self.name(), self.log_tail(20));
         Ok(())
     }
 
@@ -391,6 +399,9 @@ impl Member {
             self.process = None;
             // It may have ended in the moment in which it was paused.
             self.paused = false;
+        }
+        if let Err(error) = self.ensure_within_memory() {
+            return Some(format!("{error:#}"));
         }
         let log = self.log();
         let fresh = log.get(self.judged..).unwrap_or_default();
@@ -412,7 +423,7 @@ impl Member {
         if ended.is_some() && self.leaving && self.is_removed && mark.is_none() {
             return None;
         }
-        if self.ailing && (ended.is_some() || mark.is_some()) {
+        if self.ailing && (ended.is_some() || mark.is_some()) && !fresh.contains("panicked at") {
             // It says that it cannot write, and ends: what it is to do.
             self.ended_for_disk += usize::from(ended.is_some());
             return None;

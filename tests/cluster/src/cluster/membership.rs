@@ -22,7 +22,12 @@ impl Cluster {
         id.with_context(|| format!("slot {slot} is not in the member list"))
     }
 
-    fn find<'a>(&self, members: &'a [pb::Member], slot: usize) -> Option<&'a pb::Member> {
+    /// Returns the entry of a slot in a member list.
+    pub(crate) fn find<'a>(
+        &self,
+        members: &'a [pb::Member],
+        slot: usize,
+    ) -> Option<&'a pb::Member> {
         let url = self.members[slot].peer_url();
         members.iter().find(|member| member.peer_urls.iter().any(|own| own == url))
     }
@@ -45,7 +50,7 @@ impl Cluster {
     }
 
     /// Sets the flags of a member that is in the list already.
-    fn configure(&mut self, slot: usize, members: &[pb::Member]) {
+    pub(crate) fn configure(&mut self, slot: usize, members: &[pb::Member]) {
         let own = self.members[slot].peer_url().to_owned();
         let entries: Vec<String> = members
             .iter()
@@ -95,11 +100,13 @@ impl Cluster {
         let request = pb::MemberPromoteRequest { id };
         let deadline = std::time::Instant::now() + limit;
         loop {
-            let promoted = self
-                .anyone_but(Some(slot), async |connection| {
-                    connection.cluster.clone().member_promote(request).await
-                })
-                .await;
+            // With certificate authentication, etcd refuses a promotion that a follower forwards.
+            let leader = if self.certificates.is_some() { self.leader().await } else { None };
+            let ask = async |mut to: Connection| to.cluster.member_promote(request).await;
+            let promoted = match leader {
+                Some(leader) => ask(self.connection(leader)).await.map_err(Into::into),
+                None => self.anyone_but(Some(slot), ask).await,
+            };
             // The list fails during an election, and is then read again.
             let members = self.members().await.unwrap_or_default();
             if self.find(&members, slot).is_some_and(|member| !member.is_learner) {

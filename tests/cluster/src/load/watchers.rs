@@ -169,13 +169,17 @@ async fn follow(
     let mut stream = answer.into_inner();
     let mut last_heard = Instant::now();
     let mut last_revision = record.start_revision - 1;
+    let mut last_call = None;
     loop {
         let target = shared.target.load(Ordering::Relaxed);
         if until.is_none() && target > 0 && last_revision >= target {
             return End::Complete;
         }
         let over = until.is_some_and(|until| Instant::now() > until || shared.stopped());
-        if over || last_heard.elapsed() > SILENCE {
+        // Progress notifications alone must not keep a stream open that lacks the last events.
+        let is_overdue = target > 0
+            && Instant::now() > *last_call.get_or_insert_with(|| Instant::now() + LAST_CALL);
+        if over || is_overdue || last_heard.elapsed() > SILENCE {
             return End::Left;
         }
         let response = match tokio::time::timeout(NAP, stream.message()).await {

@@ -129,7 +129,9 @@ impl Run<'_> {
             "etcdutl export --target-version=3.{} --all-stopped={all_stopped}",
             etcd.release().1
         );
-        let is_abrupt = !all_stopped && self.chance(0.5);
+        let is_abrupt = slots.len() == 1 && self.chance(0.7);
+        // etcd 3.5 applies the writes of a failed transaction if it finds that in the WAL.
+        self.load().fail_transactions(slots[0]).await?;
         for &slot in &slots {
             match is_abrupt {
                 true => self.crash(slot)?,

@@ -126,6 +126,9 @@ impl<'a> Run<'a> {
             }
             Action::Drill(Drill::Export) => self.scenario.etcd.is_some(),
             Action::Drill(Drill::Takeover) => !self.members_of(Kind::Etcd).is_empty(),
+            Action::Drill(
+                Drill::ConcurrentChanges | Drill::CrashAfterChanges | Drill::CrashAfterWrite,
+            ) => true,
             Action::Drill(_) => members > 1,
         }
     }
@@ -174,6 +177,9 @@ impl<'a> Run<'a> {
             Drill::Restore | Drill::RestoreAfterEmptyStart => {
                 self.restore_cluster(drill != Drill::Restore).await
             }
+            Drill::ConcurrentChanges => self.change_concurrently().await,
+            Drill::CrashAfterChanges => self.crash_after_changes().await,
+            Drill::CrashAfterWrite => self.crash_after_write().await,
         }
     }
 

@@ -5,7 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use tokio::time::timeout;
 
 use super::{
     run::Run,
@@ -19,6 +20,10 @@ use crate::{
     load,
     recovery::enable_auth,
 };
+
+/// The time after which a step, or the final checks, count as stalled. Every wait within them has a shorter
+/// limit of its own.
+const STEP_LIMIT: Duration = Duration::from_secs(20 * 60);
 
 /// A cluster to test.
 #[derive(Clone, Debug)]
@@ -63,7 +68,9 @@ impl Scenario {
     ) -> Result<(), Failure> {
         let (plan, mut begun) = (self.plan(), 0);
         // The last slot is the machine for test restores, which clients do not use.
-        let options = Options { wal_dirs: self.config.wal_dir, ..plan.options().spare(2) };
+        let (wal_dirs, memory_limit) =
+            (self.config.wal_dir, self.config.memory_mib.map(|mib| mib << 20));
+        let options = Options { wal_dirs, memory_limit, ..plan.options().spare(2) };
         let bucket = self.bucket(0);
         let prepare = |cluster: &mut Cluster| {
             for slot in 0..=self.scratch() {
@@ -82,9 +89,9 @@ impl Scenario {
                 }
                 begun += 1;
                 run.nemesis.say(&format!("step {begun}: {step}"));
-                run.step(step).await?;
+                timeout(STEP_LIMIT, run.step(step)).await.context("the step has stalled")??;
             }
-            run.finish().await
+            timeout(STEP_LIMIT, run.finish()).await.context("the final checks have stalled")?
         });
         tally.seeds += usize::from(result.is_ok());
         result.map_err(|error| Failure { steps: begun, error })

@@ -24,6 +24,8 @@ pub struct Facilities {
     pub fuse: bool,
     /// A real etcd, for mixed clusters, exports and takeovers.
     pub etcd: bool,
+    /// Memory cgroups, for memory limits.
+    pub cgroups: bool,
 }
 
 /// The cluster of a seed.
@@ -51,6 +53,8 @@ pub struct Config {
     pub short_log: bool,
     /// The revisions that periodic compaction keeps; 0 for none.
     pub keep: i64,
+    /// The memory limit of each oxetcd member, in MiB.
+    pub memory_mib: Option<u64>,
 }
 
 /// A procedure or a check that the chaos test does not have.
@@ -80,6 +84,12 @@ pub enum Drill {
     Restore,
     /// Does the same after the members have run with empty data directories.
     RestoreAfterEmptyStart,
+    /// Sends membership changes and other administrative requests at the same time.
+    ConcurrentChanges,
+    /// Crashes members right after each of three membership changes is acknowledged.
+    CrashAfterChanges,
+    /// Crashes members right after a put is acknowledged.
+    CrashAfterWrite,
 }
 
 /// One part of a step.
@@ -117,6 +127,7 @@ pub fn draw(seed: u64, has: Facilities) -> (Config, Vec<Step>) {
         volatile: rng.random_bool(0.5) && has.fuse,
         short_log: rng.random_bool(0.6),
         keep: *[0, 100, 500].choose(rng).expect("there are choices"),
+        memory_mib: [128, 128, 256].get(rng.random_range(0..6)).copied().filter(|_| has.cgroups),
     };
     (config, (0..STEPS).map(|_| step(&config, has, rng)).collect())
 }
@@ -135,12 +146,16 @@ fn step(config: &Config, has: Facilities, rng: &mut SmallRng) -> Step {
         (Drill::RecoverTwice, several),
         (Drill::Restore, config.backup),
         (Drill::RestoreAfterEmptyStart, config.backup),
+        (Drill::ConcurrentChanges, true),
+        (Drill::ConcurrentChanges, true),
+        (Drill::CrashAfterChanges, true),
+        (Drill::CrashAfterWrite, true),
     ];
     let drills: Vec<Drill> = drills.iter().filter(|(_, fits)| *fits).map(|(it, _)| *it).collect();
     let mut actions = Vec::new();
     actions.extend(rng.random_bool(0.3).then_some(Action::Drill(Drill::Compact)));
     actions.extend(rng.random_bool(0.3).then_some(Action::Fault(Fault::Defragment)));
-    if let Some(&drill) = drills.choose(rng).filter(|_| rng.random_bool(0.35)) {
+    if let Some(&drill) = drills.choose(rng).filter(|_| rng.random_bool(0.45)) {
         actions.push(Action::Drill(drill));
     } else {
         if config.wired && rng.random_bool(0.4) {
@@ -199,7 +214,7 @@ impl FromStr for Step {
 mod tests {
     use super::*;
 
-    const ALL: Facilities = Facilities { namespaces: true, fuse: true, etcd: true };
+    const ALL: Facilities = Facilities { namespaces: true, fuse: true, etcd: true, cgroups: true };
 
     fn drawn(has: Facilities) -> Vec<Action> {
         (0..300).flat_map(|seed| draw(seed, has).1).flat_map(|step| step.actions).collect()
@@ -219,7 +234,10 @@ mod tests {
     fn seeds_reach_every_drill_and_leave_out_what_the_machine_lacks() {
         let all = drawn(ALL);
         assert!(Drill::value_variants().iter().all(|drill| all.contains(&Action::Drill(*drill))));
-        let few = drawn(Facilities { namespaces: false, fuse: false, etcd: false });
+        let none = Facilities { namespaces: false, fuse: false, etcd: false, cgroups: false };
+        let limits = |has| (0..300).filter_map(|seed| draw(seed, has).0.memory_mib).min();
+        assert_eq!([limits(ALL), limits(none)], [Some(128), None]);
+        let few = drawn(none);
         for fault in [fault::NETWORK, fault::VOLATILE].concat().into_iter().map(Action::Fault) {
             assert!(all.contains(&fault) && !few.contains(&fault), "{fault}");
         }

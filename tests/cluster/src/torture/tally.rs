@@ -21,6 +21,10 @@ pub enum Claim {
     OneCluster,
     /// Corruption is found, and the member is repaired.
     Repair,
+    /// After concurrent membership changes a quorum serves, and all members list what was acknowledged.
+    Membership,
+    /// An acknowledged write or membership change outlasts an immediate crash.
+    Durability,
 }
 
 /// A claim is the context of the error that refutes it.
