@@ -19,6 +19,8 @@
 //!                                             Proof::Quorum -> a round of reads -> confirm -> answer
 //! ```
 
+mod outdated;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use api::ids::LeaseId;
@@ -26,6 +28,8 @@ use apply::Shared;
 use lease::{Lessor, RenewError};
 use mutants::{Mutant, is_on};
 use parking_lot::MutexGuard;
+
+pub use outdated::is_outdated;
 
 /// Leases that are looked at before others have their turn at the lock: every write needs it.
 const TURN: usize = 256;

@@ -39,7 +39,8 @@ impl Options {
 pub enum LeaseAction {
     /// These leases have expired: at most 500.
     Revoke(Vec<LeaseId>),
-    /// Record the remaining time of these leases: at most 1000.
+    /// Record the remaining time of these leases: at most 1000. They cannot be renewed until
+    /// [`Lessor::end_checkpoints`] is called for them.
     Checkpoint(Vec<LeaseCheckpoint>),
 }
 
@@ -79,8 +80,8 @@ pub enum RenewError {
     /// The lease has expired and its revocation is under way: wait for that, then answer.
     #[error("lease expired")]
     Expired,
-    /// A shorter remaining time is on record, and would count after a change of leader: propose a
-    /// checkpoint of 0 for the lease, wait until it is applied, then renew again.
+    /// A shorter remaining time is on record or is being recorded, and would count after a change of
+    /// leader: propose a checkpoint of 0 for the lease, wait until it is applied, then renew again.
     #[error("lease has a recorded remaining time")]
     Checkpointed,
 }
@@ -134,6 +135,8 @@ pub struct Lessor {
     pub(crate) expiries: Deadlines,
     /// On the primary holds the leases with a `checkpoint_due`; empty elsewhere.
     pub(crate) checkpoints: Deadlines,
+    /// The IDs for which a checkpoint of this term may still be applied.
+    pub(crate) checkpointing: BTreeSet<LeaseId>,
 }
 
 impl Lessor {
@@ -145,6 +148,7 @@ impl Lessor {
             primary: None,
             expiries: Deadlines::default(),
             checkpoints: Deadlines::default(),
+            checkpointing: BTreeSet::new(),
         }
     }
 
@@ -236,7 +240,7 @@ impl Lessor {
         if lease.expiry <= now {
             return Err(RenewError::Expired);
         }
-        if lease.remaining_ttl > 0 {
+        if lease.remaining_ttl > 0 || self.checkpointing.contains(&id) {
             return Err(RenewError::Checkpointed);
         }
         self.expiries.remove(lease.due, id);
@@ -306,6 +310,7 @@ impl Lessor {
         self.primary = None;
         self.expiries = Deadlines::default();
         self.checkpoints = Deadlines::default();
+        self.checkpointing.clear();
         for lease in self.leases.values_mut() {
             lease.checkpoint_due = None;
         }
@@ -325,6 +330,12 @@ impl Lessor {
     /// Whether the lease is there, expired or not.
     pub fn contains(&self, id: LeaseId) -> bool {
         self.leases.contains_key(&id)
+    }
+
+    /// Returns whether this member is the primary and the lease has more than `seconds` left.
+    pub fn outlasts(&self, id: LeaseId, seconds: i64, now: u64) -> bool {
+        let end = now.saturating_add(to_ms(seconds));
+        self.is_primary() && self.leases.get(&id).is_some_and(|lease| lease.expiry > end)
     }
 
     /// How many leases there are.

@@ -3,7 +3,10 @@
 //! One call looks at a bounded number of leases, so a million that expire together drip out at the
 //! rate of the ticks and never hold up a write.
 
-use api::{etcdserverpb::LeaseCheckpoint, ids::LeaseId};
+use api::{
+    etcdserverpb::LeaseCheckpoint,
+    ids::{LeaseId, Term},
+};
 
 use crate::{LeaseAction, Lessor, lessor::Lease};
 
@@ -38,6 +41,16 @@ impl Lessor {
         }
     }
 
+    /// Reports that the checkpoints that were requested for these leases in `term` have been applied, or
+    /// never will be.
+    pub fn end_checkpoints(&mut self, term: Term, ids: &[LeaseId]) {
+        if self.primary == Some(term) {
+            for id in ids {
+                self.checkpointing.remove(id);
+            }
+        }
+    }
+
     fn take_expired(&mut self, now: u64) -> Vec<LeaseId> {
         let mut expired = Vec::new();
         while expired.len() < REVOKES_PER_PASS {
@@ -60,7 +73,9 @@ impl Lessor {
             let Some(id) = self.checkpoints.pop_due(now) else { break };
             let lease = self.leases.get_mut(&id).expect("the checkpoint queue holds known leases");
             lease.checkpoint_due = None;
-            if let Some(remaining_ttl) = worth_recording(lease, now) {
+            if let Some(remaining_ttl) = worth_recording(lease, now)
+                && self.checkpointing.insert(id)
+            {
                 due.push(LeaseCheckpoint { id: id.0, remaining_ttl });
             }
             self.schedule_checkpoint(id, now);

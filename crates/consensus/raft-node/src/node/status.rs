@@ -1,10 +1,11 @@
 //! The status of a member's consensus.
 
 use api::ids::{MemberId, RaftIndex, Term};
+use bytes::Bytes;
 
 use super::Node;
 use crate::{
-    convert::{self, Message, MessageType, ProgressState},
+    convert::{self, GetEntriesContext, Message, MessageType, ProgressState},
     output::Role,
     progress::Positions,
 };
@@ -93,6 +94,19 @@ impl Node {
             members_at: RaftIndex(self.conf_index),
             waiting_proposals: self.proposals.len(),
         }
+    }
+
+    /// Returns the data of the entries in this leader's Raft log that are not known to be applied, oldest
+    /// first. Returns nothing if it does not lead.
+    pub fn unapplied(&self) -> Vec<Bytes> {
+        if !self.leads() {
+            return Vec::new();
+        }
+        let log = &self.raw.raft.raft_log;
+        let first = log.first_index().max(self.applied + 1);
+        let entries = log.entries(first, None, GetEntriesContext::empty(false));
+        let entries = entries.expect("entries from the first index on are in memory");
+        entries.into_iter().map(|entry| entry.data).collect()
     }
 
     /// All members in this leader's eyes, itself among them, ids ascending; none if it does not lead.

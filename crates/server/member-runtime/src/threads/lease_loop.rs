@@ -4,7 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use api::{
     error::Error,
-    etcdserverpb::{InternalRaftRequest, LeaseCheckpointRequest, LeaseRevokeRequest},
+    etcdserverpb::{
+        InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest,
+    },
     ids::{LeaseId, Term},
 };
 use lease::LeaseAction;
@@ -36,14 +38,8 @@ pub async fn run(handle: Handle) {
                     handle.tasks().spawn(executor::guard_task(revoking));
                 }
                 LeaseAction::Checkpoint(checkpoints) => {
-                    let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints });
-                    let request = InternalRaftRequest { lease_checkpoint, ..Default::default() };
-                    let (tasks, handle) = (handle.tasks().clone(), handle.clone());
-                    tasks.spawn(executor::guard_task(async move {
-                        if let Err(failure) = handle.auth().propose_as_leader(request, term).await {
-                            tracing::warn!(error = %failure.message(), "failed to checkpoint leases");
-                        }
-                    }));
+                    let recording = checkpoint(handle.clone(), checkpoints, term);
+                    handle.tasks().spawn(executor::guard_task(recording));
                 }
             }
         }
@@ -56,6 +52,29 @@ fn tick(handle: &Handle, now: u64, actions: &mut Vec<LeaseAction>) -> Option<Ter
     let term = lessor.primary_term()?;
     lessor.handle_tick(now, actions);
     Some(term)
+}
+
+/// Records remaining times, and lets the leases be renewed again once the outcome is known.
+async fn checkpoint(handle: Handle, checkpoints: Vec<LeaseCheckpoint>, term: Term) {
+    let ids: Vec<LeaseId> = checkpoints.iter().map(|it| LeaseId(it.id)).collect();
+    let lessor = handle.shared().lessor();
+    let propose = |checkpoints| {
+        let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints });
+        let request = InternalRaftRequest { lease_checkpoint, ..Default::default() };
+        handle.auth().propose_as_leader(request, term)
+    };
+    if let Err(failure) = propose(checkpoints).await {
+        tracing::warn!(error = %failure.message(), "failed to checkpoint leases");
+        // Unless it was rejected, the entry can still be applied, but not after a later one.
+        let is_rejected = failure.is(Error::TooManyRequests) || failure.is(Error::LeaseNotFound);
+        while !is_rejected && propose(Vec::new()).await.is_err() {
+            if handle.progress().stopping() || lessor.lock().primary_term() != Some(term) {
+                return;
+            }
+            executor::next_tick(INTERVAL).await;
+        }
+    }
+    lessor.lock().end_checkpoints(term, &ids);
 }
 
 /// Revokes expired leases, a bounded number at a time. The ticker goes on meanwhile; the lessor does

@@ -18,6 +18,7 @@ use api::{
 use config::GoDuration;
 use member_core::{
     consensus::{COMMIT_SYNC_MS, Consensus, Job, JobRunner, Ticked},
+    renewals::is_outdated,
     wal_writer::WalJob,
 };
 use parking_lot::Mutex;
@@ -156,6 +157,12 @@ impl NodeLoop {
                 handle.progress().remove_unsynced(data.len());
                 match as_leader_of {
                     None => Input::Propose { ticket: id, data },
+                    Some(_)
+                        if is_outdated(&data, self.consensus.node(), handle.shared(), now_ms) =>
+                    {
+                        let failure = api::error::Error::LeaseNotFound.into();
+                        return handle.proposer().waiters().answer([(id, Err(failure))]);
+                    }
                     Some(term) => Input::ProposeAsLeader { ticket: id, data, term },
                 }
             }

@@ -206,6 +206,7 @@ fn long_leases_are_checkpointed_until_renewed() {
     assert_eq!(tick(&mut lessor, 299 * S), []);
     lessor.renew(LeaseId(2), 299 * S).unwrap();
     assert_eq!(tick(&mut lessor, 300 * S + 1), checkpoint(1, 700));
+    assert_eq!(lessor.renew(LeaseId(1), 301 * S), Err(RenewError::Checkpointed));
     lessor.checkpoint(LeaseId(1), 700, true, &mut Vec::new());
     assert_eq!(tick(&mut lessor, 301 * S), []);
 

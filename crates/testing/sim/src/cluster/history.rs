@@ -43,6 +43,8 @@ pub(super) struct Expiry {
     pub(super) decided_us: u64,
     /// What the member had applied by then: it knows of no later grant.
     pub(super) applied: u64,
+    /// When the revocation was proposed.
+    pub(super) proposed_us: u64,
 }
 
 /// What a client was told.

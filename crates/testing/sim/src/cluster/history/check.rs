@@ -122,7 +122,7 @@ impl History {
     /// No lease ends early by the clock of the member that decided it.
     fn check_expiry(
         &self,
-        Expiry { lease, member, decided_us, applied }: Expiry,
+        Expiry { lease, member, decided_us, applied, proposed_us }: Expiry,
         model: &Model,
         grants: &BTreeMap<i64, u64>,
     ) -> Result<(), String> {
@@ -130,11 +130,9 @@ impl History {
         let Some((since_ms, ttl)) = leases.since_ms(lease).zip(leases.ttl(lease)) else {
             return Ok(());
         };
-        // The lease that had expired was revoked meanwhile, and another one has its id. In etcd that
-        // one ends, too.
-        if grants.get(&lease).is_some_and(|granted| *granted > applied) {
-            return Ok(());
-        }
+        // A lease that was granted after the decision must itself have expired before the proposal.
+        let is_new = grants.get(&lease).is_some_and(|granted| *granted > applied);
+        let decided_us = if is_new { proposed_us } else { decided_us };
         let jumped =
             |(who, at_us, _): &&(u64, u64, u64)| *who == member && at_us / 1000 >= since_ms;
         let jumps: u64 = self.jumps.iter().filter(jumped).map(|(.., ms)| ms).sum();

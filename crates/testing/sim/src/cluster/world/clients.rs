@@ -5,6 +5,7 @@ use api::{
     etcdserverpb::{InternalRaftRequest, LeaseRevokeRequest, RequestHeader},
     ids::Term,
 };
+use member_core::renewals::is_outdated;
 use mutants::{Mutant, is_on};
 use prost::Message;
 use raft_node::Input;
@@ -198,21 +199,27 @@ impl World {
     ) -> Result<(), String> {
         for lease in leases {
             let id = self.id();
-            self.history.expiries.insert(id, Expiry { lease, member, decided_us, applied });
+            let expiry = Expiry { lease, member, decided_us, applied, proposed_us: self.now_us };
+            self.history.expiries.insert(id, expiry);
             // The server may have too much to do: the lessor asks again. A fault like others, though
             // drawn always: seven in a row would keep a lease for a minute.
             if self.rng.random_bool(0.1) && self.faulty {
                 self.count("expired leases put off");
                 continue;
             }
+            let now_ms = self.clock(member);
             let Some(live) = &mut self.slot(member).live else { return Ok(()) };
             let request = InternalRaftRequest {
                 header: Some(live.root_header(id)),
                 lease_revoke: Some(LeaseRevokeRequest { id: lease }),
                 ..InternalRaftRequest::default()
             };
-            live.workers.env.waiting.insert(id);
             let data = request.encode_to_vec().into();
+            if is_outdated(&data, live.consensus.node(), &live.shared(), now_ms) {
+                self.count("outdated expiries");
+                continue;
+            }
+            live.workers.env.waiting.insert(id);
             self.feed(member, Input::ProposeAsLeader { ticket: id, data, term })?;
         }
         Ok(())
