@@ -51,10 +51,10 @@ pub fn cluster_version(
         // A member may be of the target already: one of this release in a newer cluster is.
         let is_own = lowest.minor_only() == server().minor_only();
         let oldest = if is_own { Some(OLDEST_TARGET) } else { below(lowest) };
-        if Some(target) != below(current) || Some(target) < oldest {
-            return Err(InvalidTarget);
-        }
-        return Ok(Some(target.minor_only()));
+        // The target was one below the cluster version when it was checked, but the version may have
+        // risen since. It then falls in several steps.
+        let next = below(current).filter(|next| target <= *next && Some(target) >= oldest);
+        return next.map(Some).ok_or(InvalidTarget);
     }
     let lowest = lowest.minor_only();
     let rises = current < lowest && current.major == lowest.major;
@@ -162,7 +162,9 @@ mod tests {
         assert_eq!(decide("3.6.0", Some("3.6.9"), "3.6.0"), Ok(None), "done");
         assert_eq!(decide("3.6.0", Some("3.7.1"), "3.5.0"), Ok(Some(v("3.5.0"))));
         assert_eq!(decide("3.7.0", None, "3.6.0"), Ok(None));
-        assert_eq!(decide("3.7.0", Some("3.7.1"), "3.5.0"), Err(InvalidTarget));
+        assert_eq!(decide("3.7.0", Some("3.7.1"), "3.5.0"), Ok(Some(v("3.6.0"))));
+        assert_eq!(decide("3.7.0", Some("3.7.1"), "3.4.0"), Err(InvalidTarget));
+        assert_eq!(decide("3.5.0", Some("3.7.1"), "3.6.0"), Err(InvalidTarget));
         assert_eq!(decide("3.7.0", Some("3.8.0"), "3.6.0"), Err(InvalidTarget));
         assert_eq!(decide("3.8.0", Some("3.7.1"), "3.7.0"), Ok(Some(v("3.7.0"))));
         assert_eq!(decide("3.7.0", Some("3.7.1"), "x"), Err(InvalidTarget));
