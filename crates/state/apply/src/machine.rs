@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ::auth::Identity;
 use api::{
-    error::Error,
+    error::{Code, Error},
     etcdserverpb::{AlarmType, InternalRaftRequest},
     ids::{ClusterId, MemberId, RaftIndex, Term},
     raftpb::Entry,
@@ -282,8 +282,11 @@ impl StateMachine {
             shared.membership_mut().set_autopilot(set, &mut out.ops);
             Ok(Response::Empty)
         } else if let Some(set) = &request.set_quota {
-            shared.membership_mut().set_quota(set, &mut out.ops);
-            Ok(Response::Empty)
+            let changed = shared.membership_mut().set_quota(set, &mut out.ops);
+            changed.map(|()| Response::Empty).map_err(|why| {
+                let message = format!("oxetcd: invalid quota: {why}");
+                ApplyError::new(Code::InvalidArgument, message.into())
+            })
         } else if let Some(alarm) = &request.alarm {
             alarm::alarm(shared, alarm, out)
         } else if let Some(answer) = auth::auth(shared, &request, at, out) {

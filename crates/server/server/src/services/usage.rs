@@ -61,7 +61,7 @@ impl UsageService {
         prefix::check_pattern(pattern).map_err(invalid)?;
         let membership = self.status.shared().membership();
         if !request.remove {
-            return prefix::check_quotas(&membership.quotas_after(request)).map_err(invalid);
+            return membership.quotas_after(request).map(drop).map_err(invalid);
         }
         if membership.quotas().iter().any(|quota| quota.pattern == pattern) {
             return Ok(());

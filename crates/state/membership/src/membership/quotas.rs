@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use api::oxetcdpb::{Quota, QuotaSettings, SetQuotaRequest};
+use api::{
+    oxetcdpb::{Quota, QuotaSettings, SetQuotaRequest},
+    prefix,
+};
 use backend::{Op, schema};
 use prost::Message;
 
@@ -15,20 +18,49 @@ impl Membership {
         &self.quotas
     }
 
-    /// Returns the quotas as they would be after a request.
-    pub fn quotas_after(&self, request: &SetQuotaRequest) -> Vec<Quota> {
+    /// Returns the quotas as they would be after a request, or the reason why it may not add its quota.
+    pub fn quotas_after(&self, request: &SetQuotaRequest) -> Result<Vec<Quota>, String> {
         let quota = request.quota.clone().unwrap_or_default();
         let mut quotas = self.quotas.to_vec();
         quotas.retain(|old| old.pattern != quota.pattern);
         quotas.extend((!request.remove).then_some(quota));
         quotas.sort_by(|one, other| one.pattern.cmp(&other.pattern));
-        quotas
+        // Earlier versions could store too many quotas. Those can still be changed and removed.
+        if quotas.len() > self.quotas.len() {
+            prefix::check_quotas(&quotas)?;
+        }
+        Ok(quotas)
     }
 
-    /// Sets or removes a quota.
-    pub fn set_quota(&mut self, request: &SetQuotaRequest, ops: &mut Vec<Op>) {
-        let settings = QuotaSettings { quotas: self.quotas_after(request) };
+    /// Sets or removes a quota. The error is the reason why it was not added.
+    pub fn set_quota(
+        &mut self,
+        request: &SetQuotaRequest,
+        ops: &mut Vec<Op>,
+    ) -> Result<(), String> {
+        let settings = QuotaSettings { quotas: self.quotas_after(request)? };
         ops.push(schema::cluster::set_quotas(settings.encode_to_vec().into()));
         self.quotas = settings.quotas.into();
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::ids::ClusterId;
+
+    use super::*;
+
+    #[test]
+    fn quotas_beyond_the_limit_can_be_changed_and_removed() {
+        let quota = |number| Quota { pattern: format!("/{number}/*/").into(), limit: 1 };
+        let mut cluster = Membership::new(ClusterId(7), 1);
+        cluster.quotas = (0..10).map(quota).collect();
+        let mut set = |number, remove| {
+            let request = SetQuotaRequest { quota: Some(quota(number)), remove };
+            cluster.set_quota(&request, &mut Vec::new()).is_ok()
+        };
+        assert!(set(0, false) && set(0, true));
+        assert!(!set(0, false));
     }
 }
