@@ -119,6 +119,7 @@ impl Shipper {
         }
         line.due = line.due.max(segment.last);
         self.upkeep.covered.clear();
+        self.upkeep.condemned.insert((line.history, segment));
         self.upkeep.merge_at_ms = now_ms + self.settings.pause_ms.1;
         self.list_at_ms = now_ms;
         self.status.failures += 1;

@@ -50,12 +50,16 @@ pub(super) struct Upkeep {
     pinned: BTreeSet<String>,
     /// No verification starts before this time, even if the marker of the last one is lost.
     verify_at_ms: u64,
+    /// The names of all segments that this member has found corrupt. A deletion can take effect long after it
+    /// was sent, so a segment that is stored again under such a name does not replace its parts.
+    pub(super) condemned: BTreeSet<(History, Segment)>,
 }
 
 impl Upkeep {
     /// Drops the work on a timeline that is no longer written.
     pub(super) fn leave(&mut self) {
-        *self = Upkeep { verify_at_ms: self.verify_at_ms, ..Upkeep::default() };
+        let condemned = std::mem::take(&mut self.condemned);
+        *self = Upkeep { verify_at_ms: self.verify_at_ms, condemned, ..Upkeep::default() };
     }
 }
 
@@ -146,7 +150,9 @@ impl Shipper {
     /// The segments whose entries are safe elsewhere.
     fn redundant(&self, timeline: History, layers: &Layers) -> VecDeque<String> {
         let Some(line) = &self.line else { return VecDeque::new() };
-        let covered = layers.covered.iter().filter(|(_, by)| line.read.contains(by));
+        let covered = layers.covered.iter().filter(|(_, by)| {
+            line.read.contains(by) && !self.upkeep.condemned.contains(&(timeline, *by))
+        });
         // A corrupt segment may have intact parts, so it stays until others or the WAL have all its entries.
         let is_replaced = |corrupt: &Segment| {
             let read = layers.outer.iter().map(|(it, _)| it).filter(|it| line.read.contains(it));

@@ -134,6 +134,23 @@ fn a_corrupt_merge_that_cannot_be_deleted_does_not_block_later_ones() {
 }
 
 #[test]
+fn a_late_deletion_of_a_corrupt_merge_loses_nothing_after_the_merge_was_repeated() {
+    let mut bench = Bench::new(eager());
+    bench.lies = |work| matches!(work, Work::Copy { .. });
+    bench.stalls = |work| matches!(work, Work::Delete { .. });
+    bench.load(90_000);
+    let (timeline, corrupt) = *bench.shipper.listing.corrupt.keys().next().unwrap();
+    let name = Object::Segment(timeline, corrupt).to_string();
+    let corrupt_bytes = bench.bucket[&name].clone();
+    bench.lies = |_| false;
+    bench.stalls = |_| false;
+    bench.load(5 * MINUTE_MS);
+    // One of the deletions that got no response takes effect now.
+    assert_ne!(bench.bucket.remove(&name).expect("the merge was repeated"), corrupt_bytes);
+    assert_eq!(bench.catalog().histories[&timeline].ends().len(), 1, "the timeline has a gap");
+}
+
+#[test]
 fn a_corrupt_merge_of_an_earlier_leader_is_deleted() {
     let mut old = Bench::new(Settings::default());
     old.load(MINUTE_MS);
