@@ -13,6 +13,7 @@ mod isolation;
 mod lists;
 mod logins;
 mod membership;
+mod races;
 mod renewals;
 mod snapshots;
 mod start;

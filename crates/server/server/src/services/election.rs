@@ -58,12 +58,11 @@ impl Election for Sessions {
         if let Some(own) = &own {
             rev = own.create_revision;
         }
-        let contender = Contender::new(&session, &key, rev);
+        let contender = Contender::new(&session, prefix, &key, rev);
         if own.is_some_and(|own| own.value != value) {
             proclaim(&session, &key, rev, value, lease).await?;
         }
-        session.wait_deletes(&prefix, rev - 1).await?;
-        contender.won();
+        contender.wait().await?.ok_or_else(not_leader)?;
         let leader = Some(LeaderKey { name, key, rev, lease });
         Ok(Response::new(CampaignResponse { header, leader }))
     }
@@ -118,6 +117,10 @@ impl Election for Sessions {
     }
 }
 
+fn not_leader() -> Status {
+    Status::unknown("election: not leader")
+}
+
 fn missing_leader() -> Status {
     Status::unknown("\"leader\" field must be provided")
 }
@@ -139,7 +142,7 @@ async fn proclaim(
     if answer.succeeded {
         return Ok(answer.header);
     }
-    Err(Status::unknown("election: not leader"))
+    Err(not_leader())
 }
 
 /// Follows the leaders of a name: who leads now, each value it proclaims, and who leads after it.

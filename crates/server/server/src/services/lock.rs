@@ -36,14 +36,9 @@ impl Lock for Sessions {
         if found(1).is_none_or(|owner| owner.create_revision == created) {
             return Ok(Response::new(LockResponse { header: answer.header, key }));
         }
-        let contender = Contender::new(&session, &key, created);
-        session.wait_deletes(&prefix, created - 1).await?;
-        let own = session.range(get(&key)).await?;
-        contender.won();
-        if own.kvs.is_empty() {
-            return Err(Status::unknown("mutex: session is expired"));
-        }
-        Ok(Response::new(LockResponse { header: own.header, key }))
+        let header = Contender::new(&session, prefix, &key, created).wait().await?;
+        let header = header.ok_or_else(|| Status::unknown("mutex: session is expired"))?;
+        Ok(Response::new(LockResponse { header: Some(header), key }))
     }
 
     async fn unlock(

@@ -112,7 +112,7 @@ impl Session {
     }
 
     /// Waits until no key below `prefix` is left that was created at `until` or before.
-    pub(super) async fn wait_deletes(&self, prefix: &Bytes, until: i64) -> Result<(), Status> {
+    async fn wait_deletes(&self, prefix: &Bytes, until: i64) -> Result<(), Status> {
         loop {
             let mut last = first_created(prefix);
             last.set_sort_order(SortOrder::Descend);
@@ -222,23 +222,46 @@ pub(super) fn release(key: &Bytes, created: i64) -> TxnRequest {
     }
 }
 
-/// Takes a client's key back when its request ends before it has what it asked for: whether it
-/// failed, ran out of time, or the client is gone.
+/// A key that waits in the queue of a name. It is withdrawn if its request fails, times out or is cancelled.
 pub(super) struct Contender {
+    /// The session, until the wait is over.
     session: Option<Session>,
+    prefix: Bytes,
     key: Bytes,
     created: i64,
 }
 
 impl Contender {
-    /// Takes back `key`, created at this revision, unless told that it [`won`](Contender::won).
-    pub(super) fn new(session: &Session, key: &Bytes, created: i64) -> Contender {
-        Contender { session: Some(session.clone()), key: key.clone(), created }
+    /// Takes charge of `key`, which was created at the revision `created`.
+    pub(super) fn new(session: &Session, prefix: Bytes, key: &Bytes, created: i64) -> Contender {
+        Contender { session: Some(session.clone()), prefix, key: key.clone(), created }
     }
 
-    /// The key stays.
-    pub(super) fn won(mut self) {
+    /// Waits until all older keys are deleted, and returns the header of the read that then found the key.
+    /// Returns `None` if the key has lost its place, even if it was created again.
+    pub(super) async fn wait(mut self) -> Result<Option<ResponseHeader>, Status> {
+        let session = self.session.as_ref().expect("a contender waits only once");
+        session.wait_deletes(&self.prefix, self.created - 1).await?;
+        let own = session.range(get(&self.key)).await?;
         self.session = None;
+        let has_place = first(&own).is_some_and(|own| own.create_revision == self.created);
+        Ok(own.header.filter(|_| has_place))
+    }
+
+    /// Returns a transaction that deletes the key unless it is the oldest. All calls with one lease share
+    /// the key, so another call, on any member, may have reported by then that the oldest key has won.
+    fn withdrawal(&self) -> TxnRequest {
+        let is_oldest = Compare {
+            result: CompareResult::Greater as i32,
+            range_end: prefix_end(&self.prefix),
+            ..created_at(&self.prefix, self.created - 1)
+        };
+        let request = Some(Op::RequestTxn(release(&self.key, self.created)));
+        TxnRequest {
+            compare: vec![is_oldest],
+            success: vec![],
+            failure: vec![RequestOp { request }],
+        }
     }
 }
 
@@ -246,9 +269,9 @@ impl Drop for Contender {
     fn drop(&mut self) {
         let Some(session) = self.session.take() else { return };
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        let release = release(&self.key, self.created);
+        let withdrawal = self.withdrawal();
         runtime.spawn(async move {
-            if let Err(status) = session.txn(release).await {
+            if let Err(status) = session.txn(withdrawal).await {
                 tracing::debug!(
                     error = status.message(),
                     "failed to delete the key of an abandoned lock or campaign; \

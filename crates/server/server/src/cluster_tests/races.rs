@@ -1,0 +1,174 @@
+//! Tests of requests whose check is outdated by the time that they take effect.
+
+use api::{
+    etcdserverpb::{
+        DeleteRangeRequest, DowngradeRequest, LeaseGrantRequest, LeaseRevokeRequest,
+        downgrade_request::DowngradeAction,
+    },
+    ids::LeaseId,
+    membershippb::ClusterVersionSetRequest,
+    oxetcdpb::{Quota, SetQuotaRequest, usage_server::Usage},
+    v3lockpb::{LockRequest, lock_server::Lock},
+};
+use futures_util::future::{FutureExt as _, join_all};
+use lease::{Lessor, RenewError};
+use member_runtime::{leases, versions};
+use tonic::{Code, Request};
+
+use super::*;
+use crate::{
+    cluster_version::downgrade::downgrade,
+    services::{Sessions, UsageService},
+};
+
+fn grant(id: i64, ttl: i64) -> InternalRaftRequest {
+    InternalRaftRequest { lease_grant: Some(LeaseGrantRequest { id, ttl }), ..Default::default() }
+}
+
+fn set_version(version: &str) -> InternalRaftRequest {
+    let cluster_version_set = Some(ClusterVersionSetRequest { ver: version.into() });
+    InternalRaftRequest { cluster_version_set, ..Default::default() }
+}
+
+async fn wait_for_version(handle: &Handle, version: &str) {
+    let version = versions::parse_target(version);
+    let has_it = || handle.shared().membership().cluster_version() == version;
+    eventually("the cluster has the expected version", has_it).await;
+}
+
+/// Starts a cluster in which nothing more is proposed, and gives its leader a lessor with short times.
+async fn with_quick_leases() -> (Rig, usize) {
+    let rig = Rig::started(2).await;
+    let leader = rig.leader().await;
+    let handle = rig.handle(leader);
+    wait_for_version(handle, "3.7").await;
+    let options = lease::Options { checkpoint_interval_ms: Some(3000), ..lease::Options::new(1) };
+    let mut lessor = Lessor::new(options);
+    lessor.promote(handle.progress().term(), 0, 0);
+    *handle.shared().lessor().lock() = lessor;
+    (rig, leader)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_abandoned_lock_call_does_not_release_the_lock_that_its_retry_holds() {
+    let rig = Rig::started(1).await;
+    let (handle, sessions) = (rig.handle(1), Sessions::from(rig.handle(1)));
+    wait_for_version(handle, "3.7").await;
+    let lock = |lease| sessions.lock(Request::new(LockRequest { name: "door".into(), lease }));
+    for lease in [1, 2] {
+        handle.proposer().propose(grant(lease, 600)).await.unwrap();
+    }
+    lock(1).await.unwrap();
+    let mut abandoned = lock(2);
+    eventually("the first call has its place in the queue", || {
+        assert!(abandoned.as_mut().now_or_never().is_none());
+        rig.value(1, "door/2").is_some()
+    })
+    .await;
+    // Results are delivered in order, so the call has seen its own after this.
+    rig.put(1, "other", "").await;
+    assert!(abandoned.as_mut().now_or_never().is_none());
+    let delete_range = Some(DeleteRangeRequest { key: "door/1".into(), ..Default::default() });
+    let unlock = InternalRaftRequest { delete_range, ..Default::default() };
+    handle.proposer().propose(unlock).await.unwrap();
+    lock(2).await.unwrap();
+
+    let applied = handle.progress().applied();
+    drop(abandoned);
+    eventually("the first call has withdrawn", || handle.progress().applied() > applied).await;
+    assert!(rig.value(1, "door/2").is_some(), "the key of the holder was deleted");
+    drop(sessions);
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_expiry_does_not_revoke_a_later_lease_with_the_same_id() {
+    let (rig, leader) = with_quick_leases().await;
+    let (handle, proposer) = (rig.handle(leader), rig.handle(leader).proposer());
+    proposer.propose(grant(7, 1)).await.unwrap();
+    // The lease expires while the entries that replace it cannot be committed.
+    rig.isolate(leader);
+    let lease_revoke = Some(LeaseRevokeRequest { id: 7 });
+    let put = Some(PutRequest { key: "k".into(), lease: 7, ..Default::default() });
+    let (_, granted, written, ()) = tokio::join!(
+        biased;
+        proposer.propose(InternalRaftRequest { lease_revoke, ..Default::default() }),
+        proposer.propose(grant(7, 600)),
+        proposer.propose(InternalRaftRequest { put, ..Default::default() }),
+        async {
+            sleep(Duration::from_secs(3)).await;
+            rig.rejoin(leader);
+        }
+    );
+    granted.and(written).unwrap();
+    rig.put(leader, "other", "").await;
+    assert!(handle.shared().lessor().lock().contains(LeaseId(7)), "the new lease was revoked");
+    assert!(rig.value(leader, "k").is_some());
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renewal_waits_for_a_checkpoint_that_is_not_applied_yet() {
+    let (rig, leader) = with_quick_leases().await;
+    let handle = rig.handle(leader);
+    handle.proposer().propose(grant(7, 600)).await.unwrap();
+    rig.isolate(leader);
+    let appended = async {
+        while handle.inspect_raft().await.unwrap().status.positions.last
+            == handle.progress().applied()
+        {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, appended).await.expect("a checkpoint is appended");
+    let renewed = handle.shared().lessor().lock().renew(LeaseId(7), 0);
+    assert_eq!(renewed, Err(RenewError::Checkpointed));
+    rig.rejoin(leader);
+    let ports = handle.into();
+    let renewed = tokio::time::timeout(PATIENCE, leases::renew_one_here(&ports, LeaseId(7))).await;
+    assert_eq!(renewed, Ok(Ok(600)));
+    drop(ports);
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_downgrade_reaches_its_target_although_the_version_rose_after_its_check() {
+    let mut rig = Rig::new(1);
+    let mut settings = rig.settings(1);
+    settings.monitors.version_check = Duration::from_millis(50);
+    rig.try_start(1, settings).await.unwrap();
+    rig.wait_ready().await;
+    let handle = rig.handle(1);
+    wait_for_version(handle, "3.7").await;
+    for version in ["3.6", "3.5"] {
+        let action = DowngradeAction::Enable as i32;
+        let enable = DowngradeRequest { action, version: version.into() };
+        downgrade(&handle.into(), enable).await.unwrap();
+        wait_for_version(handle, version).await;
+    }
+    // This is what a monitor proposes that last saw version 3.6 without a downgrade.
+    handle.proposer().propose(set_version("3.7.0")).await.unwrap();
+    wait_for_version(handle, "3.5").await;
+    let cancel = DowngradeRequest { action: DowngradeAction::Cancel as i32, version: "".into() };
+    downgrade(&handle.into(), cancel).await.unwrap();
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_calls_cannot_exceed_the_limit_of_wildcard_quotas() {
+    let rig = Rig::started(2).await;
+    let service = UsageService::from(rig.handle(1));
+    let set = |pattern: bytes::Bytes| {
+        let quota = Some(Quota { pattern, limit: 1 << 20 });
+        service.set_quota(Request::new(SetQuotaRequest { quota, remove: false }))
+    };
+    let results = join_all((0..16).map(|number| set(format!("/{number}/*/").into()))).await;
+    let codes: Vec<Code> =
+        results.iter().flat_map(|it| it.as_ref().err()).map(|it| it.code()).collect();
+    assert_eq!(codes, [Code::InvalidArgument; 8]);
+    let quotas = rig.handle(1).shared().membership().quotas().clone();
+    assert_eq!(quotas.len(), 8);
+    set(quotas[0].pattern.clone()).await.unwrap();
+    drop(service);
+    rig.end().await;
+}
