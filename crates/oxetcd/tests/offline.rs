@@ -145,7 +145,6 @@ fn the_memory_of_offline_commands_does_not_grow_with_the_wal() {
         assert!(String::from_utf8_lossy(&output.stderr).contains("lease not found"));
     }
     member.terminate();
-    let baseline = peak_mib(&member, "utl version");
     for line in [
         "utl check --data-dir data",
         "utl hashkv data/member/snap/oxetcd",
@@ -154,7 +153,8 @@ fn the_memory_of_offline_commands_does_not_grow_with_the_wal() {
         &format!("utl snapshot restore {BACKEND} --skip-hash-check --data-dir new"),
         "utl export --data-dir data",
     ] {
-        let growth = peak_mib(&member, line) - baseline;
-        assert!(growth < WAL_MIB * 2 / 3, "{line}: {growth} MiB");
+        // A child inherits the peak of this process, which only rises, so the baseline comes second.
+        let growth = peak_mib(&member, line) - peak_mib(&member, "utl version");
+        assert!(growth < WAL_MIB / 2, "{line}: {growth} MiB");
     }
 }
