@@ -19,7 +19,11 @@ pub(crate) use in_use::bytes as in_use;
 /// Every block at least this long is aligned to this.
 const ALIGN_MAX: usize = 16;
 
+/// `mi_option_purge_delay`: the milliseconds for which free pages are retained.
+const PURGE_DELAY: std::ffi::c_int = 15;
+
 unsafe extern "C" {
+    fn mi_option_set(option: std::ffi::c_int, value: std::ffi::c_long);
     fn mi_collect(force: bool);
     #[cfg(target_env = "gnu")]
     fn malloc_trim(pad: usize) -> std::ffi::c_int;
@@ -36,6 +40,12 @@ pub(crate) fn give_back() {
     #[cfg(target_env = "gnu")]
     // SAFETY: it releases free memory only, under the C library's own locks.
     let _released = unsafe { malloc_trim(0) };
+}
+
+/// Returns pages to the kernel as soon as they become free. Call this before other threads are busy.
+pub(crate) fn retain_nothing() {
+    // SAFETY: this stores one number, which mimalloc reads whenever it frees a page.
+    unsafe { mi_option_set(PURGE_DELAY, 0) };
 }
 
 /// Whether a block of this size is aligned without asking. Shorter ones are aligned to 8 or to what

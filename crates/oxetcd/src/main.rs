@@ -35,8 +35,12 @@ fn main() -> ExitCode {
     match role {
         Role::Unnamed if overview::answer(&args) => ExitCode::SUCCESS,
         Role::Server | Role::Unnamed => {
-            let (give_back, in_use) = (allocator::give_back, allocator::in_use);
-            server::main(named("etcd", args), server::Allocator { give_back, in_use })
+            let allocator = server::Allocator {
+                give_back: allocator::give_back,
+                retain_nothing: allocator::retain_nothing,
+                in_use: allocator::in_use,
+            };
+            server::main(named("etcd", args), allocator)
         }
         Role::Ctl => etcdctl::main(named("etcdctl", args)),
         Role::Utl => etcdutl::main(named("etcdutl", args)),

@@ -41,6 +41,8 @@ pub struct Limits {
     /// The CPUs by which thread pools are sized (`--max-cpus`). This is also the limit of connection
     /// threads.
     pub cpus: usize,
+    /// The memory that the process may use.
+    pub memory_bytes: usize,
     /// Largest encoded proposal in bytes (`--max-request-bytes`).
     pub request_bytes_max: usize,
     /// How large the store may grow (`--quota-backend-bytes`).
@@ -160,6 +162,7 @@ impl Limits {
         let (window_bytes_wait, recent) = (share(16, 224), mvcc::RecentLimits::default());
         Limits {
             cpus: crate::available::cpus(config.max_cpus()),
+            memory_bytes: memory,
             quota: apply::Quota::new(config.quota_backend_bytes()),
             quota_bytes: match config.quota_backend_bytes() {
                 0 => config::DEFAULT_QUOTA_BYTES as i64,
@@ -187,7 +190,7 @@ impl Limits {
                 bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
             },
             raft_log_bytes_max: share(16, 256),
-            held_log_bytes_max: memory / 4,
+            held_log_bytes_max: memory / 8,
             leaderless_bytes_max: share(8, 64),
             peer_stream_bytes_max: (memory / 8).min(rafthttp::config::STREAM_BYTES_MAX),
             recent: mvcc::RecentLimits { bytes: recent.bytes.min(memory / 16), ..recent },
