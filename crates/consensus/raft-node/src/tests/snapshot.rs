@@ -1,13 +1,14 @@
 //! Compaction of the log, and followers too far behind for it.
 
 use api::{
-    ids::MemberId,
+    ids::{MemberId, RaftIndex},
     raftpb::{ConfChange, ConfChangeType, MessageType},
 };
 
 use super::change_from_etcd;
+use super::harness::{Member, config};
 use super::network::Network;
-use crate::{Input, Output, ReplicationState};
+use crate::{Config, Input, Output, ReplicationState};
 
 fn behind(seed: u64) -> (Network, u64, u64) {
     let mut network = Network::led(&[1, 2, 3], seed);
@@ -161,4 +162,26 @@ fn a_change_answered_after_a_restore_is_history() {
     });
     assert_eq!(conf_states, vec![Vec::<u64>::new(); 5], "three founders, the addition, the update");
     assert_eq!(network.members[&follower].machine.conf_state.voters, [1, 2, 3]);
+}
+
+#[test]
+fn entries_that_are_retained_for_a_follower_have_a_limit_in_bytes() {
+    let config = Config { max_log_bytes: 100, max_held_log_bytes: 500, ..config(1, 1) };
+    let founder = Member::found(1, &[1], 1);
+    let mut network = Network::found(&[1], 1);
+    *network.member(1) = Member::start(config, founder.disk, founder.machine);
+    network.elect();
+    for _ in 0..50 {
+        network.propose(1, "x");
+    }
+    let member = network.member(1);
+    let (index, term) = (RaftIndex(member.machine.applied), member.node.status().term);
+    // No compaction is requested while a follower installs a snapshot.
+    member.step(Input::SnapshotTaken {
+        index,
+        term,
+        conf_state: member.machine.conf_state.clone(),
+    });
+    assert_eq!(index.0 - member.node.positions().compacted.0, 20, "each entry counts 25 bytes");
+    assert!(member.node.is_log_full());
 }

@@ -9,8 +9,6 @@ fn a_new_log() {
     assert!(!Wal::exists(&fs, dir()).unwrap());
     // Leftovers that are no log do not matter.
     fs.create_dir_all(Path::new("/data/member/wal.tmp")).unwrap();
-    fs.create_dir_all(dir()).unwrap();
-    fs.open(&dir().join("0.tmp"), OpenMode::CreateNew).unwrap();
     let wal = create(&fs, 8192);
     assert_eq!(wal.stats().syncs, 1);
     assert!(Wal::exists(&fs, dir()).unwrap());
@@ -25,6 +23,21 @@ fn a_new_log() {
     for seed in 0..50 {
         let crashed = fs.crash_clone(seed);
         assert!(open(&crashed, &snapshot(0, 0)).is_ok(), "seed {seed}");
+    }
+}
+
+#[test]
+fn an_existing_directory_is_not_replaced_and_its_leftovers_are_overwritten() {
+    let fs = disk();
+    fs.create_dir_all(dir()).unwrap();
+    for leftover in ["0.tmp", "1.tmp"] {
+        fs.open(&dir().join(leftover), OpenMode::CreateNew).unwrap().append(&[7; 9000]).unwrap();
+    }
+    drop(create(&fs, 8192));
+    assert_eq!(names(&fs), ["0.tmp", "0000000000000000-0000000000000000.wal"]);
+    for seed in 0..50 {
+        let (_, recovered) = open(&fs.crash_clone(seed), &snapshot(0, 0)).unwrap();
+        assert_eq!(recovered, Recovered { metadata: METADATA, ..Recovered::default() });
     }
 }
 
