@@ -31,8 +31,8 @@ impl<'a> Election<'a> {
         Election { session, prefix, key, revision: 0, standing: false }
     }
 
-    /// Becomes a candidate with `value`, and waits until it is elected. A caller that cancels this call must
-    /// [`resign`](Election::resign).
+    /// Becomes a candidate with `value`, and waits until it is elected. Fails if its key was deleted
+    /// meanwhile. A caller that cancels this call must [`resign`](Election::resign).
     pub async fn campaign(&mut self, value: &str) -> Result<(), Error> {
         let client = self.session.client();
         let compare = vec![kv::created_at(self.key.clone(), 0)];
@@ -53,7 +53,11 @@ impl<'a> Election<'a> {
                 return Err(error);
             }
         }
-        queue::wait_for_front(client, &self.prefix, self.revision - 1).await
+        if queue::wait_for_front(client, &self.prefix, &self.key, self.revision).await?.is_none() {
+            self.standing = false;
+            return Err(Error::Recipe("election: not leader"));
+        }
+        Ok(())
     }
 
     /// Changes this candidate's value without a new election. Fails if it is no longer a candidate.

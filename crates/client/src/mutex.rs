@@ -63,26 +63,17 @@ impl<'a> Mutex<'a> {
             self.header = header;
             return Ok(());
         }
-        match self.wait().await {
+        match queue::wait_for_front(client, &self.prefix, &self.key, self.revision).await {
             Err(error) => {
                 // The error tells more than a failure to give up the place would.
                 drop(self.unlock().await);
                 Err(error)
             }
-            Ok(found) => found,
+            Ok(header) => {
+                self.header = header.ok_or(Error::Recipe("mutex: session is expired"))?;
+                Ok(())
+            }
         }
-    }
-
-    /// Waits for the front of the queue; the inner error is the loss of the place itself.
-    async fn wait(&mut self) -> Result<Result<(), Error>, Error> {
-        let client = self.session.client();
-        queue::wait_for_front(client, &self.prefix, self.revision - 1).await?;
-        let answer = client.range(kv::get(self.key.clone())).await?;
-        if answer.kvs.is_empty() {
-            return Ok(Err(Error::Recipe("mutex: session is expired")));
-        }
-        self.header = answer.header.unwrap_or_default();
-        Ok(Ok(()))
     }
 
     /// Releases the lock, or leaves its queue.

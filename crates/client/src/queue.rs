@@ -1,20 +1,37 @@
 //! What locks and elections share: keys under a prefix form a queue by creation; the oldest is in
 //! front, and each waits for those created before it to go.
 
-use api::{etcdserverpb::WatchCreateRequest, mvccpb::event::EventType};
+use api::{
+    etcdserverpb::{RangeResponse, ResponseHeader, WatchCreateRequest},
+    kv::KeyValue,
+    mvccpb::event::EventType,
+};
 use bytes::Bytes;
 
 use crate::{client::Client, error::Error, kv};
 
-/// Waits until no key with this prefix is left that was created at `max` or before.
-pub(crate) async fn wait_for_front(client: &Client, prefix: &str, max: i64) -> Result<(), Error> {
+/// Waits until all keys with this prefix that are older than `key` are deleted, and returns the header of
+/// the read that then found `key`. Returns `None` if it is no longer the key of the revision `created`.
+pub(crate) async fn wait_for_front(
+    client: &Client,
+    prefix: &str,
+    key: &str,
+    created: i64,
+) -> Result<Option<ResponseHeader>, Error> {
     loop {
-        let answer = client.range(kv::last_created(prefix, max)).await?;
-        let Some(last) = answer.kvs.first() else { return Ok(()) };
-        let key = last.decode().map_err(|_| Error::Recipe("malformed key-value"))?.key;
+        let answer = client.range(kv::last_created(prefix, created - 1)).await?;
+        let Some(last) = first(&answer)? else { break };
         let revision = answer.header.map_or(0, |header| header.revision);
-        wait_for_deletion(client, key, revision).await?;
+        wait_for_deletion(client, last.key, revision).await?;
     }
+    let answer = client.range(kv::get(key.to_owned())).await?;
+    let own = first(&answer)?.filter(|own| own.create_revision == created);
+    Ok(own.map(|_| answer.header.unwrap_or_default()))
+}
+
+fn first(answer: &RangeResponse) -> Result<Option<KeyValue>, Error> {
+    let found = answer.kvs.first().map(|kv| kv.decode()).transpose();
+    found.map_err(|_| Error::Recipe("malformed key-value"))
 }
 
 async fn wait_for_deletion(client: &Client, key: Bytes, revision: i64) -> Result<(), Error> {

@@ -149,6 +149,52 @@ async fn who_loses_its_key_while_waiting_does_not_get_the_lock() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_waiter_whose_key_was_created_again_does_not_get_the_lock() -> Result<()> {
+    let member = Member::under_test(&[]).await;
+    let mut client = member.client().await;
+    for lease in [1, 2, 3] {
+        client.grant(lease, 600).await?;
+    }
+    let held = lock(&client, "door", 1).await?;
+    let waiting = |lease| {
+        let client = client.clone();
+        tokio::spawn(async move { lock(&client, "door", lease).await })
+    };
+    let stale = waiting(2);
+    keys_below(&mut client.clone(), "door/", 2).await?;
+    let next = waiting(3);
+    keys_below(&mut client.clone(), "door/", 3).await?;
+    unlock(&client, "door/2".into()).await?;
+    let last = waiting(2);
+    keys_below(&mut client.clone(), "door/", 3).await?;
+    unlock(&client, held).await?;
+    let held = next.await??;
+    let status = stale.await?.expect_err("another session holds the lock");
+    assert_eq!((status.code(), status.message()), (Code::Unknown, "mutex: session is expired"));
+    unlock(&client, held).await?;
+    assert_eq!(last.await??, "door/2");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_candidate_whose_lease_ended_is_not_elected() -> Result<()> {
+    let member = Member::under_test(&[]).await;
+    let mut client = member.client().await;
+    for lease in [1, 2] {
+        client.grant(lease, 600).await?;
+    }
+    campaign(&client, "crown", 1, "one").await?;
+    let other = client.clone();
+    let waiting = tokio::spawn(async move { campaign(&other, "crown", 2, "two").await });
+    keys_below(&mut client, "crown/", 2).await?;
+    client.revoke(2).await?;
+    client.revoke(1).await?;
+    let status = waiting.await?.expect_err("it is no longer a candidate");
+    assert_eq!((status.code(), status.message()), (Code::Unknown, "election: not leader"));
+    Ok(())
+}
+
+#[tokio::test]
 async fn leaders_follow_each_other() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;

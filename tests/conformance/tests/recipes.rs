@@ -123,6 +123,45 @@ async fn an_election_has_one_leader_after_the_other() {
     second.resign().await.unwrap();
 }
 
+/// Replaces the key of the second contender for a name, and then removes the first contender.
+async fn replace_waiting_key(client: &Client, name: &str, first: Session, second: &Session) {
+    let key = format!("{name}/{:x}", second.lease());
+    while client.kv().get(&key).await.unwrap().is_none() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    client.kv().delete(&key).await.unwrap();
+    client.kv().put(key, "").await.unwrap();
+    first.close().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_mutex_whose_key_was_created_again_is_not_acquired() {
+    let member = Member::under_test(&[]).await;
+    let client = client(&member).await;
+    let (one, two) =
+        (Session::new(&client, 600).await.unwrap(), Session::new(&client, 600).await.unwrap());
+    Mutex::new(&one, "l").lock().await.unwrap();
+    let mut mutex = Mutex::new(&two, "l");
+    let (locked, ()) =
+        tokio::join!(timeout(LONG, mutex.lock()), replace_waiting_key(&client, "l", one, &two));
+    assert_eq!(locked.unwrap(), Err(Error::Recipe("mutex: session is expired")));
+}
+
+#[tokio::test]
+async fn a_candidate_that_lost_its_key_is_not_elected() {
+    let member = Member::under_test(&[]).await;
+    let client = client(&member).await;
+    let (one, two) =
+        (Session::new(&client, 600).await.unwrap(), Session::new(&client, 600).await.unwrap());
+    Election::new(&one, "e").campaign("one").await.unwrap();
+    let mut late = Election::new(&two, "e");
+    let (elected, ()) = tokio::join!(
+        timeout(LONG, late.campaign("two")),
+        replace_waiting_key(&client, "e", one, &two)
+    );
+    assert_eq!(elected.unwrap(), Err(Error::Recipe("election: not leader")));
+}
+
 #[tokio::test]
 async fn a_watch_outlives_the_member() {
     let mut member = Member::under_test(&[]).await;
