@@ -20,9 +20,10 @@ fn root_writes_to_the_reserved_blocks_of_ext4() -> Result<()> {
         let free = Command::new("stat").args(["-fc", "%a %S"]).arg(&ballast).output()?.stdout;
         let free = String::from_utf8(free)?;
         let free: u64 = free.split_whitespace().map(str::parse::<u64>).product::<Result<_, _>>()?;
-        // This leaves the 5% that only root may use.
+        // This takes half of the 5% that only root may use, which is about what the WAL releases when it shrinks.
+        let length = (free + (48 << 20)).to_string();
         let mut fill = Command::new("fallocate");
-        ensure!(fill.args(["--length", &free.to_string()]).arg(&ballast).status()?.success());
+        ensure!(fill.args(["--length", &length]).arg(&ballast).status()?.success());
         cluster.restart(0).await?;
         Connection::to(&cluster.server(0), READY_LIMIT)?.put("key", "value").await?;
         Ok(())
