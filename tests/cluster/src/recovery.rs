@@ -99,7 +99,7 @@ pub fn production(binary: Binary) -> Options {
 }
 
 /// Enables authentication, and gives the root role to the user in our client certificate.
-pub(crate) async fn enable_auth(cluster: &Cluster) -> Result<()> {
+pub async fn enable_auth(cluster: &Cluster) -> Result<()> {
     let attempt = async || {
         let mut auth = cluster.connection(0).auth;
         for user in ["root", "user"] {

@@ -125,6 +125,19 @@ impl World {
         members.into_iter().try_for_each(|member| self.propose_change(member, update.clone()))
     }
 
+    /// Sometimes cuts a follower off from its leader just before it would learn that a change is committed.
+    pub(super) fn change_appended(&mut self, member: u64) {
+        let may_cut = self.faulty && self.swarm.partition_ms.is_some();
+        if let Some(leader) = self.leader().filter(|leader| may_cut && *leader != member)
+            && self.rng.random_bool(0.2)
+        {
+            self.count("links cut before the commit of a membership change");
+            self.cut.insert((leader, member));
+            let length_us = self.rng.random_range(100_000..8_000_000);
+            self.after(length_us, Event::Heal);
+        }
+    }
+
     /// Checks that a change takes effect in the membership for which it was checked. The member may have
     /// acknowledged it now, so it sometimes loses power at once.
     pub(super) fn change_applied(&mut self, member: u64, entry: &Entry) -> Result<(), String> {

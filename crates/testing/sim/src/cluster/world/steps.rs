@@ -345,7 +345,12 @@ impl World {
                 }
                 self.history.applied(member, entry, &ops, self.now_us)?;
             }
-            Happened::Appended(entries) => self.record_append(member, &entries)?,
+            Happened::Appended(entries) => {
+                if entries.iter().any(|entry| entry.r#type() == EntryType::EntryConfChange) {
+                    self.change_appended(member);
+                }
+                self.record_append(member, &entries)?;
+            }
             Happened::Answered((id, result)) => self.changed(member, id, result),
             Happened::Compacted(revision) => {
                 self.compactions.insert(revision);
