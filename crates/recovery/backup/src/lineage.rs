@@ -169,6 +169,9 @@ impl Catalog {
     }
 
     /// A timeline continues the previous one of its cluster if it starts where that ends, or later.
+    ///
+    /// Another cluster's timeline can look the same. So if either has a key marker, which earlier releases did
+    /// not write, the storage is taken to have lost the origin, and that stays unknown.
     fn infer(&self, timeline: History) -> Option<Origin> {
         let (index, revision) = positions(self.histories.get(&timeline)?).next()?;
         let older = self.histories.range(..timeline).rev();
@@ -177,6 +180,10 @@ impl Catalog {
             return Some(Origin::FIRST);
         };
         let follows = positions(contents).all(|end| end.0 <= index && end.1 <= revision);
+        let has_key = |of| self.markers_of(of).any(|marker| matches!(marker.fact, Fact::Key(_)));
+        if follows && (has_key(timeline) || has_key(*predecessor)) {
+            return None;
+        }
         Some(Origin::of(if follows { Kind::Continued } else { Kind::Reset }, *predecessor))
     }
 

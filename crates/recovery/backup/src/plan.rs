@@ -44,6 +44,8 @@ pub struct Plan {
     pub base: Base,
     /// The size of its snapshot.
     pub base_bytes: u64,
+    /// Whether it claims an earlier time than entries that it contains.
+    pub is_backdated: bool,
     /// The segments after it, with their sizes.
     pub segments: Vec<(names::Segment, u64)>,
     /// Where to stop.
@@ -70,7 +72,10 @@ impl Plan {
 
     /// Returns the latest time that the objects cover, in Unix milliseconds.
     pub fn end_ms(&self) -> u64 {
-        let times = self.segments.iter().map(|(segment, _)| segment.time_ms);
+        // A segment that overlaps a backdated full backup may have its last timestamp before that.
+        let follows =
+            |segment: &names::Segment| !self.is_backdated || segment.first > self.base.index;
+        let times = self.segments.iter().filter(|(it, _)| follows(it)).map(|(it, _)| it.time_ms);
         times.fold(self.base.time_ms.max(self.idle_ms), u64::max)
     }
 
@@ -154,7 +159,17 @@ impl Contents {
         };
         // A listed time names its full backup, even if the clock was ahead and later ones are dated earlier.
         let listed = self.bases.keys().rfind(|base| target == Target::Time(base.time_ms));
-        let base = listed.or_else(|| self.bases.keys().rfind(|base| is_usable(base)))?;
+        let base = listed.or_else(|| self.bases.keys().rfind(|base| is_usable(base)));
+        if let Target::Time(time_ms) = target {
+            // Likewise, the listed end of a span names that span.
+            let plan_from = |base: &Base| self.plan_from(timeline, *base, target);
+            let is_end = |plan: &Plan| plan.is_reached && plan.end_ms() == time_ms;
+            return match base.map(plan_from) {
+                Some(plan) if plan.is_reached => Some(plan),
+                other => self.bases.keys().rev().map(plan_from).find(is_end).or(other),
+            };
+        }
+        let base = base?;
         if target != Target::Revision(base.revision) {
             return Some(self.plan_from(timeline, *base, target));
         }
@@ -197,9 +212,17 @@ impl Contents {
             Target::Time(time_ms) => is_reached || idle_ms >= time_ms || base.time_ms == time_ms,
             _ => is_reached,
         };
-        let base_bytes = self.bases.get(&base).copied().unwrap_or(0);
-        let (history, trusted_ms) = (timeline, (0, u64::MAX));
-        Plan { history, base, base_bytes, segments, target, is_reached, idle_ms, trusted_ms }
+        Plan {
+            history: timeline,
+            base,
+            base_bytes: self.bases.get(&base).copied().unwrap_or(0),
+            is_backdated: self.is_backdated(&base),
+            segments,
+            target,
+            is_reached,
+            idle_ms,
+            trusted_ms: (0, u64::MAX),
+        }
     }
 
     /// Returns whether a later segment's timestamp shows that a full backup precedes a time.

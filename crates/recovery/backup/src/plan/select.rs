@@ -214,7 +214,13 @@ impl Catalog {
 /// start of later ones, and not in the future.
 fn trusted_ms(plan: &Plan, spans: &[Span], now_ms: u64) -> (u64, u64) {
     let earlier = spans.iter().filter(|span| span.plan.history < plan.history);
-    let ends = earlier.map(|span| span.plan.end_ms()).filter(|end_ms| *end_ms < now_ms + SKEW_MS);
+    let is_past = |time_ms: &u64| *time_ms < now_ms + SKEW_MS;
+    let ends = earlier.filter_map(|span| {
+        // A span that ends in the future lasted at least until its last plausible time.
+        let bases = span.bases.iter().map(|(base, _)| base.time_ms);
+        let times = bases.chain(span.plan.segments.iter().map(|(segment, _)| segment.time_ms));
+        Some(span.plan.end_ms()).filter(is_past).or_else(|| times.filter(is_past).max())
+    });
     let later = spans.iter().filter(|span| span.plan.history > plan.history);
     let starts = later.map(|span| span.first().time_ms + CLOCK_STEP_MS);
     (ends.max().unwrap_or(0).saturating_sub(CLOCK_STEP_MS), starts.fold(now_ms + SKEW_MS, u64::min))

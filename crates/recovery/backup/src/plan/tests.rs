@@ -314,3 +314,66 @@ fn a_full_backup_from_a_clock_that_was_ahead_is_found_by_its_time() {
     let plan = catalog.plan(Target::Time(ahead.time_ms), None).unwrap();
     assert_eq!((plan.base, plan.is_reached), (ahead, true));
 }
+
+/// The error of a leader's clock.
+const AHEAD_MS: u64 = 900_000;
+
+/// Returns the first listed point that cannot be planned by its time, with the reason.
+fn unrestorable(catalog: &Catalog) -> Option<String> {
+    let spans = catalog.spans();
+    let mut points = spans.iter().flat_map(|span| [span.first(), span.plan.end_point()]);
+    points.find_map(|point| {
+        let selection = Selection::new(Target::Time(point.time_ms), NOW_MS);
+        let error = catalog.select(&Selection { timeline: Some(point.timeline), ..selection });
+        error.err().map(|error| format!("{point}: {error}"))
+    })
+}
+
+#[test]
+fn a_span_does_not_end_at_a_time_that_may_precede_its_backdated_full_backup() {
+    // The storage's clock has corrected the time of the full backup, but not those of the segments.
+    let mut catalog = catalog(&[(1, &[20], &[])]);
+    let ahead = |first, last| names::Segment { time_ms: AHEAD_MS + last, ..segment(first, last) };
+    let untimed = names::Segment { time_ms: 0, ..segment(26, 30) };
+    let contents = catalog.histories.get_mut(&history(1)).unwrap();
+    contents.segments.extend([ahead(11, 19), ahead(20, 25), untimed].map(|it| (it, 10)));
+    assert_eq!(unrestorable(&catalog), None);
+    assert_eq!(catalog.spans()[0].plan.end_ms(), base(20).time_ms);
+}
+
+proptest! {
+    #[test]
+    fn listed_times_can_be_restored_whatever_the_clock_showed(
+        bases in proptest::collection::vec((1..40u64, any::<bool>()), 1..5),
+        segments in proptest::collection::vec((1..40u64, 0..8u64, any::<bool>()), 0..8),
+        idle in proptest::collection::vec(1..48u64, 0..8),
+        jump in 0..48u64,
+    ) {
+        let clock_ms = |index: u64| index * 1000 + if index >= jump { AHEAD_MS } else { 0 };
+        let mut catalog = Catalog::default();
+        let contents = catalog.histories.entry(history(1)).or_default();
+        for (index, is_corrected) in bases {
+            let time_ms = if is_corrected { index * 1000 } else { clock_ms(index) };
+            contents.bases.insert(Base { time_ms, ..base(index) }, 10);
+        }
+        for (first, more, is_timed) in segments {
+            let time_ms = if is_timed { clock_ms(first + more) } else { 0 };
+            contents.segments.insert(names::Segment { time_ms, ..segment(first, first + more) }, 10);
+        }
+        let idle = idle.into_iter().map(|at| Idle { index: RaftIndex(at), time_ms: clock_ms(at) + 1 });
+        contents.idle.extend(idle);
+        prop_assert_eq!(unrestorable(&catalog), None);
+    }
+}
+
+#[test]
+fn a_timeline_that_ends_in_the_future_still_shows_that_a_later_clock_was_behind() {
+    let mut catalog = catalog(&[(1, &[10, 40], &[(11, 40)])]);
+    let ahead = names::Segment { time_ms: AHEAD_MS, ..segment(41, 50) };
+    catalog.histories.get_mut(&history(1)).unwrap().segments.insert(ahead, 10);
+    let behind = catalog.histories.entry(history(2)).or_default();
+    behind.bases.insert(Base { time_ms: 1000, ..base(50) }, 10);
+    behind.segments.insert(segment(51, 60), 10);
+    let plan = catalog.select(&Selection::new(Target::Time(20_000), NOW_MS)).unwrap();
+    assert_eq!((plan.history, plan.trusted_ms.0), (history(2), 39_000));
+}

@@ -129,6 +129,7 @@ fn plan(base: Base, target: Target, segments: &[Segment]) -> Plan {
         is_reached: true,
         idle_ms: 0,
         trusted_ms: (0, u64::MAX),
+        is_backdated: false,
     }
 }
 

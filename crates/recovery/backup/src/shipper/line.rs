@@ -374,7 +374,9 @@ impl Shipper {
             line.presumed = line.presumed.min(seen.index);
             line.recent.clear();
         }
-        self.wants_base |= reached < due && reached < first && self.base_at_ms <= now_ms;
+        // Uploads resume after a segment, so they cannot fill a gap that no segment precedes.
+        let is_beyond_repair = reached < first || reached < seen.index;
+        self.wants_base |= reached < due && is_beyond_repair && self.base_at_ms <= now_ms;
         let is_corrupt = |(_, corrupt): &(_, names::Segment)| corrupt.last > seen.index;
         if is_base_lost {
             self.lost("the full backups of the timeline are missing from the storage".to_owned());

@@ -7,7 +7,7 @@ use std::{
 };
 
 use backup::{
-    lineage::Marker,
+    lineage::{Fact, Marker},
     names::{self, History, Proof, Segment},
     pack::{self, PackError},
     shipper::{Answer, Work},
@@ -87,8 +87,8 @@ pub(super) struct Bucket {
     objects: BTreeMap<String, Object>,
     /// Whether it has lost an object that it once had.
     pub(super) has_lost: bool,
-    /// Whether one of those was a marker, without which the origin of a timeline is only inferred.
-    pub(super) has_lost_marker: bool,
+    /// The timelines whose key marker it has lost.
+    lost_keys: BTreeSet<History>,
     /// Whether it has ever corrupted a segment, and those that it still has.
     pub(super) has_corrupted: bool,
     corrupt: BTreeSet<String>,
@@ -128,8 +128,16 @@ impl Bucket {
         self.objects.remove(&name);
         self.corrupt.remove(&name);
         self.has_lost = true;
-        self.has_lost_marker |= Marker::parse(&name).is_some();
+        if let Some(Marker { timeline, fact: Fact::Key(_) }) = Marker::parse(&name) {
+            self.lost_keys.insert(timeline);
+        }
         true
+    }
+
+    /// Whether two timelines have lost their key markers. Nothing distinguishes such timelines from those of a
+    /// release without markers, whose relation is inferred from their revisions.
+    pub(super) fn resembles_earlier_release(&self) -> bool {
+        self.lost_keys.len() > 1
     }
 
     /// The segments of a chain as one.

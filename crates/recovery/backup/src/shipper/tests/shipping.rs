@@ -330,3 +330,19 @@ fn a_follower_of_a_quiet_cluster_sees_the_last_write_arrive() {
     follower.run(90_000);
     assert_eq!((follower.shipper.status().behind_ms, &follower.asked[..]), (0, "lrl"));
 }
+
+#[test]
+fn the_loss_of_the_first_segments_is_repaired_while_the_wal_still_has_their_entries() {
+    let mut bench = Bench::new(Settings::default());
+    bench.load(30_000);
+    let catalog = bench.catalog();
+    let (timeline, contents) = catalog.histories.first_key_value().unwrap();
+    let base = contents.bases.keys().next_back().unwrap();
+    for segment in contents.segments.keys().filter(|it| it.first <= base.index.next()) {
+        bench.bucket.remove(&Object::Segment(*timeline, *segment).to_string());
+    }
+    let mut next = bench.another(Settings::default());
+    next.load(MINUTE_MS);
+    next.run(MINUTE_MS);
+    assert_eq!((next.end().0, next.problems()), (next.log.len() as u64, vec![]));
+}

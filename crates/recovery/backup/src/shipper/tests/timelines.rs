@@ -194,3 +194,22 @@ fn a_follower_that_was_rolled_back_does_not_supersede_the_timeline_that_it_remem
     assert_eq!(follower.catalog().heads(), [timeline(&old), timeline(&leader)]);
     assert_eq!(follower.problems(), ["conflict"]);
 }
+
+#[test]
+fn a_timeline_that_has_lost_its_markers_does_not_supersede_another_cluster() {
+    for lost in [&["origin-"][..], &["origin-", "key-"]] {
+        let old = running();
+        // This cluster is further ahead, so its timeline looks like a continuation of the old one.
+        let mut first = Bench { first: 400, ..stranger(&old, 500) };
+        first.load(30_000);
+        let prefix = timeline(&first).prefix();
+        let mut next = first.another(Settings::default());
+        next.first = 400;
+        next.bucket
+            .retain(|name, _| !lost.iter().any(|it| name.starts_with(&(prefix.clone() + it))));
+        next.load(30_000);
+        age(&mut next, 40);
+        assert_eq!(objects_of(&next, timeline(&old)), old.bucket.len(), "without {lost:?}");
+        assert_eq!(next.problems(), ["conflict"]);
+    }
+}

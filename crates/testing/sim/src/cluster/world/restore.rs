@@ -103,7 +103,8 @@ impl World {
 
         let mut own = all.clone();
         let lineage = all.lineage(timeline);
-        own.histories.retain(|timeline, _| lineage.contains(timeline));
+        // The objects of a twin are placeholders. `backup/promises.rs` checks that they are not superseded.
+        own.histories.retain(|it, _| lineage.contains(it) && !backup.is_rival(it));
         backup.check_listed(&own, now_ms)?;
         for _ in 0..TRIES {
             let at_ms = backup.rng.random_range(0..self.now_us) / 1000;

@@ -91,6 +91,11 @@ impl Backup {
         Ok(())
     }
 
+    /// Whether another cluster has written a timeline.
+    pub(in crate::cluster) fn is_rival(&self, timeline: &History) -> bool {
+        self.promises.rivals.contains(timeline)
+    }
+
     /// The last entry that a restore of a timeline reaches, optionally through intact segments only.
     fn reach(&self, timeline: History, only_intact: bool) -> RaftIndex {
         let usable =
@@ -120,7 +125,9 @@ impl Backup {
     /// Checks the objects that a member of the simulated cluster is about to delete.
     pub(super) fn check_deletion(&self, names: &[String], now_us: u64) -> Result<(), String> {
         for object in names.iter().filter_map(|name| Object::parse(name)) {
-            if self.promises.rivals.contains(&object.history()) && !self.bucket.has_lost_marker {
+            if self.promises.rivals.contains(&object.history())
+                && !self.bucket.resembles_earlier_release()
+            {
                 return Err(format!("{object} of another cluster is deleted"));
             }
             let Object::Image(timeline, base) = object else { continue };
@@ -128,7 +135,7 @@ impl Backup {
             let mut newer = self.promises.taken_us.range((timeline, base)..).skip(1);
             // Clocks are read in whole milliseconds.
             if !newer.any(|(_, taken_us)| taken_us + keep_us <= now_us + 2000)
-                && !self.bucket.has_lost_marker
+                && !self.bucket.resembles_earlier_release()
             {
                 return Err(format!("{object} is deleted within the retention period"));
             }
@@ -159,7 +166,7 @@ impl World {
             let mut rivals = backup.promises.rivals.iter().filter(has_base).peekable();
             if rivals.peek().is_some()
                 && !rivals.any(|it| heads.contains(it))
-                && !backup.bucket.has_lost_marker
+                && !backup.bucket.resembles_earlier_release()
             {
                 return Err(format!("another cluster's data is superseded: {:?}", catalog.markers));
             }

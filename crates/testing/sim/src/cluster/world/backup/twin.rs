@@ -73,8 +73,10 @@ impl Twin {
             }
             let answer = match request.work {
                 Work::Read { from, to, .. } => {
+                    // A twin must not have the same Raft log as an earlier life.
+                    let data = Bytes::from(self.start_us.to_string());
                     let entry =
-                        |index| Entry { index, term: term.0, r#type: 0, data: "twin".into() };
+                        |index| Entry { index, term: term.0, r#type: 0, data: data.clone() };
                     Answer::Entries((from.0..=to.0).map(entry).collect())
                 }
                 Work::Base { history, .. } => {
@@ -106,7 +108,7 @@ impl World {
         backup.promises.rivals.extend(&twin.timelines);
         let is_own = |name: &String| twin.timelines.iter().any(|it| name.starts_with(&it.prefix()));
         if let Some(name) =
-            deleted.iter().find(|name| !is_own(name) && !backup.bucket.has_lost_marker)
+            deleted.iter().find(|name| !is_own(name) && !backup.bucket.resembles_earlier_release())
         {
             return Err(format!("a twin cluster deletes {name}"));
         }
