@@ -3,15 +3,19 @@
 use std::{
     path::{Path, PathBuf},
     process::Command,
+    sync::OnceLock,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
-/// Names the executable under test; without it, the one that was built beside this program.
+/// Names the executable under test. Without it, [`current_build`] is tested.
 const UNDER_TEST: &str = "OXETCD_BIN";
 /// Names a real etcd.
 const REFERENCE: &str = "OXETCD_REFERENCE_ETCD";
-/// Where the real etcd is when nothing else is said, below the home directory.
+/// The real etcd that `cargo xtask peers etcd` fetches.
+const FETCHED_REFERENCE: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/peers/3.5/bin/etcd");
+/// Another place for the real etcd, below the home directory.
 const REFERENCE_BELOW_HOME: &str = ".cache/etcd-peers/3.5/bin/etcd";
 
 /// Whose program an executable is.
@@ -32,23 +36,26 @@ pub struct Binary {
 }
 
 impl Binary {
-    /// The executable under test: `OXETCD_BIN`, or `oxetcd` of the same build.
+    /// The executable under test: `OXETCD_BIN`, or else [`current_build`].
     pub fn under_test() -> Result<Binary> {
         match std::env::var_os(UNDER_TEST) {
             Some(path) => Binary::at(Path::new(&path)),
-            None => Binary::at(&built_beside_us()?),
+            None => Binary::at(&current_build()?),
         }
     }
 
-    /// The real etcd: `OXETCD_REFERENCE_ETCD`, or the one under `~/.cache/etcd-peers`.
+    /// The real etcd: `OXETCD_REFERENCE_ETCD`, the one under `~/.cache/etcd-peers`, or else the one that
+    /// `cargo xtask peers etcd` fetches.
     pub fn reference() -> Result<Binary> {
-        match std::env::var_os(REFERENCE) {
-            Some(path) => Binary::at(Path::new(&path)),
-            None => {
-                let home = std::env::var_os("HOME").context("HOME is not set")?;
-                Binary::at(&Path::new(&home).join(REFERENCE_BELOW_HOME))
-            }
+        if let Some(path) = std::env::var_os(REFERENCE) {
+            return Binary::at(Path::new(&path));
         }
+        let cached = std::env::home_dir().map(|home| home.join(REFERENCE_BELOW_HOME));
+        let mut paths = cached.into_iter().chain([FETCHED_REFERENCE.into()]);
+        let path = paths.find(|path| path.is_file());
+        Binary::at(&path.with_context(|| {
+            format!("no real etcd found: run `cargo xtask peers etcd`, or set {REFERENCE}")
+        })?)
     }
 
     /// By a word of a command line: `oxetcd`, `etcd` or a path.
@@ -123,13 +130,38 @@ impl Binary {
     }
 }
 
-/// `oxetcd` in the target directory that holds the running program: tests lie in
-/// `target/<profile>/deps`, programs in `target/<profile>`.
-fn built_beside_us() -> Result<PathBuf> {
+/// Returns the path of `oxetcd`, built from the current sources with the profile of the running program.
+///
+/// Cargo does not build the binary of another package for a test, so the first call in a process does.
+pub fn current_build() -> Result<PathBuf> {
+    static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+    let built = BUILT.get_or_init(|| build().map_err(|error| format!("{error:#}")));
+    built.clone().map_err(anyhow::Error::msg)
+}
+
+fn build() -> Result<PathBuf> {
+    // Tests are in `target/<profile>/deps`, and programs in `target/<profile>`.
     let own = std::env::current_exe().context("find the running program")?;
-    let mut directory = own.parent().context("a program lies in a directory")?;
-    if directory.ends_with("deps") {
-        directory = directory.parent().context("deps lies in a directory")?;
+    let directory = own.ancestors().skip(1).find(|directory| !directory.ends_with("deps"));
+    let directory = directory.context("the running program has no directory")?;
+    let path = directory.join("oxetcd");
+    if std::env::var_os(UNDER_TEST).is_some_and(|named| path == named) {
+        return Ok(path);
     }
-    Ok(directory.join("oxetcd"))
+    let advice = format!("set {UNDER_TEST} to test an existing binary");
+    let (Some(target), Some(profile)) = (directory.parent(), directory.file_name()) else {
+        bail!("{} is not in Cargo's target directory; {advice}", own.display());
+    };
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.current_dir(env!("CARGO_MANIFEST_DIR")).arg("build").arg("--target-dir").arg(target);
+    if profile == "debug" {
+        // Selecting a test as well gives the dependencies the features that `cargo test --workspace`
+        // gives them, so that the two commands share one build.
+        cargo.args(["--workspace", "--bin", "oxetcd", "--test", "binary"]);
+    } else {
+        cargo.args(["--package", "oxetcd", "--profile"]).arg(profile);
+    }
+    let status = cargo.status().with_context(|| format!("failed to start Cargo; {advice}"))?;
+    ensure!(status.success(), "failed to build oxetcd; fix the errors above, or {advice}");
+    Ok(path)
 }

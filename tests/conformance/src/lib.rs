@@ -5,15 +5,15 @@
 //! the programs under `src/bin/` also start a real etcd and compare.
 //!
 //! ```text
-//! cargo build && cargo test -p conformance                 the tests, against target/debug/oxetcd
+//! cargo test -p conformance                                the tests, which build target/debug/oxetcd
 //! OXETCD_BIN=/path/to/etcd cargo test -p conformance       the same against a real etcd
 //! cargo run -p conformance --bin differential -- --ops 50000 --seed 7
 //! cargo run -p conformance --bin rights -- --calls 100000
 //! cargo run -p conformance --bin kubernetes -- --binary target/debug/oxetcd
 //! ```
 //!
-//! `OXETCD_BIN` names the executable under test (without it: `oxetcd` of the same build), and
-//! `OXETCD_REFERENCE_ETCD` the real etcd (without it: the one under `~/.cache/etcd-peers/3.5`).
+//! `OXETCD_BIN` names the executable under test, and `OXETCD_REFERENCE_ETCD` the real etcd.
+//! [`member::Binary`] describes their defaults.
 
 pub mod authentication;
 pub mod client;

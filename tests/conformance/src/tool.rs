@@ -7,17 +7,13 @@ use std::{
     sync::mpsc::{self, RecvTimeoutError},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
 use crate::{PATIENCE, member::Member};
 
 /// The executable of this build, whatever the one under test is.
 pub fn oxetcd() -> Result<PathBuf> {
-    let test = std::env::current_exe()?;
-    let folder = test.ancestors().nth(2).context("tests are in a folder of the build")?;
-    let path = folder.join("oxetcd");
-    ensure!(path.is_file(), "no {}: cargo build -p oxetcd", path.display());
-    Ok(path)
+    cluster::binary::current_build()
 }
 
 /// Runs etcdctl with these words and this input.
