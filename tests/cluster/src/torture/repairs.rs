@@ -132,6 +132,10 @@ impl Run<'_> {
         let is_abrupt = slots.len() == 1 && self.chance(0.7);
         // etcd 3.5 applies the writes of a failed transaction if it finds that in the WAL.
         self.load().fail_transactions(slots[0]).await?;
+        if slots.len() > 1 {
+            // An export refuses such a transaction if its member stopped before it learned of the commit.
+            self.settle().await?;
+        }
         for &slot in &slots {
             match is_abrupt {
                 true => self.crash(slot)?,
@@ -141,7 +145,7 @@ impl Run<'_> {
         for &slot in &slots {
             let flags = [self.cluster.data_dir_flag(slot)];
             let mut output = self.tool(&words, &flags).await?;
-            if is_abrupt && !output.succeeded && output.transcript.contains("SIGTERM") {
+            if is_abrupt && !output.succeeded && output.transcript.contains("stop it gracefully") {
                 self.tally.note("an export after a crash asked for an orderly stop");
                 self.settle().await?;
                 self.cluster.member(slot).terminate().await?;
