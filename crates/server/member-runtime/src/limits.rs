@@ -190,7 +190,7 @@ impl Limits {
                 bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
             },
             raft_log_bytes_max: share(16, 256),
-            held_log_bytes_max: memory / 8,
+            held_log_bytes_max: (memory / 8).max((memory / 2).saturating_sub(96 << 20)),
             leaderless_bytes_max: share(8, 64),
             peer_stream_bytes_max: (memory / 8).min(rafthttp::config::STREAM_BYTES_MAX),
             recent: mvcc::RecentLimits { bytes: recent.bytes.min(memory / 16), ..recent },

@@ -81,6 +81,10 @@ pub(crate) fn new_member_at(
 /// Adds a member, and returns all members.
 pub async fn add(ports: &Members, new: &Member) -> Result<Vec<Member>, Failure> {
     let check = || {
+        // Members that ignore the limit in the entry would accept what their own flag permits.
+        if new.is_learner && ports.status.shared().membership().is_at_version_limit() {
+            return Err(Error::TooManyLearners.into());
+        }
         check_strictly(ports, "add", new.id, |members, links| {
             match new.is_learner && ports.oversight.policy(members).enabled {
                 true => reconfig::may_add_successor(members, links),
@@ -89,7 +93,7 @@ pub async fn add(ports: &Members, new: &Member) -> Result<Vec<Member>, Failure> 
         })
     };
     let addition = ports.status.shared().membership().addition(new);
-    ports.proposer.propose_conf_change(addition, check).await
+    propose(ports, addition, check).await
 }
 
 /// Removes a member, and returns the remaining ones.
@@ -105,7 +109,7 @@ pub async fn remove(ports: &Members, id: MemberId) -> Result<Vec<Member>, Failur
         }
     };
     let kind = ConfChangeType::ConfChangeRemoveNode;
-    ports.proposer.propose_conf_change(change(kind, id, Vec::new()), check).await
+    propose(ports, change(kind, id, Vec::new()), check).await
 }
 
 /// Moves a member to other peer URLs; returns all members.
@@ -120,7 +124,7 @@ pub async fn update(
     }
     let context = membership::member_to_json(&Member { id, peer_urls, ..Member::default() });
     let kind = ConfChangeType::ConfChangeUpdateNode;
-    ports.proposer.propose_conf_change(change(kind, id, context), || Ok(())).await
+    propose(ports, change(kind, id, context), || Ok(())).await
 }
 
 /// Promotes a learner for a caller whose permission was checked, and returns all members. If the caller
@@ -151,7 +155,7 @@ pub async fn check_in_sync(ports: &Members, id: MemberId) -> Result<(), Failure>
 async fn propose_promotion(ports: &Members, id: MemberId) -> Result<Vec<Member>, Failure> {
     let check =
         || check_strictly(ports, "promote", id, |members, _| reconfig::may_promote(members));
-    ports.proposer.propose_conf_change(Step::Promote(id).change(), check).await
+    propose(ports, Step::Promote(id).change(), check).await
 }
 
 async fn promote_with_leader(
@@ -172,7 +176,20 @@ async fn promote_with_leader(
                     Err(failure) => Promotion::Refused(failure),
                 }
             } else if has_certificate {
-                ports.peers.check_learner(url, id, time_left(deadline)).await
+                match ports.peers.check_learner(url, id, time_left(deadline)).await {
+                    // Older etcd releases do not authenticate a forwarded promotion.
+                    Promotion::Unsupported => {
+                        match ports.peers.promote(url, id, None, time_left(deadline)).await {
+                            Promotion::Retry(_)
+                                if ports.status.progress().leader() == leader.id =>
+                            {
+                                Promotion::Unsupported
+                            }
+                            promotion => promotion,
+                        }
+                    }
+                    promotion => promotion,
+                }
             } else {
                 ports.peers.promote(url, id, token, time_left(deadline)).await
             };
@@ -187,16 +204,17 @@ async fn promote_with_leader(
                     return promoted;
                 }
                 Promotion::Refused(failure) => return Err(failure),
-                Promotion::NeedsToken => {
+                Promotion::Unsupported => {
                     let message = format!(
-                        "etcdserver: the leader cannot promote a learner for a client certificate \
-                         that another member has verified; send the request to the leader, {} ({})",
+                        "etcdserver: the leader did not complete the promotion, probably because a \
+                         client certificate cannot be forwarded; send the request to the leader, \
+                         {} ({})",
                         leader.name,
                         leader.client_urls.join(",")
                     );
                     return Err(Failure::new(Code::FailedPrecondition, message.into()));
                 }
-                Promotion::Retry(error) => {
+                Promotion::Retry(error) | Promotion::Unreachable(error) => {
                     tracing::debug!(%url, %error, "failed to forward a member promotion to the leader");
                 }
             }
@@ -204,6 +222,31 @@ async fn promote_with_leader(
         sleep(RETRY).await;
     }
     Err(Error::Timeout.into())
+}
+
+async fn propose(
+    ports: &Members,
+    change: ConfChange,
+    check: impl Fn() -> Result<(), Failure>,
+) -> Result<Vec<Member>, Failure> {
+    ports.proposer.propose_conf_change(change, check, || leader_discards(ports)).await
+}
+
+/// Returns whether the leader is known to discard a change that another has overtaken. The releases that do
+/// so are those that can report on a learner.
+async fn leader_discards(ports: &Members) -> bool {
+    let deadline = Deadline::now() + ports.status.limits().request_timeout;
+    let Ok(leader) = ports.status.wait_leader(deadline).await else { return false };
+    if leader.id == ports.status.member() {
+        return true;
+    }
+    for url in &leader.peer_urls {
+        match ports.peers.check_learner(url, MemberId(0), time_left(deadline)).await {
+            Promotion::Unreachable(_) => {}
+            response => return !matches!(response, Promotion::Unsupported),
+        }
+    }
+    false
 }
 
 fn change(kind: ConfChangeType, id: MemberId, context: Vec<u8>) -> ConfChange {

@@ -290,7 +290,8 @@ async fn an_overtaken_change_is_checked_again_before_it_is_proposed_again() {
         ..20 => Ok(()),
         _ => Err(Error::UnhealthyCluster.into()),
     };
-    let mut changed = pin!(proposer.propose_conf_change(Default::default(), check));
+    let mut changed =
+        pin!(proposer.propose_conf_change(Default::default(), check, || async { true }));
     for index in [10, 20].map(RaftIndex) {
         assert!(changed.as_mut().now_or_never().is_none());
         let events = drain(&proposer);
@@ -303,6 +304,23 @@ async fn an_overtaken_change_is_checked_again_before_it_is_proposed_again() {
     }
     assert!(changed.await.unwrap_err().is(Error::UnhealthyCluster));
     assert!(drain(&proposer).is_empty());
+}
+
+#[tokio::test]
+async fn an_overtaken_change_is_waited_for_if_the_leader_may_still_append_it() {
+    let (_, proposer) = members_port(false);
+    let mut changed =
+        pin!(proposer.propose_conf_change(Default::default(), || Ok(()), || async { false }));
+    assert!(changed.as_mut().now_or_never().is_none());
+    let events = drain(&proposer);
+    let [NodeEvent::ProposeConfChange { change, .. }] = &events[..] else {
+        panic!("not one change")
+    };
+    proposer.status().progress().set_members_changed(RaftIndex(20));
+    assert!(changed.as_mut().now_or_never().is_none());
+    assert!(drain(&proposer).is_empty());
+    proposer.waiters().answer([(change.id, Ok(Response::Members(Vec::new())))]);
+    assert_eq!(changed.await, Ok(Vec::new()));
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ::auth::Identity;
 use api::{
-    error::{Code, Error},
+    error::Error,
     etcdserverpb::{AlarmType, InternalRaftRequest},
     ids::{ClusterId, MemberId, RaftIndex, Term},
     raftpb::Entry,
@@ -282,11 +282,8 @@ impl StateMachine {
             shared.membership_mut().set_autopilot(set, &mut out.ops);
             Ok(Response::Empty)
         } else if let Some(set) = &request.set_quota {
-            let changed = shared.membership_mut().set_quota(set, &mut out.ops);
-            changed.map(|()| Response::Empty).map_err(|why| {
-                let message = format!("oxetcd: invalid quota: {why}");
-                ApplyError::new(Code::InvalidArgument, message.into())
-            })
+            shared.membership_mut().set_quota(set, &mut out.ops);
+            Ok(Response::Empty)
         } else if let Some(alarm) = &request.alarm {
             alarm::alarm(shared, alarm, out)
         } else if let Some(answer) = auth::auth(shared, &request, at, out) {

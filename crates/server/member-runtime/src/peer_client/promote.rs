@@ -21,11 +21,13 @@ pub enum Promotion {
     Done(Vec<Member>),
     /// The learner has caught up, and the follower may propose its promotion.
     InSync,
-    /// The leader runs etcd or an earlier release, and does not accept the request without a token.
-    NeedsToken,
+    /// The leader runs etcd or an earlier release, which cannot report on a learner.
+    Unsupported,
+    /// No response arrived from this URL.
+    Unreachable(String),
     /// It refused for good.
     Refused(Failure),
-    /// Ask again: it was not reached, does not lead, or cannot at the moment.
+    /// The member does not lead, or has failed for a reason that it does not name.
     Retry(String),
 }
 
@@ -45,24 +47,18 @@ impl PeerClient {
         let path = format!("/members/promote/{}", id.0);
         match self.ask(request(Method::POST, url, &path, headers, limit)).await {
             Ok(answer) => read(&answer),
-            Err(error) => Promotion::Retry(error.to_string()),
+            Err(error) => Promotion::Unreachable(error.to_string()),
         }
     }
 
-    /// Asks the leader at `url` whether the learner `id` has caught up. A leader without that route is
-    /// asked to promote it, which older etcd releases do without authenticating the caller.
+    /// Asks the leader at `url` whether the learner `id` has caught up.
     pub async fn check_learner(&self, url: &str, id: MemberId, limit: Duration) -> Promotion {
         let path = format!("{IN_SYNC}{}", id.0);
         match self.ask(request(Method::GET, url, &path, HeaderMap::new(), limit)).await {
             Ok(answer) if answer.status == StatusCode::NO_CONTENT => Promotion::InSync,
-            Ok(answer) if answer.text().starts_with("404 page not found") => {
-                match self.promote(url, id, None, limit).await {
-                    Promotion::Retry(_) => Promotion::NeedsToken,
-                    promotion => promotion,
-                }
-            }
+            Ok(answer) if answer.text().starts_with("404 page not found") => Promotion::Unsupported,
             Ok(answer) => read(&answer),
-            Err(error) => Promotion::Retry(error.to_string()),
+            Err(error) => Promotion::Unreachable(error.to_string()),
         }
     }
 }

@@ -26,11 +26,13 @@ impl Proposer {
     /// ID is assigned here. A leader that is about to be removed transfers leadership first.
     ///
     /// If another change takes effect first, the leader discards this one. It is then checked against the
-    /// new membership and proposed again, within the same request timeout.
-    pub async fn propose_conf_change(
+    /// new membership and proposed again, within the same request timeout. etcd and earlier releases may
+    /// still append it, so it is only waited for unless `leader_discards`.
+    pub(crate) async fn propose_conf_change<F: Future<Output = bool>>(
         &self,
         mut change: ConfChange,
         check: impl Fn() -> Result<(), Failure>,
+        leader_discards: impl Fn() -> F,
     ) -> Result<Vec<Member>, Failure> {
         let progress = self.status().progress();
         if progress.stopping() {
@@ -49,11 +51,15 @@ impl Proposer {
             // The index is read first, so that the check sees at least this state.
             let checked_at = progress.applied();
             check()?;
-            let change = change.clone();
+            let (id, change) = (change.id, change.clone());
             self.node_inbox.push_always(NodeEvent::ProposeConfChange { change, checked_at });
+            let is_discarded = async {
+                progress.wait_members_changed(checked_at).await;
+                self.waiters().waits(id) && leader_discards().await
+            };
             tokio::select! {
                 outcome = &mut outcome => return members_in(outcome),
-                () = progress.wait_members_changed(checked_at) => {}
+                true = is_discarded => {}
             }
         }
         members_in(outcome.await)

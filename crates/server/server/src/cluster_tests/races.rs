@@ -7,19 +7,15 @@ use api::{
     },
     ids::LeaseId,
     membershippb::ClusterVersionSetRequest,
-    oxetcdpb::{Quota, SetQuotaRequest, usage_server::Usage},
     v3lockpb::{LockRequest, lock_server::Lock},
 };
-use futures_util::future::{FutureExt as _, join_all};
+use futures_util::future::FutureExt as _;
 use lease::{Lessor, RenewError};
 use member_runtime::{leases, versions};
-use tonic::{Code, Request};
+use tonic::Request;
 
 use super::*;
-use crate::{
-    cluster_version::downgrade::downgrade,
-    services::{Sessions, UsageService},
-};
+use crate::{cluster_version::downgrade::downgrade, services::Sessions};
 
 fn grant(id: i64, ttl: i64) -> InternalRaftRequest {
     InternalRaftRequest { lease_grant: Some(LeaseGrantRequest { id, ttl }), ..Default::default() }
@@ -151,24 +147,5 @@ async fn a_downgrade_reaches_its_target_although_the_version_rose_after_its_chec
     wait_for_version(handle, "3.5").await;
     let cancel = DowngradeRequest { action: DowngradeAction::Cancel as i32, version: "".into() };
     downgrade(&handle.into(), cancel).await.unwrap();
-    rig.end().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn concurrent_calls_cannot_exceed_the_limit_of_wildcard_quotas() {
-    let rig = Rig::started(2).await;
-    let service = UsageService::from(rig.handle(1));
-    let set = |pattern: bytes::Bytes| {
-        let quota = Some(Quota { pattern, limit: 1 << 20 });
-        service.set_quota(Request::new(SetQuotaRequest { quota, remove: false }))
-    };
-    let results = join_all((0..16).map(|number| set(format!("/{number}/*/").into()))).await;
-    let codes: Vec<Code> =
-        results.iter().flat_map(|it| it.as_ref().err()).map(|it| it.code()).collect();
-    assert_eq!(codes, [Code::InvalidArgument; 8]);
-    let quotas = rig.handle(1).shared().membership().quotas().clone();
-    assert_eq!(quotas.len(), 8);
-    set(quotas[0].pattern.clone()).await.unwrap();
-    drop(service);
     rig.end().await;
 }

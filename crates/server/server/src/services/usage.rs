@@ -61,7 +61,7 @@ impl UsageService {
         prefix::check_pattern(pattern).map_err(invalid)?;
         let membership = self.status.shared().membership();
         if !request.remove {
-            return membership.quotas_after(request).map(drop).map_err(invalid);
+            return membership.check_quota(request).map_err(invalid);
         }
         if membership.quotas().iter().any(|quota| quota.pattern == pattern) {
             return Ok(());

@@ -60,6 +60,11 @@ impl Membership {
         }
     }
 
+    /// Returns whether only the cluster version forbids another learner.
+    pub fn is_at_version_limit(&self) -> bool {
+        (self.learner_limit()..self.max_learners()).contains(&self.learners().count())
+    }
+
     /// Returns whether this member is the only voter.
     pub fn is_last_voter(&self, id: MemberId) -> bool {
         self.voters().map(|voter| voter.id).eq([id])

@@ -18,30 +18,27 @@ impl Membership {
         &self.quotas
     }
 
-    /// Returns the quotas as they would be after a request, or the reason why it may not add its quota.
-    pub fn quotas_after(&self, request: &SetQuotaRequest) -> Result<Vec<Quota>, String> {
+    fn quotas_after(&self, request: &SetQuotaRequest) -> Vec<Quota> {
         let quota = request.quota.clone().unwrap_or_default();
         let mut quotas = self.quotas.to_vec();
         quotas.retain(|old| old.pattern != quota.pattern);
         quotas.extend((!request.remove).then_some(quota));
         quotas.sort_by(|one, other| one.pattern.cmp(&other.pattern));
-        // Earlier versions could store too many quotas. Those can still be changed and removed.
-        if quotas.len() > self.quotas.len() {
-            prefix::check_quotas(&quotas)?;
-        }
-        Ok(quotas)
+        quotas
     }
 
-    /// Sets or removes a quota. The error is the reason why it was not added.
-    pub fn set_quota(
-        &mut self,
-        request: &SetQuotaRequest,
-        ops: &mut Vec<Op>,
-    ) -> Result<(), String> {
-        let settings = QuotaSettings { quotas: self.quotas_after(request)? };
+    /// Checks the number of quotas before a request is proposed. Concurrent requests can exceed the limit,
+    /// which only costs CPU time, so existing quotas can always be changed and removed.
+    pub fn check_quota(&self, request: &SetQuotaRequest) -> Result<(), String> {
+        let quotas = self.quotas_after(request);
+        if quotas.len() > self.quotas.len() { prefix::check_quotas(&quotas) } else { Ok(()) }
+    }
+
+    /// Sets or removes a quota.
+    pub fn set_quota(&mut self, request: &SetQuotaRequest, ops: &mut Vec<Op>) {
+        let settings = QuotaSettings { quotas: self.quotas_after(request) };
         ops.push(schema::cluster::set_quotas(settings.encode_to_vec().into()));
         self.quotas = settings.quotas.into();
-        Ok(())
     }
 }
 
@@ -58,7 +55,9 @@ mod tests {
         cluster.quotas = (0..10).map(quota).collect();
         let mut set = |number, remove| {
             let request = SetQuotaRequest { quota: Some(quota(number)), remove };
-            cluster.set_quota(&request, &mut Vec::new()).is_ok()
+            let is_permitted = cluster.check_quota(&request).is_ok();
+            cluster.set_quota(&request, &mut Vec::new());
+            is_permitted
         };
         assert!(set(0, false) && set(0, true));
         assert!(!set(0, false));

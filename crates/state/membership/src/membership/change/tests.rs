@@ -96,6 +96,7 @@ fn the_proposers_learner_limit_applies_on_every_member() {
 
     let mut with_etcd_3_5 = limited(2);
     with_etcd_3_5.set_version(crate::Version::parse("3.5.0").unwrap(), &mut Vec::new());
+    assert!(with_etcd_3_5.is_at_version_limit() && !limited(2).is_at_version_limit());
     assert_eq!(with_etcd_3_5.validate(&with_etcd_3_5.addition(&second)), refused);
 }
 
