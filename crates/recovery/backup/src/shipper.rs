@@ -222,7 +222,9 @@ impl Shipper {
             self.leave(now_ms);
         } else if before.leads && !state.leads {
             self.identity.accepts = false;
-            self.begin_drain(true, now_ms);
+            // A copy of a successor's entries would lack exact timestamps, and could displace the original.
+            let to = self.notes.end_of(before.term).unwrap_or(state.committed);
+            self.begin_drain(to.min(state.committed), true, now_ms);
         }
         for call in self.calls.expired(now_ms) {
             self.failed(call, "the request timed out".to_owned(), now_ms);
@@ -233,13 +235,13 @@ impl Shipper {
         self.is_stopping = true;
         self.errors.hurry(Aspect::Segment);
         if !self.writes() && self.hold < self.state.committed {
-            self.begin_drain(false, now_ms);
+            self.begin_drain(self.state.committed, false, now_ms);
         }
     }
 
-    fn begin_drain(&mut self, has_led: bool, now_ms: u64) {
+    fn begin_drain(&mut self, to: RaftIndex, has_led: bool, now_ms: u64) {
         let until_ms = now_ms + self.settings.request_ms;
-        self.drain = Some(Drain { to: self.state.committed, until_ms, has_led });
+        self.drain = Some(Drain { to, until_ms, has_led });
         if self.line.is_none() {
             self.list_at_ms = now_ms;
         }

@@ -191,6 +191,12 @@ impl Notes {
         result
     }
 
+    /// Returns the entry after which those of a later term begin, if any were appended.
+    pub(super) fn end_of(&self, term: Term) -> Option<RaftIndex> {
+        let later = self.stamps.iter().find(|stamp| stamp.term > term)?;
+        Some(RaftIndex(later.first.0 - 1))
+    }
+
     /// Forgets the entries before an index.
     pub(super) fn forget_before(&mut self, index: RaftIndex) {
         self.stamps.drain(..self.stamps.partition_point(|stamp| stamp.last < index));

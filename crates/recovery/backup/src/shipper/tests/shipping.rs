@@ -346,3 +346,16 @@ fn the_loss_of_the_first_segments_is_repaired_while_the_wal_still_has_their_entr
     next.run(MINUTE_MS);
     assert_eq!((next.end().0, next.problems()), (next.log.len() as u64, vec![]));
 }
+
+#[test]
+fn a_deposed_leader_leaves_the_entries_of_its_successor_to_the_successor() {
+    let mut bench = Bench::new(Settings::default());
+    bench.load(3000);
+    bench.commit(2);
+    let own = bench.log.len() as u64;
+    // It was paused, and learns of the election together with the new entries.
+    (bench.leads, bench.term) = (false, bench.term + 1);
+    bench.commit(5);
+    bench.run(3000);
+    assert_eq!(bench.end().0, own);
+}
