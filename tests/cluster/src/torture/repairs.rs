@@ -132,9 +132,14 @@ impl Run<'_> {
         let is_abrupt = slots.len() == 1 && self.chance(0.7);
         // etcd 3.5 applies the writes of a failed transaction if it finds that in the WAL.
         self.load().fail_transactions(slots[0]).await?;
+        // An export refuses such a transaction if its member stopped before it learned of the commit. With
+        // authentication it refuses any transaction in that state, so the clients stop first.
+        let mut paused_at = None;
         if slots.len() > 1 {
-            // An export refuses such a transaction if its member stopped before it learned of the commit.
             self.settle().await?;
+            if self.scenario.config.auth {
+                paused_at = Some(self.close_epoch().await?.1);
+            }
         }
         for &slot in &slots {
             match is_abrupt {
@@ -154,6 +159,9 @@ impl Run<'_> {
             output.success()?;
             self.crash(slot)?;
             self.cluster.member(slot).install(&etcd);
+        }
+        if let Some(revision) = paused_at {
+            self.open_epoch(revision);
         }
         self.may_conflict = true;
         self.settle().await?;
