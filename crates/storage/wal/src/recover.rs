@@ -197,6 +197,18 @@ pub(crate) fn read_only(
     Ok(collector.finish()?.0)
 }
 
+/// Reads the outline of a WAL up to its first unreadable record.
+pub(crate) fn read_prefix(fs: &dyn Fs, dir: &Path, applied: RaftIndex) -> Result<Recovered, Error> {
+    let all = segment::open_for_read(fs, dir, &segment::list(fs, dir)?)?;
+    let mut records = all.chunks(1).rev().flat_map(|one| snapshots(one).0.into_iter().rev());
+    let at = records.find(|record| record.index <= applied.0).ok_or(Error::SnapshotNotFound)?;
+    let segments = segment::open_for_read(fs, dir, &segment::select(fs, dir, at.index)?)?;
+    let mut collector = Collector { snapshot_seen: true, ..Collector::new(&at, Keep::NONE) };
+    // The caller knows that the WAL is corrupt.
+    let _ = collector.read(&mut Reader::new(&segments));
+    Ok(collector.finish()?.0)
+}
+
 /// The snapshot records that the last state covers, in the order of the log.
 pub(crate) fn valid_snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<Snapshot>, Error> {
     // A running server may remove old segments between the listing and the opening.

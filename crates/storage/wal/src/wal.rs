@@ -131,6 +131,14 @@ impl Wal {
         let temporary = PathBuf::from(temporary);
         let name = Name { sequence: 0, first_index: 0 };
         let is_in_place = fs.exists(dir).attempt("look for", dir)?;
+        if is_in_place && fs.list(dir).is_ok_and(|names| names.is_empty()) {
+            // As in etcd, a private directory replaces an empty one, whatever its owner and mode. That
+            // fails for a mount point, a link or a read-only parent, and `dir` is then used as it is.
+            let made = fs.remove_dir_all(&temporary).and_then(|()| fs.create_dir_all(&temporary));
+            if made.and_then(|()| fs.rename(&temporary, dir)).is_err() {
+                let _ = fs.remove_dir_all(&temporary);
+            }
+        }
         let path = if is_in_place {
             dir.join(prepare::ON_DEMAND)
         } else {
@@ -274,6 +282,12 @@ impl Wal {
         keep: Keep,
     ) -> Result<Recovered, Error> {
         recover::read_only(fs, dir, at, keep)
+    }
+
+    /// Reads a corrupt WAL up to its first unreadable record, from the newest snapshot that is not above
+    /// `applied`. The unread part may have overwritten entries that are not known to be committed.
+    pub fn read_prefix(fs: &dyn Fs, dir: &Path, applied: RaftIndex) -> Result<Recovered, Error> {
+        recover::read_prefix(fs, dir, applied)
     }
 
     /// Returns the snapshot records up to the last commit index, in the order in which they were saved.
