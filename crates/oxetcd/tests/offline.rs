@@ -3,9 +3,11 @@
 use std::{
     fs,
     io::Read,
-    os::unix::fs::FileExt,
+    os::unix::fs::{FileExt, PermissionsExt},
     process::{Command, Stdio},
 };
+
+use datadir::DataDir;
 
 use crate::process::{PATIENT_ETCDCTL, Process};
 
@@ -71,6 +73,7 @@ fn hashkv_restore_and_export_include_the_writes_that_a_crash_left_in_the_wal() {
 fn every_refusal_for_a_lost_or_corrupt_wal_names_a_restore_that_works() {
     for is_corrupt in [false, true] {
         let mut member = crashed(&["--wal-dir=wal"]);
+        let peer = DataDir::new(&member.path("data"), None).roster()[0].urls.join(",");
         if is_corrupt {
             let segment = member.path("wal").join(SEGMENT);
             let file = fs::File::options().write(true).open(segment).unwrap();
@@ -89,19 +92,23 @@ fn every_refusal_for_a_lost_or_corrupt_wal_names_a_restore_that_works() {
         refusals.push(run(&member, "utl snapshot restore data/member/snap/db --data-dir x", false));
         run(&member, "utl hashkv data/member/snap/oxetcd --rev 2", true);
 
-        let root = member.path("data").canonicalize().unwrap();
-        let root = root.display();
+        let top = member.dir.path().canonicalize().unwrap();
+        let top = top.display();
+        let dirs = format!("--data-dir {top}/data.restored --wal-dir {top}/wal.restored");
         let advice = format!(
-            "etcdutl snapshot restore {root}/member/snap/oxetcd/data.mdb --skip-hash-check \
-             --data-dir {root}.restored"
+            "etcdutl snapshot restore {top}/data/member/snap/oxetcd/data.mdb --skip-hash-check \
+             {dirs} --name default --initial-cluster default={peer} \
+             --initial-advertise-peer-urls {peer}"
         );
+        let before_advice = refusals[0].split(&advice).next().unwrap();
+        assert!(before_advice.contains("have a quorum, remove this member"), "{before_advice}");
         for refusal in refusals {
             assert!(refusal.contains(&advice), "{refusal}");
         }
         let report = run(&member, &advice, true);
         assert!(report.contains("only the backend was restored"), "{report}");
         assert!(report.contains("up to revision 2 "), "{report}");
-        member.respawn(&["--data-dir=data.restored", "--wal-dir="]);
+        member.respawn(&dirs.split(' ').collect::<Vec<_>>());
         member.wait_for("ready to serve client requests");
         assert_eq!(run(&member, "ctl get a z", true), "a\n1\n");
     }
@@ -113,6 +120,75 @@ fn a_copy_of_the_backend_file_is_enough_for_a_restore() {
     fs::copy(member.path(BACKEND), member.path("saved")).unwrap();
     let report = run(&member, "utl snapshot restore saved --skip-hash-check --data-dir new", true);
     assert!(report.contains("not in a data directory. It has all writes up to revision 2 "));
+}
+
+fn restore(member: &Process, backend: &str, new: &str) -> String {
+    run(member, &format!("utl snapshot restore {backend} --skip-hash-check --data-dir {new}"), true)
+}
+
+#[test]
+fn a_restore_keeps_the_writes_before_a_corrupt_record() {
+    let member = crashed(&[]);
+    let segment = member.path("data/member/wal").join(SEGMENT);
+    let file = fs::File::options().read(true).write(true).open(segment).unwrap();
+    let mut start = vec![0; 16 << 10];
+    file.read_exact_at(&mut start, 0).unwrap();
+    let last_put = start.windows(6).position(|bytes| bytes == b"\x0a\x01c\x12\x011").unwrap();
+    file.write_all_at(b"x", last_put as u64 + 2).unwrap();
+    let report = restore(&member, BACKEND, "new");
+    assert!(report.contains("is readable only up to Raft index"), "{report}");
+    assert!(report.contains("up to revision 3 "), "{report}");
+}
+
+#[test]
+fn a_restore_and_hashkv_tell_how_to_include_a_wal_that_was_moved() {
+    let member = crashed(&["--wal-dir=wal"]);
+    fs::rename(member.path("wal"), member.path("moved")).unwrap();
+    let place = member.path("data").canonicalize().unwrap().join("member/wal");
+    let refusal = run(&member, "utl hashkv data/member/snap/oxetcd", false);
+    for text in [restore(&member, BACKEND, "new"), refusal] {
+        assert!(text.contains(&format!("move or link it to {} ", place.display())), "{text}");
+    }
+    std::os::unix::fs::symlink(member.path("moved"), place).unwrap();
+    assert!(restore(&member, BACKEND, "again").contains("Restored all writes up to revision 4 "));
+}
+
+#[test]
+fn a_restore_names_the_snapshot_that_the_backend_has_not_loaded() {
+    let mut member = crashed(&[]);
+    let old = fs::read(member.path(BACKEND)).unwrap();
+    member.restart();
+    member.terminate();
+    // An export records a snapshot in the WAL, as a member does when it receives one.
+    run(&member, "utl export --data-dir data", true);
+    let snap = member.path("data/member/snap");
+    let names = fs::read_dir(&snap).unwrap().map(|it| it.unwrap().file_name().into_string());
+    let newest = names.flatten().filter(|name| name.ends_with(".snap")).max().unwrap();
+    let pending = format!("{}.db", newest.split_once('-').unwrap().1);
+    fs::rename(snap.join("db"), snap.join(&pending)).unwrap();
+    fs::create_dir(snap.join("oxetcd")).unwrap();
+    fs::write(member.path(BACKEND), old).unwrap();
+    let report = restore(&member, BACKEND, "new");
+    assert!(report.contains(&pending) && report.contains("The gap is from"), "{report}");
+    assert!(!report.contains("10 seconds"), "{report}");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_restore_by_root_tells_how_to_give_the_files_to_the_owner_of_the_backend() {
+    let member = crashed(&[]);
+    std::os::unix::fs::chown(member.path(BACKEND), Some(12_345), None).unwrap();
+    assert!(restore(&member, BACKEND, "new").contains("chown -R 12345 "));
+}
+
+#[test]
+fn a_private_directory_replaces_an_empty_wal_directory_that_is_read_only() {
+    let parent = tempfile::tempdir().unwrap();
+    let wal = parent.path().join("wal");
+    fs::create_dir(&wal).unwrap();
+    fs::set_permissions(&wal, fs::Permissions::from_mode(0o555)).unwrap();
+    let _member = Process::member(&[&format!("--wal-dir={}", wal.display())]);
+    assert_eq!(wal.metadata().unwrap().permissions().mode() & 0o777, 0o700);
 }
 
 /// Runs a tool, and returns its peak resident memory in MiB.

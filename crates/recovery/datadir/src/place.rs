@@ -85,22 +85,55 @@ impl DataDir {
         command
     }
 
-    /// Returns the `etcdutl` command line that creates a new data dir from this member's backend, or
-    /// `None` if it has no backend.
-    pub fn restore_command(&self) -> Option<String> {
+    /// Returns the `etcdutl` command line that creates a new data dir from this member's backend, in
+    /// backticks and followed by the flags that it still needs, or `None` if there is no backend.
+    pub fn restore_advice(&self) -> Option<String> {
+        let quoted = |path: &Path| shell_word(&path.to_string_lossy());
         let files = [self.store().join(DATA_NAME), self.snap().join(DB_NAME)];
-        let file = files.into_iter().find(|file| file.is_file())?;
-        let [file, new] = [file, with_suffix(&self.root, "restored")]
-            .map(|path| shell_word(&path.to_string_lossy()));
-        Some(format!("etcdutl snapshot restore {file} --skip-hash-check --data-dir {new}"))
+        let file = quoted(&files.into_iter().find(|file| file.is_file())?);
+        let root = with_suffix(&self.root, "restored");
+        let mut dirs = format!("--data-dir {}", quoted(&root));
+        let recorded = self.record().map(|record| self.root.join(record.wal_dir));
+        let mut wals = std::iter::once(self.wal.clone()).chain(recorded);
+        if let Some(wal) = wals.find(|wal| *wal != self.root.join(DEFAULT_WAL)) {
+            let inside = wal.strip_prefix(&self.root).ok().map(|inside| root.join(inside));
+            let new = inside.unwrap_or_else(|| with_suffix(&wal, "restored"));
+            dirs += &format!(" --wal-dir {}", quoted(&new));
+        }
+        let (flags, missing) = match self.member_flags() {
+            Some(flags) => (flags, ""),
+            None => (
+                String::new(),
+                "add the member's --name, --initial-cluster and --initial-advertise-peer-urls, and ",
+            ),
+        };
+        Some(format!(
+            "`etcdutl snapshot restore {file} --skip-hash-check {dirs}{flags}` ({missing}then start \
+             the member with {dirs})"
+        ))
     }
 
-    /// Adds the last resort to a refusal that a missing or corrupt WAL has caused.
+    /// Returns the flags that restore this member as a cluster of one, if the roster shows which it is.
+    fn member_flags(&self) -> Option<String> {
+        let (roster, owner) = (self.roster(), wal::Wal::owner(&vfs::os::OsFs, &self.wal).ok());
+        let is_own = |id| roster.len() == 1 || owner.is_some_and(|owner| owner.node_id == id);
+        let own = roster.iter().find(|peer| is_own(peer.id) && !peer.name.is_empty())?;
+        let cluster: Vec<_> = own.urls.iter().map(|url| format!("{}={url}", own.name)).collect();
+        let [name, cluster, urls] =
+            [own.name.clone(), cluster.join(","), own.urls.join(",")].map(|it| shell_word(&it));
+        Some(format!(
+            " --name {name} --initial-cluster {cluster} --initial-advertise-peer-urls {urls}"
+        ))
+    }
+
+    /// Adds the remedies to a refusal that a missing or corrupt WAL has caused.
     pub fn without_wal(&self, refusal: impl fmt::Display) -> String {
-        let Some(command) = self.restore_command() else { return refusal.to_string() };
+        let Some(restore) = self.restore_advice() else { return refusal.to_string() };
         format!(
-            "{refusal}. If the WAL is lost or corrupt and no other member has the data, create a \
-             new cluster from the backend with `{command}`"
+            "{refusal}. If the WAL is lost or corrupt and the other members have a quorum, remove \
+             this member with `etcdctl member remove`, and add it again with empty directories. \
+             Only if no other member has the data, create a new cluster from the backend with \
+             {restore}"
         )
     }
 

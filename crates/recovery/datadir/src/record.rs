@@ -50,7 +50,7 @@ pub struct Record {
     data_dir: PathBuf,
     data_dir_inode: Option<(u64, u64)>,
     /// Relative if it is inside the data dir.
-    wal_dir: PathBuf,
+    pub(crate) wal_dir: PathBuf,
     pub(crate) wal_dir_inode: Option<(u64, u64)>,
     /// The user that the member runs as.
     pub(crate) uid: u32,

@@ -82,6 +82,7 @@ impl Held {
 
         let log = Log::read(&OsFs, self.dir.wal())?;
         let backend = Arc::new(LmdbBackend::open(&store, LmdbOptions::default())?);
+        repair::tail::check(&*backend, &log)?;
         let new =
             NewLog { fs: Arc::new(OsFs), wal_dir: &wal, snap_dir: &snap, options: wal_options() };
         let wal_parent = self.dir.act_in_parent_of(&wal)?;

@@ -39,7 +39,7 @@ use backend::{
 use membership::Version;
 use repair::{
     log::Log,
-    tail::{self, Tail},
+    tail::{self, Tail, Until},
 };
 use vfs::{Fs, OpenMode};
 use wal::{Keep, Wal};
@@ -104,14 +104,18 @@ pub fn export(
     let (mut wal, read) =
         Wal::open_keeping(files.fs.clone(), &files.wal_dir, &start, options, Keep::NONE)?;
     let log = Log::of(fs, &files.wal_dir, &read);
-    // The file is then a complete snapshot, and etcd does not apply these entries by its own rules.
-    let tail = tail::commit(backend, &log)?;
-    let view = &*backend.read()?;
-    let plan = Plan::make(view, &log, &read, target)?;
-
     let [store, aside, db] =
         [STORE_NAME, EXPORTED_NAME, UNFINISHED_DB].map(|name| files.snap_dir.join(name));
     let has_store = fs.exists(&store).map_err(failed("stat", &store))?;
+    let tail = match has_store {
+        // The file is then a complete snapshot, and etcd does not apply these entries by its own rules.
+        true => tail::commit(backend, &log, Until::FlagsMatter)?,
+        // etcd's own database is only read, and etcd replays its tail.
+        false => tail::inspect(&**backend, &log)?,
+    };
+    let view = &*backend.read()?;
+    let plan = Plan::make(view, &log, &read, target)?;
+
     if has_store {
         fs.remove_dir_all(&aside).map_err(failed("remove", &aside))?;
     }

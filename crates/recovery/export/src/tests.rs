@@ -164,15 +164,19 @@ fn waiting_entries_are_refused_for_the_release_that_cannot_apply_them() {
 #[test]
 fn a_sole_voter_knows_that_its_entries_are_committed_until_it_adds_a_voter() {
     use api::raftpb::{ConfChange, ConfChangeType, EntryType};
-    for (kind, expected) in [
-        (ConfChangeType::ConfChangeAddLearnerNode, Tail { applied: 5, uncertain: 0 }),
-        (ConfChangeType::ConfChangeAddNode, Tail { applied: 4, uncertain: 1 }),
+    let tail = |applied, uncertain, has_committed| Tail { applied, uncertain, has_committed };
+    for (kind, limit, expected) in [
+        (ConfChangeType::ConfChangeAddLearnerNode, r#""maxLearners":2,"#, tail(5, 0, false)),
+        // Without a limit in the entry, only the member's flags tell whether the learner is added.
+        (ConfChangeType::ConfChangeAddLearnerNode, "", tail(APPLIED, 1, true)),
+        (ConfChangeType::ConfChangeAddNode, "", tail(4, 1, false)),
     ] {
         let member = Stopped::new(1, &[]);
         let is_learner = kind == ConfChangeType::ConfChangeAddLearnerNode;
         let peer_urls = vec!["http://b:2380".to_owned()];
         let added = Member { id: MemberId(2), is_learner, peer_urls, ..Member::default() };
-        let context = membership::member_to_json(&added).into();
+        let context = membership::member_to_json(&added);
+        let context = [&context[..1], limit.as_bytes(), &context[1..]].concat().into();
         let change = ConfChange { r#type: kind as i32, node_id: 2, context, id: 0 };
         let put = InternalRaftRequest {
             header: Some(Default::default()),
@@ -192,6 +196,39 @@ fn a_sole_voter_knows_that_its_entries_are_committed_until_it_adds_a_voter() {
         log.close().unwrap();
         assert_eq!(member.export(Target::default()).unwrap().tail, expected);
     }
+}
+
+#[test]
+fn a_lease_checkpoint_is_left_to_etcd_if_a_feature_gate_decides_its_result() {
+    let checkpoint = InternalRaftRequest {
+        header: Some(Default::default()),
+        lease_checkpoint: Some(Default::default()),
+        ..Default::default()
+    };
+    let waiting = [vec![], checkpoint.encode_to_vec()];
+    assert_eq!(Stopped::new(1, &waiting).export(Target::default()).unwrap().tail.applied, 5);
+
+    let (member, mut ops) = (Stopped::new(1, &waiting), vec![meta::delete_storage_version()]);
+    Membership::new(ClusterId(9), 1).set_version(OLDEST, &mut ops);
+    member.store.commit(&ops).unwrap();
+    assert!(member.export(Target::default()).unwrap().tail.has_committed);
+    assert_eq!(member.open_as_oldest(4), [5]);
+}
+
+#[test]
+fn a_wal_from_another_history_is_refused_before_any_of_it_is_applied() {
+    let (member, position) = (Stopped::new(1, &[vec![]]), (RaftIndex(APPLIED), Term(5)));
+    member.store.commit(&meta::put_consistent(position.0, position.1)).unwrap();
+    assert!(matches!(member.export(TO_OLDEST), Err(Error::Tail(tail::Error::OtherHistory(_)))));
+    assert_eq!(meta::read_consistent(&*member.store.read().unwrap()).unwrap(), Some(position));
+}
+
+#[test]
+fn the_tail_of_a_database_of_etcd_stays_in_the_wal() {
+    let member = Stopped::new(1, &[vec![], vec![]]);
+    member.disk.remove_dir_all(&Path::new("/snap").join(STORE_NAME)).unwrap();
+    assert!(member.export(TO_OLDEST).unwrap().tail.has_committed);
+    assert_eq!(member.open_as_oldest(APPLIED), [4, 5]);
 }
 
 #[test]

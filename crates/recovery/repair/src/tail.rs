@@ -3,13 +3,18 @@
 //! Every command that reads a stopped member's data goes through this module, so that none of them works on
 //! stale data.
 
-use std::sync::Arc;
+use std::{ops::RangeInclusive, sync::Arc};
 
-use api::ids::{ClusterId, MemberId, RaftIndex, Term};
-use apply::{Context, OpenError, Shared, StateMachine};
+use api::{
+    etcdserverpb::InternalRaftRequest,
+    ids::{ClusterId, MemberId, RaftIndex, Term},
+    raftpb::{ConfChange, Entry, EntryType},
+};
+use apply::{CHECKPOINTS_STORED_FROM, Context, OpenError, Shared, StateMachine};
 use backend::{Backend, Window, schema};
 use member_core::store::Parts;
-use membership::Membership;
+use membership::{Invalid, Membership};
+use prost::Message;
 
 use crate::{log::Log, loss::is_write};
 
@@ -25,6 +30,9 @@ pub enum Error {
     /// The WAL has lost its end, or belongs to another member.
     #[error("the backend has applied entry {0}, which is not in the WAL")]
     WalBehind(u64),
+    /// The WAL did not produce the backend.
+    #[error("the WAL and the backend come from different histories: {0}")]
+    OtherHistory(String),
     /// An entry is not valid.
     #[error("entry {0} cannot be applied: {1}")]
     Entry(u64, String),
@@ -39,19 +47,21 @@ pub enum Error {
     Backend(#[from] backend::Error),
 }
 
-/// The state after the committed part of a tail was applied.
+/// The part of a tail that was not applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tail {
-    /// The last entry that is known to be committed, and is now applied.
+    /// The last entry that is applied.
     pub applied: u64,
-    /// The number of writes after it. The member does not know whether they are committed.
+    /// The number of writes after it.
     pub uncertain: u64,
+    /// Whether the entry after it is known to be committed. It never is after [`Until::Committed`].
+    pub has_committed: bool,
 }
 
 impl Tail {
     /// Returns a sentence about the writes that were left out, if there are any.
     pub fn warning(&self) -> Option<String> {
-        let Tail { applied, uncertain } = self;
+        let Tail { applied, uncertain, .. } = self;
         (*uncertain > 0).then(|| {
             format!(
                 "the WAL has {uncertain} more write requests after Raft index {applied}. They are \
@@ -64,9 +74,11 @@ impl Tail {
 
 /// How far a tail is applied.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Until {
+pub enum Until {
     /// As long as the entries are known to be committed.
     Committed,
+    /// Like `Committed`, but only up to the first entry whose result depends on the member's flags.
+    FlagsMatter,
     /// Up to this index, whether or not it is committed.
     Index(u64),
 }
@@ -77,29 +89,56 @@ pub fn is_committed(index: u64, commit: u64, members: &Membership, own: MemberId
     index <= commit || members.voters().map(|voter| voter.id).eq([own])
 }
 
-/// Writes the committed tail to the backend, as the member's next start would.
-pub fn commit(backend: &Arc<dyn Backend>, log: &Log) -> Result<Tail, Error> {
-    let view = backend.read()?;
-    let (RaftIndex(mut applied), _) = schema::read_consistent(&*view)?.unwrap_or_default();
-    let members = Membership::load(&*view, ClusterId(log.owner.cluster_id), usize::MAX);
-    let members = members.map_err(OpenError::from)?;
-    drop(view);
+/// Describes the evidence if the backend's last entry has the term `logged` in the WAL, and that shows
+/// that the two come from different histories. Only entries in `compared` count.
+pub fn term_conflict(
+    (RaftIndex(applied), Term(term)): (RaftIndex, Term),
+    logged: u64,
+    compared: RangeInclusive<u64>,
+) -> Option<String> {
+    // etcd 3.4 records no term, and term 1 may be left over from a restore by it.
+    (compared.contains(&applied) && term > 1 && logged > 1 && logged != term).then(|| {
+        format!("entry {applied} has term {logged} in the WAL, but term {term} in the backend")
+    })
+}
+
+/// Fails unless the WAL continues the backend. Returns the last entry that the backend has applied.
+pub fn check(backend: &dyn Backend, log: &Log) -> Result<u64, Error> {
+    let position = schema::read_consistent(&*backend.read()?)?.unwrap_or_default();
+    let RaftIndex(applied) = position.0;
     check_overlap(applied, log)?;
+    // Uncommitted entries are compared too, because those after them may be applied without a leader.
+    let compared = log.first + 1..=log.last.index;
+    let conflict = log.position(applied).and_then(|it| term_conflict(position, it.term, compared));
+    conflict.map_or(Ok(applied), |evidence| Err(Error::OtherHistory(evidence)))
+}
+
+/// Describes the tail without applying any of it.
+pub fn inspect(backend: &dyn Backend, log: &Log) -> Result<Tail, Error> {
+    let applied = check(backend, log)?;
+    let members = Membership::load(&*backend.read()?, ClusterId(log.owner.cluster_id), usize::MAX);
+    describe(applied, log, &members.map_err(OpenError::from)?)
+}
+
+/// Writes committed entries of the tail to the backend, as the member's next start would.
+pub fn commit(backend: &Arc<dyn Backend>, log: &Log, until: Until) -> Result<Tail, Error> {
+    let tail = inspect(&**backend, log)?;
     // Loading the key index takes a while, and is rarely needed after a graceful shutdown.
-    let own = MemberId(log.owner.node_id);
-    if applied < log.last.index && is_committed(applied + 1, log.commit, &members, own) {
-        let mut machine = open(backend.clone(), log)?;
-        apply(&mut machine, log, Until::Committed, Some(&**backend))?;
-        applied = machine.applied().0;
+    if !tail.has_committed {
+        return Ok(tail);
     }
-    describe(applied, log)
+    apply(&mut open(backend.clone(), log)?, log, until, Some(&**backend))?;
+    inspect(&**backend, log)
 }
 
 /// Loads a member's state, and applies the committed tail in memory only.
 pub fn load(backend: Arc<dyn Backend>, log: &Log) -> Result<(Shared, Tail), Error> {
+    check(&*backend, log)?;
     let mut machine = open(backend, log)?;
     apply(&mut machine, log, Until::Committed, None)?;
-    Ok((machine.shared(), describe(machine.applied().0, log)?))
+    let shared = machine.shared();
+    let tail = describe(machine.applied().0, log, &shared.membership())?;
+    Ok((shared, tail))
 }
 
 pub(crate) fn open(backend: Arc<dyn Backend>, log: &Log) -> Result<StateMachine, OpenError> {
@@ -121,6 +160,11 @@ pub(crate) fn apply(
         let entry = entry?;
         let is_included = match until {
             Until::Committed => is_committed(entry.index, log.commit, &shared.membership(), own),
+            Until::FlagsMatter => {
+                let members = shared.membership();
+                is_committed(entry.index, log.commit, &members, own)
+                    && !depends_on_flags(&entry, &members)
+            }
             Until::Index(end) => entry.index <= end,
         };
         if !is_included {
@@ -140,6 +184,20 @@ pub(crate) fn apply(
     Ok(())
 }
 
+/// Returns whether the result of an entry depends on `--max-learners` or on `LeaseCheckpointPersist`.
+fn depends_on_flags(entry: &Entry, members: &Membership) -> bool {
+    if entry.r#type() == EntryType::EntryNormal {
+        return members.cluster_version() < Some(CHECKPOINTS_STORED_FROM)
+            && InternalRaftRequest::decode(entry.data.clone())
+                .is_ok_and(|request| request.lease_checkpoint.is_some());
+    }
+    // A local limit of 0 rejects the learners whose entries carry no limit of their own.
+    ConfChange::decode(entry.data.clone()).is_ok_and(|change| {
+        let result = Membership::new(members.cluster_id(), 0).validate(&change);
+        matches!(result, Err(Invalid::Refused(api::error::Error::TooManyLearners)))
+    })
+}
+
 fn check_overlap(applied: u64, log: &Log) -> Result<(), Error> {
     if applied < log.first {
         return Err(Error::BackendBehind(applied));
@@ -150,10 +208,12 @@ fn check_overlap(applied: u64, log: &Log) -> Result<(), Error> {
     Ok(())
 }
 
-fn describe(applied: u64, log: &Log) -> Result<Tail, Error> {
+fn describe(applied: u64, log: &Log, members: &Membership) -> Result<Tail, Error> {
     let mut uncertain = 0;
     for entry in log.entries(applied) {
         uncertain += u64::from(is_write(&entry?));
     }
-    Ok(Tail { applied, uncertain })
+    let has_committed = applied < log.last.index
+        && is_committed(applied + 1, log.commit, members, MemberId(log.owner.node_id));
+    Ok(Tail { applied, uncertain, has_committed })
 }

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// From this cluster version on every member stores checkpoints.
-const CHECKPOINTS_STORED_FROM: Version = Version { major: 3, minor: 6, patch: 0 };
+pub const CHECKPOINTS_STORED_FROM: Version = Version { major: 3, minor: 6, patch: 0 };
 
 /// Creates a lease.
 pub(crate) fn grant(

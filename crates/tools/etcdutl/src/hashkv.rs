@@ -47,7 +47,8 @@ pub(crate) fn hash(path: &Path, revision: i64, timeout: Timeout) -> Result<HashK
             }
             Err(Failure::error(dir.without_wal(format_args!(
                 "{error}; the backend may lack the newest writes: to hash what it has, add \
-                 --rev {newest}"
+                 --rev {newest}{}",
+                open::missing_wal_advice(&dir, &error)
             ))))
         }
     }

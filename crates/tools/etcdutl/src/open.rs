@@ -10,6 +10,7 @@ use backend::engine::{DATA_NAME, DB_NAME, DbFile, STORE_NAME, Share};
 use bbolt::{Db, Source};
 use datadir::DataDir;
 use go_flags::exit::Failure;
+use repair::tail;
 
 use crate::{exit::io, progress::Step};
 
@@ -73,16 +74,28 @@ pub(crate) fn data_dir_of(path: &Path) -> Option<PathBuf> {
     })
 }
 
+/// Returns a sentence that tells how to supply a WAL that was not found, or nothing for another error.
+pub(crate) fn missing_wal_advice(dir: &DataDir, error: &tail::Error) -> String {
+    match error {
+        tail::Error::Wal(wal::Error::FileNotFound) => format!(
+            ". If the member's WAL directory still exists elsewhere, move or link it to {} and run \
+             this command again to include its writes",
+            dir.wal().display()
+        ),
+        _ => String::new(),
+    }
+}
+
 /// Adds the next step if `path` is an oxetcd backend, or the place where etcd would have its database.
 fn with_advice(path: &Path, failure: Failure) -> Failure {
     let dir = data_dir_of(path).map(|root| DataDir::new(&root, None));
     let dir = dir.filter(|dir| dir.snap().join(STORE_NAME).is_dir());
-    let Some((restore, dir)) = dir.and_then(|dir| Some((dir.restore_command()?, dir))) else {
+    let Some((restore, dir)) = dir.and_then(|dir| Some((dir.restore_advice()?, dir))) else {
         return failure;
     };
     Failure::error(format!(
         "{failure}; this member's data is in oxetcd's own format: to start a new cluster from \
-         it, run `{}` or, even without a WAL, `{restore}`; or, to create {}, stop the member and \
+         it, run `{}` or, even without a WAL, {restore}; or, to create {}, stop the member and \
          run `{}`",
         dir.command("recover"),
         dir.snap().join(DB_NAME).display(),

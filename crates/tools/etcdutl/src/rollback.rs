@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 use api::ids::ClusterId;
 use backend::{
     Backend, ReadTx,
-    engine::{self, DB_NAME, LmdbBackend, LmdbOptions, STORE_NAME, Share},
+    engine::{self, DB_NAME, LmdbBackend, LmdbOptions, Share},
     image::Image,
 };
 use datadir::{DataDir, Repair, Superseded};
@@ -126,7 +126,13 @@ fn write(dir: &DataDir, backend: Arc<dyn Backend>, target: Target) -> Result<Str
         progress.get_or_insert_with(|| Progress::new("writing the database", total)).add(bytes);
     });
     let done = done.map_err(|error| explain(dir, error))?;
-    if let Some(uncertain) = done.tail.warning() {
+    if done.tail.has_committed {
+        warning += &format!(
+            "Warning: the committed entries after Raft index {} stay in the WAL. etcd applies them \
+             when it starts, but a copy of the database file lacks them.\n",
+            done.tail.applied
+        );
+    } else if let Some(uncertain) = done.tail.warning() {
         warning += &format!(
             "Warning: {uncertain} They stay in the WAL, and etcd applies them once the cluster \
              confirms them, but a copy of the database file lacks them.\n"
@@ -148,10 +154,8 @@ fn explain(dir: &DataDir, error: export::Error) -> Failure {
         export::Error::Log(_) | export::Error::Tail(tail::Error::WalBehind(_)) => {
             Failure::error(dir.without_wal(error))
         }
-        // etcd's database cannot be changed in place.
-        export::Error::Tail(_) if !dir.snap().join(STORE_NAME).exists() => Failure::error(format!(
-            "the database lacks committed entries of the WAL ({error}): start the member, stop it \
-             gracefully once it is healthy, and export again"
+        export::Error::Tail(tail::Error::OtherHistory(_)) => Failure::error(dir.without_wal(
+            format_args!("{error}: specify the WAL of this data directory with --wal-dir"),
         )),
         error => error.into(),
     }

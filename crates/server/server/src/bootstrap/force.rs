@@ -47,7 +47,7 @@ pub(super) fn make_alone(
     }
     let uncommitted = entries.iter().filter(|entry| entry.index > commit).count();
     if uncommitted > 0 {
-        tracing::info!(
+        tracing::warn!(
             "commit-index-from-wal" = commit,
             "number-of-discarded-entries" = uncommitted,
             "discarding uncommitted WAL entries"

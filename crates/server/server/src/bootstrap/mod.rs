@@ -84,7 +84,7 @@ fn with_last_resort(settings: &Settings, error: anyhow::Error) -> anyhow::Error 
     let is_of_wal = error.chain().any(|cause| {
         cause.is::<LostWal>() || !matches!(cause.downcast_ref(), None | Some(wal::Error::Locked(_)))
     });
-    let dir = datadir::DataDir::new(&settings.data_dir, None);
+    let dir = datadir::DataDir::new(&settings.data_dir, Some(&settings.wal_dir));
     if is_of_wal { anyhow!(dir.without_wal(format_args!("{error:#}"))) } else { error }
 }
 

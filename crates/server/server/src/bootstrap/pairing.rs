@@ -11,6 +11,7 @@ use api::{
     ids::{RaftIndex, Term},
     raftpb::{Entry, EntryType},
 };
+use repair::tail::term_conflict;
 use wal::{Keep, Wal};
 
 use crate::settings::Settings;
@@ -87,23 +88,17 @@ fn has_unused_wal(settings: &Settings, applied: u64) -> bool {
 }
 
 fn conflict(pair: Pair<'_>, restore: Restore) -> Option<String> {
-    let (RaftIndex(applied), Term(term)) = pair.applied;
+    let (RaftIndex(applied), _) = pair.applied;
     let is_request =
         |entry: &Entry| entry.r#type() == EntryType::EntryNormal && !entry.data.is_empty();
     let (before, after) =
         pair.entries.split_at(pair.entries.partition_point(|it| it.index <= applied));
     let (index, logged) =
         before.last().map_or((pair.start.0.0, pair.start.1.0), |it| (it.index, it.term));
-    // A committed entry never changes its term. A first term may be left over from a restore by 3.4.
-    if index == applied
-        && (pair.snapshot + 1..=pair.commit).contains(&index)
-        && term > FIRST_TERM
-        && logged > FIRST_TERM
-        && logged != term
-    {
-        return Some(format!(
-            "entry {applied} has term {logged} in the WAL, but term {term} in the backend"
-        ));
+    // A committed entry never changes its term.
+    let evidence = term_conflict(pair.applied, logged, pair.snapshot + 1..=pair.commit);
+    if index == applied && evidence.is_some() {
+        return evidence;
     }
     // Entries are left out only if they fill megabytes, which takes requests.
     let has_requests = pair.start.0.0 > pair.snapshot || before.iter().any(is_request);

@@ -15,11 +15,27 @@ use backend::{
 };
 use datadir::DataDir;
 use go_flags::exit::Failure;
-use repair::{log::Log, tail};
+use repair::{
+    log::Log,
+    tail::{self, Tail, Until},
+};
 use vfs::os::OsFs;
+use wal::Wal;
 
 use super::{Restore, Scratch, restore_with_v2};
 use crate::{backup::write_image, exit::io, open, progress::Step};
+
+/// The writes that a backend lacks if nothing is known about its WAL.
+const USUAL_LOSS: &str = "A member that shut down gracefully has none, but one that crashed may lack \
+                          the writes of its last 10 seconds (or of --backend-batch-interval)";
+
+/// The reason why a WAL was not applied in full.
+struct Gap {
+    /// What was restored, and why no more.
+    why: String,
+    /// What is known about the missing writes, and how to get them.
+    loss: String,
+}
 
 /// Returns the backend's file if `path` is that file, a copy of it, or its directory.
 pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
@@ -45,7 +61,7 @@ pub(super) fn restore(config: &Restore, file: &Path, scratch: &Scratch) -> Resul
     let view = copy.read()?;
     let (index, _) = schema::read_consistent(&*view)?.unwrap_or_default();
     if index.0 == 0 {
-        let why = tail.err().map_or(String::new(), |why| format!(", and {why}"));
+        let why = tail.err().map_or(String::new(), |gap| format!(": {}. {}", gap.why, gap.loss));
         return Err(Failure::error(format!("{} has no data{why}", file.display())));
     }
     let v2 = v2store::Store::load(&*view)?;
@@ -61,11 +77,9 @@ pub(super) fn restore(config: &Restore, file: &Path, scratch: &Scratch) -> Resul
             eprintln!("Restored {reached}, including the committed entries in the member's WAL.");
             tail.warning().inspect(|warning| eprintln!("Warning: {warning}"));
         }
-        Err(why) => eprintln!(
-            "Warning: only the backend was restored, because {why}. It has {reached}. Any later \
-             write is missing, even if it was acknowledged. A member that shut down gracefully has \
-             none, but one that crashed may lack the writes of its last 10 seconds (or of \
-             --backend-batch-interval). If clients may have seen later revisions, restore with \
+        Err(Gap { why, loss }) => eprintln!(
+            "Warning: {why}. It has {reached}. Any later write is missing, even if it was \
+             acknowledged. {loss}. If clients may have seen later revisions, restore with \
              --bump-revision and --mark-compacted."
         ),
     }
@@ -105,18 +119,54 @@ fn open_copy(file: &Path, dir: &Path) -> Result<Arc<dyn Backend>, Failure> {
     }
 }
 
-/// Adds the committed entries of the member's WAL to `copy`, or returns why that WAL cannot be used.
-fn apply_tail(file: &Path, copy: &Arc<dyn Backend>) -> Result<Result<tail::Tail, String>, Failure> {
+/// Adds the committed entries of the member's WAL to `copy`, as far as they can be read.
+fn apply_tail(file: &Path, copy: &Arc<dyn Backend>) -> Result<Result<Tail, Gap>, Failure> {
+    let only_backend = |why: &str, loss| {
+        Ok(Err(Gap { why: format!("only the backend was restored, because {why}"), loss }))
+    };
     let Some(root) = open::data_dir_of(file) else {
-        return Ok(Err("the file is not in a data directory".to_owned()));
+        return only_backend("the file is not in a data directory", USUAL_LOSS.to_owned());
     };
-    let Ok(dir) = DataDir::locate(&root, None) else {
-        return Ok(Err("the member's separate WAL directory was not found".to_owned()));
+    let dir = DataDir::locate(&root, None).unwrap_or_else(|_| DataDir::new(&root, None));
+    let wal = dir.wal().display();
+    let (applied, _) = schema::read_consistent(&*copy.read()?)?.unwrap_or_default();
+    let (log, corruption) = match Log::read(&OsFs, dir.wal()) {
+        Ok(log) => (Ok(log), None),
+        Err(error) => match Wal::read_prefix(&OsFs, dir.wal(), applied) {
+            Ok(prefix) if prefix.outline.last().0 > applied => {
+                (Ok(Log::of(&OsFs, dir.wal(), &prefix)), Some(error))
+            }
+            _ => (Err(error), None),
+        },
     };
-    let log = Log::read(&OsFs, dir.wal()).map_err(tail::Error::from);
-    match log.and_then(|log| tail::commit(copy, &log)) {
-        Err(error @ (tail::Error::Open(_) | tail::Error::Backend(_))) => Err(error.into()),
-        tail => Ok(tail
-            .map_err(|why| format!("the WAL in {} cannot be used ({why})", dir.wal().display()))),
+    let (first, last) = log.as_ref().map_or((0, 0), |log| (log.first, log.last.index));
+    let log = log.map_err(tail::Error::from);
+    match (log.and_then(|log| tail::commit(copy, &log, Until::Committed)), corruption) {
+        (Ok(tail), None) => Ok(Ok(tail)),
+        (Ok(_), Some(error)) => Ok(Err(Gap {
+            why: format!(
+                "the WAL in {wal} is readable only up to Raft index {last} ({error}), so the \
+                 restored data ends with the committed entries in that part"
+            ),
+            loss: "The number of such writes is unknown".to_owned(),
+        })),
+        (Err(error @ (tail::Error::Open(_) | tail::Error::Backend(_))), _) => Err(error.into()),
+        (Err(tail::Error::BackendBehind(applied)), _) => {
+            let mut loss = format!("The gap is from Raft index {} to {last}", applied + 1);
+            let pending = dir.snap().join(format!("{first:016x}.snap.db"));
+            if pending.exists() {
+                loss += &format!(
+                    ". The member has not loaded the snapshot {}, which ends at Raft index {first}: \
+                     restore that file instead or, to include the WAL too, start the member once \
+                     and restore again",
+                    pending.display()
+                );
+            }
+            only_backend(&format!("the WAL in {wal} begins after Raft index {first}"), loss)
+        }
+        (Err(error), _) => only_backend(
+            &format!("the WAL in {wal} cannot be used ({error})"),
+            format!("{USUAL_LOSS}{}", open::missing_wal_advice(&dir, &error)),
+        ),
     }
 }

@@ -109,11 +109,34 @@ pub fn restore(config: &Restore) -> Result<(), Failure> {
     }
     check(config)?;
     let scratch = Scratch::create(&config.data_dir)?;
-    match super::from_backend::file_of(&config.snapshot) {
-        Some(file) => super::from_backend::restore(config, &file, &scratch)?,
+    let backend = super::from_backend::file_of(&config.snapshot);
+    match &backend {
+        Some(file) => super::from_backend::restore(config, file, &scratch)?,
         None => _ = restore_with_v2(config, None, &scratch)?,
     }
+    // Unlike a snapshot, a member's own file shows which user the member runs as.
+    if backend.is_some() || crate::open::data_dir_of(&config.snapshot).is_some() {
+        advise_chown(config, owner(&config.snapshot));
+    }
     scratch.finish()
+}
+
+fn owner(path: &Path) -> u32 {
+    fs::metadata(path).map_or(0, |file| file.uid())
+}
+
+/// Warns if the restored files belong to root, although the member probably runs as `user`.
+fn advise_chown(config: &Restore, user: u32) {
+    let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
+    if user != 0 && owner(&dir.wal().join(SEGMENT)) == 0 {
+        let word = |path: &Path| shell_word(&path.to_string_lossy());
+        eprintln!(
+            "Warning: the restored files belong to root. If the member runs as user {user}, run: \
+             chown -R {user} {} {}",
+            word(dir.root()),
+            word(dir.wal())
+        );
+    }
 }
 
 /// Makes the data dir, with keys of the v2 API if there are any: a snapshot file has none. Returns the
@@ -135,7 +158,6 @@ pub(crate) fn restore_with_v2(
         places.remove()?;
     }
     let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
-    let owner = |path: &Path| fs::metadata(path).map_or(0, |file| file.uid());
     let wal_user = owner(nearest_existing(dir.wal()));
     let is_wal_dir_new = !places.wal_dir.exists();
     scratch.mark(&places.wal_dir)?;
@@ -147,15 +169,7 @@ pub(crate) fn restore_with_v2(
         let _ = scratch.unmark();
     }
     made?;
-    if wal_user != 0 && owner(&dir.wal().join(SEGMENT)) == 0 {
-        let word = |path: &Path| shell_word(&path.to_string_lossy());
-        eprintln!(
-            "Warning: the restored files belong to root. If the member runs as user {wal_user}, run: \
-             chown -R {wal_user} {} {}",
-            word(dir.root()),
-            word(dir.wal())
-        );
-    }
+    advise_chown(config, wal_user);
     places.tell(config, "restored snapshot");
     Ok(latest)
 }
