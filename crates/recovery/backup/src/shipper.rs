@@ -225,6 +225,7 @@ impl Shipper {
             // A copy of a successor's entries would lack exact timestamps, and could displace the original.
             let to = self.notes.end_of(before.term).unwrap_or(state.committed);
             self.begin_drain(to.min(state.committed), true, now_ms);
+            self.determine_point(false);
         }
         for call in self.calls.expired(now_ms) {
             self.failed(call, "the request timed out".to_owned(), now_ms);

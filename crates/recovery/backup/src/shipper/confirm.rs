@@ -206,7 +206,9 @@ impl Shipper {
             .rev()
             .filter(is_own)
             .filter_map(|it| Some((*it, catalog.histories.get(it)?)));
-        let current = self.line.as_ref().map(|line| line.history).zip(written.as_ref());
+        // Only a leader reads segments back. Everyone else, also a former leader, relies on the listing.
+        let line = self.line.as_ref().filter(|_| self.state.leads);
+        let current = line.map(|line| line.history).zip(written.as_ref());
         let newest = current.into_iter().chain(listed).find(|(_, it)| !it.bases.is_empty());
         let timeline = newest.map(|(timeline, _)| timeline);
         let point = newest.and_then(|(_, contents)| {

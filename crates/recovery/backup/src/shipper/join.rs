@@ -257,7 +257,7 @@ impl Shipper {
             line.presumed = self.presumed(timeline);
             self.line = Some(line);
             // A leader is about to read the listed segments back, so the entries that they make restorable do
-            // not count as lag. A former leader does not, and its restore point stays where it is.
+            // not count as lag. A former leader does not read them.
             let listed = catalog.histories.get(&timeline).filter(|_| self.state.leads);
             let reach = listed.and_then(|it| Some(it.reach(it.bases.keys().next_back()?.index)));
             self.commits.forget_through(reach.unwrap_or_default().min(end.last));

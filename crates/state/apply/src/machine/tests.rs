@@ -421,6 +421,7 @@ fn conf_changes_reach_raft_whether_they_are_carried_out_or_not() {
 
     let applied = member.conf_change(&remove_member(2));
     assert_eq!(applied.effects[1..], [Effect::RemovePeer(MemberId(2))]);
+    member.conf_change(&add_member(3, false));
     let applied = member.conf_change(&remove_member(1));
     assert_eq!(applied.effects[1..], [Effect::RemovedSelf]);
     assert!(member.shared.membership().is_removed(MemberId(1)));

@@ -134,3 +134,16 @@ fn a_wrong_clock_is_reported_and_deletes_nothing() {
         assert_eq!(bench.shipper.status().bases, bases + 1);
     }
 }
+
+#[test]
+fn a_leader_that_is_deposed_before_it_has_read_the_segments_reports_the_listed_point() {
+    let stalls: Filter = |work| matches!(work, Work::Copy { .. });
+    let mut next = Bench { stalls, ..healthy().another(Settings::default()) };
+    let listed = next.end().0;
+    next.run(300);
+    assert!(next.shipper.status().index.0 < listed, "nothing has been read back yet");
+    (next.leads, next.term) = (false, next.term + 1);
+    next.stalls = |_| true;
+    next.run(100);
+    assert_eq!(next.shipper.status().index.0, listed);
+}

@@ -69,10 +69,10 @@ impl Backup {
             claims.joined_ms = Some(now_ms);
         }
         let is_new = std::mem::replace(&mut claims.checked, claim) != claim;
-        // A new leader reports an earlier point until it has read its predecessor's segments or, if it is deposed
-        // first, until its next listing. It may report health during that time, but only if a restore really
-        // reaches the entry.
-        let is_rereading = claims.joined_ms.is_some_and(|at_ms| now_ms <= at_ms + limit_ms);
+        // A new leader reports an earlier point until it has read its predecessor's segments. It may report health
+        // during that time, but only if a restore really reaches the entry.
+        let is_rereading =
+            claim.1 && claims.joined_ms.is_some_and(|at_ms| now_ms <= at_ms + limit_ms);
         let is_restorable = |timeline| is_rereading && due <= self.reach(timeline, true);
         if status.problems.is_empty() && is_overdue && !status.history.is_some_and(is_restorable) {
             return Err(format!("member {member} reports health without entry {due}: {status:?}"));
