@@ -37,6 +37,7 @@ mod recover;
 mod repair;
 mod segment;
 pub mod snap;
+mod torn;
 mod wal;
 
 pub use entries::{Entries, Keep, Outline};

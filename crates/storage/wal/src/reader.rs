@@ -15,10 +15,8 @@ use crate::{
     error::Attempt,
     record::{FRAME_BYTES, Kind, length_word, parse_length_word},
     segment::{self, Segment},
+    torn::is_torn,
 };
-
-/// Bytes that a disk writes whole or not at all.
-const SECTOR_BYTES: u64 = thresholds::SECTOR_BYTES as u64;
 
 /// The least that a record takes: its type and a checksum of one byte.
 const RECORD_BYTES_MIN: u64 = 4;
@@ -179,7 +177,7 @@ impl<'a> Reader<'a> {
         }
         let bytes = self.window.bytes(&self.segments[0], body, size + padding, length)?;
         // Only the end of the log can be torn.
-        let torn = || self.segments.len() == 1 && has_zero_sector(bytes, body);
+        let torn = || self.segments.len() == 1 && is_torn(bytes, size as usize, body, self.crc);
         let record = match Record::decode(&bytes[..size as usize]) {
             Ok(record) => record,
             Err(_) if torn() => return Err(self.unexpected_eof()),
@@ -292,36 +290,6 @@ fn is_canonical(word: u64) -> bool {
     word == length_word(parse_length_word(word).0 as usize).0
 }
 
-/// Whether a sector of the record body, which begins at `offset` of its file, is all zeros: then
-/// the sector was never written. The first and last sector count with the part that is body.
-fn has_zero_sector(body: &[u8], offset: u64) -> bool {
-    let first = (SECTOR_BYTES - offset % SECTOR_BYTES) as usize;
-    let (first, rest) = body.split_at(first.min(body.len()));
-    let zero = |sector: &[u8]| sector.iter().all(|byte| *byte == 0);
-    (!first.is_empty() && zero(first)) || rest.chunks(SECTOR_BYTES as usize).any(zero)
-}
-
 fn name(segment: &Segment) -> std::path::PathBuf {
     segment.name.to_string().into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn zero_sectors() {
-        let mut body = vec![1; 1500];
-        assert!(!has_zero_sector(&body, 8));
-        body[504..1016].fill(0);
-        assert!(has_zero_sector(&body, 8), "a whole sector");
-        assert!(!has_zero_sector(&body, 16), "as many zeros across two sectors");
-        let mut body = vec![0; 20];
-        assert!(has_zero_sector(&body, 500));
-        body[5] = 1;
-        assert!(has_zero_sector(&body, 500), "the part in the second sector is zero");
-        body[12] = 1;
-        assert!(!has_zero_sector(&body, 500));
-        assert!(!has_zero_sector(&[], 8));
-    }
 }
