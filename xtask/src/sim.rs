@@ -24,7 +24,7 @@ pub(crate) fn mutants(args: &[String]) -> Result<()> {
     if !args.iter().any(|arg| arg == "--seeds") {
         cargo.args(["--seeds", "3000"]);
     }
-    if !args.iter().any(|arg| arg == "--mutant") {
+    if !args.iter().any(|arg| arg == "--mutant" || arg == "--table") {
         cargo.arg("--table").arg(root().join("docs/internals/mutants.md"));
     }
     sh(cargo.args(args))

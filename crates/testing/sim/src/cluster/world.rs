@@ -8,11 +8,11 @@ mod clients;
 mod faults;
 mod healing;
 mod lockers;
-mod membership;
 mod network;
 mod operator;
 mod priority;
 mod reads;
+mod reconfiguration;
 mod recovery;
 mod restore;
 pub(super) mod run;
@@ -25,11 +25,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::backup::{Backup, Errand, Incident};
 use ::backup::shipper::Answer;
-use ::membership::{Member, Membership};
 use api::{
     etcdserverpb::InternalRaftRequest,
     ids::{MemberId, RaftIndex, Term},
 };
+use membership::{Member, Membership};
 use rand::rngs::StdRng;
 
 use super::{

@@ -5,7 +5,7 @@ use raft_node::Input;
 use rand::Rng;
 use vfs::fault::{Fault, Operation};
 
-use super::{Event, World, membership::removal};
+use super::{Event, World, reconfiguration::removal};
 use crate::cluster::{
     member::{Died, Ended, wal_dir},
     readers::Readers,

@@ -3,7 +3,7 @@
 
 use rand::{SeedableRng, rngs::StdRng};
 
-use super::{World, membership::Request};
+use super::{World, reconfiguration::Request};
 use crate::cluster::Swarm;
 
 const SECOND_US: u64 = 1_000_000;
