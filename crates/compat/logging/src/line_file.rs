@@ -1,7 +1,11 @@
-//! A file, pipe or terminal that takes whole lines, also after one that it took half of.
+//! A file, pipe or terminal that takes whole lines.
+//!
+//! When a write fails in the middle of a line, as on a full disk, that part is removed from the file. Where
+//! that is impossible, or an earlier process has left such a part, the next line begins after a line break.
 
 use std::fs::File;
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, ErrorKind, Seek as _, SeekFrom, Write as _};
+use std::os::{fd::AsRawFd as _, unix::fs::FileExt as _};
 use std::time::Duration;
 
 /// Rest before an output that does not let its writers wait is tried again. Another process that has
@@ -16,7 +20,7 @@ pub(crate) struct LineFile {
 
 impl LineFile {
     pub(crate) fn new(file: File) -> LineFile {
-        LineFile { file, torn: false }
+        LineFile { torn: ends_within_line(&file).unwrap_or(false), file }
     }
 
     pub(crate) fn metadata(&self) -> io::Result<std::fs::Metadata> {
@@ -30,7 +34,22 @@ impl LineFile {
         {
             return (0, Err(error));
         }
-        self.write_some(lines)
+        let (taken, result) = self.write_some(lines);
+        let whole = lines[..taken].iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+        if result.is_err() && whole < taken && self.remove_last(taken - whole).is_ok() {
+            self.torn = false;
+            return (whole, result);
+        }
+        (taken, result)
+    }
+
+    /// Removes the bytes that were written last, unless another process has written after them.
+    fn remove_last(&mut self, bytes: usize) -> io::Result<()> {
+        let (end, length) = (self.file.stream_position()?, self.file.metadata()?.len());
+        let start = end.checked_sub(bytes as u64).filter(|_| end == length);
+        let start = start.ok_or(ErrorKind::Unsupported)?;
+        self.file.set_len(start)?;
+        self.file.seek(SeekFrom::Start(start)).map(drop)
     }
 
     fn write_some(&mut self, text: &[u8]) -> (usize, io::Result<()>) {
@@ -51,12 +70,24 @@ impl LineFile {
     }
 }
 
+/// Returns whether a regular file ends in the middle of a line.
+fn ends_within_line(file: &File) -> io::Result<bool> {
+    let found = file.metadata()?;
+    let mut last = [b'\n'];
+    if found.is_file() && found.len() > 0 {
+        // The file itself is open only for writing.
+        let readable = File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
+        readable.read_exact_at(&mut last, found.len() - 1)?;
+    }
+    Ok(last != [b'\n'])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_line_after_half_a_one_begins_anew() {
+    fn a_line_is_not_joined_to_half_of_another() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("log");
         let mut file = LineFile::new(File::create(&path).expect("a file"));
@@ -67,5 +98,9 @@ mod tests {
         }
         let text = std::fs::read_to_string(&path).expect("the log");
         assert_eq!(text, "whole\nhalf of one\nnext\nlast\n");
+        std::fs::write(&path, "half").expect("a file");
+        let mut file = LineFile::new(File::options().append(true).open(&path).expect("a file"));
+        file.write(b"next\n").1.expect("free space");
+        assert_eq!(std::fs::read_to_string(&path).expect("the log"), "half\nnext\n");
     }
 }
