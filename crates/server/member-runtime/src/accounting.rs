@@ -1,11 +1,7 @@
 //! Connects the request path to the accounting of usage, the prefix quotas and the audit log.
 
-use api::{
-    etcdserverpb::{ResponseHeader, TxnResponse, response_op::Response as OpResponse},
-    ids::LeaseId,
-};
+use api::ids::LeaseId;
 use apply::{Response, Shared};
-use bytes::Bytes;
 
 use crate::{
     audit::subjects::{self, key_use},
@@ -31,11 +27,11 @@ impl Observers {
     /// Adds the keys, users or other things that a request names to its audit record.
     pub(crate) fn note_subjects(&self, proposal: &Proposal) {
         self.audit().note(|details| match proposal {
-            Proposal::Put(put) => details.keys.push(key_use("put", &put.key, &Bytes::new())),
+            Proposal::Put(put) => details.keys.push(subjects::of_put(put)),
             Proposal::DeleteRange(it) => {
                 details.keys.push(key_use("delete", &it.key, &it.range_end))
             }
-            Proposal::Txn(txn) => subjects::of_txn(txn, None, &mut details.keys),
+            Proposal::Txn(txn) => subjects::of_txn(txn, &[], &mut details.keys),
             Proposal::Other(request) => subjects::of_other(request, details),
         });
     }
@@ -57,37 +53,9 @@ impl Observers {
 
     /// Attributes the result of a proposal to the client of the current call.
     pub(crate) fn applied(&self, response: &Response) {
-        let revision = |header: Option<ResponseHeader>| header.map_or(0, |header| header.revision);
-        let (method, revision, (puts, deleted), succeeded) = match response {
-            Response::Put(it) => ("KV/Put", revision(it.header), (1, 0), None),
-            Response::DeleteRange(it) => {
-                ("KV/DeleteRange", revision(it.header), (0, it.deleted), None)
-            }
-            Response::Txn(it) => ("KV/Txn", revision(it.header), changes(it), Some(it.succeeded)),
-            Response::LeaseRevoke(it) => ("", revision(it.header), (0, 0), None),
-            Response::LeaseGrant(it) => {
-                calls::note(|call| self.usage().granted(call.client().name(), LeaseId(it.id)));
-                return;
-            }
-            _ => return,
-        };
-        if puts + deleted > 0 {
-            calls::note(|call| self.usage().wrote(call.client().name(), method, revision));
+        if let Response::LeaseGrant(it) = response {
+            calls::note(|call| self.usage().granted(call.client().name(), LeaseId(it.id)));
         }
-        self.audit().note(|details| {
-            (details.revision, details.succeeded) = (revision, succeeded);
-            details.deleted += deleted;
-        });
+        self.audit().answered(response);
     }
-}
-
-/// Returns how many keys a transaction has put, and how many it has deleted.
-fn changes(txn: &TxnResponse) -> (i64, i64) {
-    let each = txn.responses.iter().map(|op| match &op.response {
-        Some(OpResponse::ResponsePut(_)) => (1, 0),
-        Some(OpResponse::ResponseDeleteRange(it)) => (0, it.deleted),
-        Some(OpResponse::ResponseTxn(it)) => changes(it),
-        Some(OpResponse::ResponseRange(_)) | None => (0, 0),
-    });
-    each.fold((0, 0), |sum, more| (sum.0 + more.0, sum.1 + more.1))
 }

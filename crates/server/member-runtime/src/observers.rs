@@ -26,7 +26,7 @@ impl Observers {
             tracer: Tracer::start(config.tracing()),
             v2_stats: V2Stats::new(name, config.enable_v2()),
             usage: Usage::new(config),
-            audit: Audit::default(),
+            audit: Audit::new(name),
             slow_apply,
         }
     }

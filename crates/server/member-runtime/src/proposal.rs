@@ -297,6 +297,7 @@ impl Proposer {
             _ => None,
         };
         let (id, kind) = (self.next_id(), proposal.kind());
+        self.observers.audit().proposed(id, &proposal);
         let header = RequestHeader { id, username: who.user, auth_revision: who.revision };
         let data = proposal.encode(header, self.status.limits().request_bytes_max);
         let data = Bytes::from(data.ok_or(Error::RequestTooLarge)?);

@@ -240,7 +240,9 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
     let Options { name, config, limits, .. } = options;
     let status = Arc::new(MemberStatus::new(*member, *cluster, progress, shared, limits.clone()));
     let observers = Arc::new(Observers::start(name, config, limits.slow_apply));
-    observers.audit().open(name, config)?;
+    // The first election takes a new cluster to term 2.
+    let has_served = term.0 > 1;
+    observers.audit().open(config, &status, &options.snap_dir, has_served)?;
     let metrics = observers.metrics().isolation.clone();
     let clients = Arc::new(Clients::new(config, limits, limits.background_threads(), metrics));
     clients.set_consumer(observers.clone());

@@ -6,17 +6,18 @@
 
 mod filter;
 mod line;
+mod log;
+mod restart;
+mod results;
+mod strangers;
 pub(crate) mod subjects;
 mod writer;
+mod writes;
 
 use std::{
     borrow::Cow,
-    cell::RefCell,
     path::Path,
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, OnceLock, atomic::Ordering},
     time::Duration,
 };
 
@@ -26,18 +27,19 @@ use bytes::Bytes;
 use config::Config;
 use tonic::Code;
 
-use self::{filter::Filter, line::Line, subjects::key_use, writer::Queue};
+use self::{
+    line::Line,
+    log::{DIAGNOSTIC, Log, PROPOSING},
+    restart::Note,
+    subjects::key_use,
+    writes::Writes,
+};
 use crate::{
     calls::{self, Asked, Connection, Details, Record, short_method},
     failure::Failure,
+    member_status::MemberStatus,
 };
 
-/// How long a member that stops waits for the last records to be written.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(10);
-/// The methods that are never rejected, because an operator needs them to find out what is wrong.
-const DIAGNOSTIC: &[&str] = &["Inspect", "Status", "Check", "Top", "Authenticate"];
-/// The methods that are rejected only at their proposal, when all filters can be applied.
-const PROPOSING: &[&str] = &["Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke", "Alarm"];
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 /// The error of an audited call that cannot be recorded.
 const UNAVAILABLE_TEXT: &str =
@@ -70,22 +72,30 @@ pub(crate) struct Stats {
     pub(crate) is_failing: bool,
 }
 
-/// The audit log of a member. It does nothing unless it has been opened.
-#[derive(Default)]
-pub struct Audit(OnceLock<Log>);
-
-struct Log {
+/// The audit log of a member. It writes nothing unless it has been opened.
+pub struct Audit {
     member: String,
-    filter: Filter,
-    queue: Arc<Queue>,
-    rejects: bool,
-    rejected: AtomicU64,
+    writes: Writes,
+    log: OnceLock<Log>,
 }
 
 impl Audit {
-    /// Opens the file and starts its thread, if the flags ask for an audit log.
-    pub(crate) fn open(&self, member: &str, config: &Config) -> anyhow::Result<()> {
-        let config = config.audit();
+    pub(crate) fn new(member: &str) -> Audit {
+        Audit { member: member.to_owned(), writes: Writes::default(), log: OnceLock::new() }
+    }
+
+    /// Opens the file and starts its thread, if the flags ask for an audit log. `has_served` says whether
+    /// the member may have served requests before this start.
+    pub(crate) fn open(
+        &self,
+        config: &Config,
+        status: &Arc<MemberStatus>,
+        snap_dir: &Path,
+        has_served: bool,
+    ) -> anyhow::Result<()> {
+        let (config, note) = (config.audit(), Note::of(snap_dir));
+        // A run without an audit log removes the note too, so that the next log begins with a gap.
+        let lost = note.take().context("failed to read the state of the audit log")?;
         if config.path.is_empty() {
             if config.on_failure == "reject" {
                 tracing::warn!(
@@ -95,45 +105,28 @@ impl Audit {
             }
             return Ok(());
         }
-        let filter = Filter::new(config).map_err(anyhow::Error::msg)?;
-        let mut file =
-            logging::Rotating::with_settings(Path::new(&config.path), &config.rotation_json)
-                .with_context(|| format!("failed to open the audit log {}", config.path))?;
-        let queue = Arc::new(Queue::default());
-        let (own, name) = (queue.clone(), member.to_owned());
-        let gap_line = move |dropped| {
-            let mut line = String::new();
-            line::begin(&mut line, &name);
-            format!("{line},\"method\":\"Audit/Dropped\",\"dropped\":{dropped}}}\n")
-        };
-        executor::spawn_thread("audit", move || {
-            own.run(|lines| writer::write_file(&mut file, lines), gap_line)
-        })
-        .context("failed to start the thread of the audit log")?;
-        let (member, rejects) = (member.to_owned(), config.on_failure == "reject");
-        let log = Log { member, filter, queue, rejects, rejected: AtomicU64::new(0) };
-        assert!(self.0.set(log).is_ok(), "a member opens its audit log once");
+        let log = Log::open(&self.member, config, status, note, lost, has_served)?;
+        assert!(self.log.set(log).is_ok(), "a member opens its audit log once");
         Ok(())
     }
 
     /// Writes the queued records. It blocks until they are written or a write fails, for ten seconds at most.
     pub fn close(&self) {
-        let bytes = self.0.get().map_or(0, |log| log.queue.close(CLOSE_PATIENCE));
-        if bytes > 0 {
-            tracing::error!(bytes, "lost audit records that could not be written before shutdown");
+        if let Some(log) = self.log.get() {
+            log.close();
         }
     }
 
     /// Adds to the details of the current call, if there is an audit log.
     pub fn note(&self, add: impl FnOnce(&mut Details)) {
-        if self.0.get().is_some() {
+        if self.log.get().is_some() {
             calls::note(|call| add(call.details_mut()));
         }
     }
 
     /// Rejects a call to an audited method while the log cannot be written, if that is the policy.
     pub fn admit(&self, path: &str) -> Result<(), Failure> {
-        match self.0.get() {
+        match self.log.get() {
             Some(log) if log.must_reject(path) => log.reject().map_err(|failure| {
                 if filter::name_of(path) == "Snapshot" { NO_SNAPSHOT } else { failure }
             }),
@@ -143,7 +136,7 @@ impl Audit {
 
     /// Like [`Audit::admit`], for the current call once its client and keys are known.
     pub(crate) fn admit_proposal(&self) -> Result<(), Failure> {
-        let Some(log) = self.0.get().filter(|log| log.rejects && log.queue.is_failing()) else {
+        let Some(log) = self.log.get().filter(|log| log.rejects && log.queue.is_failing()) else {
             return Ok(());
         };
         let is_audited = calls::note(|call| {
@@ -158,7 +151,7 @@ impl Audit {
 
     /// Records an event regardless of the filters. After an error, the event must not take place.
     pub fn record(&self, event: Event<'_>) -> Result<(), Failure> {
-        let Some(log) = self.0.get() else { return Ok(()) };
+        let Some(log) = self.log.get() else { return Ok(()) };
         if log.rejects && log.queue.is_failing() {
             return log.reject();
         }
@@ -178,12 +171,12 @@ impl Audit {
 
     /// Returns why the log cannot be written, if it cannot.
     pub fn error(&self) -> Option<String> {
-        self.0.get()?.queue.error()
+        self.log.get()?.queue.error()
     }
 
     /// Returns the counters, if there is an audit log.
     pub(crate) fn stats(&self) -> Option<Stats> {
-        self.0.get().map(|log| Stats {
+        self.log.get().map(|log| Stats {
             written: log.queue.written.load(Ordering::Relaxed),
             dropped: log.queue.dropped.load(Ordering::Relaxed),
             rejected: log.rejected.load(Ordering::Relaxed),
@@ -198,7 +191,7 @@ impl Audit {
         range: &KeyRange,
         denied: Option<Error>,
     ) {
-        let Some(log) = self.0.get() else { return };
+        let Some(log) = self.log.get() else { return };
         let keys = [key_use("watch", range.start(), &range.end())];
         let filter = &log.filter;
         if filter.has_method(WATCH, true)
@@ -221,9 +214,17 @@ impl Audit {
 
     /// Records a finished call, if the filters select it.
     pub(crate) fn finished(&self, call: &Record) {
-        let Some(log) = self.0.get() else { return };
+        let Some(log) = self.log.get() else { return };
         let empty = Details::default();
         let details = call.details().unwrap_or(&empty);
+        Self::record_call(log, call, details);
+        for (write, changes) in details.unanswered.iter().filter_map(|id| self.writes.release(*id))
+        {
+            self.record_changes(&write, &changes);
+        }
+    }
+
+    fn record_call(log: &Log, call: &Record, details: &Details) {
         let is_read = details.is_read
             || details.keys.is_empty() && matches!(call.asked(), Some(Asked::Reads(_)));
         // Calls that were rejected for want of a log are only counted, so that they cannot fill the queue.
@@ -235,12 +236,13 @@ impl Audit {
             return;
         }
         let mut keys = Cow::Borrowed(&details.keys[..]);
-        if keys.is_empty() {
-            keys = subjects::of_read(call.asked()).into();
+        if keys.is_empty() && details.succeeded.is_none() {
+            keys = subjects::of_read(call).into();
         }
         // A request of the v2 API, or one that was rejected before it was examined.
         let mut details = Cow::Borrowed(details);
-        if let Some(key) = call.key().filter(|_| keys.is_empty()) {
+        let has_result = call.answered().is_some() || details.succeeded.is_some();
+        if let Some(key) = call.key().filter(|_| keys.is_empty() && !has_result) {
             match call.method().starts_with("/v2/") {
                 true => keys = subjects::of_v2(key, details.to_mut()).into(),
                 false => {
@@ -280,30 +282,5 @@ impl Log {
     fn reject(&self) -> Result<(), Failure> {
         self.rejected.fetch_add(1, Ordering::Relaxed);
         Err(UNAVAILABLE)
-    }
-
-    fn push(&self, line: &Line<'_>) {
-        thread_local! {
-            static TEXT: RefCell<String> = const { RefCell::new(String::new()) };
-        }
-        // Under the policy to reject, the records of admitted calls are never dropped. Calls that are not
-        // held back could grow the queue without bound.
-        let name = filter::name_of(line.method);
-        let may_drop = !self.rejects
-            || name == "Watch"
-            || DIAGNOSTIC.contains(&name)
-            || PROPOSING.contains(&name) && !line.details.is_proposed;
-        TEXT.with_borrow_mut(|text| {
-            line.write(text, &self.member);
-            self.queue.push(text, may_drop);
-            text.clear();
-            text.shrink_to(4096);
-        });
-    }
-}
-
-impl Drop for Log {
-    fn drop(&mut self) {
-        self.queue.close(Duration::ZERO);
     }
 }

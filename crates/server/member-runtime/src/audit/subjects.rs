@@ -1,45 +1,90 @@
 //! Picks the keys and names out of requests. Only what is listed here can reach the audit log.
 
-use api::etcdserverpb::{
-    InternalRaftRequest, TxnRequest, alarm_request::AlarmAction, request_op::Request,
+use api::{
+    etcdserverpb::{
+        InternalRaftRequest, PutRequest, TxnRequest, TxnResponse, alarm_request::AlarmAction,
+        request_op::Request, response_op::Response,
+    },
+    event::{Changes, EventKind},
 };
 use bytes::Bytes;
 use go_text::escape::{Part, unescape};
 
-use crate::calls::{Asked, Details, KeyUse};
+use crate::calls::{Answered, Asked, Details, KeyUse, Record};
 
 /// Returns a use of keys outside of a transaction's branches.
 pub(crate) fn key_use(op: &'static str, key: &Bytes, range_end: &Bytes) -> KeyUse {
-    KeyUse { op, key: key.clone(), range_end: range_end.clone(), branch: None }
+    KeyUse { op, key: key.clone(), range_end: range_end.clone(), ..KeyUse::default() }
 }
 
-/// Adds the keys of a transaction, which is in `branch` of the outermost one.
-pub(crate) fn of_txn(txn: &TxnRequest, branch: Option<bool>, keys: &mut Vec<KeyUse>) {
+/// Returns the key of a put.
+pub(crate) fn of_put(put: &PutRequest) -> KeyUse {
+    KeyUse { lease: put.lease, ..key_use("put", &put.key, &Bytes::new()) }
+}
+
+/// Adds the keys in all branches of a transaction, which is at `place` in the outermost one.
+pub(crate) fn of_txn(txn: &TxnRequest, place: &[(bool, usize)], keys: &mut Vec<KeyUse>) {
     let compared = txn.compare.iter().map(|it| key_use("compare", &it.key, &it.range_end));
-    keys.extend(compared.map(|it| KeyUse { branch, ..it }));
-    for (ops, own) in [(&txn.success, true), (&txn.failure, false)] {
-        let branch = branch.or(Some(own));
-        for request in ops.iter().filter_map(|op| op.request.as_ref()) {
-            let used = match request {
-                Request::RequestRange(it) => key_use("get", &it.key, &it.range_end),
-                Request::RequestPut(it) => key_use("put", &it.key, &Bytes::new()),
-                Request::RequestDeleteRange(it) => key_use("delete", &it.key, &it.range_end),
-                Request::RequestTxn(inner) => {
-                    of_txn(inner, branch, keys);
+    keys.extend(compared.map(|it| KeyUse { place: place.to_vec(), ..it }));
+    for (ops, branch) in [(&txn.success, true), (&txn.failure, false)] {
+        for (position, op) in ops.iter().enumerate() {
+            let place = [place, &[(branch, position)]].concat();
+            let used = match &op.request {
+                Some(Request::RequestRange(it)) => key_use("get", &it.key, &it.range_end),
+                Some(Request::RequestPut(it)) => of_put(it),
+                Some(Request::RequestDeleteRange(it)) => key_use("delete", &it.key, &it.range_end),
+                Some(Request::RequestTxn(inner)) => {
+                    of_txn(inner, &place, keys);
                     continue;
                 }
+                None => continue,
             };
-            keys.push(KeyUse { branch, ..used });
+            keys.push(KeyUse { place, ..used });
         }
     }
 }
 
+/// Removes the keys in the branches that a transaction did not take, and notes what its deletions did.
+pub(crate) fn keep_taken(keys: &mut Vec<KeyUse>, response: &TxnResponse) {
+    keys.retain_mut(|used| {
+        let mut txn = response;
+        for (branch, position) in std::mem::take(&mut used.place) {
+            if txn.succeeded != branch {
+                return false;
+            }
+            match txn.responses.get(position).and_then(|op| op.response.as_ref()) {
+                Some(Response::ResponseTxn(inner)) => txn = inner,
+                Some(Response::ResponseDeleteRange(it)) => used.deleted = Some(it.deleted),
+                _ => break,
+            }
+        }
+        true
+    });
+}
+
+/// Adds the keys that a revision has changed, and counts the deleted ones.
+pub(crate) fn of_changes(changes: &Changes, details: &mut Details) {
+    details.revision = changes.revision;
+    for event in changes.events.iter() {
+        let is_deleted = event.kind == EventKind::Delete;
+        details.deleted += i64::from(is_deleted);
+        let op = if is_deleted { "delete" } else { "put" };
+        details.keys.push(key_use(op, &event.key, &Bytes::new()));
+    }
+}
+
 /// Returns the keys of a request that was served without a proposal.
-pub(super) fn of_read(asked: Option<&Asked>) -> Vec<KeyUse> {
+pub(super) fn of_read(call: &Record) -> Vec<KeyUse> {
     let mut keys = Vec::new();
-    match asked {
+    match call.asked() {
         Some(Asked::Range(range)) => keys.push(key_use("get", &range.key, &range.range_end)),
-        Some(Asked::Reads(txn)) => of_txn(txn, None, &mut keys),
+        Some(Asked::Reads(txn)) => {
+            of_txn(txn, &[], &mut keys);
+            // A transaction with a nested one is never served as a read.
+            if let Some(Answered { succeeded, .. }) = call.answered() {
+                keep_taken(&mut keys, &TxnResponse { succeeded, ..TxnResponse::default() });
+            }
+        }
         Some(Asked::Proposal(_)) | None => {}
     }
     keys

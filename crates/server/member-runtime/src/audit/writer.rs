@@ -19,6 +19,26 @@ const WRITE_BYTES: usize = 256 << 10;
 /// The time for which records gather before they are written, and the pause after a failure.
 const GATHER: Duration = Duration::from_millis(20);
 const RETRY: Duration = Duration::from_millis(250);
+/// The longest time between two calls of the periodic work.
+const IDLE: Duration = Duration::from_secs(30);
+
+/// Records that are missing from the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Gap {
+    pub(super) records: u64,
+    /// Whether an unknown number of further records may be missing.
+    pub(super) is_lower_bound: bool,
+}
+
+impl Gap {
+    pub(super) fn is_empty(self) -> bool {
+        self == Gap::default()
+    }
+}
+
+fn count_lines(text: &[u8]) -> u64 {
+    text.iter().filter(|byte| **byte == b'\n').count() as u64
+}
 
 /// Writes to the file that the path names now, and returns how many bytes it took.
 pub(super) fn write_file(file: &mut logging::Rotating, lines: &[u8]) -> (usize, io::Result<()>) {
@@ -42,12 +62,20 @@ struct State {
     lines: Vec<u8>,
     /// The bytes that the thread has taken and not written yet.
     taken: usize,
-    /// The records that were dropped since the last note about that.
-    gap: u64,
+    /// The number of records in those bytes.
+    taken_records: u64,
+    /// The missing records that the file does not mention yet.
+    gap: Gap,
     error: Option<String>,
     closed: bool,
     /// A write has failed after the queue was closed, and the thread has exited.
     abandoned: bool,
+}
+
+impl State {
+    fn is_idle(&self) -> bool {
+        self.lines.len() + self.taken == 0 && self.gap.is_empty()
+    }
 }
 
 /// See the module.
@@ -61,13 +89,24 @@ pub(super) struct Queue {
 }
 
 impl Queue {
+    /// Creates a queue that begins with a note of `gap`, unless that is empty.
+    pub(super) fn after(gap: Gap) -> Queue {
+        Queue { state: Mutex::new(State { gap, ..State::default() }), ..Queue::default() }
+    }
+
+    /// Waits up to `patience` until the queue is written or a write has failed.
+    pub(super) fn settle(&self, patience: Duration) {
+        let is_writing = |it: &mut State| !it.is_idle() && it.error.is_none();
+        self.changed.wait_while_for(&mut self.state.lock(), is_writing, patience);
+    }
+
     /// Queues a line. If the queue is full, it is dropped if `may_drop` is set.
     pub(super) fn push(&self, line: &str, may_drop: bool) {
         let mut state = self.state.lock();
         if state.lines.len() + state.taken >= QUEUE_BYTES_MAX {
             self.failing.store(true, Ordering::Relaxed);
             if may_drop {
-                state.gap += 1;
+                state.gap.records += 1;
                 self.dropped.fetch_add(1, Ordering::Relaxed);
                 return;
             }
@@ -90,44 +129,53 @@ impl Queue {
     }
 
     /// Makes the thread exit once it has written the queue, and waits up to `patience` for the writing.
-    /// Returns the bytes that are left.
-    pub(super) fn close(&self, patience: Duration) -> usize {
+    /// Returns what the file lacks.
+    pub(super) fn close(&self, patience: Duration) -> Gap {
         let mut state = self.state.lock();
         state.closed = true;
         self.changed.notify_all();
-        let is_writing = |it: &mut State| it.lines.len() + it.taken > 0 && !it.abandoned;
-        self.changed.wait_while_for(&mut state, is_writing, patience);
-        state.lines.len() + state.taken
+        self.changed.wait_while_for(&mut state, |it| !it.is_idle() && !it.abandoned, patience);
+        let records = state.gap.records + state.taken_records + count_lines(&state.lines);
+        Gap { records, ..state.gap }
     }
 
-    /// Writes records until the queue is closed. `write` returns how many bytes it took, and `gap_line`
-    /// formats the note about dropped records.
+    /// Writes records until the queue is closed. `write` returns how many bytes it took, `gap_line`
+    /// formats the note about missing records, and `periodic` may queue records.
     pub(super) fn run(
         &self,
         mut write: impl FnMut(&[u8]) -> (usize, io::Result<()>),
-        gap_line: impl Fn(u64) -> String,
+        gap_line: impl Fn(Gap) -> String,
+        periodic: impl Fn(),
     ) {
-        let mut lines = Vec::new();
+        let (mut lines, mut gap) = (Vec::new(), Gap::default());
         loop {
+            periodic();
             let mut state = self.state.lock();
-            if lines.is_empty() {
-                let is_idle = |it: &mut State| it.lines.is_empty() && it.gap == 0;
-                self.changed.wait_while(&mut state, |it| is_idle(it) && !it.closed);
-                if is_idle(&mut state) {
-                    return;
+            if lines.is_empty() && gap.is_empty() {
+                self.changed.wait_while_for(&mut state, |it| it.is_idle() && !it.closed, IDLE);
+                match (state.is_idle(), state.closed) {
+                    (true, true) => return,
+                    (true, false) => continue,
+                    (false, _) => {}
                 }
                 self.changed.wait_while_for(&mut state, |it| !it.closed, GATHER);
                 lines.shrink_to(WRITE_BYTES);
                 std::mem::swap(&mut lines, &mut state.lines);
-                if state.gap > 0 {
-                    lines.extend_from_slice(gap_line(std::mem::take(&mut state.gap)).as_bytes());
-                }
-                state.taken = lines.len();
+                (state.taken, state.taken_records) = (lines.len(), count_lines(&lines));
+                gap = state.gap;
             }
             drop(state);
-            let error = self.write_lines(&mut lines, &mut write).err().map(|it| it.to_string());
+            let mut written = self.write_lines(&mut lines, &mut write);
+            if written.is_ok() && !gap.is_empty() {
+                written = self.write_lines(&mut gap_line(gap).into_bytes(), &mut write);
+            }
+            let error = written.err().map(|it| it.to_string());
             let mut state = self.state.lock();
-            state.taken = lines.len();
+            (state.taken, state.taken_records) = (lines.len(), count_lines(&lines));
+            if error.is_none() {
+                let records = state.gap.records - std::mem::take(&mut gap).records;
+                state.gap = Gap { records, is_lower_bound: false };
+            }
             let is_full = state.lines.len() + state.taken >= QUEUE_BYTES_MAX;
             self.failing.store(error.is_some() || is_full, Ordering::Relaxed);
             self.changed.notify_all();
@@ -160,8 +208,7 @@ impl Queue {
             (taken, result) = write(&rest[..end.map_or(rest.len(), |end| WRITE_BYTES + end + 1)]);
             let whole =
                 rest[..taken].iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-            let records = rest[..whole].iter().filter(|byte| **byte == b'\n').count();
-            self.written.fetch_add(records as u64, Ordering::Relaxed);
+            self.written.fetch_add(count_lines(&rest[..whole]), Ordering::Relaxed);
             done += whole;
         }
         lines.drain(..done);
@@ -194,7 +241,8 @@ mod tests {
                 (lines.len(), Ok(()))
             }
         };
-        let thread = thread::spawn(move || own.run(write, |gap| format!("gap {gap}\n")));
+        let thread =
+            thread::spawn(move || own.run(write, |gap| format!("gap {}\n", gap.records), || ()));
         for number in 0..20 {
             queue.push(&format!("{}{number:05}\n", " ".repeat(1 << 20)), may_drop);
             wait_until(|| queue.is_failing());
@@ -202,19 +250,19 @@ mod tests {
         assert!(queue.error().unwrap().contains("storage"));
         *file.lock() = Some(Vec::new());
         wait_until(|| !queue.is_failing());
-        assert_eq!(queue.close(Duration::from_secs(120)), 0);
+        assert!(queue.close(Duration::from_secs(120)).is_empty());
         thread.join().unwrap();
         let text = String::from_utf8(file.lock().take().unwrap()).unwrap();
         (text, queue.dropped.load(Ordering::Relaxed))
     }
 
     #[test]
-    fn closing_waits_only_until_a_write_fails() {
-        let queue = Arc::new(Queue::default());
+    fn closing_waits_only_until_a_write_fails_and_counts_what_is_lost() {
+        let queue = Arc::new(Queue::after(Gap { records: 5, is_lower_bound: false }));
         let (own, write) = (queue.clone(), |_: &[u8]| (0, Err(io::ErrorKind::StorageFull.into())));
-        let thread = thread::spawn(move || own.run(write, |_| String::new()));
+        let thread = thread::spawn(move || own.run(write, |_| "gap\n".into(), || ()));
         queue.push("record\n", false);
-        assert_eq!(queue.close(Duration::from_secs(3600)), 7);
+        assert_eq!(queue.close(Duration::from_secs(3600)).records, 6);
         thread.join().unwrap();
     }
 

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 /// One use of a key or a range of keys.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyUse {
     /// `put`, `delete`, `get`, `compare`, `watch`, `permission`, or `request` if that is unknown.
     pub op: &'static str,
@@ -12,8 +12,13 @@ pub struct KeyUse {
     pub key: Bytes,
     /// The end of the range, as in requests.
     pub range_end: Bytes,
-    /// Whether it is in the success branch of a transaction; `None` if it is in neither branch.
-    pub branch: Option<bool>,
+    /// The lease that a put attaches the key to, or 0.
+    pub lease: i64,
+    /// The number of keys that a deletion in a transaction has deleted.
+    pub deleted: Option<i64>,
+    /// Its place in a transaction whose result is not known yet. For each level of nesting, this has
+    /// whether it is in the success branch, and its position there.
+    pub place: Vec<(bool, usize)>,
 }
 
 /// See the module.
@@ -33,6 +38,8 @@ pub struct Details {
     pub is_read: bool,
     /// Whether the request was passed on to Raft.
     pub is_proposed: bool,
+    /// The IDs of the proposed writes whose results the call has not received.
+    pub unanswered: Vec<u64>,
 }
 
 impl Details {

@@ -165,7 +165,9 @@ impl ApplyHooks for MemberHooks<'_> {
     fn observe(&mut self, entry: &Entry, kind: Option<RequestKind>, applied: &Applied) {
         let took = self.time.lap();
         if let Some(kind) = kind {
-            record_metrics(self.handle.observers().metrics(), kind, applied, took);
+            let observers = self.handle.observers();
+            observers.audit().applied(applied, observers.usage());
+            record_metrics(observers.metrics(), kind, applied, took);
             warn_if_slow_or_failed(self.handle, entry, applied, took);
         }
     }

@@ -1,0 +1,109 @@
+//! Limits the records of clients without credentials, so that they can neither rotate the log away nor fill
+//! its queue. Calls beyond the limits are counted, and the counts are written every few minutes.
+//!
+//! Together, the records and the counts add less than 5 MB a day.
+
+use std::{collections::HashMap, sync::Arc};
+
+/// The allowance of all such clients together, and that of each one.
+const OF_ALL: Allowance = Allowance { burst_bytes: 256 << 10, ms_per_byte: 32 };
+const OF_ONE: Allowance = Allowance { burst_bytes: 64 << 10, ms_per_byte: 128 };
+/// The most clients whose allowance is tracked. Any others share one.
+const CLIENTS_MAX: usize = 1024;
+/// The most combinations of client, method and code that are counted apart.
+const COUNTS_MAX: usize = 16;
+/// The longest client name or method that a count keeps.
+const NAME_CHARS_MAX: usize = 64;
+/// The time for which calls are counted before the counts are written.
+const SUMMARY_MS: u64 = 300_000;
+/// The name that stands for all others.
+const OTHERS: &str = "*";
+
+/// A token bucket. Its state is the time at which it will be full again.
+struct Allowance {
+    burst_bytes: u64,
+    ms_per_byte: u64,
+}
+
+impl Allowance {
+    /// Returns the state after `bytes` are taken, if that many are left.
+    fn take(&self, full_at_ms: u64, bytes: usize, now_ms: u64) -> Option<u64> {
+        let after = full_at_ms.max(now_ms) + bytes as u64 * self.ms_per_byte;
+        (after - now_ms <= self.burst_bytes * self.ms_per_byte).then_some(after)
+    }
+}
+
+/// The client, the method and the code of the calls that are counted together.
+pub(super) type Kind = [String; 3];
+
+/// The allowances, and the counts of the calls beyond them.
+#[derive(Default)]
+pub(super) struct Strangers {
+    all_full_at_ms: u64,
+    full_at_ms: HashMap<Arc<str>, u64>,
+    counts: Vec<(Kind, u64)>,
+    counted_since_ms: u64,
+}
+
+impl Strangers {
+    /// Returns whether a record of this size may be written. Otherwise it counts the call.
+    pub(super) fn admit(&mut self, kind: [&str; 3], bytes: usize, now_ms: u64) -> bool {
+        let is_tracked =
+            self.full_at_ms.len() < CLIENTS_MAX || self.full_at_ms.contains_key(kind[0]);
+        let client = if is_tracked { kind[0] } else { OTHERS };
+        let own = self.full_at_ms.get(client).copied().unwrap_or(0);
+        let all = OF_ALL.take(self.all_full_at_ms, bytes, now_ms);
+        if let Some((all, own)) = all.zip(OF_ONE.take(own, bytes, now_ms)) {
+            self.all_full_at_ms = all;
+            self.full_at_ms.retain(|_, at_ms| *at_ms > now_ms);
+            self.full_at_ms.insert(client.into(), own);
+            return true;
+        }
+        if self.counts.is_empty() {
+            self.counted_since_ms = now_ms;
+        }
+        let mut kind = kind.map(|name| name.chars().take(NAME_CHARS_MAX).collect::<String>());
+        if self.counts.len() >= COUNTS_MAX && self.counts.iter().all(|(it, _)| *it != kind) {
+            kind = [OTHERS; 3].map(str::to_owned);
+        }
+        match self.counts.iter_mut().find(|(it, _)| *it == kind) {
+            Some((_, count)) => *count += 1,
+            None => self.counts.push((kind, 1)),
+        }
+        false
+    }
+
+    /// Takes the counts if they are due at `now_ms`.
+    pub(super) fn take_counts(&mut self, now_ms: u64) -> Vec<(Kind, u64)> {
+        let is_due = now_ms.saturating_sub(self.counted_since_ms) >= SUMMARY_MS;
+        if is_due { std::mem::take(&mut self.counts) } else { Vec::new() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_from_many_addresses_adds_little_in_a_day_and_every_call_is_accounted_for() {
+        let (mut strangers, mut bytes, mut calls) = (Strangers::default(), 0, 0);
+        for second in 0..=86_400 {
+            let (client, now_ms) = (format!("addr:{second}"), second * 1000);
+            if strangers.admit([&client, "KV/Put", "Unauthenticated"], 200, now_ms) {
+                (bytes, calls) = (bytes + 200, calls + 1);
+            }
+            let counts = strangers.take_counts(if second == 86_400 { u64::MAX } else { now_ms });
+            bytes += 200 * counts.len();
+            calls += counts.iter().map(|(_, count)| count).sum::<u64>();
+        }
+        assert!(bytes < 5_000_000 && calls == 86_401, "{bytes} bytes, {calls} calls");
+    }
+
+    #[test]
+    fn one_client_cannot_use_up_the_allowance_of_another() {
+        let mut strangers = Strangers::default();
+        let mut admit = |client| strangers.admit([client, "KV/Put", "OK"], 1024, 0);
+        assert_eq!((0..1000).filter(|_| admit("addr:a")).count(), 64);
+        assert!(admit("addr:b"));
+    }
+}
