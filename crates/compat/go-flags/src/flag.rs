@@ -104,7 +104,7 @@ impl Flag {
             Kind::Int => Value::Int(number::parse_int(text, 0)?),
             Kind::Uint => Value::Uint(number::parse_uint(text, 0, u64::MAX)?),
             Kind::Uint32 => Value::Uint(number::parse_uint(text, 0, u32::MAX.into())?),
-            Kind::Duration => Value::Duration(GoDuration::parse(text)?),
+            Kind::Duration => Value::Duration(GoDuration::parse_extended(text)?),
             Kind::List => Value::List(words::list(text)),
             Kind::Texts => Value::List(vec![text.to_owned()]),
         })

@@ -84,6 +84,46 @@ impl GoDuration {
         }
         i64::try_from(total).map(GoDuration).map_err(|_| invalid())
     }
+
+    /// Parses Go's syntax, and also days, weeks, units in full and spaces: `1d`, `90 seconds`, `1h 30m`.
+    /// The error is that of [`GoDuration::parse`].
+    pub fn parse_extended(text: &str) -> Result<GoDuration, String> {
+        GoDuration::parse(text).or_else(|error| extended(text).ok_or(error))
+    }
+}
+
+fn extended(text: &str) -> Option<GoDuration> {
+    let mut total: i64 = 0;
+    let mut rest = text;
+    while !rest.is_empty() {
+        let (number, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
+        let tail = tail.trim_start();
+        let (unit, tail) =
+            tail.split_at(tail.find(|c: char| !c.is_alphabetic()).unwrap_or(tail.len()));
+        let (unit, times) = unit_of_time(unit)?;
+        let term = GoDuration::parse(&format!("{number}{unit}")).ok()?;
+        total = total.checked_add(term.nanos().checked_mul(times)?)?;
+        rest = tail.trim_start();
+    }
+    (!text.is_empty()).then_some(GoDuration(total))
+}
+
+/// Returns one of Go's units and how many of it a unit has. A capital `M` is refused, since it may mean months.
+fn unit_of_time(unit: &str) -> Option<(&'static str, i64)> {
+    if unit == "M" {
+        return None;
+    }
+    Some(match unit.to_lowercase().as_str() {
+        "ns" => ("ns", 1),
+        "us" | "\u{b5}s" | "\u{3bc}s" => ("us", 1),
+        "ms" | "msec" | "millisecond" | "milliseconds" => ("ms", 1),
+        "s" | "sec" | "secs" | "second" | "seconds" => ("s", 1),
+        "m" | "min" | "mins" | "minute" | "minutes" => ("m", 1),
+        "h" | "hr" | "hrs" | "hour" | "hours" => ("h", 1),
+        "d" | "day" | "days" => ("h", 24),
+        "w" | "week" | "weeks" => ("h", 7 * 24),
+        _ => return None,
+    })
 }
 
 /// Reads one `number unit` and returns its nanoseconds and what follows.
@@ -184,9 +224,10 @@ fn write_decimal(f: &mut fmt::Formatter<'_>, nanos: u64, unit: u64, name: &str) 
     f.write_str(name)
 }
 
-/// Reads `1h2m3.5s` and the like, for lengths of time that have no sign: a negative one becomes zero.
+/// Parses like [`GoDuration::parse_extended`], but refuses a negative duration.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    GoDuration::parse(text).map(GoDuration::to_std)
+    let nanos = u64::try_from(GoDuration::parse_extended(text)?.0);
+    nanos.map(Duration::from_nanos).map_err(|_| "the duration must not be negative".to_owned())
 }
 
 /// Writes `1.5ms`, `2m3s`: below a second in its largest fitting unit, with all digits.
@@ -220,6 +261,16 @@ mod tests {
         ];
         for (text, nanos) in cases {
             assert_eq!(GoDuration::parse(text), Ok(GoDuration(*nanos)), "{text}");
+        }
+    }
+
+    #[test]
+    fn extended_durations_have_days_words_and_spaces() {
+        for (text, seconds) in [("1w1d", 691_200), ("1h 30 min", 5400), ("90 seconds", 90)] {
+            assert_eq!(parse(text), Ok(Duration::from_secs(seconds)), "{text}");
+        }
+        for text in ["", "7", "5M", "-1s", "1d-2h", "1 month", "99999w"] {
+            assert!(parse(text).is_err(), "{text}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Sizes for people, in powers of 1000, as the tables of etcdctl show them.
+//! Formats sizes as the tables of etcdctl show them, and parses sizes for all flags and commands.
 
 /// `999 B`, `1.2 kB`, `20 MB`.
 pub fn bytes(size: u64) -> String {
@@ -21,21 +21,33 @@ pub fn bytes(size: u64) -> String {
 
 /// Parses a number of bytes with an optional unit: `4096`, `1.5GB`, `512MiB`, or `512Mi` as in Kubernetes.
 pub fn parse(text: &str) -> Result<u64, String> {
+    parse_with_kilo(text, 1000)
+}
+
+/// Like [`parse`], but `8G` and `8GB` mean `8GiB`, as they do in etcd's manual.
+pub fn parse_binary(text: &str) -> Result<u64, String> {
+    parse_with_kilo(text, 1024)
+}
+
+fn parse_with_kilo(text: &str, kilo: u64) -> Result<u64, String> {
     let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
-    let unit = unit.trim_start().to_ascii_lowercase();
-    let unit = unit.strip_suffix('b').unwrap_or(&unit);
-    let (letter, base) = match unit.strip_suffix('i') {
-        Some(letter) if !letter.is_empty() => (letter, 1024_u64),
-        _ => (unit, 1000),
+    let unit = unit.trim().to_ascii_lowercase();
+    let prefix = ["bytes", "byte", "b"].iter().find_map(|word| unit.strip_suffix(word));
+    let prefix = prefix.unwrap_or(&unit);
+    let (letter, base) = match prefix.strip_suffix('i') {
+        Some(letter) if !letter.is_empty() => (letter, 1024),
+        _ => (prefix, kilo),
     };
     let power = ["", "k", "m", "g", "t"].iter().position(|known| *known == letter);
     let size =
         power.map(|power| base.pow(power as u32)).and_then(|scale| match number.parse::<u64>() {
             Ok(whole) => whole.checked_mul(scale),
+            // In `1.5` the unit is missing, and in `10.000` the point may separate thousands.
+            Err(_) if scale == 1 => None,
             Err(_) => {
                 let size = number.parse::<f64>().ok()? * scale as f64;
-                (1.0..u64::MAX as f64).contains(&size).then_some(size as u64)
+                (size == 0.0 || (1.0..u64::MAX as f64).contains(&size)).then_some(size as u64)
             }
         });
     let expected = "expected bytes or a unit such as 512MiB or 2GB";
@@ -53,9 +65,12 @@ mod tests {
         for (text, size) in valid {
             assert_eq!(parse(text), Ok(size));
         }
-        for text in ["", "MiB", "-1", "1iB", "1XB", "0.1", "1e3", "1..2", "99999999999TB"] {
-            assert!(parse(text).is_err(), "{text}");
+        for text in ["", "MiB", "-1", "1iB", "1XB", "1.5", "10.000", "1e3", "1..2", "99999999999TB"]
+        {
+            assert!(parse(text).is_err() && parse_binary(text).is_err(), "{text}");
         }
+        assert_eq!((parse("1G"), parse_binary("1G")), (Ok(1_000_000_000), Ok(1 << 30)));
+        assert_eq!(parse("100 bytes"), Ok(100));
     }
 
     #[test]

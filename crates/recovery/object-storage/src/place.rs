@@ -122,6 +122,12 @@ impl Place {
         let bad = |why: String| {
             Error::new(Kind::Settings, format!("invalid backup URL \"{shown}\": {why}"))
         };
+        let location = text.split('?').next().unwrap_or_default();
+        if location.split_once('&').is_some_and(|(_, rest)| rest.contains('=')) {
+            let why = "the first parameter must follow a question mark; write %26 for an & that \
+                       belongs to the path";
+            return Err(bad(why.to_owned()));
+        }
         let url = Url::parse(text).map_err(|error| match error {
             url::ParseError::RelativeUrlWithoutBase => bad(format!("expected {FORMS}")),
             error => bad(format!("{error}; expected {FORMS}")),
@@ -262,7 +268,7 @@ fn without_secrets(text: &str) -> String {
     match text.split_once("://") {
         Some((scheme, _)) if text.contains('@') => format!("{scheme}://..."),
         None if text.contains('@') => "...".to_owned(),
-        _ => text.split(['?', '#']).next().unwrap_or_default().to_owned(),
+        _ => text.split(['?', '#', '&']).next().unwrap_or_default().to_owned(),
     }
 }
 
@@ -286,11 +292,7 @@ fn endpoint(value: &str) -> Result<String, String> {
 }
 
 fn truth(name: &str, value: &str) -> Result<bool, String> {
-    match value {
-        "true" | "1" => Ok(true),
-        "false" | "0" => Ok(false),
-        _ => Err(format!("{name}= must be true or false")),
-    }
+    go_text::number::truth(value).ok_or_else(|| format!("{name}= must be true or false"))
 }
 
 fn time(value: &str) -> Result<Duration, String> {

@@ -18,6 +18,7 @@ mod gates;
 mod help;
 mod host;
 mod isolation;
+mod lists;
 pub mod meant;
 mod parse;
 mod reference;
@@ -25,7 +26,6 @@ mod settings;
 mod similar;
 mod systemd;
 mod urls;
-mod usage;
 mod validate;
 
 pub use bootstrap::{Retention, same_addresses};
@@ -34,6 +34,7 @@ pub use go_text::duration::GoDuration;
 pub use go_text::url::Url;
 pub use help::{GIT_SHA, go_arch, go_os};
 pub use host::default_host;
+pub use lists::AuditFilters;
 pub use parse::{Exit, Parsed, parse, start};
 pub use reference::flags_page;
 pub use settings::{

@@ -10,6 +10,7 @@ use std::path::Path;
 
 use go_text::duration::GoDuration;
 use go_text::number::{int, uint};
+use go_text::size;
 
 use crate::Url;
 use crate::flags::Kind;
@@ -26,6 +27,9 @@ const VERBATIM: [&str; 6] = [
     "discovery-config.client.auth.password",
     "discovery-config.client.auth.token",
 ];
+
+/// Lists whose entries cannot contain a space, so that a space can only be a separator.
+const WITHOUT_SPACES: [&str; 2] = ["audit-log-methods", "console-allowed-hosts"];
 
 /// Texts that are one of a few words. Those of `--metrics` are not here: etcd takes any.
 const WORDS: [(&str, &[&str]); 5] = [
@@ -104,11 +108,11 @@ fn meant(name: &str, kind: Kind, written: &str) -> Option<String> {
             boolean(text).map(|on| on.to_string())
         }
         Kind::Int(..) | Kind::Uint(..) | Kind::Uint32(_) => number(name, text),
-        Kind::Duration(_) => match GoDuration::parse(text) {
-            Ok(_) => Some(text.to_string()),
-            Err(_) => duration(text).map(|time| time.to_string()),
-        },
+        Kind::Duration(_) => duration(text),
         Kind::Urls(_, allowed) => urls(text, allowed),
+        Kind::Words(_) | Kind::UniqueWords(_) if WITHOUT_SPACES.contains(&name) => {
+            Some(entries(text, |_| true).join(","))
+        }
         Kind::Words(_) | Kind::UniqueWords(_) => Some(joined(text.split(',').map(bare))),
         Kind::Choice(_, words) => one_of(words, text),
         Kind::Choices(..) | Kind::Gates(_) => Some(text.to_string()),
@@ -150,39 +154,12 @@ pub fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// Reads a time with days, weeks, units in full, or blanks: `1d`, `90 seconds`, `1h 30m`.
-pub fn duration(text: &str) -> Option<GoDuration> {
-    let mut total: i64 = 0;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let (number, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
-        let tail = tail.trim_start();
-        let (unit, tail) =
-            tail.split_at(tail.find(|c: char| !c.is_alphabetic()).unwrap_or(tail.len()));
-        let (unit, times) = unit_of_time(unit)?;
-        let term = GoDuration::parse(&format!("{number}{unit}")).ok()?;
-        total = total.checked_add(term.nanos().checked_mul(times)?)?;
-        rest = tail.trim_start();
+/// Returns a duration in a form that etcd accepts.
+pub fn duration(text: &str) -> Option<String> {
+    match GoDuration::parse(text) {
+        Ok(_) => Some(text.to_string()),
+        Err(_) => GoDuration::parse_extended(text).ok().map(|time| time.to_string()),
     }
-    (!text.is_empty()).then_some(GoDuration::from_nanos(total))
-}
-
-/// Go's unit, and how many of it. A capital `M` is left out: it may be months.
-fn unit_of_time(unit: &str) -> Option<(&'static str, i64)> {
-    if unit == "M" {
-        return None;
-    }
-    Some(match unit.to_lowercase().as_str() {
-        "ns" => ("ns", 1),
-        "us" | "\u{b5}s" | "\u{3bc}s" => ("us", 1),
-        "ms" | "msec" | "millisecond" | "milliseconds" => ("ms", 1),
-        "s" | "sec" | "secs" | "second" | "seconds" => ("s", 1),
-        "m" | "min" | "mins" | "minute" | "minutes" => ("m", 1),
-        "h" | "hr" | "hrs" | "hour" | "hours" => ("h", 1),
-        "d" | "day" | "days" => ("h", 24),
-        "w" | "week" | "weeks" => ("h", 7 * 24),
-        _ => return None,
-    })
 }
 
 /// What the plain number of a flag counts.
@@ -216,11 +193,14 @@ fn number(name: &str, text: &str) -> Option<String> {
         return Some(digits);
     }
     let whole = |amount: i64, unit: i64| (amount % unit == 0).then(|| (amount / unit).to_string());
+    let nanos = || i64::try_from(go_text::duration::parse(text).ok()?.as_nanos()).ok();
+    let has_unit = text.ends_with(char::is_alphabetic);
+    let bytes = || i64::try_from(size::parse_binary(text).ok().filter(|_| has_unit)?).ok();
     match Unit::of(name)? {
-        Unit::Milliseconds => whole(duration(text)?.nanos(), 1_000_000),
-        Unit::Seconds => whole(duration(text)?.nanos(), 1_000_000_000),
-        Unit::Bytes => whole(bytes(text)?, 1),
-        Unit::Megabytes => whole(bytes(text)?, 1 << 20),
+        Unit::Milliseconds => whole(nanos()?, 1_000_000),
+        Unit::Seconds => whole(nanos()?, 1_000_000_000),
+        Unit::Bytes => whole(bytes()?, 1),
+        Unit::Megabytes => whole(bytes()?, 1 << 20),
     }
 }
 
@@ -235,35 +215,45 @@ fn without_groups(text: &str) -> Option<String> {
     (separates && fits && groups.iter().all(digits)).then(|| groups.concat())
 }
 
-/// Reads a size such as `8G`, `8GB` or `8GiB`, which are all 2^33 here as in etcd's own manual.
-fn bytes(text: &str) -> Option<i64> {
-    let split = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-    let (number, unit) = text.split_at(split);
-    let power = match unit.trim().to_ascii_lowercase().as_str() {
-        "b" | "byte" | "bytes" => 0,
-        "k" | "kb" | "ki" | "kib" => 1,
-        "m" | "mb" | "mi" | "mib" => 2,
-        "g" | "gb" | "gi" | "gib" => 3,
-        "t" | "tb" | "ti" | "tib" => 4,
-        _ => return None,
-    };
-    let size = number.parse::<f64>().ok()? * 1024_f64.powi(power);
-    // Beyond 2^53 a float has not every whole number.
-    (size.fract() == 0.0 && size < 9e15).then_some(size as i64)
-}
-
 fn one_of(words: &[&str], text: &str) -> Option<String> {
     words.iter().find(|word| word.eq_ignore_ascii_case(text)).map(|word| word.to_string())
 }
 
-/// The items of a list of URLs: separated by commas, and also by blanks, line ends or semicolons
-/// where each part is a URL.
-fn items(text: &str) -> Vec<&str> {
-    let parts: Vec<&str> = text.split([',', ';']).flat_map(str::split_whitespace).collect();
-    if parts.iter().all(|part| part.contains("://")) {
-        return parts.into_iter().map(bare).collect();
+/// Splits a list at commas, and each part with [`split`].
+fn entries(list: &str, is_entry: fn(&str) -> bool) -> Vec<&str> {
+    list.split(',').flat_map(|part| split(part, is_entry)).collect()
+}
+
+/// Splits a text at the spaces, line ends and semicolons that stand between two entries of a list. Any
+/// other space belongs to its entry. Quotes around an entry and empty entries are dropped.
+pub(crate) fn split(text: &str, is_entry: fn(&str) -> bool) -> Vec<&str> {
+    fn clean(text: &str) -> &str {
+        let inner = bare(text).trim_end_matches(';');
+        if inner == text { text } else { clean(inner) }
     }
-    text.split(',').map(bare).filter(|item| !item.is_empty()).collect()
+    let (text, mut start, mut entries) = (clean(text), 0, Vec::new());
+    for (at, separator) in text.match_indices(is_separator) {
+        let next = at + separator.len();
+        let word = text[next..].split(is_separator).next().unwrap_or_default();
+        let before = clean(&text[start..at]);
+        if !word.is_empty() && is_entry(before) && is_entry(clean(word)) {
+            entries.push(before);
+            start = next;
+        }
+    }
+    entries.push(clean(&text[start..]));
+    entries.retain(|entry| !entry.is_empty());
+    entries
+}
+
+/// Returns whether people use a character instead of a comma.
+pub fn is_separator(character: char) -> bool {
+    character.is_whitespace() || character == ';'
+}
+
+/// Splits a list of URLs, or of `name=URL` pairs.
+fn items(text: &str) -> Vec<&str> {
+    entries(text, |item| item.contains("://"))
 }
 
 fn joined<T: AsRef<str>>(items: impl Iterator<Item = T>) -> String {
@@ -328,9 +318,7 @@ fn word(name: &str, text: &str) -> String {
         }
         "auth-token" => joined(text.split(',').map(bare)),
         "auto-compaction-retention" if text.parse::<i64>().is_err() => {
-            let plain = GoDuration::parse(text).is_ok();
-            let time = duration(text).filter(|_| !plain).map(|time| time.to_string());
-            time.or_else(|| without_groups(text)).unwrap_or_else(|| text.to_string())
+            duration(text).or_else(|| without_groups(text)).unwrap_or_else(|| text.to_string())
         }
         _ => text.to_string(),
     }

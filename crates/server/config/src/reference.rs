@@ -27,9 +27,15 @@ etcd rejects, and logs a warning with the equivalent value for etcd:
 - durations such as `90 seconds` or `1d`, and durations with a unit in the configuration file;
 - sizes such as `8GiB`, and booleans such as `yes` or `off`;
 - quoted numbers, and numbers where a name is expected;
-- lists separated by spaces, and YAML lists where etcd expects a comma-separated string;
+- lists of URLs separated by spaces, and YAML lists where etcd expects a comma-separated string;
 - a trailing slash in a URL;
 - quotes and line endings that an environment file left around a value.
+
+`8G` and `8GB` mean `8GiB` in a flag that is a number of bytes, as in etcd's manual. In a prefix quota
+they are decimal, as in Kubernetes and in the output of `etcdctl`. `8GiB` means the same everywhere.
+
+In the lists of quotas, weights and audit filters, a space or semicolon between two entries separates
+them as a comma does. An entry that cannot match anything is refused, and a doubtful one is logged.
 
 The server log names unrecognized `ETCD_*` variables and configuration keys, but never shows their
 values. It also redacts the discovery password, credentials in URLs, and the query of `--backup-url`.
@@ -41,7 +47,8 @@ const FILE: &str = "
 The file is YAML or JSON; [etcd.conf.yml.sample](../../packaging/etcd.conf.yml.sample) is a commented
 example. As in etcd, unknown keys and everything after the first YAML document are ignored, and the
 last of several identical keys is used. oxetcd logs a warning with the line number in each case.
-A duration without a unit is a number of nanoseconds.
+As in etcd, a duration without a unit is a number of nanoseconds. The keys that only oxetcd has refuse
+such a number unless it is a multiple of 50ms, so `backup-keep: 7` is an error; write `7d`.
 
 Most keys are the name of a flag without the leading dashes. `--client-crl-file`, `--peer-crl-file`,
 `--raft-read-timeout`, `--raft-write-timeout` and `--discovery-fallback` have no key. Certificate, socket

@@ -24,7 +24,7 @@ pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), St
     check_urls(config, notices)?;
     check_cluster(config)?;
     check_times(config)?;
-    crate::usage::check(config)?;
+    crate::lists::check(config, notices)?;
     check_autopilot_time("--autopilot-dead-after", config.autopilot_dead_after.to_std())?;
     check_autopilot_time("--autopilot-start-within", config.autopilot_start_within.to_std())?;
     if !(-1000..=1000).contains(&config.leader_priority) {

@@ -26,12 +26,9 @@ fn read(flag: &Flag, written: &str) -> Result<String, String> {
             let items = text.split(',').map(meant::bare).filter(|item| !item.is_empty());
             Some(items.collect::<Vec<_>>().join(","))
         }
+        Kind::Duration => meant::duration(text),
         _ if refused.is_ok() => None,
         Kind::Bool => meant::boolean(text).map(|on| on.to_string()),
-        Kind::Duration => match GoDuration::parse(text) {
-            Ok(_) => Some(text.to_owned()),
-            Err(_) => meant::duration(text).map(|time| time.to_string()),
-        },
         Kind::Int | Kind::Uint | Kind::Uint32 => Some(text.to_owned()),
     };
     match meant.filter(|meant| flag.check(meant).is_ok()) {

@@ -5,7 +5,7 @@ use go_text::duration::GoDuration;
 use super::fields::{FIELDS, Field, flat};
 use super::node::{Entry, Node, Value};
 use super::unknown;
-use crate::flags::{self, Kind};
+use crate::flags::{self, Kind, Status};
 use crate::meant;
 use crate::settings::Config;
 use crate::urls::UrlList;
@@ -13,6 +13,9 @@ use logging::{Notice, Severity};
 
 /// Durations below this were meant as seconds or milliseconds: no flag has a use for them.
 const SHORTEST_NANOS: i64 = 1_000_000;
+/// For oxetcd's own keys, a number without a unit must be a multiple of this many nanoseconds. A number that
+/// was meant as days, seconds or milliseconds is not, even 30 days in milliseconds.
+const ROUND_NANOS: i64 = 50_000_000;
 
 /// A text that is read once the whole file is, with its place.
 pub(super) struct Text<T> {
@@ -132,14 +135,8 @@ impl<'a> Decoder<'a> {
             }
             Kind::Duration(target) => {
                 let nanos = number("time.Duration", i64::MIN, i64::MAX as u64)?;
-                let nanos = i64::try_from(nanos).expect(limited);
-                *target(self.config) = GoDuration::from_nanos(nanos);
-                if (1..SHORTEST_NANOS).contains(&nanos) {
-                    let text = "duration without a unit is read as nanoseconds; add a unit, such \
-                                as 10s";
-                    let notice = Notice::new(Severity::Warn, text).text("key", field.path);
-                    let notice = notice.text("value", node.text.as_str());
-                    self.notices.push(notice.number("line", node.line));
+                if !self.nanoseconds(field, target, node, i64::try_from(nanos).expect(limited)) {
+                    return Err(mismatch("time.Duration"));
                 }
             }
             Kind::Words(target) | Kind::UniqueWords(target) if !field.one_text => {
@@ -174,6 +171,28 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
+    /// Sets a duration that has no unit, which etcd reads as nanoseconds. Returns whether it is valid.
+    fn nanoseconds(
+        &mut self,
+        field: &Field,
+        target: fn(&mut Config) -> &mut GoDuration,
+        node: &Node,
+        nanos: i64,
+    ) -> bool {
+        let is_own = flags::find(field.path).is_some_and(|flag| flag.status == Status::Extension);
+        if is_own && nanos % ROUND_NANOS != 0 {
+            return false;
+        }
+        *target(self.config) = GoDuration::from_nanos(nanos);
+        if (1..SHORTEST_NANOS).contains(&nanos) {
+            let text = "duration without a unit is read as nanoseconds; add a unit, such as 10s";
+            let notice = Notice::new(Severity::Warn, text).text("key", field.path);
+            let notice = notice.text("value", node.text.as_str());
+            self.notices.push(notice.number("line", node.line));
+        }
+        true
+    }
+
     /// Takes a value as the flag would. Returns whether it did.
     fn text(&mut self, field: &Field, kind: Kind, node: &Node, text: &str) -> bool {
         let (key, line) = (field.path, node.line);
@@ -190,9 +209,7 @@ impl<'a> Decoder<'a> {
             Kind::UniqueWords(_) if text.is_empty() => return true,
             // A number in quotes is the same number.
             Kind::Duration(target) if text.parse::<i64>().is_ok() => {
-                let nanos = text.parse().expect("a number");
-                *target(self.config) = GoDuration::from_nanos(nanos);
-                return true;
+                return self.nanoseconds(field, target, node, text.parse().expect("a number"));
             }
             _ => {}
         }

@@ -21,6 +21,24 @@ fn tell(file: &[u8]) -> Result<(Config, Vec<String>), FileError> {
 }
 
 #[test]
+fn a_duration_of_an_own_key_needs_a_unit_unless_it_is_clearly_in_nanoseconds() {
+    use crate::flags::{self, Kind, Status};
+    let own = flags::all().filter(|flag| flag.status == Status::Extension);
+    for flag in own.filter(|flag| matches!(flag.kind, Kind::Duration(_))) {
+        let read = |value| load(&format!("{}: {value}\n", flag.name));
+        for value in ["7", "'7'", "7.0", "2592000", "604800000", "2592000000"] {
+            let error = format!("{:?}", read(value).expect_err(flag.name));
+            assert!(error.contains("line 1: expected a duration with a unit"), "{error}");
+        }
+        for (value, meant) in [("0", "0s"), ("7d", "168h0m0s"), ("60000000000", "1m0s")] {
+            assert_eq!(flag.shown(&mut read(value).expect(flag.name)), meant);
+        }
+    }
+    let (config, lines) = tell(b"grpc-keepalive-timeout: '20'\n").expect("etcd's key");
+    assert_eq!((config.grpc_keepalive_timeout.nanos(), lines.len()), (20, 1));
+}
+
+#[test]
 fn the_usual_keys() {
     let config = load(
         "# a comment\n\

@@ -61,6 +61,8 @@ fn a_value_is_read_as_what_it_can_only_mean() {
         ("initial-cluster", "my a=http://a:1, b=http://b:1", "my a=http://a:1,b=http://b:1"),
         ("cipher-suites", "A, B ,'C'", "A,B,C"),
         ("host-whitelist", "b, a", "a,b"),
+        ("audit-log-methods", "writes Range", "writes,Range"),
+        ("console-allowed-hosts", "b; a", "a,b"),
         ("auth-token", "jwt, sign-method=RS256", "jwt,sign-method=RS256"),
         ("cors", "https://app.example.com", "https://app.example.com:443"),
         ("cors", "http://a, https://b:8443/", "http://a:80,https://b:8443"),

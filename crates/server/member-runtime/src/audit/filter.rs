@@ -1,7 +1,10 @@
 //! Decides which calls are audited.
 
-use api::range::{KeyRange, prefix_end};
-use config::AuditConfig;
+use api::{
+    prefix,
+    range::{KeyRange, prefix_end},
+};
+use config::{AuditConfig, AuditFilters};
 use go_text::quote::quote;
 
 use crate::calls::KeyUse;
@@ -58,17 +61,14 @@ pub(super) struct Filter {
     writes: bool,
     reads: bool,
     methods: Vec<String>,
-    prefixes: Vec<String>,
-    exclude_prefixes: Vec<String>,
-    clients: Vec<String>,
-    exclude_clients: Vec<String>,
+    lists: AuditFilters,
 }
 
 impl Filter {
     /// Reads the flags. The error names a method that does not exist.
     pub(super) fn new(config: &AuditConfig) -> Result<Filter, String> {
-        let list = |words: &[String]| words.iter().filter(|it| !it.is_empty()).cloned().collect();
-        let mut methods: Vec<String> = list(&config.methods);
+        let mut methods = config.methods.clone();
+        methods.retain(|word| !word.is_empty());
         let has = |class| methods.iter().any(|word| word == class || word == "all");
         let (writes, reads) = (has("writes"), has("reads"));
         if methods.is_empty() {
@@ -86,15 +86,7 @@ impl Filter {
                 quote(name)
             ));
         }
-        Ok(Filter {
-            writes,
-            reads,
-            methods,
-            prefixes: list(&config.prefixes),
-            exclude_prefixes: list(&config.exclude_prefixes),
-            clients: list(&config.clients),
-            exclude_clients: list(&config.exclude_clients),
-        })
+        Ok(Filter { writes, reads, methods, lists: config.filters()? })
     }
 
     /// Returns whether a method is audited. `is_read` marks a call that is known to change nothing.
@@ -106,7 +98,7 @@ impl Filter {
 
     /// Returns whether a client is audited. `origin` is the certificate or address of its connection.
     ///
-    /// A certificate selects every user of its connections, but excludes only the user that it names,
+    /// An origin selects every user of its connections, but excludes only the user that it names,
     /// so that nobody escapes the log by logging in through an excluded proxy.
     pub(super) fn has_client(&self, client: &str, origin: &str) -> bool {
         let common_name = origin.strip_prefix("cert:");
@@ -114,29 +106,36 @@ impl Filter {
         let is_in = |names: &[String], by_origin: bool| {
             names.iter().any(|name| name == client || by_origin && name == origin)
         };
-        (self.clients.is_empty() || is_in(&self.clients, common_name.is_some()))
-            && !is_in(&self.exclude_clients, is_own_user)
+        let AuditFilters { clients, exclude_clients, .. } = &self.lists;
+        (clients.is_empty() || is_in(clients, true)) && !is_in(exclude_clients, is_own_user)
     }
 
     /// Returns whether a call that uses these keys is audited. One that uses no keys always is.
     pub(super) fn has_keys(&self, keys: &[KeyUse]) -> bool {
+        let AuditFilters { prefixes, exclude_prefixes, .. } = &self.lists;
         let is_audited = |used: &KeyUse| {
             let range = KeyRange::new(used.key.clone(), used.range_end.clone());
-            let overlaps =
-                |it: &String| used.key.starts_with(it.as_bytes()) || range.contains(it.as_bytes());
-            let is_within = |it: &String| {
-                used.key.starts_with(it.as_bytes())
-                    && match &range {
-                        KeyRange::Single(_) => true,
-                        KeyRange::Span(_, end) => *end <= prefix_end(it.as_bytes()),
-                        KeyRange::From(_) => false,
-                    }
+            let matched = |pattern: &String| prefix::matched(pattern.as_bytes(), &used.key);
+            let overlaps = |pattern: &String| match &range {
+                KeyRange::Single(_) => matched(pattern).is_some(),
+                // Any range that reaches below the part before a wildcard may contain a match.
+                _ => {
+                    let fixed = pattern.split('*').next().unwrap_or_default().as_bytes();
+                    used.key.starts_with(fixed) || range.contains(fixed)
+                }
+            };
+            let is_within = |pattern: &String| {
+                matched(pattern).is_some_and(|prefix| match &range {
+                    KeyRange::Single(_) => true,
+                    KeyRange::Span(_, end) => *end <= prefix_end(prefix),
+                    KeyRange::From(_) => false,
+                })
             };
             used.op == "permission"
-                || (self.prefixes.is_empty() || self.prefixes.iter().any(overlaps))
-                    && !self.exclude_prefixes.iter().any(is_within)
+                || (prefixes.is_empty() || prefixes.iter().any(overlaps))
+                    && !exclude_prefixes.iter().any(is_within)
         };
-        let is_unfiltered = self.prefixes.is_empty() && self.exclude_prefixes.is_empty();
+        let is_unfiltered = prefixes.is_empty() && exclude_prefixes.is_empty();
         is_unfiltered || keys.is_empty() || keys.iter().any(is_audited)
     }
 }
@@ -197,9 +196,36 @@ mod tests {
     }
 
     #[test]
+    fn prefixes_have_wildcards_and_an_address_selects_its_users() {
+        let config = AuditConfig {
+            prefixes: words("/s/*,/t/*/secrets/"),
+            exclude_prefixes: words("/s/*/tmp/"),
+            clients: words("addr:0::1"),
+            ..Default::default()
+        };
+        let filter = Filter::new(&config).unwrap();
+        for (key, end, audited) in [
+            ("/s/a", "", true),
+            ("/s/a/tmp/x", "", false),
+            ("/s/a/tmp/", "/s/a/tmp0", false),
+            ("/s/a/tmp/", "/s/b", true),
+            ("/t/a/secrets/x", "", true),
+            ("/t/a/pods/x", "", false),
+            ("/t/a/", "/t/a0", true),
+            ("/u/", "/u0", false),
+        ] {
+            let keys = [key_use("delete", &key.into(), &end.into())];
+            assert_eq!(filter.has_keys(&keys), audited, "{key} {end}");
+        }
+        assert!(filter.has_client("user:alice", "addr:::1"));
+        assert!(!filter.has_client("user:alice", "addr:local"));
+    }
+
+    #[test]
     fn a_certificate_selects_all_of_its_users_and_excludes_only_its_own() {
-        let only = Filter { clients: words("cert:a"), ..Default::default() };
-        let except = Filter { exclude_clients: words("cert:a"), ..Default::default() };
+        let of = |config| Filter::new(&config).unwrap();
+        let only = of(AuditConfig { clients: words("cert:a"), ..Default::default() });
+        let except = of(AuditConfig { exclude_clients: words("cert:a"), ..Default::default() });
         for (client, origin, selected, excluded) in [
             ("cert:a", "cert:a", true, true),
             ("user:a", "cert:a", true, true),

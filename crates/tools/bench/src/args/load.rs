@@ -1,6 +1,6 @@
 //! Options of the loads.
 
-use super::value::{User, duration, positive, user};
+use super::value::{User, duration, positive, size, user};
 use crate::grpc::endpoint::Endpoint;
 use crate::load::{
     pace::Limit,
@@ -73,7 +73,8 @@ pub(crate) struct LoadArgs {
         long = "background-val-size",
         alias = "beside-val-size",
         value_name = "BYTES",
-        default_value_t = 256
+        default_value_t = 256,
+        value_parser = size
     )]
     pub(crate) beside_val_size: usize,
     /// Number of watchers for --background catch-up.
@@ -191,7 +192,7 @@ impl KeyArgs {
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ValueArgs {
     /// Value size in bytes.
-    #[arg(long, default_value_t = 256)]
+    #[arg(long, default_value_t = 256, value_parser = size)]
     pub(crate) val_size: usize,
     /// Use 2 KB Kubernetes Pod objects as values instead of random bytes.
     #[arg(long, conflicts_with = "val_size")]

@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
-use go_text::duration::GoDuration;
-
 /// Reads a time as `10s`, `500ms`, `1h30m`, or plain seconds.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     match text.parse() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string()),
-        Err(_) if text.starts_with('-') => Err("the duration must not be negative".into()),
-        Err(_) => GoDuration::parse(text).map(GoDuration::to_std),
+        Err(_) => go_text::duration::parse(text),
     }
+}
+
+/// Parses a size such as `256` or `4KiB`.
+pub(super) fn size(text: &str) -> Result<usize, String> {
+    usize::try_from(go_text::size::parse(text)?).map_err(|error| error.to_string())
 }
 
 /// Reads a user as `name:password`.

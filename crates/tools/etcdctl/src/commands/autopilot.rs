@@ -83,6 +83,10 @@ fn enable(invocation: &Invocation) -> Outcome {
     let flags = invocation.flags();
     let ms = |name| flags.changed(name).then(|| flags.duration(name).as_millis() as u64);
     let names = |name| flags.changed(name).then(|| flags.list(name).join(","));
+    let learners = flags.list("permanent-learners").iter().map(|name| name.trim());
+    for name in learners.filter(|name| name.contains(config::meant::is_separator)) {
+        eprintln!("Warning: {name:?} is read as one name; separate names with commas");
+    }
     let settings = AutopilotSettings {
         enabled: Some(true),
         dead_after_ms: ms("dead-after"),

@@ -2,9 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use go_text::{duration::GoDuration, moment};
+use go_text::{duration, moment};
 
-const DAY_MS: u64 = 86_400_000;
 const MONTHS: [&str; 12] =
     ["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"];
 
@@ -38,21 +37,11 @@ fn unix(text: &str) -> Option<u64> {
     }
 }
 
-/// Parses a Go duration, which may begin with weeks and days. A plus sign would mean the future.
+/// Parses a duration before now. A plus sign would mean the future.
 fn ago_ms(text: &str) -> Option<u64> {
     let text = text.strip_suffix("ago").or(text.strip_prefix('-')).unwrap_or(text);
-    let (mut rest, mut total_ms) = (text.trim_end(), 0u64);
-    for (unit, unit_ms) in [('w', 7 * DAY_MS), ('d', DAY_MS)] {
-        if let Some((count, after)) = rest.split_once(unit).filter(|(count, _)| is_number(count)) {
-            total_ms = total_ms.checked_add(count.parse::<u64>().ok()?.checked_mul(unit_ms)?)?;
-            rest = after;
-        }
-    }
-    if !rest.is_empty() {
-        let duration = GoDuration::parse(rest).ok().filter(|_| !rest.starts_with(['+', '-']))?;
-        total_ms = total_ms.checked_add(u64::try_from(duration.to_std().as_millis()).ok()?)?;
-    }
-    (total_ms > 0).then_some(total_ms)
+    let time = duration::parse(text.trim_end()).ok().filter(|_| !text.starts_with('+'))?;
+    u64::try_from(time.as_millis()).ok().filter(|ms| *ms > 0)
 }
 
 /// Parses an uppercase date with an optional time and zone. Zone names other than UTC are ambiguous, so they
@@ -73,6 +62,13 @@ fn date(text: &str) -> Option<u64> {
             let skip = usize::from(words.first().is_some_and(|word| is_weekday(word)));
             (day, words[skip..].join(" "))
         }
+        // `20260131T140211Z`, the basic format of ISO 8601.
+        None if text.get(..8).is_some_and(is_number) => {
+            let (day, rest) = text.split_once('T').filter(|(day, _)| day.len() == 8)?;
+            let (clock, zone) = rest.split_at_checked(6).filter(|(clock, _)| is_number(clock))?;
+            let day = format!("{}-{}-{}", &day[..4], &day[4..6], &day[6..]);
+            (day, format!("{}:{}:{}{zone}", &clock[..2], &clock[2..4], &clock[4..]))
+        }
         None => {
             let (day, rest) = text.split_at_checked(10)?;
             (day.to_owned(), rest.strip_prefix('T').unwrap_or(rest).trim_start().to_owned())
@@ -80,12 +76,18 @@ fn date(text: &str) -> Option<u64> {
     };
     let in_clock = |c: char| c.is_ascii_digit() || matches!(c, ':' | '.' | ',');
     let (clock, zone) = rest.split_at(rest.find(|c| !in_clock(c)).unwrap_or(rest.len()));
-    let clock = match clock.len() {
+    let mut clock = match clock.len() {
         0 => "00:00:00".to_owned(),
         5 => format!("{clock}:00"),
         _ => clock.replace(',', "."),
     };
-    let zone = match zone.split_whitespace().collect::<Vec<_>>()[..] {
+    let mut zone: Vec<_> = zone.split_whitespace().collect();
+    if let Some(&half @ ("AM" | "PM")) = zone.first() {
+        let hour = clock.get(..2)?.parse::<u8>().ok().filter(|hour| (1..=12).contains(hour))?;
+        clock.replace_range(..2, &format!("{:02}", hour % 12 + if half == "PM" { 12 } else { 0 }));
+        zone.remove(0);
+    }
+    let zone = match zone[..] {
         [] | ["Z" | "UTC" | "GMT"] => "Z".to_owned(),
         [offset] => with_colon(offset)?,
         [offset, name] if !matches!(name, "AM" | "PM") => with_colon(offset)?,
@@ -105,6 +107,7 @@ fn with_colon(offset: &str) -> Option<String> {
 mod tests {
     use super::*;
 
+    const DAY_MS: u64 = 86_400_000;
     const NOON: u64 = 1_767_182_400_000;
 
     #[test]
@@ -123,6 +126,11 @@ mod tests {
             ("2025-12-31", NOON - 12 * 3_600_000),
             ("Wed, 31 Dec 2025 13:00:00 +0100", NOON),
             ("Wed Dec 31 12:00:00 UTC 2025", NOON),
+            ("Wed Dec 31 12:00:00 PM UTC 2025", NOON),
+            ("Wed Dec 31 12:00:00 AM UTC 2025", NOON - 12 * 3_600_000),
+            ("Wed Dec 31 01:00:00 PM +01 2025", NOON),
+            ("20251231T120000Z", NOON),
+            ("5 minutes ago", NOON - 300_000),
             ("1767182400", NOON),
             ("@1767182400.5", NOON + 500),
             ("1767182400123", NOON + 123),
@@ -149,7 +157,10 @@ mod tests {
             "2025-13-31",
             "2025-12-31T25:00:00Z",
             "2025-12-31 12:00:00 CET",
-            "Wed Dec 31 01:00:00 PM UTC 2025",
+            "Wed Dec 31 13:00:00 PM UTC 2025",
+            "Wed Dec 31 01:00:00 PM CET 2025",
+            "20251231",
+            "5M ago",
             "99999999999999999999d",
             "2025-12-3é 12:00",
         ] {
