@@ -168,15 +168,22 @@ fn down(visits: &Visits, member: &Member, why: &str) -> Finding {
     if member.is_learner {
         return Warning.of("down", format!("learner {name} is down ({why})"), &removal);
     }
+    // An etcd leader does not report which followers keep up, so those that respond are assumed to.
+    let is_assumed = |id| visits.unreported.contains(&id) && visits.replication(id).is_none();
     let counts = |voter: &&Member| {
         let in_sync = |seen: &Replication| matches!(seen.state(), State::InSync | State::Leader);
         visits.of(voter.id).is_some_and(|visit| visit.serves)
             || visits.replication(voter.id).is_some_and(in_sync)
+            || is_assumed(voter.id)
     };
+    let is_bound = visits.voters().any(|it| is_assumed(it.id) && visits.may_not_serve(it.id));
     let margin = match visits.voters().filter(counts).count().checked_sub(visits.quorum()) {
         // The cluster is serving, so some of the members that did not respond must be running.
         None => "or is unreachable from this host".to_owned(),
         Some(0) => "and one more failure will cause a loss of quorum".to_owned(),
+        Some(spare) if is_bound => {
+            format!("and the remaining failure tolerance is at most {spare}")
+        }
         Some(spare) => format!("and the remaining failure tolerance is {spare}"),
     };
     let remedy = autopilot(visits).map_or(removal, |on| {

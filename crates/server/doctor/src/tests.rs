@@ -75,6 +75,37 @@ fn each_fault_gives_one_finding() {
 }
 
 #[test]
+fn a_leader_that_does_not_report_is_named_and_counted() {
+    let under_etcd = |visits: &mut Visits| {
+        visits.answered.remove(0);
+        (visits.unreported, visits.is_from_peers) = (vec![1], true);
+    };
+    let text = check_all(&["partly-checked", "unchecked"], 0, under_etcd);
+    assert!(text.contains("3 of 3 voting members are serving, m1 (1) is the leader"), "{text}");
+    let text = check_all(&["down", "unchecked"], 10, |visits| {
+        under_etcd(visits);
+        visits.answered.pop();
+    });
+    assert!(text.contains("one more failure will cause a loss of quorum"), "{text}");
+    let text = check_all(&["down", "unchecked"], 10, |visits| {
+        under_etcd(visits);
+        let member = |id| Member { id, name: format!("m{id}"), ..Member::default() };
+        visits.answered[0].told.members.extend([4, 5].map(member));
+        visits.unreported.push(4);
+    });
+    assert!(text.contains("failure tolerance is at most 1"), "{text}");
+}
+
+#[test]
+fn a_member_that_does_not_serve_is_no_witness_of_the_leader() {
+    let mut visits = healthy();
+    visits.answered.remove(0);
+    assert_eq!(visits.leader_id(), Some(1));
+    visits.answered.iter_mut().for_each(|visit| visit.serves = false);
+    assert_eq!(visits.leader_id(), None);
+}
+
+#[test]
 fn a_slow_response_is_not_mistaken_for_a_wrong_clock() {
     check("healthy", 0, |all| all[1].clock_ahead_ms = Some((-10, 4_000)));
     check("clocks-differ", 10, |all| all[1].clock_ahead_ms = Some((3_990, 4_000)));

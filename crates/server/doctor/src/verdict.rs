@@ -24,13 +24,13 @@ pub(super) fn conclude(visits: &Visits, findings: &mut Vec<Finding>) {
 
 fn healthy(visits: &Visits, is_complete: bool, has_notes: bool) -> Finding {
     let voters = visits.voters().count();
-    let serving = visits.voters().filter(|voter| !visits.unreported.contains(&voter.id)).count();
+    let serving = visits.voters().filter(|voter| !visits.may_not_serve(voter.id)).count();
     let mut state = format!("{serving} of {voters} voting members are serving");
     if serving < voters {
         state += ", the others respond but may not be serving";
     }
-    if let Some(leader) = visits.leader() {
-        state += &format!(", {} is the leader", visits.name(leader.id));
+    if let Some(leader) = visits.leader_id() {
+        state += &format!(", {} is the leader", visits.name(leader));
     }
     if let Some(revision) = visits.comparison.equal_at {
         state += &format!(", the hashes match at revision {revision}");

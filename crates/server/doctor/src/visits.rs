@@ -186,10 +186,26 @@ impl Visits {
         self.of_members().any(|visit| visit.serves)
     }
 
-    /// Returns the responses of the leader with the highest term.
+    /// Returns the ID of the leader with the highest term. The leader itself may not have been visited, but
+    /// a member that serves reads has just heard from it.
+    pub fn leader_id(&self) -> Option<u64> {
+        let knows = |visit: &&Visit| {
+            visit.status.leader == visit.id
+                || visit.serves && self.member(visit.status.leader).is_some()
+        };
+        let latest = self.of_members().filter(knows).max_by_key(|visit| visit.status.raft_term);
+        latest.map(|visit| visit.status.leader)
+    }
+
+    /// Returns the responses of the leader, if it has reported that it leads.
     pub fn leader(&self) -> Option<&Visit> {
-        let leaders = self.of_members().filter(|visit| visit.status.leader == visit.id);
-        leaders.max_by_key(|visit| visit.status.raft_term)
+        self.of(self.leader_id()?).filter(|visit| visit.status.leader == visit.id)
+    }
+
+    /// Returns whether a member responds without reporting, and the others' reads do not prove that it
+    /// serves requests, as they do for the leader.
+    pub fn may_not_serve(&self, id: u64) -> bool {
+        self.unreported.contains(&id) && self.leader_id() != Some(id)
     }
 
     /// Returns the leader's replication status for a member.

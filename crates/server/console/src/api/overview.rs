@@ -112,9 +112,9 @@ fn member(snapshot: &Snapshot, visits: &Visits, member: &Member, known: &Known) 
         Some(Err(Absence::NotSupported)) => "unreported",
         Some(Err(_)) => "unreachable",
     };
-    let role = match visits.leader() {
+    let role = match visits.leader_id() {
         _ if member.is_learner => "learner",
-        Some(leader) if leader.id == member.id => "leader",
+        Some(leader) if leader == member.id => "leader",
         Some(_) if state == "up" => "follower",
         _ => "voter",
     };
@@ -179,7 +179,7 @@ fn backup(snapshot: &Snapshot, visits: &Visits) -> Option<Value> {
         let received = known.current(snapshot.now)?.ok()?;
         Some((member, received, received.report.backup.as_ref()?))
     });
-    let leader = visits.leader().map(|leader| leader.id);
+    let leader = visits.leader_id();
     let (member, received, status) =
         all.max_by_key(|(member, _, status)| (Some(member.id) == leader, status.time_ms))?;
     Some(json!({
