@@ -68,6 +68,19 @@ export function press(page, name) {
 }
 
 /**
+ * Returns the table cells whose content spills over, or wraps although the cell takes little of its row.
+ * @param {Page} page
+ */
+export function crampedCells(page) {
+  return page.locator("td").evaluateAll((cells) => cells.flatMap((cell) => {
+    const isNarrow = (/** @type {Element} */ text) => text.getBoundingClientRect().width < (cell.parentElement?.clientWidth ?? 0) / 2;
+    const wraps = (/** @type {Element} */ text) => text.getBoundingClientRect().height > 2 * parseFloat(getComputedStyle(text).fontSize);
+    const isCramped = cell.scrollWidth > cell.clientWidth + 1 || [...cell.querySelectorAll(".mono")].some((text) => isNarrow(text) && wraps(text));
+    return isCramped ? [cell.textContent] : [];
+  }));
+}
+
+/**
  * Checks the page against the automatic rules of WCAG 2.1 AA, and that it does not scroll sideways.
  * The page may still be fading in or adapting to its size, so only a lasting violation fails.
  * @param {Page} page

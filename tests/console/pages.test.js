@@ -9,7 +9,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { after, before, test } from "node:test";
 
-import { checkAccessibility, launch, open, press, sees } from "./browser.js";
+import { checkAccessibility, crampedCells, launch, open, press, sees } from "./browser.js";
 import { base64, eventually, PATIENCE_MS, startCluster } from "./cluster.js";
 
 const MARKUP = "<img src=x onerror=alert(1)><script>alert(2);\"'&amp;";
@@ -50,9 +50,10 @@ function visit(t, path) {
 function pod(image) {
   const field = (/** @type {number} */ number, /** @type {(string | Buffer)[]} */ ...parts) => {
     const body = Buffer.concat(parts.map((part) => Buffer.from(part)));
-    return Buffer.concat([Buffer.of(number * 8 + 2, body.length), body]);
+    const tag = number < 16 ? [number * 8 + 2] : [number * 8 + 2, 1];
+    return Buffer.concat([Buffer.of(...tag, body.length), body]);
   };
-  const object = [field(1, field(1, "web"), field(3, "shop")), field(2, field(2, field(1, "app"), field(2, image)))];
+  const object = [field(1, field(1, "web"), field(3, "shop"), field(17, field(1, `deploy-${image}`))), field(2, field(2, field(1, "app"), field(2, image)))];
   return Buffer.concat([Buffer.from("k8s\0"), field(1, field(1, "v1"), field(2, "Pod")), field(2, ...object)]);
 }
 
@@ -103,7 +104,7 @@ test("a pod is decoded, and a link to its history shows the diff and the writer"
   await sees(page, ".code", /kind: Pod.*image: "?web:2/);
   await checkAccessibility(page);
   await page.getByRole("link", { name: "History" }).click();
-  await sees(page, ".versions", "addr:127.");
+  await sees(page, ".versions li", /Field manager deploy-web:2.*addr:127\./);
   const shared = await open(t, browser, page.url(), { colorScheme: "dark", viewport: { width: 360, height: 740 } });
   await sees(shared, ".diff del", "web:1");
   await sees(shared, ".diff ins", "web:2");
@@ -124,9 +125,48 @@ test("the tree loads one page at a time and misses no key", async (t) => {
   await page.keyboard.press("/");
   await page.keyboard.type("/many/k23\n");
   await sees(page, ".listing", "10 keys");
-  await page.getByRole("searchbox").fill("/nothing");
+  await page.getByRole("searchbox", { name: "Go to a prefix" }).fill("/nothing");
   await page.keyboard.press("Enter");
   await sees(page, ".listing", "No key has this prefix.");
+});
+
+test("a search finds keys by a part of their name, and stays while one of them is open", async (t) => {
+  const names = Array.from({ length: 120 }, (_, at) => `/find/group-${at % 7}/Needle-${at}`);
+  await member.putAll([...names, "/find/hay", "/outside/needle"]);
+  const page = await visit(t, "keys?prefix=/find/");
+  const search = async (/** @type {string} */ text) => {
+    await page.getByRole("searchbox", { name: "Search in key names" }).fill(text);
+    await page.keyboard.press("Enter");
+  };
+  await search("needle");
+  await sees(page, ".listing", "100 found in the first 100 keys");
+  await press(page, "Search further");
+  await sees(page, ".listing", "120 found in 121 keys");
+  await page.getByRole("link", { name: "group-5/Needle-117" }).click();
+  await page.getByRole("link", { name: "History" }).click();
+  await sees(page, ".versions", "Created");
+  assert.equal(await page.locator(".matches .node").count(), 120);
+  await checkAccessibility(page);
+  await search("thread");
+  await sees(page, ".listing", "No key here has this text");
+  await search("");
+  await sees(page, ".listing", "121 keys at revision");
+});
+
+test("no table is cramped on a phone", async (t) => {
+  const prefix = "/registry/apiextensions.k8s.io/customresourcedefinitions/";
+  const { ID } = await member.call("lease/grant", { TTL: 3000 });
+  await member.put(`${prefix}a`, "", ID);
+  await member.call("auth/role/add", { name: "phone" });
+  await member.call("auth/role/grant", { name: "phone", perm: { permType: "READWRITE", key: base64(prefix), range_end: base64(`${prefix.slice(0, -1)}0`) } });
+  await watch(t, `${prefix}a`);
+  const page = await open(t, browser, member.url, { viewport: { width: 390, height: 844 } });
+  for (const [path, text] of /** @type {const} */ ([["", "Leader"], ["access", prefix], ["leases", /addr:127\.[\d.]+?1\d+ min/], ["watchers", prefix]])) {
+    await page.goto(`${member.url}/#/${path}`);
+    await sees(page, "tr", text);
+    assert.deepEqual(await crampedCells(page), [], path);
+    await checkAccessibility(page);
+  }
 });
 
 test("keys, values and names that look like HTML stay text on every page", async (t) => {

@@ -63,8 +63,11 @@ export function verdict(data, { viewer, ageMs, isCurrent, hasFailed }) {
 function totals({ members: all, top }) {
   const reports = all.flatMap(({ report }) => report ?? []);
   const revision = reports.reduce((most, report) => (BigInt(report.revision) > most ? BigInt(report.revision) : most), 0n);
+  // These totals are sums over the members that have reported.
+  const counted = top?.members.filter(({ state }) => state === "ok").length ?? 0;
+  const part = counted < all.length && h("small", { class: "part" }, `on ${counted} of ${all.length} members`);
   /** @type {[string, Content][]} */
-  const usage = top ? [["Requests/s", number(top.total.requests_per_second)], ["Watchers", integer(top.total.watchers)]] : [];
+  const usage = top && counted ? [["Requests/s", [number(top.total.requests_per_second), part]], ["Watchers", [integer(top.total.watchers), part]]] : [];
   return reports.length > 0 &&
     facts([...usage, ["Size", bytes(Math.max(...reports.map((report) => report.size_bytes)))], ["Revision", integer(String(revision))]]);
 }
@@ -74,7 +77,7 @@ function role({ role: name, state, error }) {
   if (state === "unreachable") return [badge("Unreachable", "bad"), h("small", {}, error)];
   if (state === "pending") return badge("Waiting…");
   if (state === "not-serving") return badge("Not serving", "warn");
-  if (state === "unreported") return [badge(capitalized(name)), h("small", {}, `No figures: ${error}`)];
+  if (state === "unreported") return [badge(capitalized(name), name === "leader" ? "info" : "plain"), h("small", {}, `No figures: ${error}`)];
   return badge(capitalized(name), name === "leader" ? "info" : "plain");
 }
 

@@ -18,14 +18,14 @@ const FORMS = { kubernetes: "Kubernetes", json: "JSON, shown as YAML", protobuf:
  * @param {(params: Params) => void} edited
  */
 export function keyView(root, context, edited) {
-  const { prefix, key = "", tab } = context.params;
+  const { prefix, search, key = "", tab } = context.params;
   const body = h("div");
   const tabLink = (/** @type {string} */ text, /** @type {string | undefined} */ name) =>
-    h("a", { href: link("keys", { prefix, key, tab: name }), "aria-current": name === tab && "page" }, text);
+    h("a", { href: link("keys", { prefix, search, key, tab: name }), "aria-current": name === tab && "page" }, text);
   show(root,
     h("div", { class: "title" },
       h("h2", { class: "mono" }, muted(label(parent(key))), label(key.slice(parent(key).length))),
-      h("a", { class: "button quiet", href: link("keys", { prefix }) }, "Close")),
+      h("a", { class: "button quiet", href: link("keys", { prefix, search }) }, "Close")),
     h("nav", { class: "tabs", "aria-label": "Views of the key" }, tabLink("Value", undefined), tabLink("History", "history")),
     body);
   show(body, loading("Loading…"));
@@ -33,8 +33,14 @@ export function keyView(root, context, edited) {
   else valueView(body, context, edited);
 }
 
+/** @param {NonNullable<Version["manager"]>} manager */
+function fieldManager({ name, operation, subresource, is_certain: isCertain }) {
+  const title = isCertain ? `${operation} ${subresource}` : "The latest manager that the object records. Another one may have written this version.";
+  return h("small", { title }, isCertain ? "Field manager " : "Last recorded manager ", h("span", { class: "mono" }, name));
+}
+
 /** @type {typeof keyView} */
-function valueView(root, { params: { prefix, key = "", revision }, viewer, signal }, edited) {
+function valueView(root, { params: { prefix, search, key = "", revision }, viewer, signal }, edited) {
   const options = { reveals: false, whole: false, managedFields: false };
   const requests = new Latest(signal);
 
@@ -67,13 +73,13 @@ function valueView(root, { params: { prefix, key = "", revision }, viewer, signa
     const remove = () => editDialog({ key, modRevision, edit: { action: "delete" } }, edited);
     const canEdit = viewer.allows_edits && !revision;
     return [
-      revision !== undefined && notice("info", h("span", {}, `This is the value at revision ${revision}.`), h("a", { href: link("keys", { prefix, key }) }, "Show the current value")),
+      revision !== undefined && notice("info", h("span", {}, `This is the value at revision ${revision}.`), h("a", { href: link("keys", { prefix, search, key }) }, "Show the current value")),
       h("div", { class: "summary" },
         facts([
           ["Type", value.kind ?? FORMS[value.form]],
           ["Size", bytes(entry.size_bytes)],
           ["Version", entry.version],
-          ["Revision", h("a", { href: link("keys", { prefix, key, revision: modRevision }), title: "A link to exactly this version" }, modRevision)],
+          ["Revision", h("a", { href: link("keys", { prefix, search, key, revision: modRevision }), title: "A link to exactly this version" }, modRevision)],
           ["Created in", entry.create_revision],
           ["Lease", entry.lease ? h("a", { class: "mono", href: link("leases", { id: entry.lease }) }, entry.lease) : "None"],
         ]),
@@ -96,7 +102,7 @@ function valueView(root, { params: { prefix, key = "", revision }, viewer, signa
  * @param {(params: Params) => void} edited
  */
 async function historyView(root, { params, viewer, signal }, edited) {
-  const { prefix, key = "" } = params;
+  const { prefix, search, key = "" } = params;
   const [list, changes] = [h("div", { class: "versions" }), h("div", { class: "changes" })];
   const requests = new Latest(signal);
   /** @type {Version[]} */
@@ -134,15 +140,16 @@ async function historyView(root, { params, viewer, signal }, edited) {
    */
   function select(nextFrom, nextTo) {
     [from, to] = [nextFrom, nextTo];
-    history.replaceState(null, "", link("keys", { prefix, key, tab: "history", from, to }));
+    history.replaceState(null, "", link("keys", { prefix, search, key, tab: "history", from, to }));
     drawList();
     void compare(false);
   }
 
   function drawList() {
-    const row = (/** @type {Version} */ { revision, event, size_bytes: size, writer }) =>
+    const row = (/** @type {Version} */ { revision, event, size_bytes: size, writer, manager }) =>
       h("li", {}, h("button", { type: "button", "aria-pressed": String(revision === to), onclick: () => select(undefined, revision) },
         h("b", {}, revision), eventBadge(event), h("span", { class: "count" }, size !== null && bytes(size)),
+        manager && fieldManager(manager),
         writer && h("small", { title: `${writer.method} on ${writer.member}` }, h("span", { class: "mono" }, writer.client), h("br"), moment(writer.unix_ms))));
     const older = () => load(versions.at(-1)?.revision).catch((error) => list.append(failure(error)));
     patch(list, h("ol", { "aria-label": "Revisions" }, versions.map(row)), page.has_more && button("Show older", older, "more"),
@@ -167,7 +174,7 @@ async function historyView(root, { params, viewer, signal }, edited) {
     const [result, hadFocus] = [h("div", {}, loading("Comparing…")), changes.contains(document.activeElement)];
     show(changes, h("div", { class: "summary" }, h("h3", {}, `Revision ${to} compared with `, base),
       version?.event !== "deleted" && h("div", { class: "actions" },
-        h("a", { class: "button quiet", href: link("keys", { prefix, key, revision: to }) }, "Show value"),
+        h("a", { class: "button quiet", href: link("keys", { prefix, search, key, revision: to }) }, "Show value"),
         viewer.allows_edits && version !== latest && button("Restore", restore))), result);
     if (hadFocus) base.focus();
     try {

@@ -7,6 +7,7 @@ import { editDialog } from "./edit.js";
 import { keyView } from "./key.js";
 import { liveChanges } from "./live.js";
 import { encode, label, link } from "./route.js";
+import { matches } from "./search.js";
 import { tree } from "./tree.js";
 import { button } from "./widgets.js";
 
@@ -28,6 +29,11 @@ export function keysPage(root, { params: first, viewer, signal }) {
     event.preventDefault();
     location.hash = link("keys", { prefix: encode(search.value) });
   };
+  const text = h("input", { type: "search", class: "mono", placeholder: "Search in key names", "aria-label": "Search in key names", spellcheck: "false", autocapitalize: "none" });
+  const find = (/** @type {Event} */ event) => {
+    event.preventDefault();
+    location.hash = link("keys", { prefix: shown?.prefix, search: encode(text.value.trim()) });
+  };
   const [path, list, detail] = [h("div"), h("div", { class: "listing" }), h("section", { class: "card detail" })];
   const [trees, details] = [new Latest(signal), new Latest(signal)];
   /** @type {Params | undefined} */
@@ -37,8 +43,9 @@ export function keysPage(root, { params: first, viewer, signal }) {
   show(root,
     h("section", { class: "card browser" },
       h("h1", { class: "unseen" }, "Keys"),
-      h("form", { role: "search", onsubmit }, search, viewer.allows_edits && button("New key", create)),
+      h("form", { onsubmit }, search, viewer.allows_edits && button("New key", create)),
       path,
+      h("form", { role: "search", onsubmit: find }, text),
       list),
     detail);
   addEventListener("keydown", (event) => {
@@ -58,11 +65,12 @@ export function keysPage(root, { params: first, viewer, signal }) {
   /** @param {Params} params */
   function update(params) {
     const prefix = params.prefix ?? "";
-    if (!shown || (shown.prefix ?? "") !== prefix) {
+    if (!shown || (shown.prefix ?? "") !== prefix || shown.search !== params.search) {
       const hadFocus = list.contains(document.activeElement) || path.contains(document.activeElement);
-      search.value = label(prefix);
+      [search.value, text.value] = [label(prefix), label(params.search ?? "")];
       show(path, crumbs(prefix));
-      show(list, tree(prefix, () => shown?.key, trees.next()));
+      const [selected, own] = [() => shown?.key, trees.next()];
+      show(list, params.search ? matches({ prefix, search: params.search, isAdmin: viewer.is_admin }, selected, own) : tree(prefix, selected, own));
       if (hadFocus) path.querySelector("nav")?.querySelector(/** @type {"a"} */ ("a:last-child"))?.focus();
     }
     const hasMoved = shown?.key !== params.key;

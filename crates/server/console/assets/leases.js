@@ -4,7 +4,7 @@
 
 import { get } from "./api.js";
 import { h, show } from "./dom.js";
-import { duration, plural } from "./format.js";
+import { duration, integer, plural } from "./format.js";
 import { keyLink, label, link } from "./route.js";
 import { empty, facts, heading, meter, muted, refreshed, table } from "./widgets.js";
 
@@ -19,12 +19,25 @@ function seconds(ttl) {
 }
 
 /**
+ * @param {string | null} client
+ * @param {boolean} isAdmin
+ */
+function holder(client, isAdmin) {
+  if (client) return h("span", { class: "mono" }, client);
+  const title = isAdmin ? "The member that granted this lease has restarted, does not respond, or runs etcd." : "Only the root role can see the holder.";
+  return h("span", { class: "muted", title }, isAdmin ? "Unknown" : "Not shown");
+}
+
+/**
  * @param {Leases} page
  * @param {string | undefined} after
+ * @param {boolean} isAdmin
  */
-function list({ count, leases, has_more: hasMore }, after) {
-  const rows = leases.map(({ id, ttl, granted_ttl: granted }) => [
+function list({ count, leases, has_more: hasMore }, after, isAdmin) {
+  const rows = leases.map(({ id, ttl, granted_ttl: granted, holder: client, count: keys }) => [
     h("a", { class: "mono", href: link("leases", { id }) }, id),
+    holder(client, isAdmin),
+    integer(keys),
     h("span", { class: "share wide" }, meter(Number(ttl) / Number(granted)), seconds(ttl)),
     seconds(granted),
   ]);
@@ -32,16 +45,19 @@ function list({ count, leases, has_more: hasMore }, after) {
     heading(plural(count, "lease"), "A lease deletes its keys when it expires",
       after !== undefined && h("a", { class: "button", href: link("leases") }, "First page"),
       hasMore && h("a", { class: "button", href: link("leases", { after: leases.at(-1)?.id }) }, "Next page")),
-    rows.length ? table("Leases", ["ID", "Time left", "#Granted for"], rows) : empty("There are no leases."),
+    rows.length ? table("Leases", ["ID", "Holder", "#Keys", "Time left", "#Granted for"], rows) : empty("There are no leases."),
   ];
 }
 
-/** @param {Lease} lease */
-function detail({ id, ttl, granted_ttl: granted, count, keys }) {
+/**
+ * @param {Lease} lease
+ * @param {boolean} isAdmin
+ */
+function detail({ id, ttl, granted_ttl: granted, holder: client, count, keys }, isAdmin) {
   const rows = keys.map((key) => [h("a", { class: "mono", href: keyLink(key.url) }, key.text)]);
   return [
     heading(`Lease ${id}`, count > keys.length && `The first ${keys.length} keys are shown`, h("a", { class: "button", href: link("leases") }, "All leases")),
-    facts([["Time left", seconds(ttl)], ["Granted for", seconds(granted)], ["Keys", String(count)]]),
+    facts([["Holder", holder(client, isAdmin)], ["Time left", seconds(ttl)], ["Granted for", seconds(granted)], ["Keys", String(count)]]),
     rows.length ? table("Keys of the lease", ["Key"], rows) : empty("No key is attached to this lease."),
   ];
 }
@@ -50,14 +66,14 @@ function detail({ id, ttl, granted_ttl: granted, count, keys }) {
  * @param {HTMLElement} root
  * @param {Context} context
  */
-export function leasesPage(root, { params: { id, after }, signal }) {
+export function leasesPage(root, { params: { id, after }, viewer, signal }) {
   const card = h("section", { class: "card" });
   show(root, h("h1", {}, "Leases"), card);
   if (id) {
     const denied = `Your roles do not allow you to read all keys of lease ${label(id)}.`;
-    refreshed(card, signal, { pauseMs: 5000, load: () => get("lease", { id }, signal), draw: detail, denied, isCostly });
+    refreshed(card, signal, { pauseMs: 5000, load: () => get("lease", { id }, signal), draw: (/** @type {Lease} */ lease) => detail(lease, viewer.is_admin), denied, isCostly });
   } else {
     const denied = "Listing leases needs the permission to read all of their keys.";
-    refreshed(card, signal, { pauseMs: 5000, load: () => get("leases", { after }, signal), draw: (/** @type {Leases} */ page) => list(page, after), denied, isCostly });
+    refreshed(card, signal, { pauseMs: 5000, load: () => get("leases", { after }, signal), draw: (/** @type {Leases} */ page) => list(page, after, viewer.is_admin), denied, isCostly });
   }
 }

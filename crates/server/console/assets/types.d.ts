@@ -94,6 +94,7 @@ export interface Series { step_ms: number; points: Point[] }
 
 export interface Child { name: string; key: Key; count?: number; mod_revision?: string }
 export interface Tree { revision: string; count: number; children: Child[]; has_more: boolean }
+export interface Search { keys: Key[]; searched: number; next: Key | null }
 export interface Entry {
   key: Key;
   create_revision: string;
@@ -128,14 +129,16 @@ export interface Version {
   version: string | null;
   size_bytes: number | null;
   writer: { client: string; method: string; unix_ms: number; member: string } | null;
+  /** The Kubernetes field manager. If it is not certain, it is only the latest that the object records. */
+  manager: { name: string; operation: string; subresource: string; is_certain: boolean } | null;
 }
 export interface History { versions: Version[]; has_more: boolean; compact_revision: string | null; gaps: Gap[] }
 export interface Change { key: Key; revision: string; event: Event; size_bytes: number | null }
 export interface Changes { revision: string; changes: Change[]; has_skipped: boolean }
 export type Edit = { action: "put"; value: string } | { action: "restore"; revision: string } | { action: "delete" };
 
-export interface Leases { count: number; leases: { id: string; ttl: string | null; granted_ttl: string | null }[]; has_more: boolean }
-export interface Lease { id: string; ttl: string; granted_ttl: string; count: number; keys: Key[] }
+export interface Leases { count: number; leases: { id: string; ttl: string | null; granted_ttl: string | null; holder: string | null; count: number }[]; has_more: boolean }
+export interface Lease { id: string; ttl: string; granted_ttl: string; holder: string | null; count: number; keys: Key[] }
 export interface Watchers {
   count: number;
   watchers: { member: string; client: string; range: KeyRange; revisions_behind: string; backlog_bytes: number }[];

@@ -4,10 +4,11 @@
 //! member. Every member responds, whether or not it has a console. A report has what any authenticated
 //! user may see, and the details for administrators only if the sender is entitled to them.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use api::{
     error::Error,
+    ids::LeaseId,
     oxetcdpb::{BackupStatusResponse, InspectResponse, TopResponse, WatchersResponse, Writer},
 };
 use http::{Request, Response, StatusCode};
@@ -20,6 +21,7 @@ use member_runtime::{
     failure::Failure,
     handle::Handle,
     member_status::MemberStatus,
+    observers::Observers,
     oversight::Oversight,
     reader::Reader,
     usage::Reports,
@@ -70,6 +72,9 @@ pub(crate) struct Question {
     /// The revisions whose writers are wanted.
     #[prost(int64, repeated, tag = "7")]
     pub(crate) revisions: Vec<i64>,
+    /// The leases whose holders are wanted.
+    #[prost(uint64, repeated, tag = "8")]
+    pub(crate) leases: Vec<u64>,
 }
 
 /// A member's response to a [`Question`].
@@ -96,6 +101,9 @@ pub(crate) struct Report {
     pub(crate) watchers: Option<WatchersResponse>,
     #[prost(message, repeated, tag = "9")]
     pub(crate) writers: Vec<Writer>,
+    /// The clients to which this member granted the leases in question.
+    #[prost(btree_map = "uint64, string", tag = "10")]
+    pub(crate) holders: BTreeMap<u64, String>,
 }
 
 /// A period that the backup can restore, in Unix milliseconds.
@@ -114,6 +122,7 @@ pub struct Reporter {
     auth: Arc<Authenticator>,
     reader: Arc<Reader>,
     oversight: Arc<Oversight>,
+    observers: Arc<Observers>,
     usage: Reports,
     services: Arc<dyn Services>,
     /// Whether clients need a certificate, so that disabled authentication does not admit everybody.
@@ -129,6 +138,7 @@ impl Reporter {
             auth: handle.auth().clone(),
             reader: handle.reader().clone(),
             oversight: handle.oversight().clone(),
+            observers: handle.observers().clone(),
             usage: handle.into(),
             services,
             requires_certificates: tls.client_cert_auth || !tls.trusted_ca_file.is_empty(),
@@ -234,6 +244,10 @@ impl Reporter {
             report.watchers = Some(self.usage.watchers(WATCHERS_MAX).await);
         }
         report.writers = self.usage.writers(&question.revisions).writers;
+        for &lease in &question.leases {
+            let holder = self.observers.usage().holder(LeaseId(lease.cast_signed()));
+            report.holders.extend(holder.map(|client| (lease, client.to_string())));
+        }
         Ok(report)
     }
 }

@@ -13,7 +13,10 @@ use tokio::time::timeout;
 use tonic::body::Body;
 
 use crate::{
-    api::{Call, access, changes, edits, history, keys, leases, login, overview, tree, watchers},
+    api::{
+        Call, access, changes, edits, history, keys, leases, login, overview, search, tree,
+        watchers,
+    },
     assets,
     guard::{self, Link},
     query::Query,
@@ -110,6 +113,7 @@ async fn api(
             ok(&state.series.lock().after(after_ms))
         }
         (false, "tree") => tree::tree(call).await,
+        (false, "search") => search::search(call).await,
         (false, "key") => keys::key(call, false).await,
         (true, "key/reveal") => keys::key(call, true).await,
         (false, "diff") => keys::diff(call, false).await,

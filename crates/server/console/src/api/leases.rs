@@ -1,11 +1,19 @@
 //! Leases and their keys.
 
-use api::etcdserverpb::{LeaseLeasesRequest, LeaseTimeToLiveRequest};
-use futures_util::future::join_all;
+use std::collections::BTreeMap;
+
+use api::{
+    etcdserverpb::{LeaseLeasesRequest, LeaseTimeToLiveRequest},
+    ids::LeaseId,
+};
+use futures_util::future::{join, join_all};
 use serde_json::{Value, json};
 
 use super::Call;
-use crate::reply::{Refusal, Reply, id, int, key, ok};
+use crate::{
+    reply::{Refusal, Reply, id, int, key, ok},
+    report::Question,
+};
 
 const LEASES_MAX: usize = 50;
 const KEYS_MAX: usize = 500;
@@ -17,6 +25,25 @@ fn parameter(call: &Call<'_>, name: &str) -> Result<Option<u64>, Refusal> {
     parsed.map_err(|_| {
         Refusal::invalid(format!("The parameter `{name}` must be a lease ID in hexadecimal."))
     })
+}
+
+/// Asks the members to which clients they granted these leases, which only administrators may know.
+async fn holders(call: &Call<'_>, leases: &[u64]) -> BTreeMap<u64, Option<String>> {
+    let mut holders = BTreeMap::new();
+    if !call.viewer().is_admin || leases.is_empty() {
+        return holders;
+    }
+    let question = Question { leases: leases.to_vec(), ..Question::default() };
+    for (_, report) in call.state().peers.ask_all(question, call.token()).await {
+        for (lease, client) in report.map(|report| report.holders).unwrap_or_default() {
+            let client = Some(top::text(client.as_bytes()));
+            // Members disagree if the ID was used before, and then none of them can be trusted.
+            if *holders.entry(lease).or_insert_with(|| client.clone()) != client {
+                holders.insert(lease, None);
+            }
+        }
+    }
+    holders
 }
 
 /// Lists the leases behind the ID `after`. Only the leader knows their remaining times.
@@ -31,7 +58,11 @@ pub(crate) async fn leases(call: &Call<'_>) -> Reply {
         ids.truncate(LEASES_MAX);
     }
     ids.sort_unstable();
-    let leases = join_all(ids.into_iter().map(|lease| summary(call, lease))).await;
+    let summaries = join_all(ids.iter().map(|lease| summary(call, *lease)));
+    let (mut leases, holders) = join(summaries, holders(call, &ids)).await;
+    for (summary, lease) in leases.iter_mut().zip(&ids) {
+        summary["holder"] = json!(holders.get(lease));
+    }
     ok(&json!({ "count": all.len(), "leases": leases, "has_more": has_more }))
 }
 
@@ -42,7 +73,8 @@ async fn summary(call: &Call<'_>, lease: u64) -> Value {
         Err(_) => None,
     };
     let (ttl, granted) = times.map(|it| (int(it.ttl), int(it.granted_ttl))).unzip();
-    json!({ "id": id(lease), "ttl": ttl, "granted_ttl": granted })
+    let count = call.state().status.shared().lessor().lock().key_count(LeaseId(request.id));
+    json!({ "id": id(lease), "ttl": ttl, "granted_ttl": granted, "count": count })
 }
 
 /// Describes the lease `id`.
@@ -55,10 +87,12 @@ pub(crate) async fn lease(call: &Call<'_>) -> Reply {
         return Err(Refusal::not_found("This lease has expired or was revoked."));
     }
     response.keys.sort_unstable();
+    let holders = holders(call, &[lease]).await;
     ok(&json!({
         "id": id(lease),
         "ttl": int(response.ttl),
         "granted_ttl": int(response.granted_ttl),
+        "holder": holders.get(&lease),
         "count": response.keys.len(),
         "keys": response.keys.iter().take(KEYS_MAX).map(|it| key(it)).collect::<Value>(),
     }))

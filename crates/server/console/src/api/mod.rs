@@ -9,6 +9,7 @@ pub(crate) mod keys;
 pub(crate) mod leases;
 pub(crate) mod login;
 pub(crate) mod overview;
+pub(crate) mod search;
 pub(crate) mod tree;
 mod values;
 pub(crate) mod watchers;

@@ -4,7 +4,12 @@
 use std::fmt::Write;
 
 use key_view::{
-    decode::{Form, Show, Style, decode, paint::Paint, text::is_text},
+    decode::{
+        Form, Show, Style, decode,
+        node::Node,
+        paint::Paint,
+        text::{self, is_text},
+    },
     diff::{ChangeTag, hunks},
 };
 use serde_json::{Value, json};
@@ -18,6 +23,9 @@ const DIFF_LINES_MAX: usize = 2000;
 const COMPARED_LINES_MAX: usize = 50_000;
 /// A line of a diff is cut to this length, around its first difference.
 const LINE_BYTES_MAX: usize = 4 << 10;
+const MANAGERS_MAX: usize = 256;
+/// Kubernetes limits the name of a field manager to this length.
+const MANAGER_BYTES_MAX: usize = 128;
 
 /// A value as text.
 pub(super) struct Shown {
@@ -30,16 +38,47 @@ pub(super) struct Shown {
     is_hidden: bool,
 }
 
+fn is_named_secret(key: &[u8]) -> bool {
+    let mut segments = key.split(|byte| *byte == b'/');
+    segments.any(|it| it.eq_ignore_ascii_case(b"secrets") || it.eq_ignore_ascii_case(b"secret"))
+}
+
+/// An entry of a Kubernetes object's managed fields, without the fields.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Manager {
+    /// When the manager last changed a field, in RFC 3339 and UTC. Entries are ordered by it.
+    time: String,
+    pub(super) name: String,
+    pub(super) operation: String,
+    pub(super) subresource: String,
+}
+
+/// Returns the field managers of a Kubernetes object, unless the whole value is hidden.
+pub(super) fn managers(key: &[u8], value: &[u8]) -> Vec<Manager> {
+    let decoded = decode(value, Show { secrets: false, managed_fields: true });
+    let is_object = decoded.kind() == Some("Secret");
+    if (is_object || is_named_secret(key)) && (!is_object || decoded.note().is_some()) {
+        return Vec::new();
+    }
+    let manager = |entry: &Node| {
+        let [time, name, operation, subresource] = ["time", "manager", "operation", "subresource"]
+            .map(|field| {
+                let whole = entry.get(field).and_then(Node::as_text).unwrap_or_default();
+                text::key(&whole.as_bytes()[..whole.floor_char_boundary(MANAGER_BYTES_MAX)])
+                    .into_owned()
+            });
+        Manager { time, name, operation, subresource }
+    };
+    decoded.managed_fields().iter().take(MANAGERS_MAX).map(manager).collect()
+}
+
 impl Shown {
     /// A Kubernetes Secret is shown without its data. Anything else whose key has the path segment
     /// `secret` or `secrets` is hidden entirely, and so is a Secret that was not fully understood.
     pub(super) fn new(key: &[u8], value: &[u8], show: Show) -> Shown {
         let mut decoded = decode(value, show);
         let (mut form, is_object) = (decoded.form(), decoded.kind() == Some("Secret"));
-        let mut segments = key.split(|byte| *byte == b'/');
-        let is_named = segments
-            .any(|it| it.eq_ignore_ascii_case(b"secrets") || it.eq_ignore_ascii_case(b"secret"));
-        let is_secret = (is_object || is_named) && form != Form::Opaque;
+        let is_secret = (is_object || is_named_secret(key)) && form != Form::Opaque;
         let is_hidden = is_secret && !show.secrets;
         let is_blank = is_hidden && (!is_object || decoded.note().is_some());
         if is_hidden {

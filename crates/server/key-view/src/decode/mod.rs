@@ -163,6 +163,15 @@ impl Decoded {
         }
     }
 
+    /// Returns the entries of a Kubernetes object's `metadata.managedFields`, if they were decoded.
+    pub fn managed_fields(&self) -> &[Node] {
+        let Body::Tree(node) = &self.body else { return &[] };
+        match node.get("metadata").and_then(|metadata| metadata.get("managedFields")) {
+            Some(Node::List(entries)) if kubernetes::is_object(node) => entries,
+            _ => &[],
+        }
+    }
+
     /// Also hides the annotations and unknown fields of a Secret whose data is hidden.
     pub fn hide_unknown(&mut self) {
         if let Body::Tree(node) = &mut self.body {

@@ -157,6 +157,11 @@ impl Usage {
         writers.push_back(written);
     }
 
+    /// Returns the client to which this member granted a lease, if it did so since its start.
+    pub fn holder(&self, lease: LeaseId) -> Option<Arc<str>> {
+        self.grants.lock().get(&lease).cloned()
+    }
+
     /// Remembers that a client was granted a lease.
     pub(crate) fn granted(&self, client: &Arc<str>, lease: LeaseId) {
         self.grants.lock().insert(lease, client.clone());

@@ -3,7 +3,7 @@
 use client::proto::*;
 use serde_json::{Value, json};
 
-use super::browser::{Browser, builder, enable_auth};
+use super::browser::{Browser, add_users, builder, enable_auth};
 use crate::tests::{eventually, kv};
 
 fn column(rows: &Value, name: &str) -> Value {
@@ -87,6 +87,109 @@ async fn the_history_has_deletions_writers_and_the_version_that_a_compaction_kep
     );
     assert_eq!(browser.get("key?key=/k&revision=2").await.status, 410);
     assert_eq!(browser.read("changes?after=1").await["has_skipped"], true);
+}
+
+#[tokio::test]
+async fn a_search_reads_a_bounded_number_of_names_and_continues_without_a_gap() {
+    let member = builder().flag("max-txn-ops", 20_000).start().await.unwrap();
+    let put = |number| {
+        let put = PutRequest { key: format!("/k/Item-{number:05}").into(), ..Default::default() };
+        RequestOp { request: Some(request_op::Request::RequestPut(put)) }
+    };
+    let txn = TxnRequest { success: (0..10_300).map(put).collect(), ..Default::default() };
+    member.client().await.unwrap().txn(txn).await.unwrap();
+    let browser = Browser::of(&member);
+    for (text, pages) in [("item-10299", [0, 1]), ("item-001", [100, 0]), ("item-102", [0, 100])] {
+        let first = browser.read(&format!("search?prefix=/k/&text={text}")).await;
+        assert!(first["searched"].as_u64().unwrap() <= 10_000, "{text}");
+        let from = first["next"]["url"].as_str().unwrap();
+        let second = browser.read(&format!("search?prefix=/k/&text={text}&from={from}")).await;
+        assert_eq!([&first, &second].map(|it| it["keys"].as_array().unwrap().len()), pages);
+    }
+    let first = browser.read("search?text=ITEM").await;
+    assert_eq!(first["keys"][99]["text"], "/k/Item-00099");
+    assert_eq!(first["next"]["text"], "/k/Item-00100");
+    assert_eq!(browser.get("search?text=").await.status, 400);
+}
+
+#[tokio::test]
+async fn a_search_finds_exactly_the_keys_that_the_user_may_read() {
+    use client::api::authpb::{
+        Permission,
+        permission::Type::{Read, Write},
+    };
+    let member = builder().start().await.unwrap();
+    let client = member.client().await.unwrap();
+    for key in ["/a/x", "/one/x", "/one/xx", "/team/x", "/team/y", "/team0/x", "/w/x", "/z/x"] {
+        client.kv().put(key, "x").await.unwrap();
+    }
+    add_users(&client).await;
+    // Alice may already read /team/.
+    for (kind, key, end) in [
+        (Read, "/one/x", ""),
+        (Read, "/team/w", "/team/y"),
+        (Write, "/w/", "/w0"),
+        (Read, "/z", "\0"),
+    ] {
+        let perm = Permission { perm_type: kind.into(), key: key.into(), range_end: end.into() };
+        let request = AuthRoleGrantPermissionRequest { name: "team".into(), perm: Some(perm) };
+        client.role_grant_permission(request).await.unwrap();
+    }
+    client.auth_enable(AuthEnableRequest {}).await.unwrap();
+    let mut browser = Browser::of(&member);
+    assert_eq!(browser.get("search?text=x").await.status, 401);
+    browser.login("alice", "alice").await;
+    let found = browser.read("search?text=x").await;
+    assert_eq!(column(&found["keys"], "text"), json!(["/one/x", "/team/x", "/z/x"]));
+    assert_eq!((&found["searched"], &found["next"]), (&json!(4), &Value::Null));
+    let found = browser.read("search?text=x&prefix=/te&from=/a").await;
+    assert_eq!(column(&found["keys"], "text"), json!(["/team/x"]));
+    assert_eq!(browser.get("search?text=x&prefix=/w/").await.status, 403);
+    browser.login("nobody", "nobody").await;
+    assert_eq!(browser.get("search?text=x").await.status, 403);
+}
+
+#[tokio::test]
+async fn a_lease_shows_its_key_count_and_shows_its_holder_to_root() {
+    let member = builder().start().await.unwrap();
+    let client = member.client().await.unwrap();
+    client.lease_grant(LeaseGrantRequest { id: -2, ttl: 3600 }).await.unwrap();
+    for key in ["/team/a", "/team/b"] {
+        client.put(PutRequest { key: key.into(), lease: -2, ..Default::default() }).await.unwrap();
+    }
+    enable_auth(&client).await;
+    let mut browser = Browser::of(&member);
+    for (user, is_shown) in [("root", true), ("alice", false)] {
+        browser.login(user, user).await;
+        let listed = browser.read("leases").await["leases"][0].clone();
+        for lease in [listed, browser.read("lease?id=fffffffffffffffe").await] {
+            let has_holder = lease["holder"].as_str().is_some_and(|it| it.starts_with("addr:"));
+            assert_eq!((has_holder, &lease["count"]), (is_shown, &json!(2)), "{lease}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_history_names_the_field_manager_of_each_version() {
+    let member = builder().start().await.unwrap();
+    let client = member.client().await.unwrap();
+    // The last write changes no entry, like one that only sets a deletion timestamp.
+    let [first, second] = [("kubectl", 5), ("kubelet", 5)];
+    for entries in
+        [&[first][..], &[first, second], &[("kubectl", 9), second], &[("kubectl", 9), second]]
+    {
+        let entry = |(name, second): &(&str, u8)| json!({ "manager": name, "time": format!("2026-01-01T00:00:0{second}Z") });
+        let metadata = json!({ "managedFields": entries.iter().map(entry).collect::<Value>() });
+        let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": metadata });
+        for key in ["/pod", "/secrets/pod"] {
+            client.kv().put(key, pod.to_string()).await.unwrap();
+        }
+    }
+    let browser = Browser::of(&member);
+    let managers = column(&browser.read("history?key=/pod").await["versions"], "manager");
+    assert_eq!(column(&managers, "name"), json!(["kubectl", "kubectl", "kubelet", "kubectl"]));
+    assert_eq!(column(&managers, "is_certain"), json!([false, true, true, true]));
+    assert!(!browser.read("history?key=/secrets/pod").await.to_string().contains("kube"));
 }
 
 #[tokio::test]
