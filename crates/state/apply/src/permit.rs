@@ -4,6 +4,8 @@
 //! them, in both branches, whichever is taken. Requests through raft are judged here when they are
 //! applied; services judge with the same functions what never goes through raft.
 
+use std::collections::BTreeSet;
+
 use api::{
     etcdserverpb::{
         DeleteRangeRequest, InternalRaftRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
@@ -38,7 +40,7 @@ impl Permit<'_> {
         if let Some(range) = &request.range {
             self.range(range)
         } else if let Some(put) = &request.put {
-            self.put(put)
+            self.put(put, true)
         } else if let Some(delete) = &request.delete_range {
             self.delete(delete)
         } else if let Some(txn) = &request.txn {
@@ -61,28 +63,37 @@ impl Permit<'_> {
 
     /// Guards read, in every nested transaction too; branches do what their operations do.
     pub fn txn(&self, request: &TxnRequest) -> Result<(), Error> {
+        self.nested_txn(request, &mut BTreeSet::new())
+    }
+
+    /// `leases` holds the leases whose keys have been checked, because many puts may name a large one.
+    fn nested_txn(&self, request: &TxnRequest, leases: &mut BTreeSet<i64>) -> Result<(), Error> {
         for compare in &request.compare {
             self.read(&compare.key, &compare.range_end)?;
         }
         let mut ops = request.success.iter().chain(&request.failure);
-        ops.try_for_each(|op| self.op(op))
+        ops.try_for_each(|op| self.op(op, leases))
     }
 
-    fn op(&self, op: &RequestOp) -> Result<(), Error> {
+    fn op(&self, op: &RequestOp, leases: &mut BTreeSet<i64>) -> Result<(), Error> {
         match &op.request {
             Some(Request::RequestRange(range)) => self.range(range),
-            Some(Request::RequestPut(put)) => self.put(put),
+            Some(Request::RequestPut(put)) => {
+                self.put(put, put.lease != 0 && leases.insert(put.lease))
+            }
             Some(Request::RequestDeleteRange(delete)) => self.delete(delete),
-            Some(Request::RequestTxn(txn)) => self.txn(txn),
+            Some(Request::RequestTxn(txn)) => self.nested_txn(txn, leases),
             None => Ok(()),
         }
     }
 
     /// A key goes with its lease: who attaches one must be allowed to delete all of the lease's.
     /// Showing what was before is reading.
-    fn put(&self, request: &PutRequest) -> Result<(), Error> {
+    fn put(&self, request: &PutRequest, is_new_lease: bool) -> Result<(), Error> {
         self.auth.check_write_key(self.who, &request.key)?;
-        self.write_lease(LeaseId(request.lease))?;
+        if is_new_lease {
+            self.write_lease(LeaseId(request.lease))?;
+        }
         if request.prev_kv {
             self.auth.check_read_key(self.who, &request.key)?;
         }

@@ -11,17 +11,19 @@ mod write;
 use api::{
     error::Error,
     etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op::Request},
-    range::KeyRange,
 };
+use bytes::Bytes;
 use mvcc::ReadError;
 
+pub use crate::compare::comparison_passes;
 pub use read_only::{ReadOnly, read_only};
 pub(crate) use write::write;
 
 use crate::{
     ApplyError,
-    compare::{Before, all_hold},
+    compare::{Before, Comparisons},
     kv::needs_previous,
+    validate::overlap::Deletes,
 };
 
 /// Whether a transaction has ranges only. An inner transaction counts as a write, whatever it holds.
@@ -55,13 +57,23 @@ impl<'a> Plan<'a> {
         request: &'a TxnRequest,
         before: &dyn Before,
     ) -> Result<Plan<'a>, ReadError> {
-        let succeeded = all_hold(&request.compare, before)?;
+        Plan::choose_by(request, &mut Comparisons::new(request, before))
+    }
+
+    fn choose_by<'c>(
+        request: &'a TxnRequest,
+        comparisons: &mut Comparisons<'c>,
+    ) -> Result<Plan<'a>, ReadError>
+    where
+        'a: 'c,
+    {
+        let succeeded = comparisons.all_hold(request)?;
         let ops = if succeeded { &request.success } else { &request.failure };
         let txns = ops.iter().filter_map(|op| match &op.request {
             Some(Request::RequestTxn(txn)) => Some(txn),
             _ => None,
         });
-        let inner = txns.map(|txn| Plan::choose(txn, before)).collect::<Result<_, _>>()?;
+        let inner = txns.map(|txn| Plan::choose_by(txn, comparisons)).collect::<Result<_, _>>()?;
         Ok(Plan { succeeded, ops, inner })
     }
 
@@ -72,7 +84,7 @@ impl<'a> Plan<'a> {
         before: &dyn Before,
         check_lease: &dyn Fn(&PutRequest) -> Result<(), Error>,
     ) -> Result<(), ApplyError> {
-        Check { before, check_lease, deleted: Vec::new() }.plan(self)
+        Check { before, check_lease, deleted: Deletes::default(), deleted_from: None }.plan(self)
     }
 }
 
@@ -82,7 +94,9 @@ struct Check<'c> {
     check_lease: &'c dyn Fn(&PutRequest) -> Result<(), Error>,
     /// The ranges deleted so far. A put that keeps something of the version before finds
     /// nothing there; etcd lets it pass if the delete is open-ended, and then crashes on it.
-    deleted: Vec<KeyRange>,
+    deleted: Deletes,
+    /// The first key of the open-ended deletions so far, which `deleted` leaves out.
+    deleted_from: Option<Bytes>,
 }
 
 impl Check<'_> {
@@ -92,10 +106,11 @@ impl Check<'_> {
             match &op.request {
                 Some(Request::RequestRange(range)) => self.before.check_revision(range.revision)?,
                 Some(Request::RequestPut(put)) => self.put(put)?,
-                Some(Request::RequestDeleteRange(delete)) => {
-                    let (key, end) = (delete.key.clone(), delete.range_end.clone());
-                    self.deleted.push(KeyRange::new(key, end));
+                Some(Request::RequestDeleteRange(delete)) if delete.range_end == [0][..] => {
+                    let earlier = self.deleted_from.take();
+                    self.deleted_from = earlier.into_iter().chain([delete.key.clone()]).min();
                 }
+                Some(Request::RequestDeleteRange(delete)) => self.deleted.add_request(delete),
                 Some(Request::RequestTxn(_)) => self.plan(next(&mut inner))?,
                 None => {}
             }
@@ -108,7 +123,8 @@ impl Check<'_> {
         if !needs_previous(put) {
             return Ok(());
         }
-        let is_deleted = self.deleted.iter().any(|range| range.contains(&put.key));
+        let is_deleted = self.deleted.contains(&put.key)
+            || self.deleted_from.as_ref().is_some_and(|from| put.key >= *from);
         if is_deleted || !self.before.has_key(&put.key) {
             return Err(Error::KeyNotFound);
         }

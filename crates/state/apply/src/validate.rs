@@ -1,7 +1,7 @@
 //! Validates a request before it is proposed or read. The checks run in etcd's order, so that a request
 //! with several faults gets the same error (`docs/internals/spec/grpc.md`, sections 4.2 to 4.4).
 
-mod overlap;
+pub(crate) mod overlap;
 
 use api::{
     error::{Code, Error},

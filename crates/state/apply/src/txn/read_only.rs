@@ -12,7 +12,7 @@ use mvcc::{RangeQuery, ReadError, Store};
 
 use crate::{
     ApplyError, Response, Unfinished,
-    compare::{self, Before},
+    compare::{self, Before, Comparisons},
     outcome::header,
 };
 
@@ -21,8 +21,8 @@ use crate::{
 pub fn read_only(store: &Store, request: &TxnRequest) -> Result<TxnResponse, ApplyError> {
     loop {
         let at = ReadOnly::at(store, store.revision());
-        let read = compare::all_hold(&request.compare, &at)
-            .and_then(|succeeded| at.branch(request, succeeded)?.read(store));
+        let read =
+            at.all_hold(request).and_then(|succeeded| at.branch(request, succeeded)?.read(store));
         match read {
             Ok(Response::Txn(response)) => return Ok(response),
             Ok(other) => unreachable!("apply: a transaction was answered by {other:?}"),
@@ -47,6 +47,11 @@ impl<'s> ReadOnly<'s> {
     /// Returns whether a compaction has removed the revision, so that the transaction must start again.
     fn is_compacted(&self) -> bool {
         self.store.compact_revision() > self.revision
+    }
+
+    /// Returns whether all comparisons of a transaction hold.
+    pub fn all_hold(&self, request: &TxnRequest) -> Result<bool, ReadError> {
+        Comparisons::new(request, self).all_hold(request)
     }
 
     /// Evaluates one comparison.

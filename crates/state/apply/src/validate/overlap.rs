@@ -64,10 +64,10 @@ impl<'a> Changed<'a> {
 
 /// Deleted spans of keys: disjoint, from start to end (exclusive).
 #[derive(Default)]
-struct Deletes(BTreeMap<Vec<u8>, Vec<u8>>);
+pub(crate) struct Deletes(BTreeMap<Vec<u8>, Vec<u8>>);
 
 impl Deletes {
-    fn add_request(&mut self, request: &DeleteRangeRequest) {
+    pub(crate) fn add_request(&mut self, request: &DeleteRangeRequest) {
         let start = request.key.to_vec();
         let end = if request.range_end.is_empty() {
             // The first key after a single key.
@@ -107,7 +107,7 @@ impl Deletes {
         Some((start.clone(), end.clone()))
     }
 
-    fn contains(&self, key: &[u8]) -> bool {
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
         self.last_before(key).is_some_and(|(_, end)| key < &end[..])
     }
 }
