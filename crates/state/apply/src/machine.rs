@@ -282,7 +282,12 @@ impl StateMachine {
             shared.membership_mut().set_autopilot(set, &mut out.ops);
             Ok(Response::Empty)
         } else if let Some(set) = &request.set_quota {
-            shared.membership_mut().set_quota(set, &mut out.ops);
+            shared.membership_mut().set_quota(set, &mut out.ops).map_err(|why| {
+                ApplyError::new(
+                    api::error::Code::InvalidArgument,
+                    format!("oxetcd: invalid quota: {why}").into(),
+                )
+            })?;
             Ok(Response::Empty)
         } else if let Some(alarm) = &request.alarm {
             alarm::alarm(shared, alarm, out)

@@ -27,18 +27,25 @@ impl Membership {
         quotas
     }
 
-    /// Checks the number of quotas before a request is proposed. Concurrent requests can exceed the limit,
-    /// which only costs CPU time, so existing quotas can always be changed and removed.
+    /// Checks that a request does not add a quota beyond the limits. Stored data may already exceed them,
+    /// so existing quotas can always be changed and removed.
     pub fn check_quota(&self, request: &SetQuotaRequest) -> Result<(), String> {
         let quotas = self.quotas_after(request);
         if quotas.len() > self.quotas.len() { prefix::check_quotas(&quotas) } else { Ok(()) }
     }
 
-    /// Sets or removes a quota.
-    pub fn set_quota(&mut self, request: &SetQuotaRequest, ops: &mut Vec<Op>) {
+    /// Sets or removes a quota. The limits are checked again here, because concurrent requests have all
+    /// passed the check before their proposal.
+    pub fn set_quota(
+        &mut self,
+        request: &SetQuotaRequest,
+        ops: &mut Vec<Op>,
+    ) -> Result<(), String> {
+        self.check_quota(request)?;
         let settings = QuotaSettings { quotas: self.quotas_after(request) };
         ops.push(schema::cluster::set_quotas(settings.encode_to_vec().into()));
         self.quotas = settings.quotas.into();
+        Ok(())
     }
 }
 
@@ -55,11 +62,10 @@ mod tests {
         cluster.quotas = (0..10).map(quota).collect();
         let mut set = |number, remove| {
             let request = SetQuotaRequest { quota: Some(quota(number)), remove };
-            let is_permitted = cluster.check_quota(&request).is_ok();
-            cluster.set_quota(&request, &mut Vec::new());
-            is_permitted
+            cluster.set_quota(&request, &mut Vec::new()).is_ok()
         };
         assert!(set(0, false) && set(0, true));
         assert!(!set(0, false));
+        assert_eq!(cluster.quotas.len(), 9);
     }
 }
