@@ -44,6 +44,22 @@ impl Index {
         }
         count
     }
+
+    /// Counts entries of the bounds, including those of deleted keys. Also returns the part of the bounds
+    /// that is still to be counted.
+    pub(crate) fn entries(&self, bounds: &Bounds) -> (usize, Option<Bounds>) {
+        let (from, to) = (self.seek(&bounds.start), self.seek_end(bounds));
+        if from >= to {
+            return (0, None);
+        }
+        let last = to.chunk.min(from.chunk + CHUNKS_MAX);
+        let whole: usize = self.chunks[from.chunk..last].iter().map(|chunk| chunk.len()).sum();
+        if last == to.chunk {
+            return (whole + to.slot - from.slot, None);
+        }
+        let start = self.chunks[last].entry(0).key().into();
+        (whole - from.slot, Some(Bounds { start, end: bounds.end.clone() }))
+    }
 }
 
 impl Count {

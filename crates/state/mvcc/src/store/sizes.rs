@@ -12,6 +12,7 @@ use std::{
 use api::{
     event::{Event, EventKind},
     ids::Revision,
+    range::KeyRange,
 };
 use backend::{
     Bucket, Error, ReadTx,
@@ -24,7 +25,10 @@ use bytes::Bytes;
 use prost::encoding::encoded_len_varint;
 
 use super::Store;
-use crate::sizes::{Change, SizeStep, Sizes, Stored};
+use crate::{
+    index::Bounds,
+    sizes::{Change, SizeStep, Sizes, Stored},
+};
 
 /// The size of bbolt's header for each row, which the backend quota counts too.
 const ELEMENT_BYTES: usize = 16;
@@ -54,6 +58,18 @@ fn size_of_event(event: &Event) -> u64 {
 }
 
 impl Store {
+    /// Returns the number of keys that a pass over a range visits. It includes the keys that have been
+    /// deleted but not compacted.
+    pub fn entries_in(&self, range: &KeyRange) -> usize {
+        let (mut total, mut rest) = (0, Some(Bounds::from(range)));
+        while let Some(bounds) = rest {
+            let entries;
+            (entries, rest) = self.index.read().entries(&bounds);
+            total += entries;
+        }
+        total
+    }
+
     /// Returns the sizes by prefix. Writes wait while the result is held.
     pub fn sizes(&self) -> impl Deref<Target = Sizes> {
         self.sizes.lock()

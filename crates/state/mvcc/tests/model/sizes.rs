@@ -98,3 +98,21 @@ fn a_large_prefix_is_found_behind_more_small_ones_than_fit_in_memory() {
     assert_eq!(member.store.sizes().matches(TENANTS, 1).rows, expected);
     assert!(!member.store.refine_sizes());
 }
+
+#[test]
+fn deleted_keys_count_as_entries_until_they_are_compacted() {
+    let mut member = Member::open(Arc::new(MemBackend::new()));
+    for number in 0..3000 {
+        member.put(&format!("{number:04}"), "");
+    }
+    member.delete("1000", "2000");
+    let entries = |member: &Member| {
+        [("0", "\0"), ("0500", "2001"), ("1500", ""), ("2", "1"), ("4", "\0")]
+            .map(|(key, end)| member.store.entries_in(&crate::common::key_range(key, end)))
+    };
+    assert_eq!(entries(&member), [3000, 1501, 1, 0, 0]);
+    member.put("0000", "");
+    member.compact(member.store.revision()).unwrap();
+    member.settle();
+    assert_eq!(entries(&member), [2000, 501, 0, 0, 0]);
+}
