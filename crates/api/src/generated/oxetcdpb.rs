@@ -461,7 +461,7 @@ pub struct InspectResponse {
     #[prost(message, repeated, tag = "40")]
     pub backup_problems: ::prost::alloc::vec::Vec<BackupProblem>,
     /// The prefix quotas that are at least 80 % full, fullest first. Only administrators receive this
-    /// field and the next three.
+    /// field and the next four.
     #[prost(message, repeated, tag = "50")]
     pub full_quotas: ::prost::alloc::vec::Vec<QuotaUse>,
     /// The largest prefix, if sizes are known.
@@ -473,6 +473,9 @@ pub struct InspectResponse {
     /// Why the audit log cannot be written; empty if it can.
     #[prost(string, tag = "53")]
     pub audit_error: ::prost::alloc::string::String,
+    /// What limits have refused recently, newest first.
+    #[prost(message, repeated, tag = "54")]
+    pub refusals: ::prost::alloc::vec::Vec<Refusals>,
 }
 /// What one client, prefix or method caused within the window of a TopResponse.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -599,6 +602,27 @@ pub struct BusyClient {
     #[prost(uint64, tag = "4")]
     pub window_ms: u64,
 }
+/// The refusals of one limit for one client. A member forgets them five minutes after the last one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Refusals {
+    /// The client's identity. Clients choose it, so escape it.
+    #[prost(string, tag = "1")]
+    pub client: ::prost::alloc::string::String,
+    /// The limit, as in the metric oxetcd_client_recent_refusals.
+    #[prost(string, tag = "2")]
+    pub limit: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub count: u64,
+    /// The time since the last one.
+    #[prost(uint64, tag = "4")]
+    pub age_ms: u64,
+    /// The error of the last one.
+    #[prost(string, tag = "5")]
+    pub error: ::prost::alloc::string::String,
+    /// What to do about it.
+    #[prost(string, tag = "6")]
+    pub remedy: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -627,6 +651,9 @@ pub struct TopResponse {
     /// Newest first.
     #[prost(message, repeated, tag = "10")]
     pub slow: ::prost::alloc::vec::Vec<SlowRequest>,
+    /// Newest first.
+    #[prost(message, repeated, tag = "11")]
+    pub refusals: ::prost::alloc::vec::Vec<Refusals>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchersRequest {

@@ -33,9 +33,12 @@ use hyper::{client::conn::http2 as client, server::conn::http1};
 /// Received bytes that may wait on one stream of a server: the largest usual request comes without a
 /// pause.
 pub const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-/// Received bytes that may wait on one connection of a server. In etcd's gRPC library only streams have
-/// such a limit in effect: a call that is not read holds up no other one. Here a hundred of them do not.
-pub const CONNECTION_WINDOW_BYTES: u32 = 512 << 20;
+/// Bytes that a client may send on one connection before the server has agreed to hold more. In etcd's
+/// gRPC library a call that is not read holds up no other one. A server here achieves that by enlarging the
+/// window by what is unread, for as long as its memory allows.
+pub const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
+/// The most by which a server enlarges the window of a connection.
+pub const UNREAD_MAX_BYTES: u32 = 512 << 20;
 /// Memory that the HTTP/2 library may spend on the overhead of small unread DATA frames, for each
 /// connection of a server. Flow control counts payload alone, so without this limit one-byte frames could
 /// take 256 times the connection window. Beyond it the connection is closed with ENHANCE_YOUR_CALM.

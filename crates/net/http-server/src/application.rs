@@ -33,7 +33,7 @@ pub trait Application: Clone + Send + Sync + Unpin + 'static {
     fn answer(&self, method: Self::Method, call: Call) -> Next;
 
     /// Reserves memory for a fast-path message that is still arriving. If that is refused, the call is
-    /// passed to [`Application::answer`] at once, marked by [`Call::is_refused`].
+    /// passed to [`Application::route`] at once.
     fn hold_message(&self, _bytes: usize) -> Option<Held> {
         Some(Box::new(()))
     }
@@ -42,6 +42,16 @@ pub trait Application: Clone + Send + Sync + Unpin + 'static {
     fn hold_buffer(&self, _bytes: usize) -> Held {
         Box::new(())
     }
+
+    /// Counts the `bytes` of requests that have arrived and that no service has read, whenever that amount
+    /// `has_grown` or shrunk. The second result is whether the client may send that much more. Otherwise
+    /// flow control stops it.
+    fn hold_unread(&self, _bytes: usize, _has_grown: bool) -> (Option<Held>, bool) {
+        (None, true)
+    }
+
+    /// Notes that a stream was refused, because the connection has as many as it may have.
+    fn refused_stream(&self) {}
 
     /// Resolves when the server shuts down. Requests in flight are finished, and then connections
     /// close.

@@ -1,12 +1,16 @@
-//! Findings that name a client or a prefix, and those about the audit log.
+//! Findings that name a client or a prefix, such as refused requests, and those about the audit log.
 
 use std::collections::BTreeMap;
 
-use api::oxetcdpb::QuotaUse;
+use api::oxetcdpb::{QuotaUse, Refusals};
 use go_text::{quote::escape, size::bytes};
 
 use super::{
-    finding::{Finding, Level::Warning, seconds},
+    finding::{
+        Finding,
+        Level::{Note, Warning},
+        seconds,
+    },
     remedy::shell_word,
     storage,
     visits::{Visit, Visits},
@@ -18,12 +22,18 @@ const PREFIXES_MAX: usize = 5;
 /// millisecond, while at least so many requests are slow.
 const BUSY_COST_PER_MS: u64 = 250;
 const SLOW_REQUESTS_MIN: u64 = 5;
+/// Refusals are a warning for this long after the last one, and then a note.
+const REFUSING_MS: u64 = 60_000;
+/// The limits whose refusals are only a note, because other findings report their cause, or because they
+/// do not depend on the member's state.
+const NOTED_LIMITS: [&str; 4] = ["quota", "audit", "request-size", "txn-ops"];
 
 /// Returns the findings of all members.
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let mut findings = quotas(visits);
     for visit in visits.of_members() {
         let found = [busy_client, audit].into_iter().filter_map(|it| it(visits, visit));
+        let found = found.chain(refusals(visits, visit));
         findings.extend(found.map(|finding| finding.about(visit.id)));
     }
     findings
@@ -82,6 +92,34 @@ fn busy_client(visits: &Visits, visit: &Visit) -> Option<Finding> {
     );
     let remedy = format!("run {} to see its methods and prefixes", visits.etcdctl("top"));
     Some(Warning.of("busy-client", problem, &remedy))
+}
+
+/// Returns a finding for each limit that has refused requests. It names the client that was refused last.
+fn refusals(visits: &Visits, visit: &Visit) -> Vec<Finding> {
+    let mut by_limit = BTreeMap::<&str, Vec<&Refusals>>::new();
+    for row in &visit.told.refusals {
+        by_limit.entry(&row.limit).or_default().push(row);
+    }
+    let finding = |(limit, rows): (&str, Vec<&Refusals>)| {
+        let Refusals { client, count, age_ms, error, remedy, .. } = rows[0];
+        let mut problem = format!(
+            "{} refused {count} {} of the client {} because of the limit \"{}\", most recently {} ago \
+             with \"{}\"",
+            visits.name(visit.id),
+            if *count == 1 { "request" } else { "requests" },
+            escape(client.as_bytes()),
+            escape(limit.as_bytes()),
+            seconds(*age_ms),
+            escape(error.as_bytes()),
+        );
+        if rows.len() > 1 {
+            problem += &format!(", and {} lists other clients", visits.etcdctl("top"));
+        }
+        let is_warning = *age_ms < REFUSING_MS && !NOTED_LIMITS.contains(&limit);
+        let level = if is_warning { Warning } else { Note };
+        level.of("requests-refused", problem, &escape(remedy.as_bytes()))
+    };
+    by_limit.into_iter().map(finding).collect()
 }
 
 fn audit(visits: &Visits, visit: &Visit) -> Option<Finding> {

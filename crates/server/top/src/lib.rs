@@ -8,7 +8,7 @@ use api::oxetcdpb::TopResponse;
 use client::{Error, EtcdError};
 
 pub use gather::Gatherer;
-pub use report::{MemberRow, Order, QuotaRow, Rate, Report, SizeRow, SlowRow, merge};
+pub use report::{MemberRow, Order, QuotaRow, Rate, RefusalRow, Report, SizeRow, SlowRow, merge};
 
 /// Why a member has no part in a report.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -50,6 +50,8 @@ pub struct Report {
     pub quota_differences: Vec<String>,
     /// The slow requests, newest first.
     pub slow: Vec<SlowRow>,
+    /// What limits have refused, newest first.
+    pub refusals: Vec<RefusalRow>,
 }
 
 /// A member's part in a report.
@@ -145,6 +147,23 @@ pub struct SlowRow {
     pub code: &'static str,
 }
 
+/// The recent refusals of one limit for one client on one member.
+#[derive(Clone, Debug, Serialize)]
+pub struct RefusalRow {
+    /// The member.
+    pub member: String,
+    /// The client.
+    pub client: String,
+    /// The name of the limit.
+    pub limit: String,
+    /// The number of refusals.
+    pub count: u64,
+    /// The time since the last one.
+    pub age_ms: u64,
+    /// The error of the last one.
+    pub error: String,
+}
+
 impl From<&QuotaUse> for QuotaRow {
     fn from(used: &QuotaUse) -> QuotaRow {
         let quota = used.quota.clone().unwrap_or_default();
@@ -234,6 +253,7 @@ pub fn merge(samples: &[Sample], order: Order, limit: usize) -> Report {
         quotas: quotas(&tops, limit),
         quota_differences: quota_differences(samples, limit),
         slow: slow(samples, limit),
+        refusals: refusals(samples, limit),
     }
 }
 
@@ -351,6 +371,23 @@ fn slow(samples: &[Sample], limit: usize) -> Vec<SlowRow> {
         }));
     }
     rows.sort_by_key(|row| Reverse(row.unix_ms));
+    rows.truncate(limit);
+    rows
+}
+
+fn refusals(samples: &[Sample], limit: usize) -> Vec<RefusalRow> {
+    let mut rows = Vec::new();
+    for sample in samples {
+        rows.extend(sample.outcome.iter().flat_map(|top| &top.refusals).map(|it| RefusalRow {
+            member: text(sample.name.as_bytes()),
+            client: text(it.client.as_bytes()),
+            limit: text(it.limit.as_bytes()),
+            count: it.count,
+            age_ms: it.age_ms,
+            error: text(it.error.as_bytes()),
+        }));
+    }
+    rows.sort_by_key(|row| row.age_ms);
     rows.truncate(limit);
     rows
 }

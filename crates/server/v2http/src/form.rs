@@ -8,10 +8,12 @@ use go_text::{
     number,
 };
 use http::{Method, Request, header};
-use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Body;
 
-use member_runtime::limits::V2_BODY_BYTES_MAX;
+use member_runtime::{
+    calls::{self, BodyError, Need},
+    limits::V2_BODY_BYTES_MAX,
+};
 
 /// The parameters of a request, those of the body before those of the query.
 #[derive(Debug, Default)]
@@ -98,20 +100,29 @@ impl Form {
     }
 }
 
-/// A whole body. The error is Go's text for one that is too large, or the connection's.
+/// Reads the whole body of the current call, which holds its memory from then on. The error is Go's text
+/// for a body that is too large, or the connection's. If the memory budget refuses it, the call has ended.
 pub(super) async fn read_body<B>(body: B) -> Result<Bytes, String>
 where
     B: Body<Data = Bytes>,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    let read = Limited::new(body, V2_BODY_BYTES_MAX).collect().await;
-    match read {
-        Ok(body) => Ok(body.to_bytes()),
-        Err(error) if error.is::<http_body_util::LengthLimitError>() => {
-            Err("http: POST too large".to_owned())
+    let connection = calls::note(|call| call.connection().clone()).expect("a v2 request is a call");
+    let kept = connection.read_body(body, V2_BODY_BYTES_MAX).await.and_then(|(body, memory)| {
+        let bytes = memory.bytes();
+        drop(memory);
+        let reserved = calls::note(|call| call.reserve(bytes, Need::Ordinary)).transpose();
+        reserved.map(|_| body).map_err(BodyError::Refused)
+    });
+    kept.map_err(|error| match error {
+        BodyError::TooLong => "http: POST too large".to_owned(),
+        BodyError::Broken(error) => error,
+        BodyError::Refused(failure) => {
+            let text = failure.message().to_owned();
+            calls::note(|call| call.end(Some(&failure.into())));
+            text
         }
-        Err(error) => Err(error.to_string()),
-    }
+    })
 }
 
 #[cfg(test)]
@@ -128,7 +139,10 @@ mod tests {
     ) -> Result<Form, String> {
         let request = Request::builder().method(method).uri(format!("/v2/keys/a?{query}"));
         let request = request.header("content-type", kind).body(Full::new(Bytes::from(body)));
-        Form::read(request.unwrap()).await
+        let clients = std::sync::Arc::new(calls::Clients::default());
+        let connection = clients.connect(calls::Ends::default(), None);
+        let record = calls::Record::new(connection, "/v2/PUT".into(), false);
+        calls::within(record, Form::read(request.unwrap())).await.0
     }
 
     const URL_ENCODED: &str = "application/x-www-form-urlencoded; charset=utf-8";

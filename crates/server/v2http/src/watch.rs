@@ -11,7 +11,11 @@ use tonic::{Status, body::Body};
 use v2store::{Code, Error, Event, Sink, WatcherId};
 
 use super::{Ports, add_indexes, json, keys::NAMESPACE};
-use member_runtime::limits::{V2_WATCHER_EVENTS_MAX, V2_WATCHERS_MAX};
+use member_runtime::{
+    calls::{self, Limit},
+    failure::Failure,
+    limits::{V2_WATCHER_EVENTS_MAX, V2_WATCHERS_MAX},
+};
 
 /// The end of a watcher that the store holds.
 struct Events(mpsc::Sender<Arc<Event>>);
@@ -68,6 +72,9 @@ pub(super) fn begin(
         let mut store = ports.status.shared().v2_mut();
         let index = store.index();
         if store.watchers() >= V2_WATCHERS_MAX {
+            let text = format!("the v2 API has its maximum of {V2_WATCHERS_MAX} watchers");
+            let failure = Failure::new(api::error::Code::ResourceExhausted, text.into());
+            calls::note(|call| call.connection().refuse(Limit::Other, failure));
             return Err(Error::new(Code::RaftInternal, "too many watchers", index));
         }
         let sink = Box::new(Events(sender));

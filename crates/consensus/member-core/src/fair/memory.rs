@@ -19,7 +19,7 @@ pub enum Need {
     /// A watcher or an open stream, which may last forever without stalling.
     Lasting,
     /// More events for a watch stream that has not sent the previous ones. They can be read from
-    /// history later, so they get only the first half of the budget.
+    /// history later, so they get only the first half of what watchers and streams leave.
     Backlog,
 }
 
@@ -36,7 +36,35 @@ pub struct Usage {
     pub connection: usize,
 }
 
+/// The parts of a [`Usage`] that were taken as [`Need::Lasting`].
+#[derive(Clone, Copy, Debug)]
+pub struct Lasting {
+    /// The part of all clients.
+    pub total: usize,
+    /// The part of the requesting client.
+    pub client: usize,
+    /// The part of the requesting connection.
+    pub connection: usize,
+}
+
 impl Usage {
+    /// Like [`Usage::allows`], where some of the memory is `lasting`. That may take seven eighths of the
+    /// budget. All other needs share the rest as if it were the whole budget, so that a connection's
+    /// watchers do not count against their own events.
+    pub fn allows_alongside(&self, lasting: Lasting, bytes: usize, need: Need) -> bool {
+        if need == Need::Lasting {
+            let fits = lasting.total + bytes <= self.limit / 8 * 7;
+            return (fits || self.connection <= GUARANTEED_BYTES) && self.allows(bytes, need);
+        }
+        let rest = Usage {
+            limit: self.limit.saturating_sub(lasting.total).max(self.limit / 8),
+            total: self.total.saturating_sub(lasting.total),
+            client: self.client.saturating_sub(lasting.client),
+            connection: self.connection.saturating_sub(lasting.connection),
+        };
+        rest.allows(bytes, need)
+    }
+
     /// Returns whether the connection may take `bytes`.
     pub fn allows(&self, bytes: usize, need: Need) -> bool {
         if self.connection <= GUARANTEED_BYTES {
@@ -105,6 +133,20 @@ mod tests {
         assert!(!usage(101 * MIB, 101 * MIB, 90 * MIB).allows(8192, Need::Ordinary));
         assert!(usage(101 * MIB, 101 * MIB, 90 * MIB).allows(8192, Need::Urgent));
         assert!(!usage(70 * MIB, 70 * MIB, 70 * MIB).allows(512, Need::Lasting));
+    }
+
+    #[test]
+    fn watchers_leave_capacity_for_their_events() {
+        let allows = |mebibytes: usize, connection: usize, bytes, need| {
+            let total = mebibytes * MIB;
+            let lasting = Lasting { total, client: connection, connection };
+            let usage = usage(total + bytes, connection + bytes, connection + bytes);
+            usage.allows_alongside(lasting, bytes, need)
+        };
+        assert!(allows(66, 66 * MIB, 4 * MIB, Need::Backlog));
+        assert!(allows(87, 66 * MIB, 7 * MIB, Need::Ordinary));
+        assert!(allows(87, MIB, 512, Need::Lasting));
+        assert!(!allows(88, MIB, 512, Need::Lasting));
     }
 
     #[test]

@@ -140,6 +140,11 @@ impl<M> Receiving<M> {
         self.pieces.extend_from_slice(&data);
     }
 
+    /// Returns whether the application has refused the memory for the message.
+    pub(super) fn is_refused(&self) -> bool {
+        self.call.is_refused
+    }
+
     /// Returns whether the call has a deadline.
     pub(super) fn is_timed(&self) -> bool {
         self.call.head.headers.contains_key("grpc-timeout")

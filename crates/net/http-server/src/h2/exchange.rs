@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::body::Body;
 
+use super::unread::Counted;
 use crate::{framing, grpc::PREFIX_BYTES, payload::Payload};
 
 /// A frame up to this size is passed to the library without checking the flow control window. The check
@@ -42,6 +43,7 @@ pub struct Received {
     rest: Option<UnreadBody>,
     /// The progress of the only message, if this is the body of a call that has just one.
     message: Option<Progress>,
+    counted: Option<Counted>,
 }
 
 /// The amount of a gRPC message that has been read.
@@ -66,7 +68,21 @@ impl Received {
     /// Creates a body that begins with `first` and continues in `stream`.
     pub(super) fn new(first: Bytes, stream: RecvStream) -> Received {
         let first = Some(first).filter(|first| !first.is_empty());
-        Received { first, stream: Some(stream), data_ended: false, rest: None, message: None }
+        Received {
+            first,
+            stream: Some(stream),
+            data_ended: false,
+            rest: None,
+            message: None,
+            counted: None,
+        }
+    }
+
+    /// Creates the body of a stream whose unread data is `counted`.
+    pub(super) fn counted(stream: RecvStream, counted: Option<Counted>) -> Received {
+        let mut received = Received::new(Bytes::new(), stream);
+        received.counted = counted;
+        received
     }
 
     /// Ends the body after its first gRPC message, without waiting for the client to close its side.
@@ -144,6 +160,9 @@ impl HttpBody for Received {
                 Poll::Ready(Some(Ok(data))) => {
                     // This fails only if the stream has closed.
                     let _over = self.stream().flow_control().release_capacity(data.len());
+                    if let Some(counted) = &self.counted {
+                        counted.read(data.len());
+                    }
                     return self.data(data);
                 }
                 Poll::Pending if self.message.as_ref().is_some_and(Progress::is_complete) => {

@@ -20,6 +20,7 @@ mod pause;
 mod ping_limit;
 mod resets;
 mod socket;
+mod unread;
 
 use std::{
     future::poll_fn,
@@ -30,11 +31,11 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use futures_core::Stream as _;
 use futures_util::stream::FuturesUnordered;
 use h2::{RecvStream, server::SendResponse};
 use http::{Extensions, Request, request::Parts};
+use http_base::limits::CONNECTION_WINDOW_BYTES;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -54,6 +55,7 @@ use keep_alive::KeepAlive;
 use pause::Pause;
 use ping_limit::PingLimit;
 use socket::{Outgoing, Socket};
+use unread::Unread;
 
 /// The limit on fast-path calls whose message is incomplete, because all of them are checked whenever
 /// data arrives. Further calls are routed like any other request.
@@ -81,7 +83,7 @@ where
     A: Application,
 {
     let (socket, outgoing) = Outgoing::new(stream, settings.ping_min.map(PingLimit::new));
-    outgoing.lock().log_resets(remote);
+    outgoing.lock().serve(remote);
     let ended = drive(socket, outgoing.clone(), application, known, settings).await;
     if let Err(Broken::TooManyPings) = ended {
         outgoing.lock().say_too_many_pings();
@@ -127,6 +129,8 @@ where
         handled: 0,
         pause: None,
         unsent: None,
+        unread: Unread::default(),
+        accepted: 0,
         keep_alive,
         stopping: Some(Box::pin(stopping)),
     };
@@ -157,6 +161,9 @@ struct Connection<S, A: Application> {
     pause: Option<Arc<Pause>>,
     /// The memory of the write buffer while the socket is full.
     unsent: Option<Held>,
+    unread: Unread,
+    /// The last stream that was accepted.
+    accepted: u32,
     keep_alive: Option<KeepAlive>,
     /// The shutdown signal, or `None` once the client has been notified of the shutdown.
     stopping: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
@@ -196,6 +203,13 @@ where
         }
         let has_calls = !(this.calls.is_empty() && this.work.is_empty());
         let mut outgoing = this.outgoing.lock();
+        if let Some(arrivals) = &mut outgoing.arrivals {
+            this.unread.count(arrivals, if this.has_more { this.accepted } else { u32::MAX });
+        }
+        if let Some(more) = this.unread.report(&this.application) {
+            this.library.set_target_window_size(CONNECTION_WINDOW_BYTES + more);
+        }
+        (0..outgoing.take_refused()).for_each(|_| this.application.refused_stream());
         // The end of the pause schedules the next turn.
         if outgoing.end_turn(this.has_more) || this.handled >= BUSY_TURN {
             this.pause = Some(Pause::begin(cx.waker()));
@@ -247,6 +261,7 @@ where
     fn begin(&mut self, request: Request<RecvStream>, respond: SendResponse<Payload>) {
         self.handled += 1;
         let (mut head, stream) = request.into_parts();
+        self.accepted = stream.stream_id().as_u32();
         if !self.known.is_empty() {
             head.extensions.extend(self.known.clone());
         }
@@ -254,7 +269,10 @@ where
             Some(method) if self.calls.len() < CALLS_MAX => {
                 self.calls.push(Receiving::new(method, head, stream, respond));
             }
-            _ => self.serve(head, Received::new(Bytes::new(), stream), respond),
+            _ => {
+                let counted = (!stream.is_end_stream()).then(|| self.unread.follow(self.accepted));
+                self.serve(head, Received::counted(stream, counted), respond);
+            }
         }
     }
 
@@ -269,6 +287,8 @@ where
                 at += 1;
                 continue;
             }
+            // The general path reserves the memory of a message again, and responds if that fails.
+            let is_whole = is_whole && !self.calls[at].is_refused();
             // A call is dropped if its client has cancelled it.
             let Some((method, call)) = self.calls.swap_remove(at).take() else { continue };
             if let Some(rest) = &call.rest {

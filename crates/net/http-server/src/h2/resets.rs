@@ -22,11 +22,13 @@ pub(super) struct Resets {
     sent: Frames,
     /// The last stream whose headers were too large. Its reset needs no second line.
     too_large: u32,
+    /// The streams that exceeded the limit of the connection, until the application learns of them.
+    pub(super) refused: usize,
 }
 
 impl Resets {
     pub(super) fn new(remote: Option<SocketAddr>) -> Resets {
-        Resets { remote, sent: Frames::after(0), too_large: 0 }
+        Resets { remote, sent: Frames::after(0), too_large: 0, refused: 0 }
     }
 
     /// Takes the next bytes that are sent.
@@ -39,6 +41,7 @@ impl Resets {
             RST_STREAM if head.stream != self.too_large => {
                 let Some(code) = payload.first_chunk() else { return };
                 let reason = Reason::from(u32::from_be_bytes(*code));
+                self.refused += usize::from(reason == Reason::REFUSED_STREAM);
                 if let Some(cause) = cause(reason) {
                     let error = format_args!("stream {} was reset with {reason:?}", head.stream);
                     refusal::log(self.remote, cause, &error);

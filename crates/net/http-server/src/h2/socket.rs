@@ -37,6 +37,7 @@ use super::{
     frames::{ACK, DATA, Frames, HEADERS, PING, PREFACE, go_away},
     ping_limit::PingLimit,
     resets::Resets,
+    unread::Arrivals,
 };
 
 /// A buffer of this size is sent before it accepts more. Each write wakes the client. With half this
@@ -69,6 +70,8 @@ pub(super) struct Outgoing<S> {
     pings: Option<Pings>,
     /// `None` on the client's end of a connection.
     resets: Option<Resets>,
+    /// `None` on the client's end of a connection.
+    pub(super) arrivals: Option<Arrivals>,
 }
 
 /// State for deciding whether a client pings too often.
@@ -124,8 +127,16 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
     pub(super) fn new(stream: S, limit: Option<PingLimit>) -> (Socket<S>, Arc<Mutex<Outgoing<S>>>) {
         let pings = limit.map(Pings::new);
         let (buffer, room) = (BytesMut::new(), TURN_BYTES);
-        let outgoing =
-            Outgoing { stream, buffer, heard: false, room, held_back: false, pings, resets: None };
+        let outgoing = Outgoing {
+            stream,
+            buffer,
+            heard: false,
+            room,
+            held_back: false,
+            pings,
+            resets: None,
+            arrivals: None,
+        };
         let outgoing = Arc::new(Mutex::new(outgoing));
         (Socket(outgoing.clone()), outgoing)
     }
@@ -177,9 +188,15 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
         }
     }
 
-    /// Logs the streams that the library rejects. Must be called before anything is written.
-    pub(super) fn log_resets(&mut self, remote: Option<SocketAddr>) {
-        self.resets = Some(Resets::new(remote));
+    /// Makes this the server's end, which logs the streams that the library rejects and follows the data
+    /// that arrives. Must be called before anything is read or written.
+    pub(super) fn serve(&mut self, remote: Option<SocketAddr>) {
+        (self.resets, self.arrivals) = (Some(Resets::new(remote)), Some(Arrivals::new()));
+    }
+
+    /// Returns the number of streams that the library has refused since the last call.
+    pub(super) fn take_refused(&mut self) -> usize {
+        self.resets.as_mut().map_or(0, |resets| std::mem::take(&mut resets.refused))
     }
 
     /// Finishes a turn. If `has_more` is set, requests are waiting and the next turn reads nothing.
@@ -247,6 +264,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for Socket<S> {
         outgoing.heard |= matches!(read, Poll::Ready(Ok(())));
         if let Some(pings) = &mut outgoing.pings {
             pings.received(&buf.filled()[before..]);
+        }
+        if let Some(arrivals) = &mut outgoing.arrivals {
+            arrivals.received(&buf.filled()[before..]);
         }
         read
     }

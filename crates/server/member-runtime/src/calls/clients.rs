@@ -9,8 +9,9 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc, OnceLock, Weak,
-        atomic::{AtomicIsize, AtomicU64, Ordering},
+        atomic::{AtomicIsize, AtomicU64, AtomicUsize, Ordering},
     },
+    time::Instant,
 };
 
 use config::Config;
@@ -22,8 +23,9 @@ use super::{
     Consumer,
     gate::Gate,
     memory::{Account, Budget},
+    refusals::Recent,
 };
-use crate::{limits::Limits, metrics::series::Isolation};
+use crate::{failure::Failure, limits::Limits, metrics::series::Isolation};
 
 /// The name of a client that has no address, because it uses a unix socket.
 const LOCAL: &str = "local";
@@ -46,6 +48,8 @@ pub struct Client {
     pub(super) weight: u32,
     /// The memory of the connections with this certificate or address, in the budget's units.
     pub(super) memory: AtomicIsize,
+    /// The bytes of that which are held by watchers and open streams.
+    pub(super) lasting: AtomicUsize,
 }
 
 impl Client {
@@ -72,6 +76,7 @@ pub struct Connection {
     anonymous: Arc<Client>,
     /// The user that was identified last.
     user: Mutex<Option<Arc<Client>>>,
+    last_refusal: Mutex<Option<(Instant, Failure)>>,
 }
 
 impl Connection {
@@ -105,6 +110,11 @@ impl Connection {
     /// Returns the user that was identified last on this connection.
     pub(super) fn last_user(&self) -> Option<Arc<Client>> {
         self.user.lock().clone()
+    }
+
+    /// Returns the last refusal that [`Connection::refuse`] has reported, with its time.
+    pub(super) fn last_refusal(&self) -> &Mutex<Option<(Instant, Failure)>> {
+        &self.last_refusal
     }
 
     pub(super) fn clients(&self) -> &Clients {
@@ -147,6 +157,7 @@ pub struct Clients {
     /// The queues, or `None` if fair queuing is off.
     pub(super) gates: Option<[Gate; 3]>,
     pub(super) budget: Budget,
+    pub(super) refusals: Mutex<Recent>,
     pub(super) metrics: Isolation,
 }
 
@@ -175,7 +186,8 @@ impl Clients {
             consumer: OnceLock::new(),
             weights: config.client_weights().collect(),
             gates: config.fair_queuing().then(|| windows.map(Gate::new)),
-            budget: Budget::new(limits.client_memory_bytes),
+            budget: Budget::new(limits),
+            refusals: Recent::new(metrics.refusals.clone()),
             metrics,
         }
     }
@@ -198,6 +210,7 @@ impl Clients {
             clients: self.clone(),
             anonymous: self.named(name),
             user: Mutex::default(),
+            last_refusal: Mutex::default(),
             account: Account::default(),
             outstanding: Default::default(),
         });
@@ -227,8 +240,13 @@ impl Clients {
         // Enabling authentication turns `cert:NAME` into `user:NAME`, which must not lose its weight.
         let of_certificate = || self.weights.get(&format!("cert:{}", name.strip_prefix("user:")?));
         let weight = self.weights.get(&name).or_else(of_certificate).copied().unwrap_or(1);
-        let client =
-            Arc::new(Client { id, name: name.into(), weight, memory: AtomicIsize::new(0) });
+        let client = Arc::new(Client {
+            id,
+            name: name.into(),
+            weight,
+            memory: AtomicIsize::new(0),
+            lasting: AtomicUsize::new(0),
+        });
         by_name.insert(client.name.clone(), Arc::downgrade(&client));
         client
     }

@@ -15,11 +15,14 @@ use std::{
 };
 
 use api::error::{Code, Error};
-use member_core::fair::memory::{Need, SMALL_BYTES, Usage, response_max, to_close};
+use member_core::fair::memory::{Lasting, Need, SMALL_BYTES, Usage, response_max, to_close};
 use tokio::{sync::Notify, time::Instant};
 
-use super::clients::{Clients, Connection};
-use crate::failure::Failure;
+use super::{
+    CALL_BYTES, Limit,
+    clients::{Clients, Connection},
+};
+use crate::{failure::Failure, limits::Limits};
 
 /// The shared counters change only when a connection crosses a multiple of this size, which small calls
 /// rarely do.
@@ -37,15 +40,36 @@ pub(super) struct Budget {
     /// The memory in use, in units. It may be negative for a moment, because two threads can report the
     /// changes of one connection in either order.
     used: AtomicIsize,
+    /// The bytes of that which are held by watchers and open streams.
+    lasting: AtomicUsize,
     /// The least memory held by a connection that has lacked more since the last sweep, or `usize::MAX`.
     least_refused: AtomicUsize,
     second: AtomicUsize,
 }
 
 impl Budget {
-    pub(super) fn new(limit: usize) -> Budget {
-        let (used, second) = (AtomicIsize::new(0), AtomicUsize::new(0));
-        Budget { limit, used, least_refused: AtomicUsize::new(usize::MAX), second }
+    /// Creates the budget, and warns if it cannot hold the largest request that the flags allow.
+    pub(super) fn new(limits: &Limits) -> Budget {
+        let limit = limits.client_memory_bytes;
+        // A write and the entry that is made of it exist at the same time.
+        let largest = response_max(limit).saturating_sub(CALL_BYTES) / 2;
+        if largest < limits.request_bytes_max {
+            tracing::warn!(
+                "max-request-bytes" = limits.request_bytes_max,
+                "client-memory-bytes" = limit,
+                "largest-write-bytes" = largest,
+                "--max-request-bytes allows writes that do not fit into the memory budget, and that will \
+                 be refused; give the member more memory, raise --client-memory-bytes or lower \
+                 --max-request-bytes"
+            );
+        }
+        Budget {
+            limit,
+            used: AtomicIsize::new(0),
+            lasting: AtomicUsize::new(0),
+            least_refused: AtomicUsize::new(usize::MAX),
+            second: AtomicUsize::new(0),
+        }
     }
 }
 
@@ -53,6 +77,8 @@ impl Budget {
 #[derive(Default)]
 pub(super) struct Account {
     held: AtomicUsize,
+    /// The bytes of that which are held by watchers and open streams.
+    lasting: AtomicUsize,
     /// The bytes that wait for the client, by the second in which they began to.
     by_second: [AtomicUsize; AGES],
     is_evicted: AtomicBool,
@@ -67,7 +93,7 @@ impl Connection {
     /// Counts memory that is already allocated.
     pub fn hold(self: &Arc<Self>, bytes: usize) -> Reservation {
         self.take(bytes);
-        Reservation { connection: self.clone(), bytes, since: None }
+        Reservation { connection: self.clone(), bytes, since: None, is_lasting: false }
     }
 
     /// Counts a part of a response that waits for the client to read it.
@@ -77,19 +103,20 @@ impl Connection {
         reservation
     }
 
-    /// Reserves memory, or fails with "too many requests".
+    /// Reserves memory. The error is "too many requests", or names the flag if `bytes` can never fit.
     pub fn reserve(self: &Arc<Self>, bytes: usize, need: Need) -> Result<Reservation, Failure> {
-        self.try_reserve(bytes, need).ok_or_else(|| self.exhausted())
+        self.try_reserve(bytes, need).ok_or_else(|| self.lacks(bytes))
     }
 
-    /// Reserves memory if the budget allows that now.
-    pub(crate) fn try_reserve(self: &Arc<Self>, bytes: usize, need: Need) -> Option<Reservation> {
-        let reservation = || Reservation { connection: self.clone(), bytes, since: None };
-        self.try_take(bytes, need).then(reservation)
+    /// Reserves memory if the budget allows that now. It does not report a refusal.
+    pub fn try_reserve(self: &Arc<Self>, bytes: usize, need: Need) -> Option<Reservation> {
+        let mut reservation =
+            Reservation { connection: self.clone(), bytes: 0, since: None, is_lasting: false };
+        reservation.try_grow_to(bytes, need).then_some(reservation)
     }
 
     /// Waits for memory for at most `patience`.
-    pub(crate) async fn wait_for_memory(
+    pub async fn wait_for_memory(
         self: &Arc<Self>,
         bytes: usize,
         patience: Duration,
@@ -110,7 +137,7 @@ impl Connection {
     }
 
     /// Returns the most memory that one response may need.
-    pub(crate) fn response_max(&self) -> usize {
+    pub fn response_max(&self) -> usize {
         response_max(self.clients().budget.limit)
     }
 
@@ -122,7 +149,43 @@ impl Connection {
             "etcdserver: the response would need more than {most} bytes of memory, which is the most \
              that one response may use with --client-memory-bytes={limit}; request fewer keys at a time"
         );
-        Failure::new(Code::ResourceExhausted, text.into())
+        self.refuse(Limit::TooLarge, Failure::new(Code::ResourceExhausted, text.into()))
+    }
+
+    /// Reports and returns the error for something, such as "the request", that needs more `bytes` than
+    /// [`Connection::response_max`].
+    pub fn never_fits(&self, what: &str, bytes: usize) -> Failure {
+        self.clients().metrics.refused_too_large.inc();
+        let (most, limit) = (self.response_max(), self.clients().budget.limit);
+        let text = format!(
+            "etcdserver: {what} needs {bytes} bytes of memory, but at most {most} can be used at once \
+             with --client-memory-bytes={limit}"
+        );
+        self.refuse(Limit::TooLarge, Failure::new(Code::ResourceExhausted, text.into()))
+    }
+
+    /// Reports and returns the error for a request that could not reserve its `bytes`.
+    pub(super) fn lacks(&self, bytes: usize) -> Failure {
+        if bytes > self.response_max() {
+            self.never_fits("the request", bytes)
+        } else {
+            self.exhausted()
+        }
+    }
+
+    /// Closes the connection because of the memory that it holds.
+    pub fn evict(&self) {
+        if self.account().is_evicted.swap(true, std::sync::atomic::Ordering::SeqCst) {
+            return;
+        }
+        self.clients().metrics.closed.inc();
+        let text = format!(
+            "closing a stalled client connection, because other requests need the {} bytes of memory \
+             that it holds",
+            self.held()
+        );
+        self.refuse(Limit::Stalled, Failure::new(Code::Unavailable, text.into()));
+        self.account().evicted.notify_waiters();
     }
 
     /// Resolves when the connection must be closed, because it has stalled with memory that others need.
@@ -135,12 +198,12 @@ impl Connection {
 
     fn exhausted(&self) -> Failure {
         self.clients().metrics.refused_exhausted.inc();
-        Error::TooManyRequests.into()
+        self.refuse(Limit::Memory, Error::TooManyRequests.into())
     }
 
     /// Returns whether the connection could take `more` after others have taken `promised`. If it could
     /// not, stalled connections will be closed.
-    pub(crate) fn could_take(&self, more: usize, promised: usize, need: Need) -> bool {
+    pub fn could_take(&self, more: usize, promised: usize, need: Need) -> bool {
         self.allows(more, more, promised, need)
     }
 
@@ -152,7 +215,12 @@ impl Connection {
             client: bytes(&self.anonymous().memory) + uncounted,
             connection: self.held() + uncounted,
         };
-        let allows = usage.allows(size, need);
+        let lasting = Lasting {
+            total: budget.lasting.load(Relaxed),
+            client: self.anonymous().lasting.load(Relaxed),
+            connection: self.account().lasting.load(Relaxed),
+        };
+        let allows = usage.allows_alongside(lasting, size, need);
         if !allows && need != Need::Backlog {
             budget.least_refused.fetch_min(self.held(), Relaxed);
         }
@@ -215,6 +283,7 @@ impl Clients {
     pub(crate) fn sweep(&self, now_ms: u64) -> bool {
         let (budget, second) = (&self.budget, (now_ms / 1000) as usize);
         budget.second.store(second, Relaxed);
+        self.refusals.lock().expire(std::time::Instant::now());
         self.metrics.memory_used.set(bytes(&budget.used) as i64);
         let least_refused = budget.least_refused.swap(usize::MAX, Relaxed);
         if least_refused == usize::MAX {
@@ -224,18 +293,7 @@ impl Clients {
         let stalled = self.connections().into_iter().map(|open| (open.stalled_bytes(second), open));
         let stalled = stalled.filter(|(bytes, _)| *bytes > least_refused).collect();
         for connection in to_close(budget.limit, stalled) {
-            if connection.account().is_evicted.swap(true, std::sync::atomic::Ordering::SeqCst) {
-                continue;
-            }
-            self.metrics.closed.inc();
-            tracing::warn!(
-                client = &**connection.anonymous().name(),
-                remote = connection.ends().remote.map(|address| address.to_string()),
-                bytes = connection.held(),
-                "client-memory-bytes" = budget.limit,
-                "closing a stalled client connection, because other requests need the memory that it holds"
-            );
-            connection.account().evicted.notify_waiters();
+            connection.evict();
         }
         true
     }
@@ -247,6 +305,8 @@ pub struct Reservation {
     bytes: usize,
     /// The second in which it began to wait for the client.
     since: Option<u8>,
+    /// Whether it was first taken as [`Need::Lasting`].
+    is_lasting: bool,
 }
 
 impl Reservation {
@@ -255,16 +315,24 @@ impl Reservation {
         self.bytes
     }
 
-    /// Grows to at least `bytes`, or fails with "too many requests".
+    /// Grows to at least `bytes`, or fails like [`Connection::reserve`].
     pub fn grow_to(&mut self, bytes: usize, need: Need) -> Result<(), Failure> {
-        let Some(more) = bytes.checked_sub(self.bytes).filter(|more| *more > 0) else {
-            return Ok(());
-        };
-        if !self.connection.try_take(more, need) {
-            return Err(self.connection.exhausted());
+        if self.try_grow_to(bytes, need) { Ok(()) } else { Err(self.connection.lacks(bytes)) }
+    }
+
+    /// Grows to at least `bytes` if the budget allows that now. It does not report a refusal.
+    pub(crate) fn try_grow_to(&mut self, bytes: usize, need: Need) -> bool {
+        if bytes <= self.bytes {
+            return true;
+        }
+        if !self.connection.try_take(bytes - self.bytes, need) {
+            return false;
+        }
+        if self.bytes == 0 {
+            self.is_lasting = need == Need::Lasting;
         }
         self.count(bytes);
-        Ok(())
+        true
     }
 
     /// Shrinks to at most `bytes`.
@@ -288,9 +356,14 @@ impl Reservation {
     }
 
     fn count(&mut self, bytes: usize) {
+        let (connection, change) = (&self.connection, bytes.wrapping_sub(self.bytes));
         if let Some(since) = self.since {
-            let counter = &self.connection.account().by_second[usize::from(since)];
-            counter.fetch_add(bytes.wrapping_sub(self.bytes), Relaxed);
+            connection.account().by_second[usize::from(since)].fetch_add(change, Relaxed);
+        }
+        if self.is_lasting {
+            connection.account().lasting.fetch_add(change, Relaxed);
+            connection.anonymous().lasting.fetch_add(change, Relaxed);
+            connection.clients().budget.lasting.fetch_add(change, Relaxed);
         }
         self.bytes = bytes;
     }

@@ -7,10 +7,12 @@
 //! The same identities share the member: `gate.rs` has the fair queues, and `memory.rs` the memory budget.
 //! Work outside of a call is the member's own, and is subject to neither.
 
+mod body;
 mod clients;
 mod details;
 mod gate;
 mod memory;
+mod refusals;
 mod share;
 
 use std::{
@@ -27,10 +29,12 @@ use tonic::{Code, Status};
 pub use member_core::fair::memory::Need;
 
 pub use self::{
+    body::BodyError,
     clients::{Client, Clients, Connection, Ends},
     details::{Details, KeyUse},
     gate::{Queue, Turn},
     memory::Reservation,
+    refusals::Limit,
     share::{Encoding, Share},
 };
 use crate::failure::Failure;
@@ -97,6 +101,8 @@ pub struct Record {
     encoding: Encoding,
     /// The memory of the call and its request.
     memory: Reservation,
+    /// The bytes of the request that the transport counts until the call ends.
+    received: usize,
     share: Option<Share>,
     began: Instant,
     ended: Option<Instant>,
@@ -115,6 +121,7 @@ impl Record {
         Record {
             encoding: Encoding::Whole,
             memory: connection.hold(0),
+            received: 0,
             share: None,
             connection,
             user: None,
@@ -214,10 +221,18 @@ impl Record {
         self.encoding = encoding;
     }
 
-    /// Makes sure that the call has reserved memory for itself and for `bytes` of its request, or fails
-    /// with "too many requests".
+    /// Makes sure that the call has reserved memory for itself and for `bytes` of its request. The error is
+    /// "too many requests", or names the flag if the request can never fit.
     pub fn reserve(&mut self, bytes: usize, need: Need) -> Result<(), Failure> {
-        self.memory.grow_to(CALL_BYTES + bytes, need)
+        match self.memory.try_grow_to(CALL_BYTES + bytes.saturating_sub(self.received), need) {
+            true => Ok(()),
+            false => Err(self.connection.lacks(CALL_BYTES + bytes)),
+        }
+    }
+
+    /// Notes that the transport counts `bytes` of the request, so that they are not reserved twice.
+    pub fn received(&mut self, bytes: usize) {
+        self.received = bytes;
     }
 
     /// Replaces the resources that the response holds until the call ends, and returns the previous ones.
@@ -282,6 +297,9 @@ impl Record {
 
 impl Drop for Record {
     fn drop(&mut self) {
+        if let Some(error) = &self.error {
+            self.connection.call_failed(self.client(), self.began, self.code, error);
+        }
         if let Some(consumer) = self.connection.consumer() {
             consumer.finished(self);
         }

@@ -282,8 +282,8 @@ impl Checks {
 /// The names of the queues, in the order of [`Queue`](crate::calls::Queue).
 const QUEUES: [&str; 3] = ["write", "long_write", "long_read"];
 
-/// The series of fair queuing and of the clients' memory budget. No label names a client, so their number
-/// is fixed. Clones share them.
+/// The series of fair queuing and of the clients' memory budget. Only `refusals` names clients, and their
+/// number is bounded. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Isolation {
     pub(crate) waiting: [IntGauge; 3],
@@ -293,6 +293,7 @@ pub(crate) struct Isolation {
     pub(crate) refused_exhausted: IntCounter,
     pub(crate) refused_too_large: IntCounter,
     pub(crate) closed: IntCounter,
+    pub(crate) refusals: IntGaugeVec,
 }
 
 impl Isolation {
@@ -304,7 +305,7 @@ impl Isolation {
             .buckets(exponential_buckets(0.001, 4.0, 8).expect("valid buckets"));
         let waits = register(r, HistogramVec::new(options, &["queue"]).expect("a valid metric"));
         let help = "Requests refused for lack of memory, because the budget was exhausted or the \
-                    response was too_large.";
+                    request or its response was too_large.";
         let options = Opts::new("oxetcd_client_memory_refusals_total", help);
         let refused =
             register(r, IntCounterVec::new(options, &["reason"]).expect("a valid metric"));
@@ -320,6 +321,13 @@ impl Isolation {
                 r,
                 "oxetcd_client_memory_limit_bytes",
                 "The memory budget of all clients, from --client-memory-bytes or its default.",
+            ),
+            refusals: gauges(
+                r,
+                "oxetcd_client_recent_refusals",
+                "Requests of a client that a limit has refused. A series disappears five minutes after \
+                 its last refusal, and there are at most 64.",
+                &["client", "limit"],
             ),
             refused_exhausted: refused.with_label_values(&["exhausted"]),
             refused_too_large: refused.with_label_values(&["too_large"]),

@@ -27,6 +27,7 @@ use super::{
     tally::{Usage, shortened_key},
 };
 use crate::{
+    calls::Clients,
     clock::unix_ms,
     handle::Handle,
     inbox::Inbox,
@@ -50,6 +51,7 @@ pub struct Reports {
     status: Arc<MemberStatus>,
     observers: Arc<Observers>,
     watch: Arc<Inbox<WatchCommand>>,
+    clients: Arc<Clients>,
 }
 
 impl From<&Handle> for Reports {
@@ -58,6 +60,7 @@ impl From<&Handle> for Reports {
             status: handle.status().clone(),
             observers: handle.observers().clone(),
             watch: handle.watch().clone(),
+            clients: handle.clients().clone(),
         }
     }
 }
@@ -177,6 +180,7 @@ impl Reports {
         response.largest_prefix =
             sizes.prefixes.into_iter().find(|it| !it.others && !sizes.counting);
         response.busy_client = self.busy_client();
+        response.refusals = self.clients.recent_refusals();
     }
 
     fn busy_client(&self) -> Option<BusyClient> {
@@ -238,6 +242,7 @@ impl Reports {
             sizes: Some(self.sizes(SIZES_MAX)),
             quotas: usage.quotas(self.status.shared()),
             slow,
+            refusals: self.clients.recent_refusals(),
         }
     }
 

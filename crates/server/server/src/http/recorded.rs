@@ -14,7 +14,7 @@ use http_server::{grpc::PREFIX_BYTES, payload::keeping};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use member_core::fair::memory::SMALL_BYTES;
 use member_runtime::{
-    calls::{Connection, Need, Record, Reservation},
+    calls::{self, Connection, Need, Record, Reservation},
     failure::Failure,
     slow,
 };
@@ -58,6 +58,7 @@ impl Messages {
                 let is_large = self.need == Need::Urgent && expected > SMALL_BYTES;
                 let need = if is_large { Need::Ordinary } else { self.need };
                 self.memory.grow_to(expected.min(self.receive_max), need)?;
+                calls::note(|call| call.received(self.memory.bytes()));
                 // The age is that of the current message, however its bytes are spread over frames.
                 self.memory.set_waits_for_client(false);
             }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use api::error::Code;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header, request::Parts};
 use http_server::{
@@ -22,7 +23,8 @@ use super::{
     plain, unary,
 };
 use member_runtime::{
-    calls::{self, Clients, Connection, Ends, Need, Record},
+    calls::{self, Clients, Connection, Ends, Limit, Need, Record},
+    failure::Failure,
     handle::Handle,
     member_status::MemberStatus,
     store_handle::StoreHandle,
@@ -101,6 +103,16 @@ impl Router {
         record.touches(&Bytes::copy_from_slice(request.uri().path().as_bytes()));
         let bytes_in = request.body().size_hint().lower();
         let (response, mut record) = calls::within(record, v2.route(request)).await;
+        // The v2 API has no error for a body that the memory budget has refused.
+        if let Some(refusal) = record.error() {
+            let is_final = record.code() == tonic::Code::ResourceExhausted;
+            let status = if is_final {
+                StatusCode::PAYLOAD_TOO_LARGE
+            } else {
+                StatusCode::SERVICE_UNAVAILABLE
+            };
+            return http_server::reply::go_error(status, refusal);
+        }
         record.transferred(bytes_in, response.body().size_hint().lower());
         let failed = response.status().is_client_error() || response.status().is_server_error();
         record.end(failed.then(|| Status::unknown(response.status().to_string())).as_ref());
@@ -196,13 +208,27 @@ impl Application for Router {
     }
 
     fn hold_message(&self, bytes: usize) -> Option<Held> {
-        let mut memory = self.connection.reserve(bytes, Need::Ordinary).ok()?;
+        let mut memory = self.connection.try_reserve(bytes, Need::Ordinary)?;
         memory.set_waits_for_client(true);
         Some(Box::new(memory))
     }
 
     fn hold_buffer(&self, bytes: usize) -> Held {
         Box::new(self.connection.hold(bytes))
+    }
+
+    fn hold_unread(&self, bytes: usize, has_grown: bool) -> (Option<Held>, bool) {
+        let held = self.connection.hold_unsent(bytes);
+        // Flow control cannot take back what it has already allowed.
+        if has_grown && !self.connection.could_take(0, 0, Need::Urgent) {
+            self.connection.evict();
+        }
+        (Some(Box::new(held)), self.connection.could_take(0, 0, Need::Backlog))
+    }
+
+    fn refused_stream(&self) {
+        let text = "the connection has too many open streams";
+        self.connection.refuse(Limit::Streams, Failure::new(Code::Unavailable, text.into()));
     }
 
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static {

@@ -31,6 +31,18 @@ pub(super) fn fitted(
 /// Renders a report, and shortens names so that lines have at most `width` characters if possible.
 pub(super) fn render(report: &Report, width: usize) -> String {
     let mut out = summary(report);
+    let refusals = report.refusals.iter().map(|it| {
+        let ago = duration::format(Duration::from_secs(it.age_ms / 1000)) + " ago";
+        vec![it.client.clone(), it.limit.clone(), it.member.clone(), it.count.to_string(), ago]
+    });
+    section(
+        &mut out,
+        row(["REFUSED CLIENT", "LIMIT", "MEMBER", "COUNT", "LAST"]),
+        refusals,
+        3,
+        width,
+    );
+
     let lists =
         [("CLIENT", &report.clients), ("PREFIX", &report.prefixes), ("METHOD", &report.methods)];
     // The three lists share their columns.
