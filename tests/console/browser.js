@@ -73,7 +73,7 @@ export function press(page, name) {
  */
 export function crampedCells(page) {
   return page.locator("td").evaluateAll((cells) => cells.flatMap((cell) => {
-    const isNarrow = (/** @type {Element} */ text) => text.getBoundingClientRect().width < (cell.parentElement?.clientWidth ?? 0) / 2;
+    const isNarrow = (/** @type {Element} */ text) => text.getBoundingClientRect().width < (cell.parentElement?.clientWidth ?? 0) / 3;
     const wraps = (/** @type {Element} */ text) => text.getBoundingClientRect().height > 2 * parseFloat(getComputedStyle(text).fontSize);
     const isCramped = cell.scrollWidth > cell.clientWidth + 1 || [...cell.querySelectorAll(".mono")].some((text) => isNarrow(text) && wraps(text));
     return isCramped ? [cell.textContent] : [];

@@ -45,7 +45,7 @@ function list({ count, leases, has_more: hasMore }, after, isAdmin) {
     heading(plural(count, "lease"), "A lease deletes its keys when it expires",
       after !== undefined && h("a", { class: "button", href: link("leases") }, "First page"),
       hasMore && h("a", { class: "button", href: link("leases", { after: leases.at(-1)?.id }) }, "Next page")),
-    rows.length ? table("Leases", ["ID", "Holder", "#Keys", "Time left", "#Granted for"], rows) : empty("There are no leases."),
+    rows.length ? table("Leases", ["ID", "Holder", "Keys", "Time left", "#Granted for"], rows) : empty("There are no leases."),
   ];
 }
 
