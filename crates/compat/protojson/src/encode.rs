@@ -148,7 +148,12 @@ pub(crate) fn is_default(kind: Kind, value: Raw<'_>) -> bool {
     }
 }
 
-fn write_value(field: &Field, value: Raw<'_>, out: &mut String, depth: u32) -> Result<(), Error> {
+pub(crate) fn write_value(
+    field: &Field,
+    value: Raw<'_>,
+    out: &mut String,
+    depth: u32,
+) -> Result<(), Error> {
     match (field.kind, value) {
         (Kind::Bool, Raw::Number(n)) => out.push_str(if n == 0 { "false" } else { "true" }),
         (Kind::Int32, Raw::Number(n)) => out.push_str(&(n as i32).to_string()),

@@ -36,18 +36,15 @@ impl Failure {
         Failure { code, message, known: None }
     }
 
-    /// Returns whether a response was refused because of its size.
-    pub fn is_too_large(&self) -> bool {
-        self.code == Code::ResourceExhausted && self.known.is_none()
-    }
-
-    /// Adapts the failure to read a response to a write that has already been applied.
+    /// Reports that the response to a write could not be read, although the write has been applied.
+    /// Neither the code nor its HTTP status makes a client repeat the request.
     pub fn after_write(self) -> Failure {
-        if !self.is_too_large() {
-            return self;
-        }
-        let text = format!("{}; any writes of this request have been applied", self.message);
-        Failure::new(self.code, text.into())
+        let text = format!(
+            "etcdserver: the request has been applied and must not be repeated, but its response \
+             could not be read: {}",
+            self.message
+        );
+        Failure::new(Code::FailedPrecondition, text.into())
     }
 
     /// Returns the exact text that the client receives.

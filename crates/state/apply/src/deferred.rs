@@ -37,8 +37,12 @@ impl Reads {
     ) -> Result<RangeAnswer, ReadError> {
         self.operations += 1;
         if let Some(query) = query {
-            if let Some(answer) = txn.range_within(&query, &mut self.meter)? {
-                return Ok(answer);
+            match txn.range_within(&query, &mut self.meter) {
+                Ok(Some(answer)) => return Ok(answer),
+                Ok(None) => {}
+                // The caller meets this error again, and then knows that the write has been applied.
+                Err(ReadError::Storage(_)) if self.meter.is_trial() => {}
+                Err(error) => return Err(error),
             }
             self.places.push(self.operations - 1);
             self.queries.push(txn.for_later(query));
@@ -84,6 +88,11 @@ impl Unfinished {
     /// Returns the reads that the response still needs.
     pub fn queries(&self) -> &[RangeQuery] {
         &self.queries
+    }
+
+    /// Returns what keeps the revisions of the queries readable, if they belong to a write.
+    pub fn pin(&self) -> Option<Arc<Pin>> {
+        self.pin.clone()
     }
 
     /// Completes the response with the answers to [`Unfinished::queries`], in the same order.

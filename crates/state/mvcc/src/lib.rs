@@ -37,7 +37,7 @@ pub use raw::key_and_value_bytes;
 pub use recent::RecentLimits;
 pub use sizes::{Listing, Size, SizeStep, Sizes};
 pub use store::{
-    CheckpointStep, Checkpointer, Compaction, CompactionStep, Deleted, HashKv, Opened, Pin,
-    Replaced, Stats, Store, WriteTxn, revision_of,
+    CheckpointStep, Checkpointer, Compaction, CompactionStep, Cursor, Deleted, HashKv, ListSize,
+    Opened, Pin, Replaced, Stats, Store, Value, WriteTxn, revision_of,
 };
 pub use threads::Threads;

@@ -51,6 +51,12 @@ impl Meter {
         Meter { mode: Mode::Measure, ..Meter::up_to(bytes_max) }
     }
 
+    /// Limits the number of keys that may be visited.
+    #[must_use]
+    pub fn visiting(self, keys_max: usize) -> Meter {
+        Meter { keys_max, ..self }
+    }
+
     /// Returns the number of keys that were visited.
     pub fn keys(&self) -> usize {
         self.keys
@@ -71,8 +77,14 @@ impl Meter {
         self.mode == Mode::Measure
     }
 
-    pub(crate) fn is_trial(&self) -> bool {
+    /// Returns whether this meter allows only short reads.
+    pub fn is_trial(&self) -> bool {
         self.mode == Mode::Trial
+    }
+
+    /// Counts visited keys, regardless of the allowance.
+    pub(crate) fn visit(&mut self, keys: usize) {
+        self.keys += keys;
     }
 
     /// Counts visited keys and held bytes.

@@ -67,8 +67,6 @@ pub struct RangeQuery {
     pub changes_visible: Option<i64>,
     /// The generation of a [`Pin`](crate::Pin) that keeps everything that the read needs.
     pub pinned: Option<u64>,
-    /// Allows values in [`RangeAnswer::compressed`], for a caller that decompresses them later.
-    pub accepts_compressed: bool,
 }
 
 impl RangeQuery {
@@ -89,7 +87,6 @@ impl RangeQuery {
             max_create_revision: 0,
             changes_visible: None,
             pinned: None,
-            accepts_compressed: false,
         }
     }
 
@@ -157,7 +154,6 @@ impl From<&RangeRequest> for RangeQuery {
             max_create_revision: request.max_create_revision,
             changes_visible: None,
             pinned: None,
-            accepts_compressed: false,
         }
     }
 }
@@ -167,9 +163,6 @@ impl From<&RangeRequest> for RangeQuery {
 pub struct RangeAnswer {
     /// The keys and values, sorted, filtered and cut to the limit; empty when only counted.
     pub kvs: Vec<RawKeyValue>,
-    /// The key-values that are still compressed, with their ascending positions in `kvs`, which is empty
-    /// there. They occur only with [`RangeQuery::accepts_compressed`], and never in the last position.
-    pub compressed: Vec<(usize, backend::Compressed)>,
     /// How many keys the range had at that revision, before filters and limit.
     pub count: i64,
     /// Whether the limit left some out.

@@ -10,7 +10,7 @@ use api::{ids::Revision, range::KeyRange};
 use backend::{Backend, Bucket, Op, mem::MemBackend};
 use bytes::Bytes;
 use common::Member;
-use mvcc::{RangeQuery, RecentLimits};
+use mvcc::{Meter, RangeQuery, ReadError, RecentLimits, Value};
 
 /// Everything in a backend, as operations for an empty one.
 fn dump(backend: &dyn Backend) -> Vec<Op> {
@@ -121,5 +121,37 @@ fn readers_beside_the_last_part_wait_for_it() {
         assert!(value.is_none());
         assert_eq!(hash, leader.store.hash_kv(0).unwrap());
         assert_eq!(events.unwrap()[0].revision, 45);
+    }
+}
+
+#[test]
+fn a_cursor_continues_after_a_replacement_only_if_its_revision_is_still_there() {
+    for is_compacted in [false, true] {
+        let (mut laggard, mut leader) = (member(), member());
+        for i in 0..20 {
+            for member in [&mut leader].into_iter().chain((i < 10).then_some(&mut laggard)) {
+                member.put(&format!("k{}", i % 5), &format!("v{i}"));
+            }
+        }
+        if is_compacted {
+            leader.compact(20).unwrap();
+        }
+        leader.settle();
+        laggard.flush();
+        let (store, meter) = (&laggard.store, &mut Meter::up_to(usize::MAX));
+        let expected = store.range(&all()).unwrap().kvs.into_iter().map(Value::Plain);
+        let pin = store.try_pin(store.revision()).unwrap();
+        let query = RangeQuery { pinned: Some(pin.generation()), ..all() };
+        let mut cursor = store.cursor(&query, meter).unwrap().unwrap();
+        let first = cursor.read(store, 1, meter).unwrap();
+        let commit = |ops: &mut dyn Iterator<Item = Result<Op, mvcc::Error>>| {
+            swap(&*laggard.backend, ops.map(Result::unwrap).collect());
+            Ok(())
+        };
+        store.replace(dump(&*leader.backend).into_iter().map(Ok), commit).unwrap();
+        match cursor.read(store, usize::MAX, meter) {
+            Ok(rest) => assert!(!is_compacted && first.into_iter().chain(rest).eq(expected)),
+            Err(error) => assert!(is_compacted && matches!(error, ReadError::Compacted)),
+        }
     }
 }

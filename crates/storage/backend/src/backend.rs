@@ -93,6 +93,12 @@ pub trait ReadTx {
         Ok(self.get(bucket, key)?.map(Stored::Plain))
     }
 
+    /// Returns the length of what [`ReadTx::get`] would return. It may not notice that the value is
+    /// corrupt.
+    fn length(&self, bucket: Bucket, key: &[u8]) -> Result<Option<usize>, Error> {
+        Ok(self.get(bucket, key)?.map(|value| value.len()))
+    }
+
     /// Visits keys and values in ascending order, starting at `from` (inclusive), until the visitor
     /// breaks.
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error>;

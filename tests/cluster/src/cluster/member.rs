@@ -43,6 +43,8 @@ pub struct Member {
     pub environment: Vec<(&'static str, String)>,
     /// The memory limit of its next oxetcd processes, in bytes. It requires root and memory cgroups.
     pub memory_limit: Option<u64>,
+    /// Whether that limit also applies to etcd.
+    pub limits_etcd: bool,
     /// The user that it runs as, instead of ours.
     pub(super) user: Option<u32>,
     /// Whether it has `--wal-dir`.
@@ -95,6 +97,7 @@ impl Member {
             successor: None,
             environment: Vec::new(),
             memory_limit: None,
+            limits_etcd: false,
             user: None,
             has_wal_dir: false,
             process: None,
@@ -295,7 +298,8 @@ impl Member {
         let mut arguments = self.arguments()?;
         arguments.append(&mut self.once);
         self.ensure_within_memory()?;
-        let limit = self.memory_limit.filter(|_| self.binary.kind() == Kind::Oxetcd);
+        let limit =
+            self.memory_limit.filter(|_| self.limits_etcd || self.binary.kind() == Kind::Oxetcd);
         self.cgroup = limit.map(Cgroup::with_memory).transpose()?.map(Into::into);
         let program = Program {
             path: self.binary.path().to_owned(),

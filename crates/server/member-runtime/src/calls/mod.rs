@@ -35,7 +35,7 @@ pub use self::{
     gate::{Queue, Turn},
     memory::Reservation,
     refusals::Limit,
-    share::{Encoding, Share},
+    share::Share,
 };
 use crate::failure::Failure;
 
@@ -98,12 +98,10 @@ pub struct Record {
     user: Option<Arc<Client>>,
     method: Cow<'static, str>,
     is_stream: bool,
-    encoding: Encoding,
     /// The memory of the call and its request.
     memory: Reservation,
     /// The bytes of the request that the transport counts until the call ends.
     received: usize,
-    share: Option<Share>,
     began: Instant,
     ended: Option<Instant>,
     key: Option<Bytes>,
@@ -119,10 +117,8 @@ impl Record {
     /// Begins the record of a call to `method`. It counts as cancelled until [`Record::end`].
     pub fn new(connection: Arc<Connection>, method: Cow<'static, str>, is_stream: bool) -> Record {
         Record {
-            encoding: Encoding::Whole,
             memory: connection.hold(0),
             received: 0,
-            share: None,
             connection,
             user: None,
             method,
@@ -211,16 +207,6 @@ impl Record {
         self.details.get_or_insert_default()
     }
 
-    /// Returns how the response is encoded.
-    pub(crate) fn encoding(&self) -> Encoding {
-        self.encoding
-    }
-
-    /// Notes how the response is encoded, if not as a whole.
-    pub fn set_encoding(&mut self, encoding: Encoding) {
-        self.encoding = encoding;
-    }
-
     /// Makes sure that the call has reserved memory for itself and for `bytes` of its request. The error is
     /// "too many requests", or names the flag if the request can never fit.
     pub fn reserve(&mut self, bytes: usize, need: Need) -> Result<(), Failure> {
@@ -233,11 +219,6 @@ impl Record {
     /// Notes that the transport counts `bytes` of the request, so that they are not reserved twice.
     pub fn received(&mut self, bytes: usize) {
         self.received = bytes;
-    }
-
-    /// Replaces the resources that the response holds until the call ends, and returns the previous ones.
-    pub fn replace_share(&mut self, share: Option<Share>) -> Option<Share> {
-        std::mem::replace(&mut self.share, share)
     }
 
     /// Attributes the call to an authenticated user.

@@ -9,34 +9,12 @@ use super::{gate::Turn, memory::Reservation};
 /// A response keeps its turn for at most this time and four times its cost, however slowly it is read.
 const SENDING_MIN: Duration = Duration::from_millis(100);
 
-/// The way in which a call's response is encoded, which determines how much memory it needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encoding {
-    /// A long response is encoded piece by piece while it is sent.
-    Pieces,
-    /// The response is encoded as a whole.
-    Whole,
-    /// The response is encoded as a whole, and then converted to JSON.
-    Json,
-}
-
-impl Encoding {
-    /// Returns the memory that the response needs for each byte that was read.
-    pub(crate) fn copies(self) -> usize {
-        match self {
-            Encoding::Pieces => 1,
-            Encoding::Whole => 2,
-            Encoding::Json => 4,
-        }
-    }
-}
-
 /// The memory of a response, its turn in the queue of long reads, and its connection's place on a
 /// background thread.
 pub struct Share {
     memory: Reservation,
     /// Further long reads wait for this, so that responses are not read faster than they are sent.
-    pub(crate) turn: Option<Turn>,
+    turn: Option<Turn>,
     turn_until: Instant,
     long: Option<LongAnswer>,
 }
@@ -48,7 +26,7 @@ impl Share {
     }
 
     /// Releases the part that belongs to `bytes` of the `unsent` bytes of the response.
-    pub fn sent(&mut self, bytes: usize, unsent: usize) {
+    pub(crate) fn sent(&mut self, bytes: usize, unsent: usize) {
         let part = |whole: u64| {
             (u128::from(whole) * bytes as u128 / unsent.max(bytes).max(1) as u128) as u64
         };
@@ -66,6 +44,11 @@ impl Share {
     /// Returns whether other reads may be waiting for this response to be sent.
     pub fn is_waited_for(&self) -> bool {
         self.turn.is_some()
+    }
+
+    /// Lets other reads proceed while the response is being sent.
+    pub fn end_turn(&mut self) {
+        self.turn = None;
     }
 
     /// Lets other reads proceed, because the client is not reading. The memory stays reserved.

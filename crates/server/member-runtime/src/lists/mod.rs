@@ -1,25 +1,30 @@
-//! Reads ranges without letting long ones delay other requests.
+//! Reads ranges of any size in bounded memory, without letting long ones delay other requests.
 //!
 //! The connection's thread first tries a read within a small allowance, which completes most of them. A
-//! longer read waits for its turn in the fair queue, reserves the memory of its response, and runs in
-//! steps on background threads that short requests preempt (`executor::priority`). If the estimate of
-//! that memory is too low or exceeds the limit, the response is measured before it is built.
+//! longer read pins its revision, waits for its turn in the fair queue, and runs in steps on background
+//! threads that short requests preempt (`executor::priority`).
 //!
-//! Invariant: the steps together return what one read at the revision of the first would have returned.
+//! A gRPC message begins with its length, so a first pass (`measure.rs`) goes over all keys before
+//! anything is sent. It keeps the values while memory is plentiful, and only adds up the lengths of the
+//! others. A second pass (`send.rs`) reads those as fast as the client takes them.
+//!
+//! Invariant: the passes together return what one read would have returned, or they fail.
 
-mod steps;
+mod measure;
+mod send;
 
 use std::{sync::Arc, time::Duration};
 
-use api::{error::Error, etcdserverpb::Compare, range::KeyRange};
+use api::{error::Error, etcdserverpb::Compare, kv::RawKeyValue, range::KeyRange};
 use apply::txn::ReadOnly;
-use executor::{LongAnswer, Workers, priority};
+use bytes::BytesMut;
+use executor::{Workers, priority};
 use member_core::fair::{self, memory::SMALL_BYTES};
-use mvcc::{Meter, RangeAnswer, RangeQuery, Store};
+use mvcc::{Meter, Pin, RangeAnswer, RangeQuery, ReadError, SELECTED_KEY_BYTES, Store, Value};
 
-use self::steps::{Estimate, Reading};
+pub use self::send::Lists;
 use crate::{
-    calls::{self, Client, Connection, Encoding, Need, Queue, Reservation, Share, Turn},
+    calls::{self, Client, Connection, Need, Queue, Reservation, Turn},
     failure::Failure,
 };
 
@@ -31,17 +36,22 @@ const PAGE_KEYS_MAX: i64 = 1000;
 /// The same for a connection that already holds more than [`BUSY_BYTES`].
 const INLINE_BUSY: (usize, usize) = (256, SMALL_BYTES);
 const BUSY_BYTES: usize = 8 << 20;
-/// The connection of a response of this size moves to a background thread.
-const LONG_BYTES: usize = 1 << 20;
-/// The memory that is reserved beyond the expected size of a response, in addition to an eighth of it.
-const SLACK_BYTES: usize = 16 << 10;
+/// A response of more than this size is never encoded as a whole.
+pub const WHOLE_BYTES_MAX: usize = 256 << 10;
+/// The size of the key-values that are read, encoded and sent at a time.
+const PAGE_BYTES: usize = 128 << 10;
+/// The size at which a chunk of a stream ends before its limit.
+const CHUNK_BYTES: usize = 4 << 20;
+
+/// The answers to some queries. If there are [`Lists`], those have the key-values, and each answer that
+/// is not empty has one empty key-value in their place.
+pub type Read<A> = (A, Option<Box<Lists>>);
 
 /// The client on whose account ranges are read.
 #[derive(Clone)]
 pub struct Payer {
     connection: Arc<Connection>,
     client: Arc<Client>,
-    encoding: Encoding,
 }
 
 impl Payer {
@@ -50,13 +60,7 @@ impl Payer {
         calls::note(|call| Payer {
             connection: call.connection().clone(),
             client: call.client().clone(),
-            encoding: call.encoding(),
         })
-    }
-
-    /// Returns the most bytes that may be read for one response.
-    fn bytes_max(&self) -> usize {
-        self.connection.response_max() / self.encoding.copies()
     }
 }
 
@@ -65,10 +69,43 @@ async fn take_turn(payer: Option<&Payer>, cost: u64) -> Option<Turn> {
     Some(Turn::request(&payer.connection, Queue::LongRead, cost, false)?.wait(&payer.client).await)
 }
 
+/// Reserves memory, for which it waits at most `patience`.
+async fn take_memory(
+    payer: Option<&Payer>,
+    bytes: usize,
+    patience: Duration,
+) -> Result<Option<Reservation>, Failure> {
+    let Some(Payer { connection, .. }) = payer else { return Ok(None) };
+    let bytes = bytes.min(connection.response_max());
+    match connection.try_reserve(bytes, Need::Ordinary) {
+        Some(memory) => Ok(Some(memory)),
+        None => connection.wait_for_memory(bytes, patience).await.map(Some),
+    }
+}
+
+/// Returns the memory of a page once it is decompressed.
+fn bytes_of(page: &[Value]) -> usize {
+    page.iter().map(|value| SELECTED_KEY_BYTES + value.length()).sum()
+}
+
+/// Keeps everything that `queries` read from being removed by a compaction.
+fn pin(store: &Store, queries: &[RangeQuery]) -> Result<Pin, ReadError> {
+    let named = queries.iter().map(|query| query.revision).filter(|revision| *revision > 0).min();
+    loop {
+        match store.try_pin(named.unwrap_or(i64::MAX).min(store.revision())) {
+            Some(pin) => return Ok(pin),
+            None if named.is_some_and(|named| named < store.compact_revision()) => {
+                return Err(ReadError::Compacted);
+            }
+            None => {}
+        }
+    }
+}
+
 /// The threads for long reads. They stop when this is dropped.
 pub struct RangeReaders {
     readers: Workers,
-    /// The longest wait for memory.
+    /// The longest wait for memory before a response has begun.
     patience: Duration,
 }
 
@@ -87,46 +124,66 @@ impl RangeReaders {
 
     /// Reads one range for the response of the current call.
     pub async fn range(
-        &self,
+        self: &Arc<Self>,
         store: &Arc<Store>,
         query: RangeQuery,
-    ) -> Result<RangeAnswer, Failure> {
+    ) -> Result<Read<RangeAnswer>, Failure> {
         let queries = std::slice::from_ref(&query);
         let mut meter = allowance(queries);
-        if let Some(answer) = store.range_within(&query, &mut meter)?
-            && keep_short(&meter)
+        if let Some(mut answer) = store.range_within(&query, &mut meter)?
+            && let Some(lists) = keep_short(std::slice::from_mut(&mut answer), &meter)
         {
-            return Ok(answer);
+            return Ok((answer, lists));
         }
-        let mut answers = Box::pin(self.read_for_call(store, queries)).await?;
-        Ok(answers.pop().expect("one query has one answer"))
+        loop {
+            match Box::pin(measure::read(self, store, queries, None)).await {
+                // To its client, the read happened after the snapshot that has removed its revision.
+                Err(failure) if failure.is(Error::Compacted) && query.revision <= 0 => {}
+                read => return read.map(|(mut answers, lists)| (answers.swap_remove(0), lists)),
+            }
+        }
     }
 
-    /// Reads all ranges for the response of the current call.
+    /// Reads all ranges for the response of the current call. The reads of a write bring their `pin`.
     pub async fn ranges(
-        &self,
+        self: &Arc<Self>,
         store: &Arc<Store>,
         queries: &[RangeQuery],
-    ) -> Result<Vec<RangeAnswer>, Failure> {
+        pin: Option<Arc<Pin>>,
+    ) -> Result<Read<Vec<RangeAnswer>>, Failure> {
         let mut meter = allowance(queries);
         let short = queries.iter().map(|query| store.range_within(query, &mut meter).transpose());
-        match short.collect::<Option<Result<Vec<_>, _>>>().transpose()? {
-            Some(answers) if keep_short(&meter) => Ok(answers),
-            _ => Box::pin(self.read_for_call(store, queries)).await,
+        if let Some(mut answers) = short.collect::<Option<Result<Vec<_>, _>>>().transpose()?
+            && let Some(lists) = keep_short(&mut answers, &meter)
+        {
+            return Ok((answers, lists));
         }
+        Box::pin(measure::read(self, store, queries, pin)).await
     }
 
-    /// Reads one chunk of a stream on the reader threads. The caller must encode it without waiting, so
-    /// that its memory is counted again.
+    /// Reads one chunk of a stream in key order, which has fewer keys than its limit if they are large.
+    /// The caller must encode it without waiting, so that its memory is counted again.
     pub async fn chunk(
         &self,
         payer: Option<&Payer>,
         store: &Arc<Store>,
-        query: &RangeQuery,
+        query: RangeQuery,
     ) -> Result<RangeAnswer, Failure> {
-        let (mut answers, _share) =
-            self.read_long(payer, store, std::slice::from_ref(query)).await?;
-        Ok(answers.pop().expect("one query has one answer"))
+        let memory = take_memory(payer, CHUNK_BYTES, self.patience).await?;
+        let turn = take_turn(payer, measure::cost(store, &query, CHUNK_BYTES)).await;
+        let store = store.clone();
+        let read = self.run(move || {
+            let _held = (memory, turn);
+            loop {
+                match read_chunk(&store, &query) {
+                    Err(ReadError::Compacted) if query.revision <= 0 => {}
+                    read => return read,
+                }
+            }
+        });
+        let (answer, visited) = read.await??;
+        calls::note(|call| call.visited(visited as u64));
+        Ok(answer)
     }
 
     /// Evaluates one comparison of the current call's read-only transaction at `revision`.
@@ -149,76 +206,31 @@ impl RangeReaders {
         });
         Ok(holds.await??)
     }
+}
 
-    async fn read_for_call(
-        &self,
-        store: &Arc<Store>,
-        queries: &[RangeQuery],
-    ) -> Result<Vec<RangeAnswer>, Failure> {
-        // A lock reads several times in one call, and must not wait while it holds an earlier response.
-        calls::note(|call| call.replace_share(None));
-        let payer = Payer::current();
-        let (answers, mut share) = self.read_long(payer.as_ref(), store, queries).await?;
-        // Only the sender of pieces notices a client that stalls, and then gives the turn back.
-        if let Some(share) = &mut share
-            && payer.is_some_and(|payer| payer.encoding != Encoding::Pieces)
-        {
-            share.turn = None;
-        }
-        calls::note(|call| call.replace_share(share));
-        Ok(answers)
-    }
-
-    async fn read_long(
-        &self,
-        payer: Option<&Payer>,
-        store: &Arc<Store>,
-        queries: &[RangeQuery],
-    ) -> Result<(Vec<RangeAnswer>, Option<Share>), Failure> {
-        let estimates = self.estimate(payer, store, queries).await?;
-
-        let bytes_max = payer.map_or(usize::MAX, Payer::bytes_max);
-        let mut expected = Some(estimates.iter().map(|estimate| estimate.bytes).sum::<usize>());
-        let mut job = Job { readers: self, payer, store, queries, estimates };
-        let is_long = expected.is_some_and(|bytes| bytes >= LONG_BYTES);
-        let long = calls::note(|_| is_long.then(LongAnswer::begin)).flatten().flatten();
-        loop {
-            let bytes = match expected.take().filter(|bytes| *bytes <= bytes_max) {
-                Some(bytes) => bytes,
-                None => job.measure(bytes_max).await?,
-            };
-            let bytes = (bytes + bytes / 8 + SLACK_BYTES).min(bytes_max);
-            let (turn, memory) = job.admit(bytes).await?;
-            let Some(read) = job.read(Meter::up_to(bytes), turn).await? else { continue };
-            let share = memory.zip(payer).map(|(mut memory, payer)| {
-                memory.shrink_to(read.meter.bytes() * payer.encoding.copies());
-                Share::new(memory, read.turn, long)
+/// Returns a chunk and the number of keys that were visited for it.
+fn read_chunk(store: &Store, query: &RangeQuery) -> Result<(RangeAnswer, usize), ReadError> {
+    let mut meter = Meter::up_to(usize::MAX);
+    let mut cursor = store.cursor(query, &mut meter)?.expect("the meter has no limit");
+    let (mut kvs, mut bytes) = (Vec::new(), 0);
+    // At the limit, the cursor still has to find out whether there are more keys.
+    while !cursor.is_done() && (bytes < CHUNK_BYTES || kvs.len() as i64 == query.limit) {
+        let page = cursor.read(store, PAGE_BYTES, &mut meter)?;
+        bytes += bytes_of(&page);
+        for value in page {
+            kvs.push(match value {
+                Value::Plain(raw) => raw,
+                Value::Compressed(value) => {
+                    let mut raw = BytesMut::new();
+                    value.append_to(&mut raw)?;
+                    RawKeyValue(raw.freeze())
+                }
             });
-            return Ok((read.answers, share));
         }
+        priority::yield_now();
     }
-
-    async fn estimate(
-        &self,
-        payer: Option<&Payer>,
-        store: &Arc<Store>,
-        queries: &[RangeQuery],
-    ) -> Result<Vec<Estimate>, Failure> {
-        if let [query] = queries {
-            return Ok(vec![Estimate::of(store, query)]);
-        }
-        let mut estimates = Vec::with_capacity(queries.len());
-        for some in queries.chunks(64) {
-            let turn = take_turn(payer, fair::CALL_COST * some.len() as u64).await;
-            let (store, some) = (store.clone(), some.to_vec());
-            let estimated = self.run(move || {
-                let _turn = turn;
-                some.iter().map(|query| Estimate::of(&store, query)).collect::<Vec<_>>()
-            });
-            estimates.extend(estimated.await?);
-        }
-        Ok(estimates)
-    }
+    let answer = cursor.answer();
+    Ok((RangeAnswer { kvs, more: answer.more || !cursor.is_done(), ..answer }, meter.keys()))
 }
 
 /// Returns what the connection's thread may read for these queries.
@@ -233,99 +245,20 @@ fn allowance(queries: &[RangeQuery]) -> Meter {
     Meter::trial(keys, bytes)
 }
 
-/// Charges the current call for a read on the connection's thread. Returns false if the result must be
-/// discarded for lack of memory.
-fn keep_short(meter: &Meter) -> bool {
-    let kept = calls::note(|call| {
+/// Charges the current call for a read on the connection's thread, and moves the key-values of a long
+/// response to its lists. Returns `None` if the answers must be discarded for lack of memory.
+fn keep_short(answers: &mut [RangeAnswer], meter: &Meter) -> Option<Option<Box<Lists>>> {
+    let memory = calls::note(|call| {
         call.visited(meter.keys() as u64);
-        if meter.bytes() <= SMALL_BYTES {
-            return true;
-        }
-        let bytes = meter.bytes() * call.encoding().copies();
-        let Some(memory) = call.connection().try_reserve(bytes, Need::Ordinary) else {
-            return false;
-        };
-        call.replace_share(Some(Share::new(memory, None, None)));
-        true
+        let is_small = meter.bytes() <= SMALL_BYTES;
+        (!is_small).then(|| call.connection().try_reserve(meter.bytes(), Need::Ordinary))
     });
-    kept.unwrap_or(true)
-}
-
-/// The long reads of one response.
-struct Job<'a> {
-    readers: &'a RangeReaders,
-    payer: Option<&'a Payer>,
-    store: &'a Arc<Store>,
-    queries: &'a [RangeQuery],
-    estimates: Vec<Estimate>,
-}
-
-/// The result of all reads of a [`Job`], with the turn of the last.
-struct Read {
-    answers: Vec<RangeAnswer>,
-    meter: Meter,
-    turn: Option<Turn>,
-}
-
-impl Job<'_> {
-    /// Takes the turn of the first read and the memory for all. The turn comes first, because a read
-    /// that waits in the queue needs no memory yet.
-    async fn admit(&self, bytes: usize) -> Result<(Option<Turn>, Option<Reservation>), Failure> {
-        let Some(payer) = self.payer else { return Ok((None, None)) };
-        let bytes = bytes * payer.encoding.copies();
-        let cost = self.estimates.first().map_or(fair::CALL_COST, Estimate::cost);
-        let turn = take_turn(self.payer, cost).await;
-        if let Some(memory) = payer.connection.try_reserve(bytes, Need::Ordinary) {
-            return Ok((turn, Some(memory)));
-        }
-        drop(turn);
-        let memory = payer.connection.wait_for_memory(bytes, self.readers.patience).await?;
-        Ok((None, Some(memory)))
-    }
-
-    /// Returns the bytes that the reads need, or refuses them if that is more than `bytes_max`.
-    async fn measure(&mut self, bytes_max: usize) -> Result<usize, Failure> {
-        match self.read(Meter::measure(bytes_max), None).await? {
-            Some(read) => {
-                if let [only] = &mut self.estimates[..] {
-                    only.bytes = read.meter.peak();
-                }
-                Ok(read.meter.peak())
-            }
-            None => Err(self.payer.expect("only a client has a limit").connection.too_large()),
-        }
-    }
-
-    /// Runs each read in a turn of its own. Returns `None` if they exceed the allowance of `meter`.
-    async fn read(
-        &self,
-        mut meter: Meter,
-        mut first: Option<Turn>,
-    ) -> Result<Option<Read>, Failure> {
-        let (mut answers, mut last) = (Vec::new(), None);
-        for (query, estimate) in self.queries.iter().zip(&self.estimates) {
-            drop(last.take());
-            let turn = match first.take() {
-                Some(turn) => Some(turn),
-                None => take_turn(self.payer, estimate.cost()).await,
-            };
-            let visited = meter.keys();
-            // The job owns the turn, so that cancelling the call does not end the turn before the work.
-            let mut reading = Reading::new(query.clone(), meter, turn);
-            while !reading.is_done() {
-                let store = self.store.clone();
-                reading = self.readers.run(move || reading.step(&store)).await??;
-            }
-            let answer;
-            (answer, meter, last) = reading.finish();
-            calls::note(|call| call.visited((meter.keys() - visited) as u64));
-            let Some(answer) = answer else { return Ok(None) };
-            if !meter.measures() {
-                answers.push(answer);
-            }
-        }
-        Ok(Some(Read { answers, meter, turn: last }))
-    }
+    let memory = match memory.flatten() {
+        Some(reserved) => Some(reserved?),
+        None => None,
+    };
+    // A shorter response is encoded without waiting, and its memory is then counted again.
+    Some((meter.bytes() > WHOLE_BYTES_MAX).then(|| Box::new(Lists::take_from(answers, memory))))
 }
 
 #[cfg(test)]

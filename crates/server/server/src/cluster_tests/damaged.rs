@@ -16,7 +16,7 @@ use crate::{cluster_version::storage, services::MaintenanceService};
 
 impl Rig {
     /// Turns over a bit behind each place in the store's file where `text` stands.
-    fn damage(&self, number: usize, text: &[u8]) {
+    pub(super) fn damage(&self, number: usize, text: &[u8]) {
         let path = self.data_dir(number).join("member/snap/oxetcd/data.mdb");
         let bytes = std::fs::read(&path).unwrap();
         let file = std::fs::File::options().write(true).open(&path).unwrap();

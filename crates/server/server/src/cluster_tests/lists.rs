@@ -132,8 +132,10 @@ async fn a_list_of_compressed_plain_and_recent_values_is_what_one_read_returns()
         rig.put(1, &format!("k{number}"), "recent").await;
     }
     let store = rig.handle(1).shared().store().clone();
-    let lazy = mvcc::RangeQuery { accepts_compressed: true, ..(&all()).into() };
-    assert!(store.range(&lazy).unwrap().compressed.len() > KEYS / 2);
+    let mut meter = mvcc::Meter::up_to(usize::MAX);
+    let mut cursor = store.cursor(&(&all()).into(), &mut meter).unwrap().unwrap();
+    let page = cursor.read(&store, usize::MAX, &mut meter).unwrap();
+    assert!(page.iter().any(|value| matches!(value, mvcc::Value::Compressed(_))));
     let endpoint = Endpoint::parse(&rig.client_url(1));
     let client = Client::new(ClientConfig::new(vec![endpoint])).await.unwrap();
     // The targets are the key, the mod revision and the value, and the order 2 is descending.

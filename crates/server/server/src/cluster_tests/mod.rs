@@ -15,6 +15,7 @@ mod logins;
 mod membership;
 mod races;
 mod renewals;
+mod responses;
 mod snapshots;
 mod start;
 mod takeover;

@@ -2,29 +2,29 @@
 
 use std::{future::Future, sync::Arc};
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
-use http_server::{grpc::PREFIX_BYTES, payload::keeping};
-use tonic::{Request, Response, Status};
+use http_server::{framing, grpc::PREFIX_BYTES, payload::keeping};
+use prost::Message;
+use tonic::{Request, Status};
 
 use super::{
-    grpc::{Grpc, RANGE, Serving},
-    pieces::{Outgoing, Pieces},
+    grpc::{Grpc, Serving},
     recorded,
 };
-use member_runtime::calls::{CALL_BYTES, Connection, Encoding, Record};
+use member_runtime::calls::{CALL_BYTES, Connection, Record};
 
-use crate::services::KvService;
+use crate::services::{KvService, Pieces, Reply};
 
 /// A method of the KV service.
-pub(super) type Service<Q, A> = fn(Arc<KvService>, Request<Q>) -> Serving<'static, Response<A>>;
+pub(super) type Service<Q, A> = fn(Arc<KvService>, Request<Q>) -> Serving<'static, Reply<A>>;
 
 /// An encoded response.
 pub(super) enum Answer {
-    /// A message with its gRPC length prefix, and any additional headers.
-    Message(Bytes, HeaderMap),
+    /// A message with its gRPC length prefix.
+    Message(Bytes),
     /// A large message that is encoded in pieces while it is sent.
-    Long(Box<Pieces>, HeaderMap, Arc<Connection>),
+    Long(Box<Pieces>, Arc<Connection>),
     /// An error status.
     Failure(Status),
 }
@@ -32,7 +32,7 @@ pub(super) enum Answer {
 impl Grpc {
     /// Runs a unary call to `path` and encodes its response. `bytes` is the size of the request, for
     /// the metrics.
-    pub(super) fn unary<Q, A: Outgoing + Send + 'static>(
+    pub(super) fn unary<Q, A: Message + 'static>(
         self: &Arc<Self>,
         path: &'static str,
         connection: &Arc<Connection>,
@@ -42,9 +42,6 @@ impl Grpc {
     ) -> impl Future<Output = Answer> + Send + use<Q, A> {
         let mut record = Record::new(connection.clone(), path.into(), false);
         record.transferred(bytes as u64, 0);
-        if path == RANGE {
-            record.set_encoding(Encoding::Pieces);
-        }
         let run = self.run(path, record, bytes, request, headers, &mut |request, call| {
             if let Some(call) = call {
                 self.observers.metrics().grpc.received(call, bytes);
@@ -54,9 +51,9 @@ impl Grpc {
         let grpc = self.clone();
         async move {
             let (served, mut call, mut record) = run.await;
-            let answer = encoded(served, &mut record);
+            let answer = encoded(served, record.connection());
             let outcome = match &answer {
-                Answer::Message(framed, _) => Ok(framed.len() - PREFIX_BYTES),
+                Answer::Message(framed) => Ok(framed.len() - PREFIX_BYTES),
                 Answer::Long(pieces, ..) => Ok(pieces.length()),
                 Answer::Failure(status) => Err(status),
             };
@@ -77,35 +74,15 @@ fn headers<Q>(request: &Request<Q>) -> &HeaderMap {
     request.metadata().as_ref()
 }
 
-fn encoded<A: Outgoing>(served: Result<Response<A>, Status>, record: &mut Record) -> Answer {
-    let (metadata, message, _) = match served {
-        Ok(response) => response.into_parts(),
+fn encoded<A: Message>(served: Result<Reply<A>, Status>, connection: &Arc<Connection>) -> Answer {
+    let message = match served {
+        Ok(Reply::Whole(message)) => message,
+        Ok(Reply::Long(pieces)) => return Answer::Long(pieces, connection.clone()),
         Err(status) => return Answer::Failure(status),
     };
-    let length = message.length();
-    // Calls through tonic have the same limit.
-    let Ok(prefixed) = i32::try_from(length) else {
-        let limit = i32::MAX;
-        let text = format!(
-            "Error, encoded message length too large: found {length} bytes, the limit is: {limit} bytes"
-        );
-        return Answer::Failure(Status::out_of_range(text));
-    };
-    let message = match message.pieces(length) {
-        Ok(mut pieces) => {
-            pieces.hold(record.replace_share(None));
-            return Answer::Long(
-                Box::new(pieces),
-                metadata.into_headers(),
-                record.connection().clone(),
-            );
-        }
-        Err(message) => message,
-    };
-    let mut framed = BytesMut::with_capacity(PREFIX_BYTES + length);
-    framed.put_u8(0);
-    framed.put_i32(prefixed);
+    let (length, mut framed) = (message.encoded_len(), BytesMut::new());
+    framing::begin(length, &mut framed);
     api::encode::append(&message, length, &mut framed);
-    let unsent = record.connection().hold_unsent(CALL_BYTES / 2 + length);
-    Answer::Message(keeping(framed.freeze(), unsent), metadata.into_headers())
+    let unsent = connection.hold_unsent(CALL_BYTES / 2 + length);
+    Answer::Message(keeping(framed.freeze(), unsent))
 }

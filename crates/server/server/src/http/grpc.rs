@@ -31,9 +31,9 @@ use http_server::{
 use tonic::{Status, body::Body, codec::CompressionEncoding};
 use tower_service::Service;
 
-use super::{gzip, recorded, watch_stream};
+use super::{gzip, long, recorded, watch_stream};
 use member_runtime::{
-    calls::{self, Connection, Encoding, Need, Record},
+    calls::{self, Connection, Need, Record},
     failure::Failure,
     handle::Handle,
     member_status::MemberStatus,
@@ -55,8 +55,6 @@ const STREAMS: &[&str] = &[
 /// This method is served before the member has joined a quorum, because it reports why it has not. So is
 /// the Usage service.
 pub(super) const INSPECT: &str = "/oxetcdpb.Operations/Inspect";
-/// The path of `Range`.
-pub(super) const RANGE: &str = "/etcdserverpb.KV/Range";
 /// The methods that are still served when the memory budget is exhausted.
 const URGENT: &[&str] = &[
     "/etcdserverpb.Lease/LeaseKeepAlive",
@@ -159,10 +157,7 @@ impl Grpc {
         // `run` applies the deadline until the response begins, and this timer from then on.
         let expiry = is_stream.then(|| cutoff::expiry(request.headers())).flatten();
         let (metrics, path) = (&self.observers.metrics().grpc, path.as_str());
-        let mut record = Record::new(connection.clone(), method_name(path), is_stream);
-        if let Some(encoding) = request.extensions().get::<Encoding>() {
-            record.set_encoding(*encoding);
-        }
+        let record = Record::new(connection.clone(), method_name(path), is_stream);
         let received = recorded::Received::new(connection, need(path, 0), self.receive_max);
         let request = request.map(|body| received.follow(body));
         let mut work = |request, call: Option<&Call>| -> Serving<'_, _> {
@@ -177,6 +172,7 @@ impl Grpc {
         let response = match served {
             Ok(mut response) => {
                 translate(path, encoding.as_ref(), self.receive_max, &mut response);
+                long::unpack(&mut response, is_gzip, connection);
                 if needs_leader {
                     response = response.map(|stream| cutoff::until(stream, self.leader_lost()));
                 }

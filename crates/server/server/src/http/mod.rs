@@ -10,7 +10,7 @@ mod gateway;
 pub(crate) mod grpc;
 mod gzip;
 mod health;
-mod pieces;
+mod long;
 pub(crate) mod plain;
 mod recorded;
 mod router;

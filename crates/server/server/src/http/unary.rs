@@ -23,10 +23,9 @@ use tonic::{Request, Status, metadata::MetadataMap};
 
 use super::{
     answer::{Answer, Service},
-    pieces::{Outgoing, Pieces},
     router::Router,
 };
-use crate::listen::Surface;
+use crate::{listen::Surface, services::Pieces};
 
 /// If a client reads nothing of a large response for this long, other responses stop waiting for it.
 const STALL: Duration = Duration::from_millis(50);
@@ -70,7 +69,7 @@ pub(super) fn method(router: &Router, head: &Parts) -> Option<Method> {
 pub(super) fn answer(router: &Router, method: Method, call: Call) -> Next {
     match method {
         Method::Range => serve(router, method, call, |kv, request| {
-            Box::pin(async move { kv.serve_range(request, true).await })
+            Box::pin(async move { kv.serve_range(request).await })
         }),
         Method::Put => serve(router, method, call, |kv, request| {
             Box::pin(async move { kv.serve_put(request).await })
@@ -87,7 +86,7 @@ pub(super) fn answer(router: &Router, method: Method, call: Call) -> Next {
 fn serve<Q, A>(router: &Router, method: Method, call: Call, service: Service<Q, A>) -> Next
 where
     Q: Message + Default + Send + 'static,
-    A: Outgoing + Send + 'static,
+    A: Message + 'static,
 {
     if call.is_refused() {
         let (_, mut respond) = call.accept();
@@ -124,13 +123,9 @@ where
 }
 
 /// Sends the headers of a successful response.
-fn begin(
-    respond: &mut SendResponse<Payload>,
-    mut headers: HeaderMap,
-) -> Result<SendStream<Payload>, h2::Error> {
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+fn begin(respond: &mut SendResponse<Payload>) -> Result<SendStream<Payload>, h2::Error> {
     let mut head = Response::new(());
-    *head.headers_mut() = headers;
+    head.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     respond.send_response(head, false)
 }
 
@@ -148,10 +143,10 @@ async fn has_room_in_time(
     pieces: &mut Pieces,
 ) -> bool {
     let mut room = pin!(has_room(stream, bytes));
-    if pieces.is_waited_for() {
+    if let Some(share) = pieces.lists().share().filter(|share| share.is_waited_for()) {
         match tokio::time::timeout(STALL, room.as_mut()).await {
             Ok(has_room) => return has_room,
-            Err(_) => pieces.stalled(),
+            Err(_) => share.stalled(),
         }
     }
     room.await
@@ -159,19 +154,20 @@ async fn has_room_in_time(
 
 async fn send(respond: &mut SendResponse<Payload>, answer: Answer) -> Result<(), h2::Error> {
     match answer {
-        Answer::Message(framed, headers) => {
-            let mut stream = begin(respond, headers)?;
+        Answer::Message(framed) => {
+            let mut stream = begin(respond)?;
             stream.send_data(framed.into(), false)?;
             end(stream)
         }
-        Answer::Long(mut pieces, headers, connection) => {
-            let mut stream = begin(respond, headers)?;
-            while let Some(piece) = pieces.next() {
-                let mut piece = match piece {
-                    Ok(piece) => piece,
-                    Err(error) => {
+        Answer::Long(mut pieces, connection) => {
+            let mut stream = begin(respond)?;
+            loop {
+                let mut piece = match pieces.next().await {
+                    Ok(Some(piece)) => piece,
+                    Ok(None) => return end(stream),
+                    Err(failure) => {
                         // The message stays shorter than its prefix says, so no client accepts it.
-                        tracing::error!(%error, "failed to send a range response");
+                        tracing::debug!(error = failure.message(), "failed to send a response");
                         stream.send_reset(h2::Reason::INTERNAL_ERROR);
                         return Ok(());
                     }
@@ -182,7 +178,6 @@ async fn send(respond: &mut SendResponse<Payload>, answer: Answer) -> Result<(),
                 }
                 stream.send_data(piece, false)?;
             }
-            end(stream)
         }
         Answer::Failure(status) => {
             let (head, _empty) = status.into_http::<()>().into_parts();

@@ -1,8 +1,8 @@
 //! The KV service. Reads use the shared key space, and writes are proposed to Raft
 //! (`docs/internals/spec/grpc.md`, section 4).
 
-mod list;
 mod range_stream;
+mod reply;
 
 use std::{sync::Arc, time::Instant};
 
@@ -21,19 +21,19 @@ use apply::{
     validate,
 };
 use bytes::Bytes;
-use mvcc::RangeQuery;
-use prost::Message as _;
+use mvcc::{ListSize, RangeQuery};
+use prost::Message;
 use tonic::{Request, Response, Status};
 
-pub(crate) use self::list::List;
 use self::range_stream::RangeStream;
+pub(crate) use self::reply::{Carried, Pieces, Reply};
 use member_runtime::{
     auth::{Authenticator, Caller},
     calls::{self, Answered, Asked},
     describe,
     failure::Failure,
     handle::Handle,
-    lists::RangeReaders,
+    lists::{Lists, RangeReaders, Read},
     member_status::MemberStatus,
     observers::Observers,
     proposal::Proposal,
@@ -68,12 +68,11 @@ impl From<&Handle> for KvService {
 
 /// The methods that both tonic and the fast path (`http/unary.rs`) call.
 impl KvService {
-    /// Reads a range. Its values may stay compressed only if the caller `accepts_compressed`.
+    /// Reads a range.
     pub(crate) async fn serve_range(
         &self,
         request: Request<RangeRequest>,
-        accepts_compressed: bool,
-    ) -> Result<Response<List>, Status> {
+    ) -> Result<Reply<RangeResponse>, Status> {
         let began = Instant::now();
         let (caller, request) = Caller::split(request);
         if !request.serializable && self.status.is_learner() {
@@ -86,11 +85,7 @@ impl KvService {
             call.asks(Asked::Range(request.clone()));
         });
         let span = diagnostics::trace::child("range", || diagnostics::trace::range(&request));
-        let answer = diagnostics::trace::within(
-            span,
-            read(self, &caller, &request, accepts_compressed, began),
-        )
-        .await;
+        let answer = diagnostics::trace::within(span, read(self, &caller, &request, began)).await;
         let error = answer.as_ref().err().map(|failure| failure.message());
         slow::warn_of_apply(
             self.observers.slow_apply(),
@@ -98,23 +93,24 @@ impl KvService {
             began.elapsed(),
             error,
             || {
-                let answer = answer.as_ref().map_or(String::new(), |answer| {
-                    let (count, bytes) = (answer.response.kvs.len(), answer.encoded_len());
+                let answer = answer.as_ref().map_or(String::new(), |(response, lists)| {
+                    let (count, bytes) =
+                        (count_of(response, &mut sizes(lists)), size_of_response(response, lists));
                     format!("range_response_count:{count} size:{bytes}")
                 });
                 (describe::range(&request), answer)
             },
         );
-        let answer = answer?;
-        note_response(answer.response.count, true, answer.response.header);
-        Ok(Response::new(answer))
+        let (response, lists) = answer?;
+        note_response(response.count, true, response.header);
+        Ok(Reply::new(response, lists))
     }
 
     /// Checks the quota and the request, proposes the put, and waits until it is applied.
     pub(crate) async fn serve_put(
         &self,
         request: Request<PutRequest>,
-    ) -> Result<Response<PutResponse>, Status> {
+    ) -> Result<Reply<PutResponse>, Status> {
         let (caller, request) = Caller::split(request);
         calls::note(|call| call.touches(&request.key));
         self.store.check_quota(quota::put_cost(&request)).await?;
@@ -122,12 +118,12 @@ impl KvService {
         let span = diagnostics::trace::child("put", || diagnostics::trace::key_only(&request.key));
         let proposal = self.auth.propose_as(&caller, Proposal::Put(request));
         match self.complete(diagnostics::trace::within(span, proposal).await?).await? {
-            Applied::Put(mut response) => {
+            (Applied::Put(mut response), lists) => {
                 self.status.complete_header(&mut response.header);
                 note_response(0, true, response.header);
-                Ok(Response::new(response))
+                Ok(Reply::new(response, lists))
             }
-            other => unreachable!("a put was answered by {other:?}"),
+            (other, _) => unreachable!("a put was answered by {other:?}"),
         }
     }
 
@@ -135,7 +131,7 @@ impl KvService {
     pub(crate) async fn serve_delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
-    ) -> Result<Response<DeleteRangeResponse>, Status> {
+    ) -> Result<Reply<DeleteRangeResponse>, Status> {
         let (caller, request) = Caller::split(request);
         calls::note(|call| call.touches(&request.key));
         validate::check_delete_range(&request).map_err(Failure::from)?;
@@ -143,12 +139,12 @@ impl KvService {
             diagnostics::trace::child("delete_range", || diagnostics::trace::deletion(&request));
         let proposal = self.auth.propose_as(&caller, Proposal::DeleteRange(request));
         match self.complete(diagnostics::trace::within(span, proposal).await?).await? {
-            Applied::DeleteRange(mut response) => {
+            (Applied::DeleteRange(mut response), lists) => {
                 self.status.complete_header(&mut response.header);
                 note_response(response.deleted, true, response.header);
-                Ok(Response::new(response))
+                Ok(Reply::new(response, lists))
             }
-            other => unreachable!("a delete was answered by {other:?}"),
+            (other, _) => unreachable!("a delete was answered by {other:?}"),
         }
     }
 
@@ -156,7 +152,7 @@ impl KvService {
     pub(crate) async fn serve_txn(
         &self,
         request: Request<TxnRequest>,
-    ) -> Result<Response<TxnResponse>, Status> {
+    ) -> Result<Reply<TxnResponse>, Status> {
         let (caller, request) = Caller::split(request);
         if let Some(key) = first_key(&request) {
             calls::note(|call| call.touches(key));
@@ -167,7 +163,7 @@ impl KvService {
         let span = diagnostics::trace::child("txn", || {
             diagnostics::trace::transaction(&request, read_only)
         });
-        let mut response = if read_only {
+        let (mut response, lists) = if read_only {
             let began = Instant::now();
             calls::note(|call| call.asks(Asked::Reads(request.clone())));
             let read =
@@ -186,30 +182,26 @@ impl KvService {
         } else {
             let proposal = self.auth.propose_as(&caller, Proposal::Txn(request));
             match self.complete(diagnostics::trace::within(span, proposal).await?).await? {
-                Applied::Txn(response) => response,
-                other => unreachable!("a transaction was answered by {other:?}"),
+                (Applied::Txn(response), lists) => (response, lists),
+                (other, _) => unreachable!("a transaction was answered by {other:?}"),
             }
         };
         self.status.complete_header(&mut response.header);
         note_response(0, response.succeeded, response.header);
-        Ok(Response::new(response))
+        Ok(Reply::new(response, lists))
     }
 
     /// Performs the reads that the state machine has left in the response to a write.
-    async fn complete(&self, applied: Applied) -> Result<Applied, Failure> {
-        let Applied::Unfinished(unfinished) = applied else { return Ok(applied) };
-        Box::pin(self.finish(unfinished)).await.map_err(|failure| {
-            // These errors would tell the client that its write had no effect.
-            if failure.is(Error::TooManyRequests) || failure.is(Error::Compacted) {
-                return Error::Timeout.into();
-            }
-            failure.after_write()
-        })
+    async fn complete(&self, applied: Applied) -> Result<Read<Applied>, Failure> {
+        let Applied::Unfinished(unfinished) = applied else { return Ok((applied, None)) };
+        Box::pin(self.finish(unfinished)).await.map_err(Failure::after_write)
     }
 
-    async fn finish(&self, unfinished: Box<Unfinished>) -> Result<Applied, Failure> {
-        let answers = self.lists.ranges(self.status.shared().store(), unfinished.queries()).await?;
-        Ok(unfinished.finish(answers))
+    async fn finish(&self, unfinished: Box<Unfinished>) -> Result<Read<Applied>, Failure> {
+        let store = self.status.shared().store();
+        let (answers, lists) =
+            self.lists.ranges(store, unfinished.queries(), unfinished.pin()).await?;
+        Ok((unfinished.finish(answers), lists))
     }
 }
 
@@ -221,7 +213,7 @@ impl Kv for KvService {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
-        Ok(self.serve_range(request, false).await?.map(|list| list.response))
+        self.serve_range(request).await.map(Reply::carried)
     }
 
     async fn range_stream(
@@ -247,18 +239,18 @@ impl Kv for KvService {
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        self.serve_put(request).await
+        self.serve_put(request).await.map(Reply::carried)
     }
 
     async fn delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        self.serve_delete_range(request).await
+        self.serve_delete_range(request).await.map(Reply::carried)
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        self.serve_txn(request).await
+        self.serve_txn(request).await.map(Reply::carried)
     }
 
     async fn compact(
@@ -322,15 +314,14 @@ async fn read(
     ports: &KvService,
     caller: &Caller,
     request: &RangeRequest,
-    accepts_compressed: bool,
     began: Instant,
-) -> Result<List, Failure> {
+) -> Result<Read<RangeResponse>, Failure> {
     if !request.serializable {
         ports.reader.linearizable().await?;
     }
     let who = ports.auth.permitted(caller, |permit| permit.range(request)).await?;
     let reading = Instant::now();
-    let answer = range(ports, request, accepts_compressed).await;
+    let answer = range(ports, request).await;
     let requests = &ports.observers.metrics().requests;
     requests.observe_range(answer.is_ok(), reading.elapsed());
     ports.observers.metrics().observe_request("Range", answer.is_ok(), began.elapsed());
@@ -338,41 +329,53 @@ async fn read(
     answer
 }
 
+fn sizes(lists: &Option<Box<Lists>>) -> impl Iterator<Item = &ListSize> {
+    lists.iter().flat_map(|lists| lists.sizes())
+}
+
+/// Returns the number of key-values in a range, which may have the next of `sizes`.
+fn count_of<'a>(range: &RangeResponse, sizes: &mut impl Iterator<Item = &'a ListSize>) -> usize {
+    let list = reply::is_gap(&range.kvs).then(|| sizes.next()).flatten();
+    list.map_or(range.kvs.len(), |size| size.keys)
+}
+
+/// Returns the size of a response for the log. Each list replaces an empty key-value of two bytes.
+fn size_of_response(message: &impl Message, lists: &Option<Box<Lists>>) -> usize {
+    message.encoded_len() + sizes(lists).map(|size| size.bytes - 2).sum::<usize>()
+}
+
 /// Formats the sizes of a transaction's reads as etcd's log does.
-fn sizes_of_reads(answer: &TxnResponse) -> String {
+fn sizes_of_reads((answer, lists): &Read<TxnResponse>) -> String {
+    let mut sizes = sizes(lists);
     let counts = answer.responses.iter().filter_map(|response| match &response.response {
         Some(OpResponse::ResponseRange(range)) => {
-            Some(format!("range_response_count:{}", range.kvs.len()))
+            Some(format!("range_response_count:{}", count_of(range, &mut sizes)))
         }
         _ => None,
     });
     let counts = counts.collect::<Vec<_>>().join(" ");
-    format!("responses:<{counts}> size:{}", answer.encoded_len())
+    format!("responses:<{counts}> size:{}", size_of_response(answer, lists))
 }
 
 /// Reads a range from the current state. If a compaction overtakes a read of the current revision, the
 /// read is repeated, so that the client sees it as having happened after the compaction.
-async fn range(
-    ports: &KvService,
-    request: &RangeRequest,
-    accepts_compressed: bool,
-) -> Result<List, Failure> {
-    let query = RangeQuery { accepts_compressed, ..request.into() };
-    let answer = ports.lists.range(ports.status.shared().store(), query).await?;
+async fn range(ports: &KvService, request: &RangeRequest) -> Result<Read<RangeResponse>, Failure> {
+    let store = ports.status.shared().store();
+    let (answer, lists) = ports.lists.range(store, RangeQuery::from(request)).await?;
     let response = RangeResponse {
         header: Some(ports.status.header(answer.revision)),
         kvs: answer.kvs,
         more: answer.more,
         count: answer.count,
     };
-    Ok(List { response, compressed: answer.compressed })
+    Ok((response, lists))
 }
 
 async fn read_only_txn(
     ports: &KvService,
     caller: &Caller,
     request: &TxnRequest,
-) -> Result<TxnResponse, Failure> {
+) -> Result<Read<TxnResponse>, Failure> {
     if !txn::is_serializable(request) {
         ports.reader.linearizable().await?;
     }
@@ -389,8 +392,8 @@ async fn read_only_txn(
     };
     ports.auth.still_permitted(&who)?;
     let read = read?;
-    ports.observers.metrics().ranges.inc_by(read.responses.len() as u64);
-    ports.observers.metrics().txns.inc_by(u64::from(read.responses.len() > 1));
+    ports.observers.metrics().ranges.inc_by(read.0.responses.len() as u64);
+    ports.observers.metrics().txns.inc_by(u64::from(read.0.responses.len() > 1));
     Ok(read)
 }
 
@@ -398,7 +401,7 @@ async fn read_only_at(
     ports: &KvService,
     request: &TxnRequest,
     revision: i64,
-) -> Result<TxnResponse, Failure> {
+) -> Result<Read<TxnResponse>, Failure> {
     let store = ports.status.shared().store();
     let mut succeeded = true;
     for compare in &request.compare {
@@ -406,8 +409,8 @@ async fn read_only_at(
     }
     let branch = ReadOnly::at(store, revision).branch(request, succeeded)?;
     match ports.finish(Box::new(branch)).await? {
-        Applied::Txn(response) => Ok(response),
-        other => unreachable!("a transaction was answered by {other:?}"),
+        (Applied::Txn(response), lists) => Ok((response, lists)),
+        (other, _) => unreachable!("a transaction was answered by {other:?}"),
     }
 }
 
@@ -423,7 +426,7 @@ mod tests {
     #[test]
     fn futures_of_busy_methods_are_small() {
         for (name, bytes) in [
-            ("range", bytes_of(|kv: &'static KvService, request| kv.serve_range(request, true))),
+            ("range", bytes_of(KvService::serve_range)),
             ("put", bytes_of(KvService::serve_put)),
             ("delete", bytes_of(KvService::serve_delete_range)),
             ("txn", bytes_of(KvService::serve_txn)),

@@ -19,7 +19,7 @@ pub(crate) use auth::AuthService;
 pub(crate) use backup::BackupService;
 pub(crate) use cluster::ClusterService;
 pub(crate) use health::Health;
-pub(crate) use kv::{KvService, List};
+pub(crate) use kv::{Carried, KvService, Pieces, Reply};
 pub(crate) use lease::LeaseService;
 pub(crate) use maintenance::MaintenanceService;
 pub(crate) use operations::OperationsService;

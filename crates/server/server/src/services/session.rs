@@ -10,7 +10,6 @@ use api::{
         Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RangeResponse,
         RequestOp, ResponseHeader, TxnRequest, TxnResponse,
         compare::{CompareResult, CompareTarget, TargetUnion},
-        kv_server::Kv,
         lease_server::Lease,
         range_request::{SortOrder, SortTarget},
         request_op::Request as Op,
@@ -96,19 +95,22 @@ impl Session {
 
     /// Runs a transaction.
     pub(super) async fn txn(&self, txn: TxnRequest) -> Result<TxnResponse, Status> {
-        Ok(self.services.kv.txn(self.request(txn)).await.map_err(inner)?.into_inner())
+        let reply = self.services.kv.serve_txn(self.request(txn)).await.map_err(inner)?;
+        Ok(reply.whole().await?)
     }
 
     /// Reads keys.
     pub(super) async fn range(&self, range: RangeRequest) -> Result<RangeResponse, Status> {
-        Ok(self.services.kv.range(self.request(range)).await.map_err(inner)?.into_inner())
+        let reply = self.services.kv.serve_range(self.request(range)).await.map_err(inner)?;
+        Ok(reply.whole().await?)
     }
 
     /// Deletes a key; returns the header.
     pub(super) async fn delete(&self, key: Bytes) -> Result<Option<ResponseHeader>, Status> {
         let delete = DeleteRangeRequest { key, ..Default::default() };
-        let deleted = self.services.kv.delete_range(self.request(delete)).await.map_err(inner)?;
-        Ok(deleted.into_inner().header)
+        let deleted =
+            self.services.kv.serve_delete_range(self.request(delete)).await.map_err(inner)?;
+        Ok(deleted.whole().await?.header)
     }
 
     /// Waits until no key below `prefix` is left that was created at `until` or before.

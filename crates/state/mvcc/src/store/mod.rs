@@ -37,6 +37,7 @@ pub use compact::{Compaction, CompactionStep};
 pub use hash::HashKv;
 pub use newest::revision_of;
 pub use pins::Pin;
+pub use read::{Cursor, ListSize, Value};
 pub use replace::Replaced;
 pub use write::{Deleted, WriteTxn};
 

@@ -1,7 +1,8 @@
 //! Keeps revisions readable for a short time, even if a compaction is applied meanwhile.
 //!
 //! The reads in a write's response may run after the write has been applied. The write has taken effect
-//! by then, so they must not fail because the next entry compacts their revision.
+//! by then, so they must not fail because the next entry compacts their revision. Likewise, a long
+//! response is read while it is sent, and cannot start again.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -30,6 +31,11 @@ pub struct Pin {
 }
 
 impl Pin {
+    /// Returns the oldest revision that it keeps.
+    pub fn revision(&self) -> i64 {
+        self.revision
+    }
+
     /// Returns the value for [`RangeQuery::pinned`](crate::RangeQuery::pinned).
     pub fn generation(&self) -> u64 {
         self.generation
@@ -59,5 +65,11 @@ impl Store {
     pub fn pin(&self, revision: i64) -> Pin {
         *self.pins.0.lock().entry(revision).or_default() += 1;
         Pin { pins: Pins(self.pins.0.clone()), revision, generation: self.generations.now() }
+    }
+
+    /// Pins a revision on any thread. Returns `None` if it is compacted.
+    pub fn try_pin(&self, revision: i64) -> Option<Pin> {
+        // A compaction announces its revision before it looks for pins, so one sees the other.
+        Some(self.pin(revision)).filter(|_| revision >= self.compact_revision())
     }
 }

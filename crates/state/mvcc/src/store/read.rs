@@ -1,12 +1,15 @@
 //! Range reads: keys are chosen in the index, then values are fetched, and only those answered.
 
+mod cursor;
 mod fetch;
+mod sort;
 
 use std::ops::ControlFlow;
 
 use api::{event::Event, ids::Revision, kv::RawKeyValue, range::KeyRange};
 use backend::{Bucket, schema::key::RevisionKey};
 
+pub use self::cursor::{Cursor, ListSize, Value};
 use super::{PIECE_KEYS, Store};
 use crate::{
     Meter, RangeAnswer, RangeQuery, ReadError, SELECTED_KEY_BYTES, SortOrder, SortTarget,
@@ -31,10 +34,21 @@ impl Store {
         query: &RangeQuery,
         meter: &mut Meter,
     ) -> Result<Option<RangeAnswer>, ReadError> {
+        self.read_within(query, meter, |view, at, meter| view.read(query, at, meter))
+    }
+
+    /// Runs `read` at the revision of `query`, and repeats it if a compaction or a snapshot interferes
+    /// and the revision is still valid.
+    fn read_within<T>(
+        &self,
+        query: &RangeQuery,
+        meter: &mut Meter,
+        read: impl Fn(&View<'_>, i64, &mut Meter) -> Result<T, Stop>,
+    ) -> Result<Option<T>, ReadError> {
         loop {
             let (generation, held) = (self.generations.now(), meter.bytes());
             let view = View { store: self, current: self.revision(), own: &[] };
-            match view.range(query, meter) {
+            match view.checked(query, |at| read(&view, at, meter)) {
                 // The current revision moved on and was compacted meanwhile: read the new one.
                 Err(ReadError::Compacted) if query.revision <= 0 => {
                     self.generations.changed_since(generation);
@@ -97,12 +111,21 @@ impl View<'_> {
         query: &RangeQuery,
         meter: &mut Meter,
     ) -> Result<Option<RangeAnswer>, ReadError> {
+        self.checked(query, |at| self.read(query, at, meter))
+    }
+
+    /// Runs `read` at the main revision of `query`, if that is readable before and after it.
+    fn checked<T>(
+        &self,
+        query: &RangeQuery,
+        read: impl FnOnce(i64) -> Result<T, Stop>,
+    ) -> Result<Option<T>, ReadError> {
         if query.revision > self.current {
             return Err(ReadError::Future);
         }
         let at = if query.revision <= 0 { self.current } else { query.revision };
         self.still_readable(query, at)?;
-        match self.read(query, at, meter) {
+        match read(at) {
             Ok(answer) => self.still_readable(query, at).map(|()| Some(answer)),
             Err(Stop::Exceeded) => Ok(None),
             Err(Stop::Failed(error)) => Err(error),
@@ -127,36 +150,11 @@ impl View<'_> {
         let (mut chosen, count) = self.choose(query, at, meter)?;
         answer.count = count;
         answer.more = self.keep_first(query, at, &mut chosen, limit_of(query), meter)?;
-        match (query.keys_only, query.target) {
-            (true, SortTarget::Value) => clear_values(&mut chosen)?,
-            (true, _) | (false, SortTarget::Value) => {}
-            (false, _) => answer.compressed = self.fetch(query, at, &mut chosen, meter)?,
+        if !query.keys_only {
+            self.fetch(query, at, &mut chosen, meter)?;
         }
         answer.kvs = chosen.into_iter().map(|chosen| chosen.raw).collect();
         Ok(answer)
-    }
-
-    /// Sorts the chosen keys and keeps the first `count`. Returns whether there were more.
-    fn keep_first(
-        &self,
-        query: &RangeQuery,
-        at: i64,
-        chosen: &mut Vec<Chosen>,
-        count: usize,
-        meter: &mut Meter,
-    ) -> Result<bool, Stop> {
-        if query.target == SortTarget::Value {
-            // The keys that an earlier call kept already have their values.
-            let fetched = chosen.partition_point(|chosen| !chosen.raw.0.is_empty());
-            self.fetch(query, at, &mut chosen[fetched..], meter)?;
-        }
-        sort(query, chosen)?;
-        if chosen.len() <= count {
-            return Ok(false);
-        }
-        meter.release(bytes_of(&chosen[count..]));
-        chosen.truncate(count);
-        Ok(true)
     }
 
     /// Counts the keys of the range that exist at main revision `at`.
@@ -297,47 +295,4 @@ fn key_only(key: &[u8], version: &Version) -> RawKeyValue {
         ..Parts::default()
     };
     parts.encode()
-}
-
-/// Sorts by the target of the query. The sort is stable, so equal keys stay in key order.
-fn sort(query: &RangeQuery, chosen: &mut [Chosen]) -> Result<(), ReadError> {
-    let descend = query.order == SortOrder::Descend;
-    let number = |chosen: &Chosen| match query.target {
-        SortTarget::Version => chosen.version.version,
-        SortTarget::Create => chosen.version.create,
-        _ => chosen.version.main,
-    };
-    match query.target {
-        SortTarget::Key => {}
-        SortTarget::Value => {
-            let mut keyed = Vec::with_capacity(chosen.len());
-            for chosen in &mut *chosen {
-                keyed.push((decode(&chosen.raw)?.value, chosen.version, chosen.raw.clone()));
-            }
-            keyed.sort_by(|a, b| if descend { b.0.cmp(&a.0) } else { a.0.cmp(&b.0) });
-            for (place, (_, version, raw)) in chosen.iter_mut().zip(keyed) {
-                *place = Chosen { version, raw };
-            }
-        }
-        _ if descend => chosen.sort_by_key(|chosen| std::cmp::Reverse(number(chosen))),
-        _ => chosen.sort_by_key(number),
-    }
-    Ok(())
-}
-
-/// Takes the values out of what was fetched.
-fn clear_values(chosen: &mut [Chosen]) -> Result<(), ReadError> {
-    for chosen in chosen {
-        let mut kv = decode(&chosen.raw)?;
-        kv.value.clear();
-        chosen.raw = kv.to_raw();
-    }
-    Ok(())
-}
-
-fn decode(raw: &RawKeyValue) -> Result<api::kv::KeyValue, ReadError> {
-    raw.decode().map_err(|_| {
-        let what = "a value is not a valid KeyValue message";
-        backend::Error::Corrupt { bucket: Bucket::Key.name(), what }.into()
-    })
 }

@@ -13,19 +13,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method as Verb, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt as _, Full, StreamBody};
-use http_server::{Incoming, payload::keeping};
+use http_body_util::{BodyExt as _, BodyStream, Full, StreamBody};
+use http_server::{Incoming, grpc::PREFIX_BYTES, payload::keeping};
 use hyper::body::Frame;
-use protojson::Method;
+use protojson::{Encoder, Method};
 use tokio::sync::mpsc;
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};
 
-use super::grpc::Grpc;
-use member_runtime::{
-    calls::{Connection, Encoding},
-    member_status::MemberStatus,
-};
+use super::{grpc::Grpc, long::InPieces};
+use member_runtime::{calls::Connection, member_status::MemberStatus};
 use messages::{Answers, Values};
 
 /// How much longer JSON may be than the message that it says: base64 whose every character is
@@ -89,8 +86,13 @@ impl Gateway {
         };
         let mut call = Request::post(method.path).body(body).expect("paths are URIs");
         *call.headers_mut() = metadata;
-        call.extensions_mut().insert(Encoding::Json);
-        let mut answers = Answers::new(self.grpc.call(call, &self.connection).await, feeding);
+        let response = self.grpc.call(call, &self.connection).await;
+        if response.extensions().get::<InPieces>().is_some() {
+            let mut response = success(self.pieces(method, response.into_body()));
+            response.extensions_mut().insert(InPieces);
+            return Ok(response);
+        }
+        let mut answers = Answers::new(response, feeding);
         if method.server_streams {
             return Ok(self.lines(method, answers).await);
         }
@@ -111,6 +113,29 @@ impl Gateway {
             ))));
         }
         Ok(success(Body::new(body)))
+    }
+
+    /// Converts the gRPC body of a long response to JSON while it is sent. If the call fails meanwhile,
+    /// neither the JSON nor the HTTP body is completed.
+    fn pieces(&self, method: &'static Method, body: Body) -> Body {
+        let (connection, mut prefix) = (self.connection.clone(), PREFIX_BYTES);
+        let mut encoder = Some(Encoder::new(method.output));
+        let convert = move |frame: Result<Frame<Bytes>, Status>| {
+            let mut json = String::new();
+            let converted = match frame?.into_data() {
+                Ok(data) => encoder.as_mut().map(|encoder| {
+                    json.reserve(2 * data.len());
+                    encoder.push(&data[std::mem::take(&mut prefix)..], &mut json)
+                }),
+                Err(frame) => match frame.trailers_ref().and_then(Status::from_header_map) {
+                    Some(status) if status.code() != Code::Ok => return Err(status),
+                    _ => encoder.take().map(|encoder| encoder.finish(&mut json)),
+                },
+            };
+            converted.transpose().map_err(|error| Status::internal(error.to_string()))?;
+            Ok(Frame::data(unsent(&connection, json)))
+        };
+        Body::new(StreamBody::new(BodyStream::new(body).map(convert)))
     }
 
     /// A stream of answers, one a line. How it began is known with the first of them.

@@ -15,12 +15,18 @@ use tokio_tungstenite::{
     WebSocketStream,
     tungstenite::{
         Message,
-        protocol::{Role, WebSocketConfig},
+        protocol::{
+            Role, WebSocketConfig,
+            frame::{
+                Frame as Fragment,
+                coding::{Data, OpCode},
+            },
+        },
     },
 };
 use tonic::{Status, body::Body};
 
-use super::{Gateway, JSON_FACTOR};
+use super::{Gateway, InPieces, JSON_FACTOR};
 
 /// The suffix that the protocol appends to a client's key.
 const KEY_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
@@ -136,7 +142,23 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
     (*request.method_mut(), *request.uri_mut()) = (Method::POST, uri);
     *request.headers_mut() = headers;
     let answer = async {
-        let mut body = gateway.answer(request).await.into_body();
+        let (head, mut body) = gateway.answer(request).await.into_parts();
+        if head.extensions.get::<InPieces>().is_some() {
+            // A long response is one message in many frames, which lacks its last one after a failure.
+            let mut kind = Data::Text;
+            loop {
+                let (data, is_last) = match body.frame().await {
+                    Some(Ok(frame)) => (frame.into_data().unwrap_or_default(), false),
+                    Some(Err(_)) => return,
+                    None => (Bytes::new(), true),
+                };
+                let opcode = OpCode::Data(std::mem::replace(&mut kind, Data::Continue));
+                let fragment = Message::Frame(Fragment::message(data, opcode, is_last));
+                if sink.send(fragment).await.is_err() || is_last {
+                    return;
+                }
+            }
+        }
         while let Some(Ok(frame)) = body.frame().await {
             let Ok(data) = frame.into_data() else { continue };
             for line in String::from_utf8_lossy(&data).lines().filter(|line| !line.is_empty()) {

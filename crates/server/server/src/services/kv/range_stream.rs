@@ -114,14 +114,7 @@ impl Cursor {
     /// Reads the next chunk.
     async fn step(mut self) -> Result<Step, Failure> {
         let first = self.pinned == 0;
-        let answer = match self.read().await {
-            // The values have become much larger than those of the previous chunks.
-            Err(failure) if failure.is_too_large() && self.chunk_keys > 1 => {
-                self.chunk_keys = 1;
-                self.read().await?
-            }
-            answer => answer?,
-        };
+        let answer = self.read().await?;
         if first {
             self.pinned =
                 if self.request.revision > 0 { self.request.revision } else { answer.revision };
@@ -135,6 +128,8 @@ impl Cursor {
             return Ok(Step { response: self.last(answer, more), rest: None });
         }
         let response = RangeResponse { kvs: answer.kvs, ..RangeResponse::default() };
+        // A chunk of large values ends before its limit.
+        self.chunk_keys = response.kvs.len() as i64;
         self.adapt(response.encoded_len());
         let last = response.kvs.last().expect("a chunk with more to come has keys");
         self.request.continue_after(last);
@@ -150,10 +145,7 @@ impl Cursor {
         let left = self.request.limit - self.sent;
         query.limit =
             if self.request.limit > 0 { left.min(self.chunk_keys) } else { self.chunk_keys };
-        self.ports
-            .lists
-            .chunk(self.payer.as_ref(), self.ports.status.shared().store(), &query)
-            .await
+        self.ports.lists.chunk(self.payer.as_ref(), self.ports.status.shared().store(), query).await
     }
 
     fn last(&self, answer: RangeAnswer, more: bool) -> RangeResponse {

@@ -2,10 +2,11 @@
 
 use std::{borrow::Cow, ops::Bound, sync::atomic::Ordering};
 
-use super::{LmdbRead, long};
+use super::{LmdbRead, long, pieces::Head};
 use crate::{
-    Bucket, Compressed, Error, KEY_BYTES_MAX, ReadTx, Stored, Visit, backend::start_of,
-    engine::seal::Encoding,
+    Bucket, Compressed, Error, KEY_BYTES_MAX, ReadTx, Stored, Visit,
+    backend::start_of,
+    engine::{lz4, seal::Encoding},
 };
 
 impl ReadTx for LmdbRead<'_> {
@@ -38,6 +39,23 @@ impl ReadTx for LmdbRead<'_> {
         };
         // Any other row is in pieces, or corrupt.
         whole.map_or_else(|| self.open(bucket, key, row).map(Stored::Plain), Ok).map(Some)
+    }
+
+    fn length(&self, bucket: Bucket, key: &[u8]) -> Result<Option<usize>, Error> {
+        if !key.is_empty() && !long::is_long(key) && !self.plain.has(bucket, key) {
+            let row = self.buckets[bucket as usize].get(&self.txn, key);
+            let row = row.map_err(|error| self.backend.read_error(bucket, key, error))?;
+            let seals = &self.backend.seals;
+            let length = row.and_then(|row| match seals.open_encoded(bucket, key, row) {
+                Some((value, Encoding::Plain)) => Some(value.len()),
+                Some((value, Encoding::Compressed)) => lz4::length(value),
+                None => Head::open(seals, bucket, key, row).map(Head::value_bytes),
+            });
+            if length.is_some() {
+                return Ok(length);
+            }
+        }
+        Ok(self.get(bucket, key)?.map(|value| value.len()))
     }
 
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {

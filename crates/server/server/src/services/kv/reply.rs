@@ -1,0 +1,343 @@
+//! The responses of the KV service. A long one is encoded piece by piece while it is sent.
+//!
+//! The message of a long response has one empty key-value in place of each list
+//! (`member_runtime::lists::Read`). Everything around the lists is encoded in advance, with the lengths
+//! that the lists will have. Large values are not copied into their piece, and compressed ones are
+//! decompressed straight into it, so that it is encrypted and sent while it is still in the CPU's cache.
+//!
+//! Invariant: the pieces together are the message as prost encodes it, behind gRPC's prefix. After a
+//! failure they are shorter than that prefix says, so no client accepts them.
+
+use std::{collections::VecDeque, sync::Arc, vec::IntoIter};
+
+use api::{
+    error::Code,
+    etcdserverpb::{
+        DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse, response_op::Response as Op,
+    },
+    kv::RawKeyValue,
+};
+use bytes::{Buf as _, BufMut as _, BytesMut};
+use http_server::{
+    grpc::PREFIX_BYTES,
+    payload::{Builder, Payload, SHARED_MIN_BYTES},
+};
+use member_runtime::{failure::Failure, lists::Lists};
+use mvcc::{ListSize, Value};
+use parking_lot::Mutex;
+use prost::{
+    Message,
+    encoding::{WireType, encode_key, encode_varint, encoded_len_varint},
+};
+
+/// A piece ends with a page of key-values, unless it is shorter than this.
+const PIECE_BYTES_MIN: usize = 32 << 10;
+/// The most bytes that the tag and the length of a field take.
+const FIELD_BYTES: usize = 6;
+
+/// A response of the KV service.
+pub(crate) enum Reply<M> {
+    /// A short message.
+    Whole(M),
+    /// A long message.
+    Long(Box<Pieces>),
+}
+
+/// Carries a long response past tonic, in the extensions of an empty one.
+#[derive(Clone)]
+pub(crate) struct Carried(Arc<Mutex<Option<Box<Pieces>>>>);
+
+impl Carried {
+    /// Takes the long response out of `extensions`, if they have one.
+    pub(crate) fn take(extensions: &mut http::Extensions) -> Option<Box<Pieces>> {
+        extensions.remove::<Carried>()?.0.lock().take()
+    }
+}
+
+impl<M: Outlined> Reply<M> {
+    /// Combines a message with the lists that it lacks.
+    pub(super) fn new(message: M, lists: Option<Box<Lists>>) -> Reply<M> {
+        let Some(lists) = lists else { return Reply::Whole(message) };
+        let mut outline = message.outline(&mut lists.sizes().iter().copied());
+        let length = outline.length;
+        let prefixed = u32::try_from(length).expect("the lists have less than 2 GiB");
+        outline.parts.push_front(Part::Bytes([&[0], &prefixed.to_be_bytes()[..]].concat()));
+        let page = Vec::new().into_iter();
+        Reply::Long(Box::new(Pieces { length, parts: outline.parts, lists, page }))
+    }
+
+    /// Returns the response for tonic. The caller of tonic must look for [`Carried`].
+    pub(super) fn carried(self) -> tonic::Response<M> {
+        match self {
+            Reply::Whole(message) => tonic::Response::new(message),
+            Reply::Long(pieces) => {
+                let mut response = tonic::Response::new(M::default());
+                response.extensions_mut().insert(Carried(Arc::new(Mutex::new(Some(pieces)))));
+                response
+            }
+        }
+    }
+
+    /// Returns the whole message, for a caller within the member that has asked for few keys.
+    pub(crate) async fn whole(self) -> Result<M, Failure> {
+        let mut pieces = match self {
+            Reply::Whole(message) => return Ok(message),
+            Reply::Long(pieces) => pieces,
+        };
+        let mut whole = BytesMut::with_capacity(PREFIX_BYTES + pieces.length);
+        while let Some(piece) = pieces.next().await? {
+            whole.put(piece);
+        }
+        whole.advance(PREFIX_BYTES);
+        Ok(M::decode(whole.freeze()).expect("the pieces are an encoded message"))
+    }
+}
+
+/// A long response that is not sent yet.
+pub(crate) struct Pieces {
+    length: usize,
+    parts: VecDeque<Part>,
+    lists: Box<Lists>,
+    page: IntoIter<Value>,
+}
+
+enum Part {
+    Bytes(Vec<u8>),
+    /// The number of a field of key-values, and the size of those that are not sent yet.
+    List(u32, ListSize),
+}
+
+impl Pieces {
+    /// Returns the length of the message, without its prefix.
+    pub(crate) fn length(&self) -> usize {
+        self.length
+    }
+
+    /// Returns the key-values, and the resources that they hold.
+    pub(crate) fn lists(&mut self) -> &mut Lists {
+        &mut self.lists
+    }
+
+    /// Returns the next piece, or `None` after the last. It must not be called after a failure.
+    pub(crate) async fn next(&mut self) -> Result<Option<Payload>, Failure> {
+        let mut piece = Builder::with_capacity(2, 0);
+        while let Some(part) = self.parts.front_mut() {
+            match part {
+                Part::Bytes(bytes) => piece.short().put_slice(bytes),
+                Part::List(field, size) => {
+                    if self.page.len() == 0 {
+                        if piece.length() >= PIECE_BYTES_MIN {
+                            break;
+                        }
+                        self.page = self.lists.next_page().await?.into_iter();
+                        piece.short().reserve(copied_bytes(self.page.as_slice()));
+                    }
+                    for value in self.page.by_ref().take(size.keys) {
+                        append(*field, value, size, &mut piece)?;
+                    }
+                    if size.keys > 0 {
+                        continue;
+                    }
+                }
+            }
+            self.parts.pop_front();
+        }
+        Ok((piece.length() > 0).then(|| piece.build()))
+    }
+}
+
+/// Returns the bytes that a piece needs for a page, and for what usually follows the last one.
+fn copied_bytes(page: &[Value]) -> usize {
+    let is_shared =
+        |value: &Value| matches!(value, Value::Plain(kv) if kv.0.len() >= SHARED_MIN_BYTES);
+    let copied: usize = page.iter().filter(|value| !is_shared(value)).map(Value::length).sum();
+    copied + (page.len() + 3) * FIELD_BYTES
+}
+
+/// Appends a key-value to a piece, and subtracts it from the `unsent` part of its list.
+fn append(
+    field: u32,
+    value: Value,
+    unsent: &mut ListSize,
+    piece: &mut Builder,
+) -> Result<(), Failure> {
+    let length = value.length();
+    unsent.keys -= 1;
+    let left = unsent.bytes.checked_sub(1 + encoded_len_varint(length as u64) + length);
+    unsent.bytes = left.filter(|left| (*left == 0) == (unsent.keys == 0)).ok_or_else(|| {
+        let text = "etcdserver: the response does not have the length that was measured";
+        Failure::new(Code::Internal, text.into())
+    })?;
+    encode_key(field, WireType::LengthDelimited, piece.short());
+    encode_varint(length as u64, piece.short());
+    match value {
+        Value::Plain(kv) => piece.add(kv.0),
+        Value::Compressed(value) => value.append_to(piece.short())?,
+    }
+    Ok(())
+}
+
+/// An encoded message, with gaps for its lists.
+pub(crate) struct Outline {
+    parts: VecDeque<Part>,
+    length: usize,
+}
+
+/// The sizes of the lists that have no place yet.
+type Sizes<'a> = &'a mut dyn Iterator<Item = ListSize>;
+
+impl Outline {
+    fn of(message: &impl Message) -> Outline {
+        let bytes = message.encode_to_vec();
+        Outline { length: bytes.len(), parts: [Part::Bytes(bytes)].into() }
+    }
+
+    fn then(mut self, next: Outline) -> Outline {
+        self.length += next.length;
+        self.parts.extend(next.parts);
+        self
+    }
+
+    /// Appends the list that `field` stands for.
+    fn then_list(mut self, field: u32, sizes: Sizes<'_>) -> Outline {
+        let size = sizes.next().expect("each empty key-value stands for a list");
+        self.length += size.bytes;
+        self.parts.push_back(Part::List(field, size));
+        self
+    }
+
+    /// Makes this message a field of another.
+    fn as_field(mut self, field: u32) -> Outline {
+        let mut head = Vec::with_capacity(FIELD_BYTES);
+        encode_key(field, WireType::LengthDelimited, &mut head);
+        encode_varint(self.length as u64, &mut head);
+        self.length += head.len();
+        self.parts.push_front(Part::Bytes(head));
+        self
+    }
+}
+
+/// Returns whether these key-values stand for a list. A real key-value is never empty.
+pub(super) fn is_gap(kvs: &[RawKeyValue]) -> bool {
+    matches!(kvs, [only] if only.0.is_empty())
+}
+
+/// A message that may have gaps for lists.
+pub(crate) trait Outlined: Message + Default {
+    /// Encodes the message, and gives its gaps the next `sizes`.
+    fn outline(self, sizes: Sizes<'_>) -> Outline;
+}
+
+impl Outlined for RangeResponse {
+    fn outline(self, sizes: Sizes<'_>) -> Outline {
+        if !is_gap(&self.kvs) {
+            return Outline::of(&self);
+        }
+        let head = RangeResponse { header: self.header, ..RangeResponse::default() };
+        let tail = RangeResponse { header: None, kvs: Vec::new(), ..self };
+        Outline::of(&head).then_list(2, sizes).then(Outline::of(&tail))
+    }
+}
+
+impl Outlined for PutResponse {
+    fn outline(self, sizes: Sizes<'_>) -> Outline {
+        match is_gap(self.prev_kv.as_slice()) {
+            true => Outline::of(&PutResponse { prev_kv: None, ..self }).then_list(2, sizes),
+            false => Outline::of(&self),
+        }
+    }
+}
+
+impl Outlined for DeleteRangeResponse {
+    fn outline(self, sizes: Sizes<'_>) -> Outline {
+        if !is_gap(&self.prev_kvs) {
+            return Outline::of(&self);
+        }
+        Outline::of(&DeleteRangeResponse { prev_kvs: Vec::new(), ..self }).then_list(3, sizes)
+    }
+}
+
+impl Outlined for TxnResponse {
+    fn outline(mut self, sizes: Sizes<'_>) -> Outline {
+        let responses = std::mem::take(&mut self.responses);
+        responses.into_iter().fold(Outline::of(&self), |outline, op| {
+            let op = match op.response {
+                Some(Op::ResponseRange(range)) => range.outline(sizes).as_field(1),
+                Some(Op::ResponsePut(put)) => put.outline(sizes).as_field(2),
+                Some(Op::ResponseDeleteRange(delete)) => delete.outline(sizes).as_field(3),
+                Some(Op::ResponseTxn(inner)) => inner.outline(sizes).as_field(4),
+                None => Outline::of(&()),
+            };
+            outline.then(op.as_field(3))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::etcdserverpb::{ResponseHeader, ResponseOp};
+    use mvcc::RangeAnswer;
+
+    use super::*;
+
+    fn list(keys: usize, bytes: usize) -> RangeAnswer {
+        let kv = |at: usize| RawKeyValue(vec![at as u8; bytes + at % 7].into());
+        RangeAnswer { kvs: (0..keys).map(kv).collect(), ..RangeAnswer::default() }
+    }
+
+    /// Returns a transaction with the first five lists in every possible place, and one that is complete.
+    fn txn(lists: &[RangeAnswer]) -> TxnResponse {
+        let header = Some(ResponseHeader { revision: 3, ..ResponseHeader::default() });
+        let range =
+            |kvs| Op::ResponseRange(RangeResponse { header, kvs, more: true, count: 1 << 40 });
+        let of = |ops: Vec<Option<Op>>| {
+            let responses = ops.into_iter().map(|response| ResponseOp { response }).collect();
+            TxnResponse { header, succeeded: true, responses }
+        };
+        let [a, b, c, d, e] = [0, 1, 2, 3, 4].map(|at| lists[at].kvs.clone());
+        let inner = of(vec![
+            Some(Op::ResponsePut(PutResponse { header, prev_kv: b.into_iter().next() })),
+            None,
+            Some(Op::ResponseDeleteRange(DeleteRangeResponse { header, deleted: 7, prev_kvs: c })),
+        ]);
+        let ops = [range(a), range(list(1, 9).kvs), Op::ResponseTxn(inner), range(d), range(e)];
+        of(ops.map(Some).into())
+    }
+
+    #[tokio::test]
+    async fn the_pieces_are_the_message_and_each_is_short() {
+        for (keys, bytes) in [(1, 1), (3, 200 << 10), (900, 509), (2000, 200), (100_000, 1)] {
+            let mut answers =
+                [list(keys, bytes), list(1, bytes), list(keys, 130), list(0, 0), list(2, bytes)];
+            let expected = txn(&answers).encode_to_vec();
+            let lists = Box::new(Lists::take_from(&mut answers, None));
+            let Reply::Long(mut pieces) = Reply::new(txn(&answers), Some(lists)) else { panic!() };
+            assert_eq!(pieces.length(), expected.len());
+            let mut whole = Vec::new();
+            while let Some(piece) = pieces.next().await.unwrap() {
+                assert!(piece.remaining() < bytes + (200 << 10));
+                whole.put(piece);
+            }
+            assert_eq!(whole[1..PREFIX_BYTES], (expected.len() as u32).to_be_bytes());
+            assert!(whole[PREFIX_BYTES..] == expected[..], "{keys} of {bytes}");
+        }
+    }
+
+    #[tokio::test]
+    async fn lists_that_differ_from_their_measured_size_never_complete_the_message() {
+        for (keys, bytes) in [(1, 0), (-1, 0), (0, 1), (0, -1), (1, 20)] {
+            let mut answers = [list(900, 600)];
+            let lists = Box::new(Lists::take_from(&mut answers, None));
+            let message = RangeResponse { kvs: answers[0].kvs.clone(), ..Default::default() };
+            let Reply::Long(mut pieces) = Reply::new(message, Some(lists)) else { panic!() };
+            let Part::List(_, size) = &mut pieces.parts[2] else { panic!() };
+            size.keys = size.keys.checked_add_signed(keys).unwrap();
+            size.bytes = size.bytes.checked_add_signed(bytes).unwrap();
+            let mut sent = 0;
+            while let Ok(piece) = pieces.next().await {
+                sent += piece.expect("the message is complete").remaining();
+            }
+            assert!(sent < pieces.length());
+        }
+    }
+}
