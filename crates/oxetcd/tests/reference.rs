@@ -28,7 +28,7 @@ const PROGRAMS: [Program; 5] = [
     ("etcdctl for the v2 API", "etcdctl", Some("2")),
 ];
 
-fn output(words: &str, api: Option<&str>) -> String {
+pub(crate) fn output(words: &str, api: Option<&str>) -> String {
     let mut words_left = words.split(' ');
     let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
     command.arg0(words_left.next().expect("a program")).args(words_left).env_clear();
@@ -38,7 +38,7 @@ fn output(words: &str, api: Option<&str>) -> String {
 }
 
 /// Returns the subcommands that a help text lists under a heading such as `Available Commands:`.
-fn subcommands(help: &str) -> Vec<&str> {
+pub(crate) fn subcommands(help: &str) -> Vec<&str> {
     let usage = help.find("Usage:").or(help.find("USAGE:")).expect("help has a usage");
     let lists = help[usage..].split("\n\n").filter_map(|paragraph| {
         let (heading, list) = paragraph.split_once('\n')?;

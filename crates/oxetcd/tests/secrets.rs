@@ -1,8 +1,15 @@
 //! Credentials in flags and in the environment do not appear in the output of any program.
 
-use std::process::Command;
+use std::{
+    fs,
+    os::unix::process::CommandExt as _,
+    process::{Command, Stdio},
+};
 
-use crate::process::Process;
+use crate::{
+    process::Process,
+    reference::{output, subcommands},
+};
 
 #[test]
 fn a_running_member_logs_no_credentials() {
@@ -37,4 +44,97 @@ fn errors_and_warnings_contain_no_credentials() {
         assert!(stderr.contains(variable) || stderr.contains("[redacted]"), "{args:?}: {stderr}");
         assert!(!stderr.contains("SECRET"), "{args:?}: {stderr}");
     }
+}
+
+/// The part of every secret below that no output may contain.
+const HIDDEN: &str = "Zq7Wx3Kv9Lm2";
+/// The contents of files that users put where the path belongs. The last is recognized only as a key file.
+const CONTENTS: [&str; 6] = [
+    "AGE-SECRET-KEY-1Zq7Wx3Kv9Lm2",
+    "-----BEGIN EC PRIVATE KEY-----\nZq7Wx3Kv9Lm2\n-----END EC PRIVATE KEY-----\n",
+    r#"{"type": "service_account", "private_key": "Zq7Wx3Kv9Lm2"}"#,
+    "[default]\naws_access_key_id = a\naws_secret_access_key = Zq7Wx3Kv9Lm2",
+    "LS0tLS1CRUdJTiBZq7Wx3Kv9Lm2",
+    "Zq7Wx3Kv9Lm2/pR4+Zq7Wx3Kv9Lm2==",
+];
+
+/// Returns the flags in a help text, without those that are inherited.
+fn flags_in(help: &str) -> Vec<String> {
+    let own = help.split("\nGlobal Flags:").next().unwrap_or(help);
+    let rows = own.lines().filter(|line| line.starts_with(' ') && line.trim().starts_with('-'));
+    let names = rows.filter_map(|row| row.split([' ', ',']).find_map(|it| it.strip_prefix("--")));
+    names.filter(|name| !["", "help"].contains(name)).map(str::to_owned).collect()
+}
+
+/// Adds each command below `words` with each of its flags.
+fn walk(words: &str, api: Option<&str>, found: &mut Vec<(String, String)>) {
+    let help = output(&format!("{words} --help"), api);
+    found.extend(flags_in(&help).into_iter().map(|flag| (words.to_owned(), flag)));
+    for name in subcommands(&help).into_iter().filter(|name| *name != "options") {
+        walk(&format!("{words} {name}"), api, found);
+    }
+}
+
+#[test]
+fn no_flag_of_any_program_repeats_a_secret_that_was_given_in_place_of_a_path() {
+    let dir = tempfile::tempdir().unwrap();
+    let run = |words: &str, extra: &[&str], variables: &[(&str, &str)]| {
+        let mut words = words.split(' ');
+        let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+        command.arg0(words.next().unwrap()).args(words).args(extra).stdin(Stdio::null());
+        let output = command.envs(variables.iter().copied()).current_dir(&dir).output().unwrap();
+        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(!said.contains(HIDDEN) && !output.status.success(), "{command:?}: {said}");
+    };
+    // A flag that names a key gets every kind of contents, and the others get one kind each.
+    let contents = |number: usize, flag: &str| match flag.trim_end_matches("-file").ends_with("key")
+    {
+        true => &CONTENTS[..],
+        false => &CONTENTS[number % 5..][..1],
+    };
+    let variable =
+        |prefix, flag: &str| format!("{prefix}_{}", flag.replace('-', "_").to_uppercase());
+
+    // The invalid timeout keeps a member from starting if it accepts the value, as it does a password.
+    let (server, flags) = ("etcd --election-timeout=0", flags_in(&output("etcd --help", None)));
+    assert!(flags.len() > 100 && flags.contains(&"backup-encryption-key".to_owned()), "{flags:?}");
+    for (number, flag) in flags.iter().enumerate().filter(|(_, flag)| *flag != "version") {
+        for secret in contents(number, flag) {
+            run(server, &[&format!("--{flag}={secret}")], &[]);
+            run(server, &[&format!("--{flag}"), secret], &[]);
+            run(server, &[], &[(&variable("ETCD", flag), secret)]);
+            fs::write(
+                dir.path().join("file"),
+                format!("election-timeout: 0\n{flag}: {secret:?}\n"),
+            )
+            .unwrap();
+            run("etcd --config-file=file", &[], &[]);
+        }
+    }
+    for secret in CONTENTS {
+        run(server, &[&format!("--auth-token=jwt,sign-method=HS256,priv-key={secret}")], &[]);
+        run(server, &[&format!("--backup-url=s3://b?credentials-file={secret}")], &[]);
+    }
+
+    // No server listens at the endpoint, so every command fails whether or not it accepts the value.
+    let endpoint = ("ETCDCTL_ENDPOINTS", "unix://none");
+    let get = "etcdctl get a --dial-timeout=1ms --command-timeout=1ms";
+    for (number, flag) in flags_in(&output("etcdctl options", None)).iter().enumerate() {
+        for secret in contents(number, flag) {
+            run(get, &[&format!("--{flag}={secret}")], &[endpoint]);
+            run(get, &[], &[endpoint, (&variable("ETCDCTL", flag), secret)]);
+        }
+    }
+    for (program, api) in [("etcdctl", "3"), ("etcdutl", "3"), ("etcdctl", "2")] {
+        let mut found = Vec::new();
+        walk(program, Some(api), &mut found);
+        assert!(found.len() > 30, "{program}: {found:?}");
+        for (number, (words, flag)) in found.iter().enumerate() {
+            for secret in contents(number, flag) {
+                run(words, &[&format!("--{flag}={secret}")], &[endpoint, ("ETCDCTL_API", api)]);
+            }
+        }
+    }
+    run("etcdctl ls", &[], &[endpoint, ("ETCDCTL_API", "2"), ("ETCDCTL_KEY_FILE", CONTENTS[1])]);
+    run("etcdutl snapshot status", &[CONTENTS[0]], &[]);
 }

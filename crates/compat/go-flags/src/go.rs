@@ -71,6 +71,7 @@ pub fn read<S: FlagSet>(flags: &mut S, words: &mut Words) -> Result<(), Mistake>
         let value = value
             .or_else(|| if S::is_switch(flag) { Some("true".to_owned()) } else { next(words) })
             .ok_or_else(|| Mistake::Other(format!("flag needs an argument: -{name}")))?;
+        crate::secret::check(&format!("--{name}"), &value).map_err(Mistake::Other)?;
         flags.set(flag, name, &value).map_err(|why| {
             Mistake::Other(match S::is_switch(flag) {
                 true => format!("invalid boolean value {} for -{name}: {why}", quote(&value)),

@@ -19,6 +19,7 @@ pub mod go;
 mod parse;
 pub mod prompt;
 mod read;
+pub mod secret;
 pub mod unicode;
 pub mod usage;
 

@@ -76,13 +76,18 @@ fn set_long(
     };
     let flag = flags.meant(name).ok_or_else(|| unknown(name, flags))?;
     match (value, flag.value_alone()) {
-        (Some(value), _) => flags.set(flag, value),
-        (None, Some(value)) => flags.set(flag, value),
+        (Some(value), _) => set(flags, flag, value),
+        (None, Some(value)) => set(flags, flag, value),
         (None, None) => {
             let value = words.next().ok_or_else(|| format!("flag needs an argument: --{name}"))?;
-            flags.set(flag, &String::from_utf8_lossy(value))
+            set(flags, flag, &String::from_utf8_lossy(value))
         }
     }
+}
+
+fn set(flags: &mut Flags, flag: &'static Flag, value: &str) -> Result<(), String> {
+    crate::secret::check(&format!("--{}", flag.name()), value)?;
+    flags.set(flag, value)
 }
 
 fn unknown(name: &str, flags: &Flags) -> String {
@@ -102,19 +107,19 @@ fn set_short(flags: &mut Flags, letters: &str, words: &mut Words<'_>) -> Result<
         if let Some(value) = rest.strip_prefix('=')
             && !value.is_empty()
         {
-            return flags.set(flag, value);
+            return set(flags, flag, value);
         }
         if let Some(value) = flag.value_alone() {
-            flags.set(flag, value)?;
+            set(flags, flag, value)?;
             continue;
         }
         if !rest.is_empty() {
-            return flags.set(flag, rest);
+            return set(flags, flag, rest);
         }
         let value = words
             .next()
             .ok_or_else(|| format!("flag needs an argument: '{letter}' in -{shown}"))?;
-        return flags.set(flag, &String::from_utf8_lossy(value));
+        return set(flags, flag, &String::from_utf8_lossy(value));
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! From the words of a command line to what they ask for.
 
-use super::{Command, Forward, Invocation, find, parse, refused_choice, usage};
+use super::{Command, Forward, Invocation, find, parse, refused_choice, secret, usage};
 
 /// What a command line asks for.
 pub enum Asked<R: 'static> {
@@ -30,6 +30,14 @@ impl Misused {
 
 /// Finds the command that `words` name, and reads what follows its name.
 pub fn read<R>(root: &'static Command<R>, words: &[Vec<u8>]) -> Result<Asked<R>, Misused> {
+    understand(root, words).map_err(|misused| match secret::check_word(&misused.message) {
+        Ok(()) => misused,
+        // The message quotes a word that is out of place.
+        Err(message) => Misused { message, ..misused },
+    })
+}
+
+fn understand<R>(root: &'static Command<R>, words: &[Vec<u8>]) -> Result<Asked<R>, Misused> {
     let (path, words) = find(root, words).map_err(|unknown| Misused {
         message: usage::unknown(root, &unknown),
         usage: format!("Run '{} --help' for usage.", root.name()),

@@ -15,7 +15,11 @@ pub fn system(error: &io::Error) -> String {
 
 /// A failed operation on a file: `open x: no such file or directory`.
 pub fn file(action: &str, path: &Path, error: &io::Error) -> String {
-    format!("{action} {}: {}", path.display(), system(error))
+    let path = path.to_string_lossy();
+    if crate::secret::is_in(&path) {
+        return format!("{action} [redacted]: expected the path of a file, not its contents");
+    }
+    format!("{action} {path}: {}", system(error))
 }
 
 /// Why a program could not be started.

@@ -2,6 +2,7 @@
 //! exact forms belong to their interface.
 
 pub mod duration;
+pub mod encoding;
 pub mod error;
 pub mod escape;
 pub mod hex;
@@ -11,6 +12,7 @@ pub mod number;
 pub mod path;
 pub mod quote;
 pub mod scan;
+pub mod secret;
 pub mod size;
 pub mod time;
 pub mod url;

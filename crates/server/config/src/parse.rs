@@ -22,6 +22,8 @@ use crate::settings::{Config, LogConfig};
 use crate::validate::{self, ADVERTISE_MISSING, LogError};
 use logging::{Logger, Notice, PATIENCE, Severity};
 
+mod secrets;
+
 /// A configuration that passed every check.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Parsed {
@@ -86,6 +88,9 @@ pub fn parse(
     let args = utf8(args)?;
     let lossy = |text: OsString| text.to_string_lossy().into_owned();
     let env = Env(env.into_iter().map(|(key, value)| (lossy(key), lossy(value))).collect());
+    secrets::check_arguments(&args)
+        .and_then(|()| secrets::check_environment(&env))
+        .map_err(|why| Exit::bare(2, String::new(), why + "\n"))?;
     let mut config = Config::default();
     let argv =
         argv::parse(args.get(1..).unwrap_or_default(), &mut config).map_err(
@@ -219,6 +224,7 @@ impl Run {
         self.config = Config::default();
         let bytes = std::fs::read(&path)
             .map_err(|error| Failure::Verify(format!("open {path}: {}", error::system(&error))))?;
+        secrets::check_file(&bytes).map_err(Failure::Verify)?;
         let keys =
             file::read(&bytes, &mut self.config, &mut self.notices).map_err(
                 |error| match error {

@@ -299,6 +299,7 @@ pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Fa
             shadowed.push(variable);
         } else if !value.is_empty() {
             let value = value.to_string_lossy();
+            go_flags::secret::check(&variable, &value).map_err(Failure::bad_args)?;
             // Files of variables leave quotes and line ends around values.
             let taken = flags.set(flag, &value).or_else(|why| match config::meant::bare(&value) {
                 bare if bare == value => Err(why),

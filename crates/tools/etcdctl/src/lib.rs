@@ -27,6 +27,12 @@ pub use console::console;
 /// `ETCDCTL_API=2` in the environment asks for the command line of the v2 store.
 pub fn main(args: Vec<OsString>) -> ExitCode {
     if std::env::var_os("ETCDCTL_API").is_some_and(|version| version == "2") {
+        for name in ["ETCDCTL_CA_FILE", "ETCDCTL_CERT_FILE", "ETCDCTL_KEY_FILE"] {
+            let value = std::env::var(name).unwrap_or_default();
+            if let Err(why) = go_flags::secret::check(name, &value) {
+                return Failure::error(why).exit();
+            }
+        }
         return etcdctl_v2::main(args);
     }
     let words: Vec<_> = args.into_iter().skip(1).map(OsString::into_vec).collect();

@@ -60,7 +60,14 @@ impl From<Failure> for Ended {
 /// Runs the command that `words` name; returns what goes to standard output.
 fn output(words: &[Vec<u8>]) -> Result<String, Ended> {
     match ::go_flags::read(&ROOT, words).map_err(Ended::Wrong)? {
-        Asked::Run(run, invocation) => run(&invocation),
+        Asked::Run(run, invocation) => {
+            // The arguments of most commands are paths.
+            for argument in invocation.args() {
+                let checked = go_flags::secret::check_word(&String::from_utf8_lossy(argument));
+                checked.map_err(|why| wrong(invocation.path(), why))?;
+            }
+            run(&invocation)
+        }
         Asked::Help(path) => Ok(usage::usage(&path)),
         Asked::Forward(..) => unreachable!("no command of etcdutl is another tool's"),
     }

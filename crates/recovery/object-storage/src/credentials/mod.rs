@@ -157,9 +157,9 @@ fn read_file(path: &Path) -> Result<String, Failure> {
             path.display()
         )));
     }
-    let text = std::fs::read_to_string(path);
-    let text = text.map_err(|error| failed(go_text::error::file("read", path, &error)))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    let bytes = std::fs::read(path);
+    let bytes = bytes.map_err(|error| failed(go_text::error::file("read", path, &error)))?;
+    go_text::encoding::decode(&bytes).map_err(|why| failed(format!("{}: {why}", path.display())))
 }
 
 /// Explains an error from one of the library's providers.

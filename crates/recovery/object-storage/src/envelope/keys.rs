@@ -6,7 +6,7 @@
 use std::{fmt, path::Path};
 
 use age::{
-    secrecy::{ExposeSecret as _, SecretString},
+    secrecy::{ExposeSecret as _, SecretSlice, SecretString},
     x25519::{Identity, Recipient},
 };
 
@@ -42,6 +42,11 @@ impl fmt::Debug for Keys {
 impl Keys {
     /// Reads a file with one secret or public key on each line. A secret key implies its public key.
     pub fn read(path: &Path) -> Result<Keys, Error> {
+        if go_text::secret::is_in(&path.to_string_lossy()) {
+            let text =
+                "cannot use the encryption key: expected the path of a file, not its contents";
+            return Err(Error::new(Kind::Settings, text.to_owned()));
+        }
         let failed = |why: String| {
             let text = format!("cannot use the encryption key {}: {why}", path.display());
             Error::new(Kind::Settings, text)
@@ -50,7 +55,9 @@ impl Keys {
         if std::fs::metadata(path).map_err(io)?.len() > FILE_MAX_BYTES {
             return Err(failed("the file is too large to be a key file".to_owned()));
         }
-        let text = SecretString::from(std::fs::read_to_string(path).map_err(io)?);
+        let bytes = SecretSlice::from(std::fs::read(path).map_err(io)?);
+        let text = go_text::encoding::decode(bytes.expose_secret());
+        let text = SecretString::from(text.map_err(failed)?);
         Keys::parse(text.expose_secret()).map_err(failed)
     }
 
@@ -126,6 +133,17 @@ mod tests {
 
     fn public(file: &str) -> &str {
         file.lines().find_map(|line| line.strip_prefix("# public key: ")).unwrap()
+    }
+
+    #[test]
+    fn a_file_in_utf_16_is_read_and_a_key_in_place_of_its_path_is_not_repeated() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = format!("\u{feff}{FILE}");
+        std::fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
+            .unwrap();
+        assert_eq!(Keys::read(file.path()).unwrap().recipients(), [public(FILE)]);
+        let error = Keys::read(Path::new(FILE)).unwrap_err().to_string();
+        assert!(error.contains("expected the path") && !error.contains("AGE-"), "{error}");
     }
 
     #[test]

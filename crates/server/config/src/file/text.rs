@@ -4,7 +4,7 @@
 ///
 /// The mark does not become part of the text, where it would shift the first line against the others.
 pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
-    let text = decode_bytes(bytes)?;
+    let text = go_text::encoding::decode(bytes)?;
     Ok(if text.trim_start().starts_with('{') { with_whole_characters(&text) } else { text })
 }
 
@@ -30,32 +30,6 @@ fn with_whole_characters(text: &str) -> String {
         rest = &rest[taken..];
     }
     whole + rest
-}
-
-fn decode_bytes(bytes: &[u8]) -> Result<String, String> {
-    let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks::<2>();
-        let text: Result<String, _> =
-            char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect();
-        let text = text.ok().filter(|_| rest.is_empty());
-        text.ok_or_else(|| "invalid UTF-16: save the file as UTF-8".to_string())
-    };
-    match bytes {
-        [0xef, 0xbb, 0xbf, rest @ ..] => narrow(rest),
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        // A text has no zero bytes, and a key begins with a letter of one byte.
-        [first, 0, ..] if *first != 0 => wide(bytes, u16::from_le_bytes),
-        [0, first, ..] if *first != 0 => wide(bytes, u16::from_be_bytes),
-        _ => narrow(bytes),
-    }
-}
-
-fn narrow(bytes: &[u8]) -> Result<String, String> {
-    std::str::from_utf8(bytes).map(str::to_string).map_err(|error| {
-        let line = 1 + bytes[..error.valid_up_to()].iter().filter(|b| **b == b'\n').count();
-        format!("line {line}: invalid UTF-8: save the file as UTF-8")
-    })
 }
 
 #[cfg(test)]
