@@ -79,6 +79,47 @@ fn without_a_ca_file_a_client_trusts_the_cas_of_the_system() {
     assert!(!succeeds("etcd-auto.crt", "1s"));
 }
 
+#[tokio::test]
+async fn the_own_peer_paths_refuse_a_client_certificate_of_the_shared_ca() {
+    let member = Process::member(&[
+        "--listen-peer-urls=https://127.0.0.1:{1}",
+        "--initial-advertise-peer-urls=https://127.0.0.1:{1}",
+        "--initial-cluster=default=https://127.0.0.1:{1}",
+        &format!("--peer-cert-file={}", testdata("kubeadm-server.crt")),
+        &format!("--peer-key-file={}", testdata("kubeadm-server.key")),
+        &format!("--peer-trusted-ca-file={}", testdata("bundle.crt")),
+    ]);
+    let status = async |name, path: &str| {
+        get(&client(Some(name)), Scheme::Tls, member.ports[1], path).await.unwrap().0
+    };
+    for path in ["standing", "console", "heal", "rejoin", "fence"] {
+        assert_eq!(status("kubeadm-client", &format!("/oxetcd/{path}")).await, 403, "{path}");
+    }
+    assert_eq!(status("kubeadm-client", "/oxetcd/leases").await, 404);
+    assert_eq!(status("kubeadm-client", "/members").await, 200);
+    assert_eq!(status("ec-server", "/oxetcd/standing").await, 200);
+}
+
+#[test]
+fn a_console_without_tls_shows_no_keys_if_clients_need_certificates() {
+    for allows in [false, true] {
+        let member = Process::member(&[
+            "--listen-console-urls=http://127.0.0.1:{1}",
+            "--console-allowed-hosts=x",
+            "--client-cert-auth",
+            if allows { "--console-allow-keys-without-tls" } else { "--log-level=info" },
+        ]);
+        let ask = |path: &str| crate::process::get(member.ports[1], &format!("/api/{path}"));
+        for path in ["tree", "key?key=/a", "history?key=/a", "changes", "leases", "watchers"] {
+            let (status, body) = ask(path);
+            assert_eq!(body.contains("tls-required"), !allows, "{path}: {status} {body}");
+        }
+        // The details for administrators name keys.
+        let (status, overview) = ask("overview");
+        assert!(status == 200 && overview.contains(r#""top":null"#) != allows, "{overview}");
+    }
+}
+
 const HEALTHY: &str = r#"{"health":"true","reason":""}"#;
 
 #[tokio::test]

@@ -166,6 +166,7 @@ mod tests {
             serial: vec![1],
             not_before: 0,
             not_after: days * DAY,
+            allows_serving: false,
         })
     }
 

@@ -11,16 +11,16 @@ const NAMES_SHOWN_MAX: usize = 100;
 
 /// Whether `certificate` names `host`, a name or an address (in brackets or not).
 pub(crate) fn names_host(certificate: &Certificate<'_>, host: &str) -> bool {
-    let unwrapped = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-    if let Ok(address) = unwrapped.unwrap_or(host).parse::<IpAddr>() {
-        return names_address(certificate, address);
-    }
-    certificate.dns_names.iter().any(|pattern| matches(pattern, host))
+    is_among(&certificate.dns_names, &certificate.ip_addresses, host)
 }
 
-/// Whether `certificate` names the address.
-pub(crate) fn names_address(certificate: &Certificate<'_>, address: IpAddr) -> bool {
-    certificate.ip_addresses.contains(&address.to_canonical())
+/// Whether one of a certificate's names or addresses stands for `host`.
+pub(crate) fn is_among(names: &[String], addresses: &[IpAddr], host: &str) -> bool {
+    let unwrapped = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    if let Ok(address) = unwrapped.unwrap_or(host).parse::<IpAddr>() {
+        return addresses.contains(&address.to_canonical());
+    }
+    names.iter().any(|pattern| matches(pattern, host))
 }
 
 /// Why `certificate` does not name `host`, in Go's words: they say which names would do.

@@ -5,7 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use crate::{der::Malformed, x509::Certificate};
+use crate::{
+    der::Malformed,
+    host_name,
+    x509::{Certificate, Purpose},
+};
 
 /// What is known of the other side.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +37,8 @@ pub struct VerifiedCertificate {
     /// Its beginning and its end, in unix seconds.
     pub(crate) not_before: i64,
     pub(crate) not_after: i64,
+    /// Whether its extended key usage lets a server present it.
+    pub(crate) allows_serving: bool,
 }
 
 impl PeerIdentity {
@@ -52,8 +58,19 @@ impl VerifiedCertificate {
             serial: certificate.serial.to_vec(),
             not_before: certificate.not_before,
             not_after: certificate.not_after,
+            allows_serving: certificate.serves(Purpose::Server),
             dns_names: certificate.dns_names,
             ip_addresses: certificate.ip_addresses,
         })
+    }
+
+    /// Returns whether a server of any host could present it.
+    pub fn can_serve(&self) -> bool {
+        self.allows_serving && !(self.dns_names.is_empty() && self.ip_addresses.is_empty())
+    }
+
+    /// Returns whether it names `host`, which is a name or an address.
+    pub fn names_host(&self, host: &str) -> bool {
+        host_name::is_among(&self.dns_names, &self.ip_addresses, host)
     }
 }

@@ -47,7 +47,7 @@ pub use key_limits::unsupported_key;
 pub use listen::{ListenOptions, listen};
 pub use lookup::{connect_tcp, look_up};
 pub use notes::CertificateNames;
-pub use parts::{check_key_pair, common_name};
+pub use parts::{check_key_pair, common_name, own_certificate};
 pub use policy::Policy;
 pub use proxy::Proxy;
 pub use read_ahead::ReadAhead;

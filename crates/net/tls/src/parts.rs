@@ -8,7 +8,8 @@ use rustls::{
 };
 
 use crate::{
-    chain::Roots, crl::RevocationList, error::Error, key_pair, reload::Part, x509::Certificate,
+    chain::Roots, crl::RevocationList, error::Error, identity::VerifiedCertificate, key_pair,
+    reload::Part,
 };
 
 /// Whether these files hold a certificate chain in PEM and its key.
@@ -18,14 +19,17 @@ pub fn check_key_pair(cert: &Path, key: &Path) -> Result<(), Error> {
 
 /// The common name of the first certificate in a file.
 pub fn common_name(cert: &Path) -> Result<String, Error> {
+    own_certificate(cert).map(|certificate| certificate.common_name)
+}
+
+/// The facts of the first certificate in a file that this process is configured with.
+pub fn own_certificate(cert: &Path) -> Result<VerifiedCertificate, Error> {
     let pem = std::fs::read(cert).map_err(|error| Error::reading(cert, &error))?;
     let failed = |text: &str| Error::File(text.to_owned());
     let first = CertificateDer::pem_slice_iter(&pem).find_map(Result::ok);
     let first =
         first.ok_or_else(|| failed("tls: failed to find any PEM data in certificate input"))?;
-    let certificate = Certificate::parse(&first);
-    let name = certificate.and_then(|certificate| certificate.common_name());
-    name.map_err(|_| failed("x509: malformed certificate"))
+    VerifiedCertificate::read(&first).map_err(|_| failed("x509: malformed certificate"))
 }
 
 /// A certificate chain and its key.

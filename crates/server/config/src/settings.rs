@@ -81,6 +81,8 @@ settings! {
     lend listen_console_urls: UrlList = UrlList::default();
     /// `--console-allow-edits`.
     copy console_allow_edits: bool = false;
+    /// `--console-allow-keys-without-tls`.
+    copy console_allow_keys_without_tls: bool = false;
     /// `--console-allowed-hosts`.
     lend console_allowed_hosts: Vec<String> = Vec::new();
     /// `--initial-advertise-peer-urls`.

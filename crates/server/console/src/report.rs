@@ -156,7 +156,7 @@ impl Reporter {
     }
 
     /// Responds to a request for [`PEER_PATH`]. `is_verified` says whether its sender has presented a
-    /// trusted peer certificate.
+    /// member's certificate.
     pub async fn respond(&self, is_verified: bool, request: Request<Incoming>) -> Response<Body> {
         let (head, body) = request.into_parts();
         let limit = self.status.limits().request_timeout;

@@ -104,6 +104,12 @@ async fn api(
         (true, "logout") => return login::logout(state, link, credentials),
         _ => {}
     }
+    if credentials.hides_keys && !["overview", "series"].contains(&path) {
+        let message = "This member requires client certificates, which a URL without TLS cannot \
+            check, so this console shows only the overview. Use an https URL, or start the member \
+            with --console-allow-keys-without-tls.";
+        return Err(Refusal::new(StatusCode::FORBIDDEN, "tls-required", message));
+    }
     let viewer = Viewer::identify(state, connection, credentials).await?;
     let call = &Call::new(state, viewer, Query(head.uri.query().unwrap_or_default()));
     match (is_post, path) {

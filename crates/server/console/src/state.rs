@@ -27,6 +27,8 @@ pub(crate) struct State {
     /// The value of `--name`.
     pub(crate) name: String,
     pub(crate) allows_edits: bool,
+    /// Whether a connection without TLS may see only the state of the members.
+    pub(crate) keys_need_tls: bool,
     pub(crate) hosts: Hosts,
     pub(crate) status: Arc<MemberStatus>,
     pub(crate) auth: Arc<Authenticator>,
@@ -49,9 +51,12 @@ impl State {
         let services = reporter.services().clone();
         let peers = Arc::new(Peers::new(handle, reporter));
         let urls = config.listen_console_urls().iter().chain(config.advertise_client_urls().iter());
+        let tls = config.client_tls();
+        let requires_certificates = tls.client_cert_auth || !tls.trusted_ca_file.is_empty();
         State {
             name: config.name().clone(),
             allows_edits: config.console_allow_edits(),
+            keys_need_tls: requires_certificates && !config.console_allow_keys_without_tls(),
             hosts: Hosts::new(urls.map(|url| url.hostname()), config.console_allowed_hosts()),
             status: handle.status().clone(),
             auth: handle.auth().clone(),

@@ -25,6 +25,8 @@ pub(crate) struct Credentials {
     pub(crate) session: Option<String>,
     pub(crate) token: Option<String>,
     pub(crate) common_name: Option<Arc<str>>,
+    /// Whether the connection bypasses the requirement of a client certificate, and so may see no keys.
+    pub(crate) hides_keys: bool,
 }
 
 impl Credentials {
@@ -39,7 +41,8 @@ impl Credentials {
         let (session, token) = ids.find_map(open).unzip();
         let bearer = texts(header::AUTHORIZATION).find_map(|value| value.strip_prefix("Bearer "));
         let token = token.or(bearer.map(str::to_owned));
-        Credentials { session, token, common_name: link.common_name.clone() }
+        let hides_keys = state.keys_need_tls && !link.is_tls;
+        Credentials { session, token, common_name: link.common_name.clone(), hides_keys }
     }
 
     /// Returns the text that the CSRF token of these credentials is derived from.
@@ -117,7 +120,8 @@ impl Viewer {
             if is_outdated && credentials.token.is_some() {
                 return Err(Refusal::signed_out());
             }
-            auth.check_admin(&who.clone().unwrap_or_default()).is_ok()
+            // The details for administrators include the names of keys.
+            !credentials.hides_keys && auth.check_admin(&who.clone().unwrap_or_default()).is_ok()
         };
         let (client, user) = (credentials.client(state, connection)?, who.map(|who| who.user));
         Ok(Viewer {

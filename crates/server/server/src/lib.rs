@@ -22,6 +22,7 @@ mod member;
 mod monitors;
 mod peer_http;
 mod peer_listener;
+mod peer_trust;
 mod publish;
 mod record;
 mod self_heal;
@@ -154,7 +155,9 @@ fn check_data_dir(config: &Config) {
 /// Ignores the signals that etcd ignores. By default they would kill the process.
 fn ignore_other_signals() -> Result<()> {
     let [one, two] = [SignalKind::user_defined1(), SignalKind::user_defined2()];
-    for kind in [one, two, SignalKind::alarm(), SignalKind::io()] {
+    // A write beyond the limit on file sizes then fails like one to a full disk.
+    let file_size = SignalKind::from_raw(libc::SIGXFSZ);
+    for kind in [one, two, SignalKind::alarm(), SignalKind::io(), file_size] {
         // The handler stays installed after the drop, so the signal no longer ends the process.
         drop(signal(kind).context("failed to install a signal handler")?);
     }

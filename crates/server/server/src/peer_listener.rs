@@ -7,12 +7,14 @@ use console::Reporter;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
+use member_runtime::peer_client::lease::RENEWALS;
 use rafthttp::Served;
 use tls::Acceptor;
 use tokio::task::JoinSet;
 
 use crate::{
     listen::Listener,
+    peer_trust::{self, Sender},
     self_heal::{Local, Routes},
 };
 
@@ -75,8 +77,8 @@ async fn serve_connection(
     reporter: Reporter,
 ) {
     let remote = stream.remote_address();
-    let (stream, is_verified) = match accept_within(ARRIVAL, &acceptor, stream).await {
-        Some(Ok((stream, identity))) => (stream, identity.certificate.is_some()),
+    let (stream, certificate) = match accept_within(ARRIVAL, &acceptor, stream).await {
+        Some(Ok((stream, identity))) => (stream, identity.certificate),
         Some(Err(error)) => return crate::tls_setup::log_refusal("peer", remote, &error),
         None => {
             return tracing::debug!(
@@ -85,10 +87,12 @@ async fn serve_connection(
             );
         }
     };
+    let sender = Arc::new(Sender { trust: local.trust.clone(), certificate });
     let stopping = ports.clone();
     let answer = move |request| {
         let (ports, local, reporter) = (ports.clone(), local.clone(), reporter.clone());
-        async move { route(&ports, &local, &reporter, is_verified, request).await }
+        let sender = sender.clone();
+        async move { route(&ports, &local, &reporter, &sender, request).await }
     };
     let shutdown = async move { stopping.status.progress().wait_peers_stopping().await };
     rafthttp::direct(async move {
@@ -114,20 +118,27 @@ async fn route(
     ports: &Routes,
     local: &Local,
     reporter: &Reporter,
-    is_verified: bool,
+    sender: &Sender,
     request: Request<Incoming>,
 ) -> Response<Body> {
     let Some(transport) = ports.status.network().transport() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "server stopped\n");
     };
-    match transport.serve(request).await {
-        Served::Answer(response) => response.map(boxed),
-        Served::NotMine(request) if request.uri().path() == console::PEER_PATH => {
-            Box::pin(reporter.respond(is_verified, request)).await.map(boxed)
+    let request = match transport.serve(request).await {
+        Served::Answer(response) => return response.map(boxed),
+        Served::NotMine(request) => request,
+    };
+    match request.uri().path() {
+        // Whoever is refused here renews its leases through etcd's path, so none expires by mistake.
+        RENEWALS if !sender.may_be_member() => text(StatusCode::NOT_FOUND, "404 page not found\n"),
+        path if path.starts_with("/oxetcd/") && !sender.may_be_member() => {
+            peer_trust::refusal().map(boxed)
         }
-        Served::NotMine(request) => {
-            crate::self_heal::route(ports, local, is_verified, request).await.map(boxed)
+        console::PEER_PATH => {
+            let is_member = sender.is_at(&ports.member_urls());
+            Box::pin(reporter.respond(is_member, request)).await.map(boxed)
         }
+        _ => crate::self_heal::route(ports, local, sender, request).await.map(boxed),
     }
 }
 

@@ -21,6 +21,8 @@ use tls::{
     self_signed,
 };
 
+use crate::peer_trust::Trust;
+
 /// The certificates of one member's listeners and connections.
 #[derive(Clone)]
 pub(crate) struct Security {
@@ -52,6 +54,14 @@ impl Security {
         peer.announce("starting with peer TLS", config);
         let peer_urls: Vec<&Url> = config.listen_peer_urls().iter().collect();
         peer.warn_of_ignored(&peer_urls);
+        let verifies_peers = peer.tls.client_cert_auth || !peer.tls.trusted_ca_file.is_empty();
+        if verifies_peers && matches!(Trust::new(config), Trust::Unknown(_)) {
+            tracing::warn!(
+                "the certificate that this member presents to its peers is not valid for serving \
+                 its peer URL, so members cannot be told from other holders of certificates from \
+                 the peer CA; list the members' names in --peer-cert-allowed-cn"
+            );
+        }
         let peer_acceptor =
             peer.acceptor(&peer_urls, &policy, !peer.tls.skip_client_san_verification);
 
@@ -64,7 +74,7 @@ impl Security {
         let metrics_urls: Vec<&Url> = config.listen_metrics_urls().iter().collect();
         let console_urls: Vec<&Url> = config.listen_console_urls().iter().collect();
         client.warn_of_ignored(&client_urls);
-        client.check_console(&console_urls)?;
+        client.check_console(&console_urls, config.console_allow_keys_without_tls())?;
         client.check_urls(&client_urls, &metrics_urls)?;
         client.announce("starting with client TLS", config);
         // Metrics listeners are made like peer listeners: a certificate must fit its address.
@@ -314,7 +324,7 @@ impl Side {
     }
 
     /// Refuses a console with TLS but no certificate, and warns of one that bypasses client certificates.
-    fn check_console(&self, urls: &[&Url]) -> Result<()> {
+    fn check_console(&self, urls: &[&Url], allows_keys: bool) -> Result<()> {
         for url in urls {
             if url.is_tls() && self.is_empty() {
                 bail!(
@@ -323,10 +333,19 @@ impl Side {
             }
             if !url.is_tls() && (self.tls.client_cert_auth || !self.tls.trusted_ca_file.is_empty())
             {
+                let effect = match allows_keys {
+                    true => {
+                        "unless authentication is enabled, every process on this host can read \
+                             all keys through it"
+                    }
+                    false => {
+                        "it therefore shows no keys or values, unless you set \
+                              --console-allow-keys-without-tls"
+                    }
+                };
                 tracing::warn!(
                     "console-url" = %url,
-                    "this console URL does not ask for a client certificate; unless authentication \
-                     is enabled, every process on this host can read all keys through it"
+                    "this console URL does not ask for a client certificate; {effect}"
                 );
             }
         }

@@ -103,6 +103,7 @@ impl PeerQuery {
         })?;
         let status = response.status();
         ensure!(status != 404, "the peer runs etcd or an earlier release of oxetcd");
+        ensure!(status != 403, "the peer serves only members; pass a peer certificate with --cert");
         ensure!(status.is_success(), "the peer responded with {status}");
         let body = connection.collect(response.into_body(), ANSWER_BYTES_MAX).await?;
         Ok(Reply::Reported(serde_json::from_slice(&body)?))

@@ -5,7 +5,7 @@ use membership::InitialCluster;
 use repair::{fence::former_urls, record::Recovery, standing::Standing};
 use serde::{Deserialize, Serialize};
 
-use crate::settings::Settings;
+use crate::{peer_trust::Trust, settings::Settings};
 
 /// The recoveries that led to the cluster that a member is joining. Its backend has them only after the
 /// first snapshot, and until then it must still recognize a cluster that fences its own.
@@ -26,6 +26,8 @@ pub(crate) struct Local {
     pub(super) urls: Vec<String>,
     /// The peer URLs in `--initial-cluster`.
     initial: Vec<String>,
+    /// How members are recognized on the peer port.
+    pub(crate) trust: Trust,
 }
 
 impl Local {
@@ -37,6 +39,7 @@ impl Local {
             heals: settings.config.self_heal(),
             urls: settings.peer_urls.clone(),
             initial: initial.into_iter().flat_map(|member| member.peer_urls).collect(),
+            trust: Trust::new(&settings.config),
         }
     }
 

@@ -27,7 +27,10 @@ use super::{
     local::Local,
     peers::{self, FENCE_PATH, HEAL_PATH, REJOIN_PATH, Reply},
 };
-use crate::peer_http;
+use crate::{
+    peer_http,
+    peer_trust::{self, Sender},
+};
 
 /// The parts of a member that these responses need.
 #[derive(Clone)]
@@ -53,12 +56,19 @@ impl From<&Handle> for Routes {
     }
 }
 
-/// Responds to a request that is not one of Raft's. `is_verified` says whether the sender has presented a
-/// trusted peer certificate.
+impl Routes {
+    /// Returns the peer URLs of all members.
+    pub(crate) fn member_urls(&self) -> Vec<String> {
+        let members = self.status.shared().membership();
+        members.members().flat_map(|member| member.peer_urls.clone()).collect()
+    }
+}
+
+/// Responds to a request that is not one of Raft's.
 pub(crate) async fn route(
     ports: &Routes,
     local: &Local,
-    is_verified: bool,
+    sender: &Sender,
     request: http::Request<Incoming>,
 ) -> Response<Body> {
     let response = match (request.uri().path(), request.method()) {
@@ -67,9 +77,9 @@ pub(crate) async fn route(
                 .await
         }
         (standing::PATH, _) => return method_not_allowed("GET"),
-        (FENCE_PATH, &Method::POST) => accept_fence(ports, local, is_verified, request).await,
+        (FENCE_PATH, &Method::POST) => accept_fence(ports, local, sender, request).await,
         (HEAL_PATH | REJOIN_PATH, &Method::POST) if local.heals => {
-            replace(ports, local, request).await
+            replace(ports, local, sender, request).await
         }
         _ => return peer_http::route(&ports.other_paths, request).await,
     };
@@ -121,12 +131,12 @@ async fn respond_with_report(
 
 /// Marks the data dir if the sender's cluster has replaced this member's. The monitor then stops the member.
 ///
-/// Without a verified certificate the request is only a hint: the member asks those of the named peer URLs that
+/// Without the certificate of a member of that cluster, the request is only a hint: the member asks those of the named peer URLs that
 /// it already knows, and uses nothing but their responses.
 async fn accept_fence(
     ports: &Routes,
     local: &Local,
-    is_verified: bool,
+    sender: &Sender,
     request: http::Request<Incoming>,
 ) -> Result<Response<Body>, Failure> {
     let body = Limited::new(request.into_body(), standing::ANSWER_BYTES_MAX).collect().await;
@@ -138,7 +148,7 @@ async fn accept_fence(
     let (own, claimed) = (report(ports, local).await?, Superseded::of(&other));
     let mark = if !fence::yields_to(&own, &other) {
         None
-    } else if is_verified {
+    } else if sender.certificate.is_some() && sender.may_be_at(&claimed.peer_urls) {
         Some(claimed)
     } else {
         let (_, mut urls) = local.addresses(&own, &[]);
@@ -155,6 +165,7 @@ async fn accept_fence(
 async fn replace(
     ports: &Routes,
     local: &Local,
+    sender: &Sender,
     request: http::Request<Incoming>,
 ) -> Result<Response<Body>, Failure> {
     let rejoins = request.uri().path() == REJOIN_PATH;
@@ -164,6 +175,10 @@ async fn replace(
     };
     if let Err(why) = membership::urls::parse(request.urls.iter().map(String::as_str)) {
         return Ok(go_error(StatusCode::BAD_REQUEST, &why));
+    }
+    // A member that is being replaced is not in the membership all the time, so it speaks for its own URLs.
+    if !sender.may_be_at(&request.urls) && !sender.is_at(&ports.member_urls()) {
+        return Ok(peer_trust::refusal());
     }
     if request.cluster != ports.status.cluster().0 {
         return Ok(go_error(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch"));

@@ -14,7 +14,10 @@ use tls::Acceptor;
 use tokio::{task::JoinSet, time::timeout};
 use tonic::body::Body;
 
-use crate::listen::Listener;
+use crate::{
+    listen::Listener,
+    peer_trust::{self, Sender, Trust},
+};
 
 /// The number of connections that may be open at a time.
 const CONNECTIONS_MAX: usize = 256;
@@ -23,22 +26,25 @@ const IDLE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The report of a member that has not started Raft yet.
 #[derive(Clone)]
-pub(super) struct Standby(Arc<Mutex<Standing>>);
+pub(super) struct Standby {
+    report: Arc<Mutex<Standing>>,
+    trust: Trust,
+}
 
 impl Standby {
-    pub(super) fn new(report: Standing) -> Standby {
-        Standby(Arc::new(Mutex::new(report)))
+    pub(super) fn new(report: Standing, trust: Trust) -> Standby {
+        Standby { report: Arc::new(Mutex::new(report)), trust }
     }
 
     /// Replaces the report.
     pub(super) fn report(&self, report: &Standing, activity: Activity) {
-        let mut current = self.0.lock();
+        let mut current = self.report.lock();
         *current = Standing { activity, self_heal: current.self_heal, ..report.clone() };
     }
 
     /// Reports why the member waits, and logs it if the reason has changed.
     pub(super) fn wait_for(&self, reason: &str) {
-        let mut current = self.0.lock();
+        let mut current = self.report.lock();
         if current.waiting_for != reason {
             tracing::warn!(reason, "the member is {}", current.activity);
             reason.clone_into(&mut current.waiting_for);
@@ -70,19 +76,24 @@ impl Standby {
 
     async fn converse(self, socket: tls::Socket, acceptor: Acceptor) {
         let remote = socket.remote_address();
-        let stream = match timeout(IDLE_LIMIT, acceptor.accept(socket)).await {
-            Ok(Ok((stream, _))) => stream,
+        let (stream, certificate) = match timeout(IDLE_LIMIT, acceptor.accept(socket)).await {
+            Ok(Ok((stream, identity))) => (stream, identity.certificate),
             Ok(Err(error)) => return crate::tls_setup::log_refusal("peer", remote, &error),
             Err(_) => return,
         };
-        let respond =
-            |request: http::Request<_>| std::future::ready(self.respond(request.uri().path()));
+        let sender = Sender { trust: self.trust.clone(), certificate };
+        let respond = |request: http::Request<_>| {
+            std::future::ready(self.respond(&sender, request.uri().path()))
+        };
         let _closed =
             rafthttp::serve_connection(stream, IDLE_LIMIT, respond, std::future::pending()).await;
     }
 
-    fn respond(&self, path: &str) -> Response<Body> {
-        let report = self.0.lock();
+    fn respond(&self, sender: &Sender, path: &str) -> Response<Body> {
+        if !sender.may_be_member() {
+            return peer_trust::refusal();
+        }
+        let report = self.report.lock();
         if path != standing::PATH {
             return go_error(
                 StatusCode::SERVICE_UNAVAILABLE,

@@ -54,8 +54,10 @@ pub(crate) async fn prepare(
     if !(local.heals || local.dir.is_in_repair() || local.dir.path_of::<Superseded>().exists()) {
         return Ok(false);
     }
-    let standby =
-        Standby::new(Standing { self_heal: local.heals, ..outline(settings, &local.dir) });
+    let standby = Standby::new(
+        Standing { self_heal: local.heals, ..outline(settings, &local.dir) },
+        local.trust.clone(),
+    );
     let starter = Starter { settings, client, local, standby };
     let steps = async {
         loop {

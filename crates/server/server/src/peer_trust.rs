@@ -1,0 +1,119 @@
+//! Tells members from clients on the peer port, where one CA may have signed the certificates of both
+//! (docs/operate/security.md).
+//!
+//! A member normally presents the certificate with which it serves its peer URL, and others verify that
+//! against the URL's host. A client's certificate is not valid for serving that host. This needs nothing from
+//! the sender, so it also recognizes members that run an earlier release.
+
+use std::sync::Arc;
+
+use config::Config;
+use go_text::url::Url;
+use http::{Response, StatusCode};
+use http_server::reply::go_error;
+use tls::VerifiedCertificate;
+use tonic::body::Body;
+
+/// What marks a member's certificate, judging by this member's own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Trust {
+    /// The handshake accepts only the names that the operator has listed.
+    Listed,
+    /// It is valid for serving the member's peer URL.
+    Host,
+    /// Nothing for certain, because members present separate client certificates. This member's has this
+    /// common name.
+    Unknown(String),
+}
+
+impl Trust {
+    pub(crate) fn new(config: &Config) -> Trust {
+        let tls = config.peer_tls();
+        if !(tls.allowed_cn.iter().chain(&tls.allowed_hostname)).all(String::is_empty) {
+            return Trust::Listed;
+        }
+        let urls = config.initial_advertise_peer_urls().texts();
+        let is_separate = !tls.client_cert_file.is_empty() && tls.client_cert_file != tls.cert_file;
+        let file = if is_separate { &tls.client_cert_file } else { &tls.cert_file };
+        match tls::own_certificate(file.as_ref()) {
+            Ok(own) if !own.can_serve() || is_separate && !names_any(&own, &urls) => {
+                Trust::Unknown(own.common_name)
+            }
+            _ => Trust::Host,
+        }
+    }
+}
+
+fn names_any(certificate: &VerifiedCertificate, urls: &[String]) -> bool {
+    let mut urls = urls.iter().filter_map(|url| Url::parse(url).ok());
+    urls.any(|url| certificate.names_host(url.hostname()))
+}
+
+/// The sender of a request on the peer port.
+#[derive(Clone)]
+pub(crate) struct Sender {
+    pub(crate) trust: Trust,
+    /// Absent if the listener asks for none, in which case anybody can act as a member.
+    pub(crate) certificate: Option<Arc<VerifiedCertificate>>,
+}
+
+impl Sender {
+    /// Returns whether it could be a member, including one that this member has not heard of yet.
+    pub(crate) fn may_be_member(&self) -> bool {
+        self.trust != Trust::Host || self.certificate.as_ref().is_none_or(|it| it.can_serve())
+    }
+
+    /// Returns whether nothing shows that it is other than a member at one of these peer URLs.
+    pub(crate) fn may_be_at(&self, urls: &[String]) -> bool {
+        self.trust != Trust::Host || self.certificate.is_none() || self.is_at(urls)
+    }
+
+    /// Returns whether its certificate proves that it is a member at one of these peer URLs.
+    pub(crate) fn is_at(&self, urls: &[String]) -> bool {
+        self.certificate.as_deref().is_some_and(|shown| match &self.trust {
+            Trust::Listed => true,
+            Trust::Host => shown.can_serve() && names_any(shown, urls),
+            Trust::Unknown(name) => {
+                !name.is_empty() && *name == shown.common_name || names_any(shown, urls)
+            }
+        })
+    }
+}
+
+/// Returns the response to a sender that is not a member.
+pub(crate) fn refusal() -> Response<Body> {
+    let text = "this path serves only members, and the certificate is not valid for serving a \
+                member's peer URL; use a peer certificate, or list its name in --peer-cert-allowed-cn";
+    go_error(StatusCode::FORBIDDEN, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn file(name: &str) -> String {
+        format!("{}/../../net/tls/testdata/{name}.crt", env!("CARGO_MANIFEST_DIR"))
+    }
+
+    #[test]
+    fn a_member_is_recognized_by_what_its_own_certificate_suggests() {
+        let (separate, listed) = ("peer-client-cert-file", "peer-cert-allowed-cn");
+        let (known, other) = ("https://127.0.0.1:2380", "https://192.0.2.1:2380");
+        for (flag, value, shown, url, expected) in [
+            (separate, String::new(), "ec-server", known, [true, true, true]),
+            (separate, String::new(), "ec-server", other, [true, false, false]),
+            (separate, String::new(), "kubeadm-client", known, [false, false, false]),
+            (separate, file("p384-client"), "p384-client", known, [true, true, true]),
+            (separate, file("p384-client"), "kubeadm-client", known, [true, true, false]),
+            (listed, "p384".to_owned(), "p384-client", other, [true, true, true]),
+        ] {
+            let mut config = Config::default();
+            config.set("peer-cert-file", file("kubeadm-server")).unwrap();
+            config.set(flag, &value).unwrap();
+            let certificate = Some(Arc::new(tls::own_certificate(file(shown).as_ref()).unwrap()));
+            let (it, urls) = (Sender { trust: Trust::new(&config), certificate }, [url.to_owned()]);
+            let found = [it.may_be_member(), it.may_be_at(&urls), it.is_at(&urls)];
+            assert_eq!(found, expected, "{flag}={value}: {shown} at {url}");
+        }
+    }
+}
