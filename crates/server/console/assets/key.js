@@ -155,7 +155,7 @@ async function historyView(root, { params, viewer, signal }, edited) {
     patch(list, h("ol", { "aria-label": "Revisions" }, versions.map(row)), page.has_more && button("Show older", older, "more"),
       !page.has_more && page.compact_revision !== null && h("p", { class: "hint" }, `Revisions before ${page.compact_revision} have been compacted.`),
       hasWriters && versions.some(({ writer }) => !writer) &&
-        h("p", { class: "hint" }, "Where no writer is shown, a lease expired or the members no longer remember the write. The audit log may."),
+        h("p", { class: "hint" }, "Where no writer is shown, the members no longer remember the write. The audit log may."),
       !viewer.is_admin && h("p", { class: "hint" }, "Only the root role can see who made a change."),
       gaps(page.gaps));
   }

@@ -23,12 +23,12 @@ use crate::{Ctl, logged, measured, options, usage::channel};
 /// base64 form is the same at the start of any value.
 const SECRET: &str = "hush-hush";
 
-fn records(path: &Path) -> Result<Vec<Value>> {
+pub(crate) fn records(path: &Path) -> Result<Vec<Value>> {
     Ok(fs::read_to_string(path)?.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
 }
 
 /// Counts the records that have all fields of `expected`.
-fn count(records: &[Value], expected: &Value) -> usize {
+pub(crate) fn count(records: &[Value], expected: &Value) -> usize {
     let fields = expected.as_object().expect("an object");
     records.iter().filter(|it| fields.iter().all(|(name, value)| it[name] == *value)).count()
 }

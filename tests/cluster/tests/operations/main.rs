@@ -5,6 +5,7 @@ mod audit;
 mod autopilot;
 mod certificates;
 mod doctor;
+mod evidence;
 #[path = "../patient/mod.rs"]
 mod patient;
 mod priority;
