@@ -4,7 +4,6 @@ use std::{
     ffi::OsStr,
     io::Write,
     os::unix::ffi::OsStrExt,
-    path::Path,
     process::{ExitCode, Stdio},
     rc::Rc,
 };
@@ -24,55 +23,42 @@ use crate::{
     commands::{ROOT, get, put},
     global::{FLAGS, Spec, variable},
     printer::{Answer, Display},
+    session::kubeadm,
 };
 
-/// The folder of certificates in the pod that kubeadm makes.
-const KUBEADM_FOLDER: &str = "/etc/kubernetes/pki/etcd";
-/// The files there that are meant for a client of the member, by flag.
-const KUBEADM_FILES: [(&str, &str); 3] =
-    [("cacert", "ca.crt"), ("cert", "healthcheck-client.crt"), ("key", "healthcheck-client.key")];
 const PLAIN: Display = Display { format: Format::Simple, hex: false, value_only: false };
 
-type Variables = Vec<(String, String)>;
-
 /// Runs the shell over the keys for an `sh` whose input is a terminal.
-pub fn console(sh: mini_sh::Shell) -> ExitCode {
+pub fn console(mut sh: mini_sh::Shell) -> ExitCode {
+    let export = format!("export {}={}", kubeadm::VARIABLE, kubeadm::DIRECTORY);
+    if let Err(mini_sh::Exit(code)) = sh.run(&export) {
+        return code.into();
+    }
     etcdctl_shell::console(sh, &ROOT, connect).map_or_else(|failure| failure.exit(), ExitCode::from)
 }
 
 fn connect(runtime: &Runtime, sh: &mini_sh::Shell) -> Result<(View, Rc<dyn Etcdctl>), Failure> {
-    let mut variables = sh.exported(&variable(""));
+    let mut variables = sh.exported("");
     variables.retain(|(_, value)| !value.is_empty());
-    variables.extend(of_kubeadm(&variables, Path::new(KUBEADM_FOLDER)).unwrap_or_default());
     let words = variables.iter().filter_map(|(name, value)| {
         let flag = FLAGS.iter().find(|flag| variable(flag.name()) == *name)?;
         Some(format!("--{}={value}", flag.name()).into_bytes())
     });
     let words: Vec<_> = words.collect();
-    let flags = go_flags::parse(vec![&ROOT], &words).map_err(Failure::bad_args)?.flags().clone();
+    let mut flags =
+        go_flags::parse(vec![&ROOT], &words).map_err(Failure::bad_args)?.flags().clone();
+    kubeadm::use_certificates(&mut flags, |name| {
+        variables.iter().find(|(it, _)| it == name).map(|(_, value)| value.clone())
+    });
     let client = runtime.block_on(Client::new(Spec::from_flags(&flags)?.config()?))?;
     let keys = Keyspace { client, timeout: flags.duration("command-timeout"), revision: 0 };
     let view = View { keys, look: Look { screen: Screen::stdout(), json: false } };
-    Ok((view, Rc::new(InSh { sh: sh.clone(), variables })))
+    Ok((view, Rc::new(InSh { sh: sh.clone() })))
 }
 
-/// Names kubeadm's certificates, if they are there and no variable names a member or a certificate.
-fn of_kubeadm(given: &Variables, folder: &Path) -> Option<Variables> {
-    let deciding = ["endpoints", "discovery-srv", "cacert", "cert", "key"].map(variable);
-    if given.iter().any(|(name, _)| deciding.contains(name)) {
-        return None;
-    }
-    let files = KUBEADM_FILES.iter().map(|(flag, name)| {
-        let file = folder.join(name);
-        file.exists().then(|| (variable(flag), file.display().to_string()))
-    });
-    files.collect()
-}
-
-/// etcdctl with the variables that the keys were opened by.
+/// etcdctl as a program of the shell, which passes its variables on.
 struct InSh {
     sh: mini_sh::Shell,
-    variables: Variables,
 }
 
 impl Etcdctl for InSh {
@@ -83,7 +69,7 @@ impl Etcdctl for InSh {
     fn run(&self, words: &[Vec<u8>], output: Option<Stdio>) -> Outcome {
         let command = self.sh.program(b"etcdctl");
         let mut command = command.ok_or_else(|| Failure::error("etcdctl: not found"))?;
-        command.envs(self.variables.clone()).args(words.iter().map(|word| OsStr::from_bytes(word)));
+        command.args(words.iter().map(|word| OsStr::from_bytes(word)));
         let status = command.stdout(output.unwrap_or_else(Stdio::inherit)).status();
         if status.map_err(Failure::error)?.success() { Ok(()) } else { Err(Failure::silent(1)) }
     }

@@ -1,6 +1,8 @@
 //! What a command works with once its arguments are fine: flags with the environment applied, the
 //! output format, a runtime, and clients.
 
+pub(crate) mod kubeadm;
+
 use std::{io::Write, time::Duration};
 
 use api::etcdserverpb::ResponseHeader;
@@ -42,6 +44,7 @@ impl Session {
     fn open_on(invocation: &Invocation, runtime: &mut Builder) -> Result<Session, Failure> {
         let mut flags = invocation.flags().clone();
         global::apply_environment(&mut flags, invocation.command().name() == "watch")?;
+        kubeadm::use_certificates(&mut flags, |name| std::env::var(name).ok());
         let debug = flags.bool("debug");
         if debug {
             for (flag, _) in flags.inherited() {
