@@ -16,7 +16,7 @@ WORK=/run/work
 mkdir $WORK $WORK/bin
 cd $WORK
 export HOME=$WORK PYTHONPATH=$TOOLS/python
-PATH=$WORK/bin:$PATH:$TOOLS/helm/bin:$TOOLS/kubeadm/bin:$TOOLS/python/bin
+PATH=$WORK/bin:$PATH:$TOOLS/helm/bin:$TOOLS/python/bin
 tar -xzf "$ARCHIVE" -C bin --strip-components=1
 ip link set lo up
 

@@ -10,18 +10,15 @@ for directory in /etc /opt /root /usr/local/bin /var/lib; do
   mkdir -p "overlay$directory"/{upper,work}
   mount -t overlay overlay -o "lowerdir=$directory,upperdir=overlay$directory/upper,workdir=overlay$directory/work" "$directory"
 done
-rm -rf /etc/kubernetes /opt/oxetcd /opt/etcd-old /var/lib/etcd
+rm -rf /opt/oxetcd /opt/etcd-old /var/lib/etcd
 
 # Each block becomes the file blocks/PAGE/LINE-HEADING.
 for page in "$SOURCE"/{README.md,docs/start/*.md,docs/operate/security.md}; do
+  # tests/kubernetes/kubeadm runs this page on real nodes.
+  [[ $page != */migrate-kubeadm.md ]] || continue
   directory=$WORK/blocks/$(basename "$page" .md)
   mkdir -p "$directory"
-  awk -v directory="$directory" '
-    /^```/ && inside { inside = 0; next }
-    inside { if (file) print >file; next }
-    /^#+ / { heading = $0; gsub(/[^A-Za-z0-9]+/, "_", heading) }
-    /^```/ { inside = 1; file = $0 == "```sh" && previous !~ /^<!-- not run: / ? sprintf("%s/%04d-%s", directory, NR, heading) : "" }
-    { previous = $0 }' "$page"
+  awk -v directory="$directory" -f "$SOURCE/tests/install/blocks.awk" "$page"
 done
 
 # blocks PAGE [PATTERN]: prints the page's blocks whose heading matches, and notes them as run.
@@ -115,56 +112,6 @@ done
 for n in 1 2 3; do on_host $n && systemctl stop; done
 rm /var/lib/etcd
 unset ETCDCTL_ENDPOINTS
-
-# One control plane node, with the real kubeadm's certificates and manifest. This function stands in
-# for the kubelet: it runs the manifest's command line with the binary that its image stands for.
-new_directory kubeadm
-kubelet() {
-  local running='' wanted pod='' words program
-  while sleep 0.3; do
-    wanted=$(cat /etc/kubernetes/manifests/etcd.yaml 2>/dev/null) || true
-    [ "$wanted" != "$running" ] || continue
-    if [ -n "$pod" ]; then kill "$pod" && wait "$pod" || true; fi
-    running=$wanted pod=''
-    [ -n "$running" ] || continue
-    program=/opt/oxetcd/etcd
-    if [[ $running != *'image: localhost/oxetcd/'* ]]; then
-      # etcd 3.5 has these two flags under other names.
-      program=/opt/etcd-old/etcd wanted=$(grep -vE 'feature-gates|watch-progress' <<<"$wanted")
-    fi
-    mapfile -t words < <(sed -n 's/^    - --/--/p' <<<"$wanted")
-    "$program" "${words[@]}" &>>"$WORK/pod.log" &
-    pod=$!
-  done
-}
-cat >kubeadm.yaml <<END
-apiVersion: kubeadm.k8s.io/v1beta4
-kind: InitConfiguration
-localAPIEndpoint: {advertiseAddress: 192.0.2.1}
-nodeRegistration: {name: node, criSocket: "unix:///none.sock"}
----
-apiVersion: kubeadm.k8s.io/v1beta4
-kind: ClusterConfiguration
-kubernetesVersion: $(kubeadm version -o short | grep -oE '^v[0-9.]+')
-END
-for name in ca server peer healthcheck-client; do
-  kubeadm init phase certs "etcd-$name" --config kubeadm.yaml &>>"$WORK/kubeadm.log"
-done
-kubeadm init phase etcd local --config kubeadm.yaml &>>"$WORK/kubeadm.log"
-kubelet &
-eventually curl -fsS http://127.0.0.1:2381/health
-
-. "$(blocks migrate-kubeadm '-_[12]_')"
-run etcdctl put written-by etcd
-. "$(blocks migrate-kubeadm '-_3_')"
-eventually etcdctl doctor
-. "$(blocks migrate-kubeadm '-_4_')"
-versions "$VERSION" 1
-value_is written-by etcd
-run etcdctl put written-by oxetcd
-. "$(blocks migrate-kubeadm '-_Roll_back')"
-versions "$OLD" 1
-value_is written-by oxetcd
 
 say "every block was run"
 diff <(find "$WORK/blocks" -type f | sort) <(sort -u "$WORK/run")

@@ -51,7 +51,7 @@ cargo xtask TASK
   image [OPTION..]  only the images; options are those of dist
   dist-check [--from DIR | --binary PATH] [PART..]
                     install and run these files, as root in namespaces; parts: reproducible, image,
-                    deb, rpm, chart, kubeadm, kubespray, bitnami, manual
+                    deb, rpm, chart, kubespray, bitnami, manual
   peers [etcd]      only fetch what interop needs, or only etcd 3.5, and print where it is";
 
 fn main() -> ExitCode {

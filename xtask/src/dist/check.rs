@@ -14,7 +14,7 @@ use crate::{
 
 /// The scripts, in the order in which they run.
 const PARTS: &[&str] =
-    &["reproducible", "image", "deb", "rpm", "chart", "kubeadm", "kubespray", "bitnami", "manual"];
+    &["reproducible", "image", "deb", "rpm", "chart", "kubespray", "bitnami", "manual"];
 
 /// The time after which a script counts as hanging; each takes less than a minute.
 const PART_SECONDS_MAX: &str = "600";

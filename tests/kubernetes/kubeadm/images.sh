@@ -1,0 +1,40 @@
+# shellcheck shell=bash
+# Packs etcd and the Kubernetes components as images, without a container engine or a registry.
+
+# This is the name in the runbook's example. The binary in it can be any release of etcd 3.5.
+ETCD_IMAGE=registry.k8s.io/etcd:3.5.21-0
+
+# pack NAME PROGRAM: writes an image that has the program and its libraries, in the format of `docker save`.
+pack() {
+  local name=${2##*/} root=$WORK/packing/root library digest
+  mkdir -p "$root"/{usr/local/bin,etc,tmp}
+  cp -L "$2" "$root/usr/local/bin"
+  # For conda's binaries, ldd does not print the path of the dynamic loader, so that of Bash is added.
+  for library in $(ldd "$2" "$BASH" 2>/dev/null | grep -oP '\s\K/\S+'); do install -D "$library" "$root$library"; done
+  tar -C "$root" -cf "$WORK/packing/layer.tar" .
+  digest=$(sha256sum <"$WORK/packing/layer.tar")
+  cat >"$WORK/packing/config.json" <<END
+{"architecture": "$(dpkg --print-architecture)", "os": "linux",
+ "config": {"Entrypoint": ["$name"], "Env": ["PATH=/usr/local/bin"]},
+ "rootfs": {"type": "layers", "diff_ids": ["sha256:${digest%% *}"]}}
+END
+  echo "[{\"Config\": \"config.json\", \"RepoTags\": [\"$1\"], \"Layers\": [\"layer.tar\"]}]" >"$WORK/packing/manifest.json"
+  tar -C "$WORK/packing" -cf "$WORK/images/$name.tar" manifest.json config.json layer.tar
+  rm -r "$WORK/packing"
+}
+
+# pack_images ETCD TOOLS
+pack_images() {
+  local name
+  # With an argument, as in the health check of `kubeadm upgrade`, the program exits at once.
+  cc -xc -o "$WORK/pause" - <<'END'
+#include <signal.h>
+#include <unistd.h>
+int main(int count, char **arguments) { signal(SIGTERM, _exit); while (count == 1) pause(); }
+END
+  pack registry.k8s.io/pause:3.10.1 "$WORK/pause"
+  pack $ETCD_IMAGE "$1"
+  for name in kube-apiserver kube-controller-manager kube-scheduler; do
+    pack "registry.k8s.io/$name:$KUBERNETES" "$2/$name"
+  done
+}
