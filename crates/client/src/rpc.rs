@@ -7,10 +7,11 @@
 use api::{
     etcdserverpb::*,
     oxetcdpb::{
-        BackupStatusRequest, BackupStatusResponse, InspectRequest, InspectResponse,
-        MakeBaseRequest, MakeBaseResponse, QuotasRequest, QuotasResponse, SetAutopilotRequest,
-        SetAutopilotResponse, SetQuotaRequest, TopRequest, TopResponse, WatchersRequest,
-        WatchersResponse, WritersRequest, WritersResponse,
+        BackupStatusRequest, BackupStatusResponse, FinalizeMigrationRequest,
+        FinalizeMigrationResponse, InspectRequest, InspectResponse, MakeBaseRequest,
+        MakeBaseResponse, QuotasRequest, QuotasResponse, SetAutopilotRequest, SetAutopilotResponse,
+        SetQuotaRequest, TopRequest, TopResponse, WatchersRequest, WatchersResponse,
+        WritersRequest, WritersResponse,
     },
 };
 
@@ -131,6 +132,12 @@ impl Client {
     /// Like [`Client::inspect`], with the options of the request.
     pub async fn inspect_with(&self, request: InspectRequest) -> Result<InspectResponse, Error> {
         self.unary("/oxetcdpb.Operations/Inspect", Policy::Repeatable, request).await
+    }
+
+    /// Ends the reversible migration of the member that responds. Returning to etcd then needs an export.
+    pub async fn finalize_migration(&self) -> Result<FinalizeMigrationResponse, Error> {
+        let path = "/oxetcdpb.Operations/FinalizeMigration";
+        self.unary(path, Policy::Repeatable, FinalizeMigrationRequest {}).await
     }
 
     /// Changes settings of the autopilot.

@@ -175,6 +175,35 @@ pub struct AutopilotSettings {
     #[prost(string, optional, tag = "4")]
     pub permanent_learners: ::core::option::Option<::prost::alloc::string::String>,
 }
+/// Whether etcd can start on a member's data directory.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Reversibility {
+    /// The release of etcd, such as "3.5".
+    #[prost(string, tag = "1")]
+    pub release: ::prost::alloc::string::String,
+    /// The reason why etcd needs an export now; empty if it does not.
+    #[prost(string, tag = "2")]
+    pub obstacle: ::prost::alloc::string::String,
+    /// The size of etcd's database file.
+    #[prost(uint64, tag = "3")]
+    pub database_bytes: u64,
+    /// The estimated size of the entries that etcd would load and replay.
+    #[prost(uint64, tag = "4")]
+    pub wal_bytes: u64,
+    /// How often the file was renewed since the member started.
+    #[prost(uint64, tag = "5")]
+    pub renewals: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinalizeMigrationRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinalizeMigrationResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
+    /// False if there was nothing to finalize.
+    #[prost(bool, tag = "2")]
+    pub was_reversible: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetAutopilotRequest {
     /// Forgets first what was set before, so that the flags of the leader count again.
@@ -473,6 +502,12 @@ pub struct InspectResponse {
     /// Why the audit log cannot be written; empty if it can.
     #[prost(string, tag = "53")]
     pub audit_error: ::prost::alloc::string::String,
+    /// Absent unless the member's migration is reversible.
+    #[prost(message, optional, tag = "70")]
+    pub reversibility: ::core::option::Option<Reversibility>,
+    /// A checksum of the quotas and autopilot settings that were made at run time.
+    #[prost(uint32, optional, tag = "71")]
+    pub run_time_settings: ::core::option::Option<u32>,
     /// What limits have refused recently, newest first.
     #[prost(message, repeated, tag = "54")]
     pub refusals: ::prost::alloc::vec::Vec<Refusals>,
@@ -819,6 +854,12 @@ pub mod operations_client {
         ) -> Answer<super::SetAutopilotResponse> {
             self.unary("/oxetcdpb.Operations/SetAutopilot", request).await
         }
+        pub async fn finalize_migration(
+            &mut self,
+            request: impl IntoRequest<super::FinalizeMigrationRequest>,
+        ) -> Answer<super::FinalizeMigrationResponse> {
+            self.unary("/oxetcdpb.Operations/FinalizeMigration", request).await
+        }
     }
 }
 /// Methods of `oxetcdpb.Operations`.
@@ -835,6 +876,10 @@ pub mod operations_server {
             &self,
             request: Request<super::SetAutopilotRequest>,
         ) -> Answer<super::SetAutopilotResponse>;
+        async fn finalize_migration(
+            &self,
+            request: Request<super::FinalizeMigrationRequest>,
+        ) -> Answer<super::FinalizeMigrationResponse>;
     }
     #[derive(Clone, Copy, Debug)]
     pub struct OperationsMethods;
@@ -854,6 +899,14 @@ pub mod operations_server {
                         service,
                         |service, request| async move {
                             service.set_autopilot(request).await
+                        },
+                    )
+                }
+                "/oxetcdpb.Operations/FinalizeMigration" => {
+                    call.unary(
+                        service,
+                        |service, request| async move {
+                            service.finalize_migration(request).await
                         },
                     )
                 }

@@ -32,7 +32,7 @@ use crate::{
     disk::{DiskWatch, Verdict},
     priority::Priority,
     removal::Removal,
-    snapshots::Snapshots,
+    snapshots::{Recording, Snapshots},
     wal_writer::PersistRequest,
 };
 
@@ -300,6 +300,12 @@ impl Consensus {
     /// with it.
     pub fn snapshot_created(&mut self, snapshot: Box<Snapshot>) {
         let due = self.snapshots.cut(snapshot);
+        self.jobs.extend(due.map(Job::RecordSnapshot));
+    }
+
+    /// Changes which Raft snapshots are recorded in the WAL.
+    pub fn set_recording(&mut self, recording: Recording) {
+        let due = self.snapshots.set_recording(recording);
         self.jobs.extend(due.map(Job::RecordSnapshot));
     }
 

@@ -14,6 +14,8 @@
 //!   would find a snapshot that is still ahead of it, and the WAL would grow without limit.
 //! - The in-memory log retains the entries that a follower will need after it installs a snapshot, up to
 //!   `raft_node::Config::max_held_log_bytes`.
+//! - While a migration is reversible, only snapshots that etcd's database contains are recorded
+//!   ([`Recording`]).
 
 use api::{
     ids::{RaftIndex, Term},
@@ -88,6 +90,18 @@ pub fn cut(shared: &apply::Shared, at: (RaftIndex, Term)) -> Box<Snapshot> {
     Box::new(Snapshot { data, metadata: Some(metadata) })
 }
 
+/// Selects the local snapshots that are recorded in the WAL. etcd cannot start if one is ahead of its
+/// database, so a member that maintains that file restricts them.
+#[derive(Debug)]
+pub enum Recording {
+    /// Every snapshot is recorded, once the backend contains it.
+    All,
+    /// No snapshot is recorded.
+    None,
+    /// Only this snapshot is recorded, once the backend has reached the given index.
+    Only(Box<Snapshot>, RaftIndex),
+}
+
 /// The state that consensus keeps about snapshots.
 #[derive(Debug)]
 pub struct Snapshots {
@@ -101,6 +115,9 @@ pub struct Snapshots {
     stored: RaftIndex,
     /// The index of the last snapshot from the leader.
     restored: RaftIndex,
+    /// The index of the last local snapshot that this process has recorded.
+    recorded: RaftIndex,
+    recording: Recording,
     /// The next snapshot to record. `newest` is the latest one after it.
     cut: Option<Box<Snapshot>>,
     newest: Option<Box<Snapshot>>,
@@ -124,6 +141,8 @@ impl Snapshots {
             applied,
             stored: RaftIndex(0),
             restored: RaftIndex(0),
+            recorded: RaftIndex(0),
+            recording: Recording::All,
             cut: None,
             newest: None,
             sent_at_ms: None,
@@ -195,7 +214,7 @@ impl Snapshots {
         node: &mut Node,
         out: &mut Vec<Output>,
     ) -> Option<Box<Snapshot>> {
-        self.stored = index;
+        self.stored = self.stored.max(index);
         if let Some(keep) = self.trim(index, node.is_log_full(), now_ms) {
             let conf_state = self.members.0.clone();
             node.handle(Input::SnapshotTaken { index, term, conf_state }, now_ms, out);
@@ -206,21 +225,50 @@ impl Snapshots {
         self.take_stored()
     }
 
-    /// Takes the newest snapshot that the backend covers.
+    /// Changes which snapshots are recorded, and returns one that may be recorded now.
+    pub fn set_recording(&mut self, recording: Recording) -> Option<Box<Snapshot>> {
+        if let Recording::Only(snapshot, _) = &recording {
+            // It was read from the backend, possibly before the commit was reported.
+            self.stored = self.stored.max(index_of(snapshot));
+        }
+        if !is_on(Mutant::RecordAheadOfEtcd) {
+            self.recording = recording;
+        }
+        self.take_stored()
+    }
+
+    /// Takes the snapshot that is to be recorded now, if there is one.
     fn take_stored(&mut self) -> Option<Box<Snapshot>> {
+        let snapshot = match &self.recording {
+            Recording::All => self.take_cut()?,
+            Recording::Only(snapshot, due) if *due <= self.stored => {
+                let snapshot = snapshot.clone();
+                self.recording = Recording::None;
+                snapshot
+            }
+            Recording::Only(..) | Recording::None => return None,
+        };
+        let index = index_of(&snapshot);
+        order::record(index, self.stored);
+        (index > self.recorded.max(self.restored)).then(|| {
+            self.recorded = index;
+            snapshot
+        })
+    }
+
+    /// Takes the newest scheduled snapshot that the backend covers.
+    fn take_cut(&mut self) -> Option<Box<Snapshot>> {
         let stored = self.stored;
         let is_stored = |cut: &Snapshot| index_of(cut) <= stored;
         let older = self.cut.take_if(|cut| is_stored(cut))?;
         let newer = self.newest.take();
-        let snapshot = match newer {
-            Some(newer) if is_stored(&newer) => newer,
+        match newer {
+            Some(newer) if is_stored(&newer) => Some(newer),
             newer => {
                 self.cut = newer;
-                older
+                Some(older)
             }
-        };
-        order::record(index_of(&snapshot), stored);
-        Some(snapshot)
+        }
     }
 
     /// Returns `Some` if followers are to be offered a snapshot at `index` from now on. The inner value

@@ -57,7 +57,8 @@ impl<'b> Outgoing<'b> {
     }
 }
 
-fn describe(view: &dyn ReadTx, cluster: ClusterId) -> io::Result<Snapshot> {
+/// Returns the Raft snapshot that belongs to the state in a read transaction.
+pub fn describe(view: &dyn ReadTx, cluster: ClusterId) -> io::Result<Snapshot> {
     let (index, term) =
         schema::read_consistent(view).map_err(io::Error::other)?.unwrap_or_default();
     let membership = Membership::load(view, cluster, usize::MAX).map_err(io::Error::other)?;

@@ -16,13 +16,11 @@ impl Held {
     /// Keeps oxetcd and etcd from opening the backend while the result lives. Fails if one of them is running.
     pub fn lock_store(&self) -> Result<Option<File>, backend::Error> {
         let (store, db) = (self.dir.store(), self.dir.snap().join(engine::DB_NAME));
-        if store.is_dir() {
-            return engine::hold(&store).map(Some);
-        }
+        let store = store.is_dir().then(|| engine::hold(&store)).transpose()?;
         // etcd cannot be running on a file that is missing or cannot be opened.
         match flock(&db, libc::LOCK_NB) {
             Ok(None) => Err(backend::Error::Locked(db)),
-            lock => Ok(lock.ok().flatten()),
+            lock => Ok(store.or(lock.ok().flatten())),
         }
     }
 

@@ -2,7 +2,7 @@
 //! can be completed after any crash. The server uses it before it starts, and `etcdutl` for a stopped member.
 //!
 //! **Invariants**
-//! - A member's data is never deleted or overwritten here. It is renamed.
+//! - A member's data is never deleted or overwritten here. It is renamed. Only an outdated copy of it is removed.
 //! - Every check runs, and every new file is complete, before the first step that cannot be undone.
 //! - A new file belongs to the member's user from the moment that it exists.
 
@@ -14,6 +14,7 @@ mod preflight;
 mod record;
 mod recover;
 mod restoring;
+mod reversible;
 mod swap;
 
 pub use notes::{Failure, Note, Roster, Superseded};
@@ -23,4 +24,5 @@ pub use preflight::Repair;
 pub use record::{Record, TlsFiles};
 pub use recover::DroppedRows;
 pub use restoring::{RESTORE_DIR, RESTORE_MARKER};
+pub use reversible::Reversible;
 pub use swap::Staged;

@@ -90,7 +90,8 @@ impl DataDir {
     pub fn restore_advice(&self) -> Option<String> {
         let quoted = |path: &Path| shell_word(&path.to_string_lossy());
         let files = [self.store().join(DATA_NAME), self.snap().join(DB_NAME)];
-        let file = quoted(&files.into_iter().find(|file| file.is_file())?);
+        let mut files = files.into_iter().skip(usize::from(!self.has_current_backend()));
+        let file = quoted(&files.find(|file| file.is_file())?);
         let root = with_suffix(&self.root, "restored");
         let mut dirs = format!("--data-dir {}", quoted(&root));
         let recorded = self.record().map(|record| self.root.join(record.wal_dir));

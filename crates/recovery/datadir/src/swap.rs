@@ -23,6 +23,7 @@ use crate::{
     place::{At, DataDir, Held, rename, staged, sync, with_suffix},
     preflight::Repair,
     record::inode,
+    reversible::Reversible,
 };
 
 /// A committed swap. It names no paths, because a container sees different ones than its host.
@@ -51,13 +52,18 @@ impl DataDir {
     /// Waits until no other process repairs the data dir, and completes an interrupted swap.
     pub fn hold(&self) -> Result<Held> {
         let held = self.lock(0)?.context("the lock was not granted")?;
-        self.finish_swap()?;
-        Ok(held)
+        self.settle(held)
     }
 
     /// Like [`DataDir::hold`], but returns `None` instead of waiting.
     pub fn try_hold(&self) -> Result<Option<Held>> {
-        self.lock(libc::LOCK_NB)?.map(|held| self.finish_swap().map(|()| held)).transpose()
+        self.lock(libc::LOCK_NB)?.map(|held| self.settle(held)).transpose()
+    }
+
+    fn settle(&self, held: Held) -> Result<Held> {
+        self.finish_swap()?;
+        self.drop_outdated_database()?;
+        Ok(held)
     }
 
     /// Returns whether a repair is requested or half done. A member must deal with it before it starts.
@@ -186,6 +192,9 @@ impl Staged {
                 record.wal_dir_inode = inode(&self.wal());
             }
             self.write(&record)?;
+        }
+        if let Ok(Some(marker)) = self.0.read::<Reversible>() {
+            self.write(&marker)?;
         }
         let dirs = self.0.directories();
         sync(&self.snap())?;

@@ -1,22 +1,44 @@
 //! Writes etcd's database from a view of the store, with some records about the cluster changed.
 
-use std::{borrow::Cow, ops::ControlFlow, path::Path};
+use std::{borrow::Cow, io, ops::ControlFlow, path::Path};
 
 use backend::{Backend, Bucket, Op, ReadTx, Visit, image::Image, mem::MemBackend};
 use vfs::{Fs, OpenMode};
 
-use crate::error::{Error, failed};
+use crate::{
+    UNFINISHED_DB,
+    error::{Error, failed},
+};
 
-/// The disk is told to begin after so many bytes, so that it works while the store is read.
-const WRITE_BACK_BYTES: u64 = 8 << 20;
+/// Writeback is started after this many bytes, so that the final sync does not stall the WAL.
+const WRITE_BACK_BYTES: u64 = 1 << 20;
 
-/// Writes and syncs the file; returns its size. The buckets of `changes` are held in memory.
+/// Receives the size of each piece that was written, beginning with 0, and that of the whole file. An
+/// error ends the work.
+pub(crate) type Progress<'a> = dyn FnMut(u64, u64) -> io::Result<()> + 'a;
+
+/// Writes and syncs [`UNFINISHED_DB`], and returns its size. After an error the file is removed.
 pub(crate) fn write(
+    fs: &dyn Fs,
+    snap_dir: &Path,
+    view: &dyn ReadTx,
+    changes: &[Op],
+    progress: &mut Progress<'_>,
+) -> Result<u64, Error> {
+    let path = snap_dir.join(UNFINISHED_DB);
+    write_file(fs, &path, view, changes, progress).inspect_err(|_| {
+        // The first error is the one to report.
+        let _ = fs.remove(&path);
+    })
+}
+
+/// The buckets of `changes` are held in memory.
+fn write_file(
     fs: &dyn Fs,
     path: &Path,
     view: &dyn ReadTx,
     changes: &[Op],
-    progress: &mut dyn FnMut(u64, u64),
+    progress: &mut Progress<'_>,
 ) -> Result<u64, Error> {
     let mut buckets = Bucket::ALL.to_vec();
     buckets.retain(|bucket| changes.iter().any(|op| op.bucket() == *bucket));
@@ -33,6 +55,7 @@ pub(crate) fn write(
     let changed = Changed { view, buckets, copy: copy.read()? };
 
     let image = Image::plan(&changed)?;
+    progress(0, image.bytes()).map_err(failed("write", path))?;
     let file = fs.open(path, OpenMode::Truncate).map_err(failed("open", path))?;
     file.preallocate(image.bytes()).map_err(failed("allocate disk space for", path))?;
     let (mut written, mut begun) = (0, 0);
@@ -43,8 +66,7 @@ pub(crate) fn write(
             file.write_back(begun, written - begun);
             begun = written;
         }
-        progress(chunk.len() as u64, image.bytes());
-        Ok(())
+        progress(chunk.len() as u64, image.bytes())
     })?;
     file.sync_all().map_err(failed("sync", path))?;
     Ok(written)

@@ -19,6 +19,7 @@
 mod database;
 mod error;
 mod plan;
+pub mod reversible;
 #[cfg(test)]
 mod tests;
 
@@ -47,11 +48,10 @@ use wal::{Keep, Wal};
 use error::failed;
 use plan::Plan;
 
+pub use backend::engine::EXPORTED_NAME;
 pub use error::Error;
-pub use plan::{NEWEST, OLDEST, Target, check_v2_keys};
+pub use plan::{NEWEST, OLDEST, Target, check_v2_keys, release_of};
 
-/// The name of the store in `member/snap` once it is exported.
-pub const EXPORTED_NAME: &str = "oxetcd.exported";
 /// The names of unfinished files. A start of either program removes what begins with `tmp`.
 const UNFINISHED_DB: &str = "tmp-export-db";
 const UNFINISHED_SNAP: &str = "tmp-export-snap";
@@ -104,8 +104,7 @@ pub fn export(
     let (mut wal, read) =
         Wal::open_keeping(files.fs.clone(), &files.wal_dir, &start, options, Keep::NONE)?;
     let log = Log::of(fs, &files.wal_dir, &read);
-    let [store, aside, db] =
-        [STORE_NAME, EXPORTED_NAME, UNFINISHED_DB].map(|name| files.snap_dir.join(name));
+    let [store, aside] = [STORE_NAME, EXPORTED_NAME].map(|name| files.snap_dir.join(name));
     let has_store = fs.exists(&store).map_err(failed("stat", &store))?;
     let tail = match has_store {
         // The file is then a complete snapshot, and etcd does not apply these entries by its own rules.
@@ -119,16 +118,16 @@ pub fn export(
     if has_store {
         fs.remove_dir_all(&aside).map_err(failed("remove", &aside))?;
     }
-    let bytes = database::write(fs, &db, view, &plan.changes, progress).inspect_err(|_| {
-        // The first error is the one to tell; a full disk gets its room back.
-        let _ = fs.remove(&db);
+    let bytes = database::write(fs, &files.snap_dir, view, &plan.changes, &mut |bytes, total| {
+        progress(bytes, total);
+        Ok(())
     })?;
     write_snap(files, &plan.cut, plan.v2_store)?;
     wal.save(Some(&plan.hard_state), &[])?;
     wal.save_snapshot(&plan.cut)?;
-    rename(files, &db, DB_NAME)?;
+    rename(fs, &files.snap_dir, UNFINISHED_DB, DB_NAME)?;
     if has_store {
-        rename(files, &store, EXPORTED_NAME)?;
+        rename(fs, &files.snap_dir, STORE_NAME, EXPORTED_NAME)?;
     }
     Ok(Exported { release: plan.release, tail, bytes })
 }
@@ -141,10 +140,13 @@ fn write_snap(files: &Files, cut: &walpb::Snapshot, v2_store: String) -> Result<
     let path = files.snap_dir.join(UNFINISHED_SNAP);
     let file = files.fs.open(&path, OpenMode::Truncate).map_err(failed("open", &path))?;
     file.write_at(&content, 0).and_then(|()| file.sync_all()).map_err(failed("write", &path))?;
-    rename(files, &path, &wal::snap::name(Term(term), RaftIndex(index)))
+    let name = wal::snap::name(Term(term), RaftIndex(index));
+    rename(&*files.fs, &files.snap_dir, UNFINISHED_SNAP, &name)
 }
 
-fn rename(files: &Files, from: &Path, name: &str) -> Result<(), Error> {
-    files.fs.rename(from, &files.snap_dir.join(name)).map_err(failed("rename", from))?;
-    files.fs.sync_dir(&files.snap_dir).map_err(failed("sync", &files.snap_dir))
+/// Renames a file in `dir` durably.
+fn rename(fs: &dyn Fs, dir: &Path, from: &str, to: &str) -> Result<(), Error> {
+    let from = dir.join(from);
+    fs.rename(&from, &dir.join(to)).map_err(failed("rename", &from))?;
+    fs.sync_dir(dir).map_err(failed("sync", dir))
 }

@@ -56,7 +56,7 @@ impl Plan {
         let end = log.position(applied.0).filter(|_| members.members().next().is_some());
         let end = end.ok_or(Error::StoreBehind(applied.0))?;
 
-        let cluster = members.cluster_version().map_or(OLDEST, Version::minor_only).max(OLDEST);
+        let cluster = release_of(&members);
         let release = target.release.unwrap_or(cluster);
         for version in [release, cluster] {
             if !(OLDEST..=NEWEST).contains(&version) {
@@ -92,13 +92,8 @@ impl Plan {
             members.set_version(release, &mut changes);
             members.set_downgrade(Downgrade::default(), &mut changes);
         }
-        // A store that came from 3.4 lacks raft's configuration and the term.
-        members.store_all(&mut changes);
+        changes.extend(required_rows(&members));
         changes.extend(meta::put_consistent(applied, Term(end.term)));
-        changes.push(match release.min(cluster) {
-            OLDEST => meta::delete_storage_version(),
-            version => meta::put_storage_version(&version.to_string()),
-        });
 
         // etcd drops entries that a later leader has overwritten only if it reads a newer entry behind
         // the cut. So one is left there where that does no harm.
@@ -117,6 +112,22 @@ impl Plan {
             },
         })
     }
+}
+
+/// Returns the oldest release of etcd that can be a member of this cluster.
+pub fn release_of(members: &Membership) -> Version {
+    members.cluster_version().map_or(OLDEST, Version::minor_only).max(OLDEST)
+}
+
+/// Returns rows that etcd needs, and that a backend which came from an older release may lack.
+pub(crate) fn required_rows(members: &Membership) -> Vec<Op> {
+    let mut rows = Vec::new();
+    members.store_all(&mut rows);
+    rows.push(match release_of(members) {
+        OLDEST => meta::delete_storage_version(),
+        version => meta::put_storage_version(&version.to_string()),
+    });
+    rows
 }
 
 /// Refuses keys, users and roles of the v2 API for a release without it.

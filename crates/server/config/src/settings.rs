@@ -157,6 +157,8 @@ settings! {
     keep client_weights: Vec<String> = Vec::new();
     /// `--client-memory-bytes`, or 0 for a share of the available memory.
     copy client_memory_bytes: u64 = 0;
+    /// `--reversible-to`, or an empty string.
+    lend reversible_to: String = String::new();
     /// `--leader-priority`.
     copy leader_priority: i64 = 0;
     /// `--autopilot-start-within`.

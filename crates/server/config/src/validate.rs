@@ -27,6 +27,10 @@ pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), St
     crate::lists::check(config, notices)?;
     check_autopilot_time("--autopilot-dead-after", config.autopilot_dead_after.to_std())?;
     check_autopilot_time("--autopilot-start-within", config.autopilot_start_within.to_std())?;
+    if !["", "3.5", "3.6", "3.7"].contains(&config.reversible_to.as_str()) {
+        let release = quote(&config.reversible_to);
+        return Err(format!("--reversible-to must be 3.5, 3.6 or 3.7, but is {release}"));
+    }
     if !(-1000..=1000).contains(&config.leader_priority) {
         let priority = config.leader_priority;
         return Err(format!("--leader-priority must be between -1000 and 1000, but is {priority}"));

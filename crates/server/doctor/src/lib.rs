@@ -11,6 +11,7 @@ mod compare;
 mod data;
 mod finding;
 mod member;
+mod migration;
 mod query;
 mod remedy;
 mod storage;
@@ -50,6 +51,7 @@ pub fn diagnose(visits: &Visits) -> Vec<Finding> {
     findings.extend(usage::findings(visits));
     findings.extend(certificates::findings(visits));
     findings.extend(backup::findings(visits));
+    findings.extend(migration::findings(visits));
     verdict::conclude(visits, &mut findings);
     findings.sort_by_key(|finding| finding.level);
     findings

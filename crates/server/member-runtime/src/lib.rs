@@ -35,6 +35,7 @@ pub mod progress;
 pub mod proposal;
 pub mod reader;
 pub mod request_id;
+pub mod reversible;
 pub mod room;
 pub mod running;
 pub mod setup;

@@ -1,6 +1,6 @@
 //! The last findings of the loops that watch members, disk and certificates, for services and metrics.
 
-use api::oxetcdpb::{Certificate, Replication};
+use api::oxetcdpb::{Certificate, Replication, Reversibility};
 use config::Config;
 use member_core::autopilot::Policy;
 use membership::Membership;
@@ -25,6 +25,8 @@ pub struct Findings {
     pub expected: Vec<String>,
     /// One sentence for each cluster that was recovered from the same one, and that this process has met.
     pub twins: Vec<String>,
+    /// Whether etcd can start on the data directory, unless the migration is not reversible.
+    pub reversibility: Option<Reversibility>,
 }
 
 /// The findings, and the flags of the autopilot.

@@ -58,6 +58,7 @@ fn store_port(proposer: &Arc<Proposer>, observers: Arc<Observers>, dir: &Path) -
         compactions: CompactionProgress::new(0),
         damaged: Damaged::default(),
         room: Room::new(dir, dir),
+        reversible: Default::default(),
         window: Arc::new(backend::Window::new()),
         backend: Arc::new(backend::mem::MemBackend::default()),
         snapshots: Arc::new(Semaphore::new(1)),

@@ -17,7 +17,7 @@ use member_core::{
     apply::Applier,
     consensus::Consensus,
     renewals::Renewals,
-    snapshots::{self, Cuts, Snapshots},
+    snapshots::{self, Cuts, Recording, Snapshots},
 };
 use membership::Member;
 use raft_node::{Node, Recovered};
@@ -40,6 +40,7 @@ use crate::{
     progress::Progress,
     proposal::Proposer,
     reader::Reader,
+    reversible::{self, Reversible},
     room::{Room, stalls},
     store_handle::{StoreHandle, StoreParts},
     threads::{
@@ -47,6 +48,7 @@ use crate::{
         apply_loop::{self, ApplyLoop, Outputs},
         checkpoint_loop,
         compaction::CompactionProgress,
+        mirror_loop,
         node_loop::{NodeLoop, Workers},
         storage_loop::{self, StorageEvent},
         wal_loop::{self, WalLoop},
@@ -104,6 +106,8 @@ pub struct Parts {
     pub members: usize,
     /// Whether the member had data before.
     pub had_data: bool,
+    /// The state of a reversible migration, which [`handle`] takes.
+    pub reversible: Option<reversible::Start>,
 }
 
 /// Returns the election timeout in ticks, which is `--election-timeout` divided by
@@ -136,6 +140,9 @@ pub struct Threads {
     checkpoint: JoinHandle<()>,
     /// Dropping this stops `checkpoint`.
     checkpointing: mpsc::Sender<()>,
+    mirror: JoinHandle<()>,
+    /// Dropping this stops `mirror`.
+    mirroring: mpsc::Sender<()>,
 }
 
 impl Threads {
@@ -166,7 +173,10 @@ impl Threads {
         let (running, ended) = mpsc::channel();
         let stall_limit = options.config.disk_stall_timeout().to_std();
         let (checkpointing, over) = mpsc::channel();
+        let (mirroring, stopped) = mpsc::channel();
         let started = Threads {
+            mirroring,
+            mirror: spawn("mirror", handle, move |handle| mirror_loop::run(handle, &stopped))?,
             running,
             disks: spawn("disks", handle, move |handle| stalls::run(handle, stall_limit, &ended))?,
             storage,
@@ -194,6 +204,8 @@ impl Threads {
         if let Some(backup) = self.handle.backup() {
             backup.stop();
         }
+        drop(self.mirroring);
+        self.mirror.join().expect(joined);
         self.handle.node_inbox().push_always(NodeEvent::Stop);
         self.node.join().expect(joined);
         self.wal.join().expect(joined);
@@ -229,8 +241,9 @@ fn spawn(
 }
 
 /// Creates the handle of a member whose threads and peer connections have not started yet.
-pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Handle> {
-    let Parts { member, cluster, machine, recovered, .. } = parts;
+pub fn handle(options: &Options, parts: &mut Parts, peers: PeerClient) -> Result<Handle> {
+    let reversible = Reversible::new(parts.reversible.take());
+    let Parts { member, cluster, machine, recovered, .. } = &*parts;
     let shared = machine.shared().clone();
     let unfinished = shared.store().compacting().is_some();
     let compacted = shared.store().compact_revision();
@@ -264,6 +277,7 @@ pub fn handle(options: &Options, parts: &Parts, peers: PeerClient) -> Result<Han
             observers,
             compactions: CompactionProgress::new(finished),
             damaged: damaged::Damaged::default(),
+            reversible,
             room: Room::new(&options.snap_dir, log_disk(options)),
             window,
             backend: parts.backend.clone(),
@@ -374,5 +388,8 @@ fn node_loop(
     let many = options.limits.one_thread_entries_max;
     let mut consensus = Consensus::new(node, snapshots, patience_ms, many);
     consensus.set_priority(options.config.leader_priority().try_into()?);
+    if workers.handle.store().reversible().is_holding() {
+        consensus.set_recording(Recording::None);
+    }
     Ok(NodeLoop { consensus, workers, tick: options.limits.heartbeat, ticked_at: None })
 }

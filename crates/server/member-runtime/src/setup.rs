@@ -16,6 +16,7 @@ pub struct Setup {
     listed: Vec<Member>,
     data_dir: String,
     wal_dir: String,
+    serves_v2: bool,
 }
 
 impl Setup {
@@ -39,7 +40,13 @@ impl Setup {
             listed: listed.collect(),
             data_dir: absolute(config.data_dir()),
             wal_dir: absolute(config.wal_dir()),
+            serves_v2: config.enable_v2(),
         }
+    }
+
+    /// Returns `--enable-v2`.
+    pub(crate) fn serves_v2(&self) -> bool {
+        self.serves_v2
     }
 
     /// Returns the advertised and the stored peer URLs of member `own`, if they differ.

@@ -9,6 +9,7 @@ use crate::{
     member_status::MemberStatus,
     observers::Observers,
     proposal::Proposer,
+    reversible::Reversible,
     room::Room,
     threads::{NodeEvent, compaction::CompactionProgress},
 };
@@ -29,6 +30,7 @@ pub(crate) struct StoreParts {
     pub(crate) compactions: CompactionProgress,
     pub(crate) damaged: crate::damaged::Damaged,
     pub(crate) room: Room,
+    pub(crate) reversible: Reversible,
     pub(crate) window: Arc<backend::Window>,
     pub(crate) backend: Arc<dyn backend::Backend>,
     pub(crate) snapshots: Arc<Semaphore>,
@@ -68,6 +70,11 @@ impl StoreHandle {
     /// Returns the state of the disks, including their free space.
     pub(crate) fn room(&self) -> &Room {
         &self.inner.room
+    }
+
+    /// Returns the state of a reversible migration.
+    pub fn reversible(&self) -> &Reversible {
+        &self.inner.reversible
     }
 
     /// Returns the on-disk database.

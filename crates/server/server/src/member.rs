@@ -53,8 +53,10 @@ impl Member {
         let is_damaged = self_heal::prepare(settings, &client, peer).await?;
         let takeover = bootstrap::prepare(settings).inspect_err(log_bootstrap_failure)?;
         let started = Member::open(settings, dial, client, is_damaged).await;
-        if let (Err(error), Some(takeover)) = (&started, takeover) {
-            takeover.revert(error);
+        match (&started, takeover) {
+            (Err(error), Some(takeover)) => takeover.revert(error),
+            (Ok(_), Some(takeover)) => takeover.finish(),
+            (_, None) => {}
         }
         started
     }
@@ -77,7 +79,7 @@ impl Member {
         self_heal::introduce(settings, &mut parts);
         crate::record::write(settings);
         let options = options(settings, dial);
-        let handle = running::handle(&options, &parts, client)?;
+        let handle = running::handle(&options, &mut parts, client)?;
         let release = Release(handle.clone());
         handle.store().damaged().add(is_damaged.into());
         if parts.had_data && settings.initial_corrupt_check {

@@ -38,7 +38,7 @@ use member_runtime::{
     store_handle::StoreHandle,
 };
 
-use crate::{corruption, http::plain::version_json};
+use crate::{corruption, http::plain::peer_version_json};
 
 /// The ports behind these paths.
 #[derive(Clone)]
@@ -84,9 +84,8 @@ pub(crate) async fn route(ports: &PeerPaths, request: Request<Incoming>) -> Resp
             Some(refusal) => refusal,
             None => downgrade_enabled(ports).await,
         },
-        "/version" => {
-            get(&request).unwrap_or_else(|| reply(StatusCode::OK, JSON, version_json(&ports.store)))
-        }
+        "/version" => get(&request)
+            .unwrap_or_else(|| reply(StatusCode::OK, JSON, peer_version_json(&ports.store))),
         _ if path.starts_with(IN_SYNC) => match get(&request) {
             Some(refusal) => refusal,
             None => in_sync(ports, &path[IN_SYNC.len()..]).await,

@@ -36,7 +36,7 @@ mod seal;
 mod signals;
 mod store;
 
-pub use adopt::{ADOPTED_NAME, Adopted, Adoption, DB_NAME, STORE_NAME, adopt};
+pub use adopt::{ADOPTED_NAME, Adopted, Adoption, DB_NAME, EXPORTED_NAME, STORE_NAME, adopt};
 pub use backend::{LmdbBackend, hold};
 pub use compact::compact;
 pub use db_file::{DbFile, Share, open_db, read_cluster_buckets};

@@ -17,7 +17,7 @@ use std::{io, ops::ControlFlow};
 use bbolt::{Plan, Source, Writer};
 use bytes::{Bytes, BytesMut};
 
-use crate::{Backend, Bucket, Error, ReadTx};
+use crate::{Backend, Bucket, Error, Op, ReadTx, mem::MemBackend};
 
 pub use import::{Import, import, import_v2, key_value};
 
@@ -147,4 +147,21 @@ impl Chunks<'_> {
 /// Makes the backend hold what a bbolt file holds, and nothing else: see [`Backend::replace`].
 pub fn restore<S: Source>(backend: &dyn Backend, db: &bbolt::Db<S>) -> Result<(), Error> {
     backend.replace(&mut import(db))
+}
+
+/// Reads the small buckets that describe the cluster from a bbolt file: `meta`, `cluster`, `members`
+/// and `members_removed`.
+pub fn cluster_buckets<S: Source>(db: &bbolt::Db<S>) -> Result<MemBackend, Error> {
+    let mut ops = Vec::new();
+    for bucket in [Bucket::Meta, Bucket::Cluster, Bucket::Members, Bucket::MembersRemoved] {
+        let Some(found) = db.bucket(bucket.name().as_bytes())? else { continue };
+        let mut cursor = found.cursor();
+        while let Some(entry) = cursor.next()? {
+            let (key, value) = (entry.key.to_vec().into(), entry.value.to_vec().into());
+            ops.push(Op::Put { bucket, key, value });
+        }
+    }
+    let backend = MemBackend::new();
+    backend.commit(&ops)?;
+    Ok(backend)
 }

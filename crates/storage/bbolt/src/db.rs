@@ -39,6 +39,13 @@ impl<S: Source> Db<S> {
         &self.meta
     }
 
+    /// Returns whether [`Writer`](crate::Writer) created the file, and bbolt has not committed to it since.
+    pub fn is_unmodified(&self) -> bool {
+        // A new file of bbolt passes through this transaction too, but had another root before it.
+        let older = read_meta(&self.source, self.meta.page_size.into());
+        self.meta.txid == crate::writer::TXID && older.is_ok_and(|it| it.root == self.meta.root)
+    }
+
     /// The bytes of the file.
     pub(crate) fn source(&self) -> &S {
         &self.source

@@ -29,7 +29,7 @@ const KEY_BYTES_MAX: usize = thresholds::ROW_KEY_BYTES_MAX;
 /// The longest value that bbolt takes.
 const VALUE_BYTES_MAX: usize = (1 << 31) - 2;
 /// Its parity says which meta page is newer: page 0, as in a copy that bbolt makes.
-const TXID: u64 = 2;
+pub(crate) const TXID: u64 = 2;
 
 /// What takes the bytes of the file, piece by piece.
 pub type Sink<'s> = dyn FnMut(&[u8]) -> io::Result<()> + 's;

@@ -95,6 +95,8 @@ pub struct Outline {
     snapshot: (RaftIndex, Term),
     /// The index of the last entry, or of the snapshot if there is none.
     last: u64,
+    /// The size of the entries' data, including entries that were overwritten.
+    bytes: u64,
     /// The first entry of each run of entries with the same term.
     terms: Vec<(u64, Term)>,
     /// The records that overwrote earlier entries, with their indexes. Both parts are ascending, because
@@ -115,6 +117,11 @@ impl Outline {
     /// Returns the number of entries after the snapshot.
     pub fn count(&self) -> u64 {
         self.last - self.snapshot.0.0
+    }
+
+    /// Returns the size of the data of the entries after the snapshot, including overwritten ones.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// Returns the term of an entry or of the snapshot, or `None` for any other index.
@@ -145,6 +152,7 @@ impl Outline {
     /// Appends the entry that follows the last one.
     pub(crate) fn push(&mut self, entry: &Entry) {
         self.last = entry.index;
+        self.bytes += entry.data.len() as u64;
         if self.terms.last().is_none_or(|run| run.1.0 != entry.term) {
             self.terms.push((entry.index, Term(entry.term)));
         }

@@ -176,6 +176,8 @@ mutants! {
         "the quota counts LMDB's pages, which take more space than etcd's file";
     CompactionsStarveWaiters = "compactions-starve-waiters", "oxetcd", "member_core::store",
         "a compaction is reported as finished only when no later one is queued";
+    RecordAheadOfEtcd = "record-ahead-of-etcd", "oxetcd", "member_core::snapshots",
+        "a reversible member records a Raft snapshot that etcd's database does not contain";
     FormerPeersForgotten = "former-peers-forgotten", "oxetcd", "repair::fence",
         "a recovered member forgets its former peers, so two recovered clusters never meet";
     StaleChangeAccepted = "stale-change-accepted", "oxetcd", "raft_node::Node",

@@ -61,6 +61,11 @@ pub fn check(data_dir: &Path, wal_dir: Option<PathBuf>) -> Result<String, Failur
     let ends = log(&wal_dir, &mut findings);
     snapshots(&snap_dir, &mut findings)?;
     let store_dir = snap_dir.join(STORE_NAME);
+    if store_dir.is_dir() && !datadir::DataDir::new(data_dir, None).has_current_backend() {
+        let why =
+            "etcd has run on this data directory last: start oxetcd, which imports its database";
+        return Err(Failure::error(why));
+    }
     if store_dir.is_dir() {
         // The engine follows what stands on a damaged page, wherever that leads.
         if are_pages_sound(&store_dir, &mut findings)? {

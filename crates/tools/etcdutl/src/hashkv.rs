@@ -19,6 +19,8 @@ use crate::{
 /// Neither is changed. A backend in a data dir is hashed together with the committed tail of its WAL.
 pub(crate) fn hash(path: &Path, revision: i64, timeout: Timeout) -> Result<HashKv, Failure> {
     open::exists(path)?;
+    let newer = open::newer_backend(path);
+    let path = newer.as_deref().unwrap_or(path);
     // Opened as a backend, any other directory would become one.
     if !path.join(DATA_NAME).is_file() {
         let db = open::open_db(path, Share::Nobody, timeout)?;

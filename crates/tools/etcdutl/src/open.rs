@@ -48,10 +48,8 @@ pub(crate) enum Database {
 /// Finds the database of a data dir, with etcd's error when there is none.
 pub(crate) fn find(data_dir: &Path) -> Result<Database, Failure> {
     let snap = data_dir.join("member/snap");
-    // A store of ours was made from the file beside it, if there is one.
-    let store = snap.join(STORE_NAME);
-    if store.is_dir() {
-        return Ok(Database::Store(store));
+    if DataDir::new(data_dir, None).has_current_backend() {
+        return Ok(Database::Store(snap.join(STORE_NAME)));
     }
     let file = snap.join(DB_NAME);
     exists(&file)?;
@@ -72,6 +70,13 @@ pub(crate) fn data_dir_of(path: &Path) -> Option<PathBuf> {
         let place = places.iter().find(|place| path.ends_with(place))?;
         Some(path.ancestors().nth(place.components().count())?.to_owned())
     })
+}
+
+/// Returns the backend if `path` is the older database that a reversible member keeps for etcd.
+pub(crate) fn newer_backend(path: &Path) -> Option<PathBuf> {
+    let dir = DataDir::new(&data_dir_of(path)?, None);
+    let is_db = path.canonicalize().ok()? == dir.snap().join(DB_NAME).canonicalize().ok()?;
+    (is_db && dir.is_reversible() && dir.has_current_backend()).then(|| dir.snap().join(STORE_NAME))
 }
 
 /// Returns a sentence that tells how to supply a WAL that was not found, or nothing for another error.
@@ -113,7 +118,11 @@ pub(crate) fn is_backend(path: &Path) -> bool {
 
 /// Opens a file that should be a database, without a look at the database.
 pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
-    plain_file(path).map_err(|failure| with_advice(path, failure))
+    let file = match newer_backend(path) {
+        Some(_) => Err(Failure::error(format!("{} lacks the writes in the WAL", path.display()))),
+        None => plain_file(path),
+    };
+    file.map_err(|failure| with_advice(path, failure))
 }
 
 fn plain_file(path: &Path) -> Result<DbFile, Failure> {

@@ -202,7 +202,7 @@ fn fence_all(old: &[(DataDir, Standing)], fence: &Superseded, config: &Recover) 
     for (dir, own) in old {
         let (_owner, root) = (dir.act_as_owner()?, dir.root().display());
         if !config.dry_run {
-            dir.write(fence).with_context(|| {
+            dir.write(fence).and_then(|()| dir.drop_outdated_database()).with_context(|| {
                 format!("the cluster was recovered, but {root} could not be marked as superseded")
             })?;
             text += &format!("Marked {root} as superseded by cluster {}.\n", ClusterId(fence.by));

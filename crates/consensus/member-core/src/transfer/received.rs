@@ -174,7 +174,8 @@ impl bbolt::Source for Source {
     }
 }
 
-fn open_unverified(fs: &dyn Fs, path: &Path) -> io::Result<Db<Source>> {
+/// Opens a bbolt file without comparing it with a checksum.
+pub fn open_unverified(fs: &dyn Fs, path: &Path) -> io::Result<Db<Source>> {
     let file = fs.open(path, OpenMode::Read)?;
     Db::open(Source { len: file.len()?, file }).map_err(invalid)
 }

@@ -38,6 +38,10 @@ pub(super) const CLUSTERING: &[Flag] = rows! { Group::Clustering;
      number of revisions).";
     "max-learners", Kind::Int("int", |c| &mut c.max_learners), AS_IN_ETCD,
     "Maximum number of learners (non-voting members) in the cluster.";
+    "reversible-to", Kind::Text(|c| &mut c.reversible_to), Status::Extension,
+    "Release of etcd (3.5, 3.6 or 3.7) that must be able to start on the data directory of a new \
+     or restored member, until etcdctl finalize-migration. A member that takes over from etcd \
+     does this by default. It has no effect after the first start.";
     "leader-priority", Kind::Int("int", |c| &mut c.leader_priority), Status::Extension,
     "Preference for this member as the leader, from -1000 to 1000. A leader transfers leadership \
      to a healthy, caught-up voting member that has a higher priority. Elections are not \

@@ -39,7 +39,8 @@ const READS: &[&str] = &[
     "unknown",
 ];
 /// The writes that are not methods of etcd's services.
-const OTHER_WRITES: &[&str] = &["MakeBase", "SetAutopilot", "SetQuota", "PUT", "POST", "DELETE"];
+const OTHER_WRITES: &[&str] =
+    &["FinalizeMigration", "MakeBase", "SetAutopilot", "SetQuota", "PUT", "POST", "DELETE"];
 const SERVICES: &[&str] = &[
     "etcdserverpb.KV",
     "etcdserverpb.Lease",

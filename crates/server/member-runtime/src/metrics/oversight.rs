@@ -1,11 +1,11 @@
-//! Metrics for replication, the autopilot and certificates. Their label values change over time, so
+//! Metrics for replication, the autopilot, certificates and the migration. Their label values change over time, so
 //! each scrape builds them from scratch.
 
 use api::{
     ids::MemberId,
     oxetcdpb::{Replication, replication::State},
 };
-use prometheus::{GaugeVec, Opts, Registry, proto::MetricFamily};
+use prometheus::{GaugeVec, IntCounterVec, Opts, Registry, proto::MetricFamily};
 
 use super::register;
 use crate::oversight::Findings;
@@ -61,6 +61,20 @@ pub(super) fn gather(
     let spare = (!findings.replication.is_empty()).then_some(in_sync.saturating_sub(quorum) as f64);
     let help = "In-sync voting members that can fail without a loss of quorum. Leader only.";
     single("oxetcd_cluster_failure_tolerance", help, spare);
+
+    let help = "1 if the release of etcd in the label can start on the data directory now, or 0 if \
+                that needs an export. Absent unless the migration is reversible.";
+    let possible = family("oxetcd_reversible", help, &["release"]);
+    let migration = findings.reversibility.as_ref();
+    let help = "Estimated size of the WAL entries that etcd would load and replay after a swap.";
+    single("oxetcd_reversible_wal_bytes", help, migration.map(|it| it.wal_bytes as f64));
+    let help = "Renewals of the database that is kept for etcd.";
+    let renewals = IntCounterVec::new(Opts::new("oxetcd_reversible_renewals_total", help), &[]);
+    let renewals = register(&registry, renewals.expect("a valid metric"));
+    if let Some(migration) = migration {
+        possible.with_label_values(&[&migration.release]).set(migration.obstacle.is_empty().into());
+        renewals.with_label_values(&[""; 0]).inc_by(migration.renewals);
+    }
 
     let labels = ["kind", "file", "common_name"];
     let help = "Whole days until the certificate expires. The kind label is own, authority (a \

@@ -24,6 +24,9 @@ pub struct Versions {
     /// Of the cluster, or `not_decided`.
     #[serde(rename = "etcdcluster")]
     pub cluster: String,
+    /// Whether the member runs oxetcd, and `server` is the release that it can be swapped for.
+    #[serde(rename = "oxetcdReversible")]
+    pub is_reversible: bool,
 }
 
 impl PeerClient {
@@ -74,6 +77,25 @@ impl PeerClient {
         }
         tracing::warn!("remote-member-id" = %member.id, "failed to get version");
         None
+    }
+
+    /// Returns the cluster version if the member at `url` runs etcd, or can be swapped for it.
+    /// `own_path` is a path that only oxetcd serves.
+    pub async fn etcd_release(
+        &self,
+        url: &str,
+        own_path: &str,
+        limit: Duration,
+    ) -> Option<Version> {
+        let response = self.get(url, "/version", limit).await.ok()?;
+        let versions: Versions = serde_json::from_slice(&response.body).ok()?;
+        let is_etcd = async || {
+            let response = self.get(url, own_path, limit).await;
+            response.is_ok_and(|response| response.status == http::StatusCode::NOT_FOUND)
+        };
+        let release = Version::parse(&versions.cluster).filter(|it| *it != versions::minimum());
+        let release = release.or_else(|| Version::parse(&versions.server))?;
+        (versions.is_reversible || is_etcd().await).then_some(release.minor_only())
     }
 
     /// Whether a downgrade is under way, as the first of these members tells that answers.

@@ -164,6 +164,7 @@ impl ApplyHooks for MemberHooks<'_> {
 
     fn observe(&mut self, entry: &Entry, kind: Option<RequestKind>, applied: &Applied) {
         let took = self.time.lap();
+        self.handle.store().reversible().activity().inspect(|it| it.add_entry(entry.data.len()));
         if let Some(kind) = kind {
             let observers = self.handle.observers();
             observers.audit().applied(applied, observers.usage());
@@ -196,6 +197,7 @@ impl ApplyHooks for MemberHooks<'_> {
             }
             Effect::ClusterVersion { version, last } => {
                 log_cluster_version(handle, version, last);
+                handle.store().reversible().activity().inspect(|it| it.add_change());
                 handle.status().events().cluster_version();
             }
             Effect::UnknownRequest => tracing::warn!("skipped a Raft entry of unknown type"),
@@ -209,6 +211,7 @@ impl ApplyHooks for MemberHooks<'_> {
     }
 
     fn members_replaced(&mut self) {
+        self.handle.store().reversible().activity().inspect(|it| it.add_change());
         let membership = self.handle.shared().membership().clone();
         self.handle.status().network().replace_all(self.handle.member(), membership.members());
     }

@@ -74,6 +74,8 @@ pub(crate) enum NodeEvent {
     /// The apply thread has created a Raft snapshot, which is recorded once the backend has caught up
     /// with it.
     SnapshotCreated(Box<raftpb::Snapshot>),
+    /// The set of Raft snapshots that may be recorded has changed.
+    Recording(member_core::snapshots::Recording),
     /// A task asks for the current Raft state.
     Inspect(oneshot::Sender<Inspection>),
     /// A linearizable read needs a read index.

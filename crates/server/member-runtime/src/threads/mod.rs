@@ -24,6 +24,7 @@ pub mod checkpoint_loop;
 pub mod compaction;
 pub mod events;
 pub mod lease_loop;
+pub mod mirror_loop;
 pub mod node_loop;
 pub mod outlet;
 pub mod snapshots;

@@ -192,6 +192,7 @@ impl NodeLoop {
             NodeEvent::SnapshotCreated(snapshot) => {
                 return self.consensus.snapshot_created(snapshot);
             }
+            NodeEvent::Recording(recording) => return self.consensus.set_recording(recording),
             NodeEvent::ReadIndex { id } => Input::ReadIndex { id },
             NodeEvent::HurryReads => Input::HurryReads,
             NodeEvent::Prepared(segment) => {

@@ -212,7 +212,9 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     if replaced.unfinished_compaction.is_none() {
         handle.store().compactions().finish(store.compact_revision());
     }
-    snapshots::remove_covered(handle.snap_dir(), index);
+    if !handle.store().reversible().is_holding() {
+        snapshots::remove_covered(handle.snap_dir(), index);
+    }
     handle.store().damaged().forget();
     measure(handle.store(), true);
     let event = NodeEvent::Flushed { index, term };

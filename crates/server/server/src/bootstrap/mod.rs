@@ -12,6 +12,7 @@ mod initial;
 mod join;
 mod pairing;
 mod recover;
+mod reversible;
 mod takeover;
 
 use std::{fs, path::Path, sync::Arc};
@@ -72,6 +73,7 @@ pub(crate) fn prepare(settings: &Settings) -> Result<Option<Takeover>> {
     }
     peers::remove_temporary(&*settings.fs, &snap_dir)
         .context("failed to remove temporary files")?;
+    reversible::data_dir(settings).drop_outdated_database_at_start()?;
     let takeover = takeover::run(settings, &snap_dir, store_options(settings)).with_context(|| {
         let db = snap_dir.join(engine::DB_NAME);
         format!("failed to take over the etcd database {}, which is unchanged", db.display())
@@ -96,6 +98,9 @@ pub(crate) async fn open(settings: &Settings, client: &PeerClient) -> Result<Par
 async fn open_or_create(settings: &Settings, client: &PeerClient) -> Result<Parts> {
     let backend = open_store(&settings.data_dir.join("member/snap"), settings)?;
     let fs = settings.fs.clone();
+    let view = backend.read().context("failed to read the backend")?;
+    let applied = meta::read_consistent(&*view).context("failed to read the consistent index")?;
+    drop(view);
     if Wal::exists(&*fs, &settings.wal_dir).context("failed to look for the WAL")? {
         if !settings.config.discovery().endpoints.is_empty() {
             tracing::warn!(
@@ -103,20 +108,20 @@ async fn open_or_create(settings: &Settings, client: &PeerClient) -> Result<Part
                 "discovery token is ignored since cluster already initialized; valid logs are found"
             );
         }
+        if applied.is_none() {
+            reversible::mark_new_member(settings, client).await?;
+        }
         return recover::recover(settings, &fs, backend, None);
     }
     // `--force-new-cluster` is about what is there: without anything, it means nothing, as in etcd.
-    let view = backend.read().context("failed to read the backend")?;
-    let applied = backend::schema::meta::read_consistent(&*view)
-        .context("failed to read the consistent index")?;
     ensure!(applied.is_none(), NO_WAL);
-    drop(view);
     let identity = if settings.config.is_new_cluster() {
         initial::identify(settings, client).await?
     } else {
         join::identify(settings, client).await?
     };
     make_wal(settings, &fs, &identity)?;
+    reversible::mark_new_member(settings, client).await?;
     recover::recover(settings, &fs, backend, Some(identity))
 }
 

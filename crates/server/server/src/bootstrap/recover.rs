@@ -13,7 +13,9 @@ use backend::{Backend, schema::meta};
 use raft_node::Recovered;
 use wal::{Keep, Outline, Wal};
 
-use super::{Identity, Parts, check_learners, force, initial, pairing, takeover, wal_options};
+use super::{
+    Identity, Parts, check_learners, force, initial, pairing, reversible, takeover, wal_options,
+};
 use member_runtime::{threads::snapshots, v2};
 
 use member_runtime::peers;
@@ -31,7 +33,11 @@ pub(super) fn recover(
     let records =
         Wal::newest_snapshots(&**fs, &settings.wal_dir).context("failed to read the WAL")?;
     catch_up(&**fs, &*backend, &snap_dir, records.last())?;
-    snapshots::remove_covered(&snap_dir, RaftIndex(applied(&*backend)?));
+    let is_reversible = reversible::data_dir(settings).is_reversible();
+    // etcd needs a database from the leader until its own has been renewed.
+    if !is_reversible {
+        snapshots::remove_covered(&snap_dir, RaftIndex(applied(&*backend)?));
+    }
     let at = newest_covered(&*backend, &snap_dir, records)?;
     let log_bytes_max = settings.limits.raft_log_bytes_max as u64;
     let keep = Keep::for_restart(RaftIndex(applied(&*backend)?), log_bytes_max);
@@ -56,8 +62,10 @@ pub(super) fn recover(
         wal.save(Some(&hard_state), &entries).context("failed to write the WAL")?;
     }
     let (member, cluster) = (MemberId(log.metadata.node_id), ClusterId(log.metadata.cluster_id));
-    takeover::repair_members(settings, &snap_dir, &*backend, &at, &log.outline)
-        .context("failed to check the members in the backend")?;
+    if !is_reversible {
+        takeover::repair_members(settings, &snap_dir, &*backend, &at, &log.outline)
+            .context("failed to check the members in the backend")?;
+    }
     let config = apply_config(settings, member, cluster);
     let dir = member_runtime::threads::checkpoint_loop::dir(fs, &snap_dir, settings.limits.cpus);
     let (mut machine, (applied, applied_term)) =
@@ -110,6 +118,7 @@ pub(super) fn recover(
     };
     let members = known.max(remotes.len()).max(added(&recovered.entries));
     Ok(Parts {
+        reversible: reversible::open(settings, &*backend, &log.outline)?,
         member,
         cluster,
         backend,

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use api::{
     ids::{ClusterId, MemberId, RaftIndex, Term},
-    raftpb::{ConfChange, ConfChangeType, Entry, EntryType, Snapshot, SnapshotMetadata},
+    raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState, Snapshot, SnapshotMetadata},
     walpb,
 };
 use apply::StateMachine;
@@ -26,7 +26,7 @@ use membership::{Membership, Version};
 use prost::Message as _;
 use wal::{Keep, Outline, Wal};
 
-use super::{NO_WAL, check_learners, recover};
+use super::{NO_WAL, check_learners, recover, reversible, wal_options};
 use crate::settings::Settings;
 
 /// The free disk space that the import must leave, so that the member can commit its first writes.
@@ -37,9 +37,22 @@ const MEMBERS_IN_BACKEND: Version = Version { major: 3, minor: 6, patch: 0 };
 /// A committed takeover of a member that has not run yet.
 pub(crate) struct Takeover {
     snap_dir: PathBuf,
+    is_reversible: bool,
 }
 
 impl Takeover {
+    /// Completes the takeover once the member has started. A reversible member removes its former
+    /// backend, which nobody was told to do.
+    pub(crate) fn finish(self) {
+        let former = self.snap_dir.join(export::EXPORTED_NAME);
+        if self.is_reversible
+            && former.exists()
+            && let Err(error) = fs::remove_dir_all(&former)
+        {
+            tracing::warn!(%error, path = %former.display(), "failed to remove the former backend");
+        }
+    }
+
     /// Gives the data dir back to etcd after the start has failed with `cause`.
     pub(crate) fn revert(self, cause: &anyhow::Error) {
         // Another process has opened the new backend, and may be serving from it.
@@ -96,16 +109,49 @@ pub(super) fn run(
     let (mut machine, _) = StateMachine::open(backend.clone(), config)?;
     let History { snapshot, log } = &plan.history;
     recover::seed_v2(settings, &*backend, Some(snapshot), &mut machine, log)?;
+    if let Some(at) = plan.unrecorded {
+        record(settings, snap_dir, &member_core::snapshots::cut(&machine.shared(), at))
+            .context("failed to record the state of the database in the WAL")?;
+    }
     drop((machine, backend));
-    adoption.commit()?;
+    if let Some(release) = plan.release {
+        reversible::mark(settings, release)?;
+    }
+    let keeps_db = plan.release.is_some() && !plan.is_lowered;
+    adoption.commit(keeps_db)?;
     tracing::info!(
         path = %snap_dir.join(engine::DB_NAME).display(),
-        "renamed-to" = ADOPTED_NAME,
+        "renamed-to" = (!keeps_db).then_some(ADOPTED_NAME),
+        "reversible-to" = plan.release.map(member_runtime::versions::shown),
         bytes = adopted.bytes,
         "consistent-index" = adopted.consistent.map(|(index, _)| index.0),
-        "took over the etcd database; the original file is kept and can be removed"
+        "took over the etcd database; {}",
+        match keeps_db {
+            true => "etcd can start from the data dir until etcdctl finalize-migration is run",
+            false => "the original file is kept and can be removed",
+        }
     );
-    Ok(Some(Takeover { snap_dir: snap_dir.to_owned() }))
+    Ok(Some(Takeover { snap_dir: snap_dir.to_owned(), is_reversible: plan.release.is_some() }))
+}
+
+/// Records a database that is ahead of the WAL as if the leader had sent it. That is safe because etcd
+/// applies only committed entries, and has synced every vote and every entry that it acknowledged.
+fn record(settings: &Settings, snap_dir: &Path, snapshot: &Snapshot) -> Result<()> {
+    let (fs, at) = (&settings.fs, snapshot.metadata.clone().unwrap_or_default());
+    tracing::warn!(
+        "consistent-index" = at.index,
+        "etcd was stopped before the WAL had all applied entries; continuing from its database"
+    );
+    let records = Wal::newest_snapshots(&**fs, &settings.wal_dir)?.into_iter();
+    let start = records.max_by_key(|record| record.index).unwrap_or_default();
+    let options = wal_options(settings);
+    let (mut wal, log) =
+        Wal::open_keeping(fs.clone(), &settings.wal_dir, &start, options, Keep::NONE)?;
+    let old = log.hard_state;
+    let vote = if at.term > old.term { 0 } else { old.vote };
+    let state = HardState { term: old.term.max(at.term), vote, commit: at.index };
+    repair::refound::record(&mut wal, &**fs, snap_dir, snapshot, &state)?;
+    Ok(wal.close()?)
 }
 
 fn import(
@@ -130,16 +176,38 @@ struct Stored {
     members: Membership,
     /// Whether etcd 3.6 or later, or an export, wrote the file.
     is_recent: bool,
+    /// Whether an export or a restore of oxetcd wrote the file, and etcd has not opened it since.
+    is_unmodified: bool,
 }
 
 impl Stored {
     fn read(db: &Path) -> Result<Stored> {
-        let buckets = engine::read_cluster_buckets(db)?;
+        let db = engine::open_db(db)?;
+        let buckets = backend::image::cluster_buckets(&db)?;
         let view = buckets.read()?;
         meta::check_storage_version(&*view)?;
         let members = Membership::load(&*view, ClusterId::default(), 1)?;
         let is_recent = members.cluster_version() >= Some(MEMBERS_IN_BACKEND);
-        Ok(Stored { applied: meta::read_consistent(&*view)?, members, is_recent })
+        Ok(Stored {
+            applied: meta::read_consistent(&*view)?,
+            members,
+            is_recent,
+            is_unmodified: db.is_unmodified(),
+        })
+    }
+
+    /// Returns the release for which a takeover is reversible. That is every file that comes from etcd,
+    /// and a restored one whose cluster was still at an older version. Undoing an export is not.
+    fn reversible_to(&self, settings: &Settings, snap_dir: &Path) -> Option<Version> {
+        let (release, requested) =
+            (export::release_of(&self.members), reversible::requested(settings));
+        let is_older = self.members.cluster_version().is_some() && release < export::NEWEST;
+        let is_restored = is_older && !snap_dir.join(export::EXPORTED_NAME).exists();
+        let is_marked = reversible::data_dir(settings).is_reversible();
+        let is_wanted = is_marked || requested.is_some() || !self.is_unmodified || is_restored;
+        is_wanted.then(|| {
+            requested.filter(|_| self.members.cluster_version().is_none()).unwrap_or(release)
+        })
     }
 }
 
@@ -216,6 +284,12 @@ struct Plan {
     history: History,
     /// The rows in which the backend must differ from etcd's file.
     corrections: Vec<Op>,
+    /// The release of etcd, if the takeover is reversible.
+    release: Option<Version>,
+    /// The last entry in the file, if the WAL lacks it and a snapshot must be recorded there.
+    unrecorded: Option<(RaftIndex, Term)>,
+    /// Whether the backend gets a lower consistent index than the file has.
+    is_lowered: bool,
 }
 
 impl Plan {
@@ -225,7 +299,8 @@ impl Plan {
         if !Wal::exists(fs, wal_dir).context("failed to look for the WAL")? {
             ensure!(stored.applied.is_none(), NO_WAL);
             let corrections = Membership::default().corrections(&stored.members);
-            return Ok(Plan { corrections, ..Plan::default() });
+            let release = stored.reversible_to(settings, snap_dir);
+            return Ok(Plan { corrections, release, ..Plan::default() });
         }
         let mut records = Wal::valid_snapshots(fs, wal_dir).context("failed to read the WAL")?;
         records.sort_by_key(|record| record.index);
@@ -252,18 +327,27 @@ impl Plan {
             (applied, term) = (newest.index, newest.term);
         }
         let reached = log.outline.last().0.min(RaftIndex(applied));
-        let reached = (reached.0, log.outline.term(reached).map_or(newest.term, |term| term.0));
+        let mut reached = (reached.0, log.outline.term(reached).map_or(newest.term, |term| term.0));
+        // A follower applies committed entries while it writes them, possibly over older ones.
+        let is_ahead = reached.0 < applied || log.hard_state.commit < applied && reached.1 < term;
+        // After a swap, the WAL is known to be the one that belongs to the file.
+        let is_swap = reversible::data_dir(settings).is_reversible();
+        let unrecorded =
+            (is_ahead && is_swap && term > 0).then_some((RaftIndex(applied), Term(term)));
+        if unrecorded.is_some() {
+            reached = (applied, term);
+        }
         let history = History::find(settings, snap_dir, &records, log.outline);
         let entries = history.log.entries(fs, wal_dir, RaftIndex(0));
         // 3.6 can write a snapshot whose members are ahead of its index, so its buckets are preferred.
         // Not at the snapshot itself, though: an older etcdctl may have restored the file.
-        let members = match stored.is_recent && reached.0 > newest.index {
+        let members = match unrecorded.is_some() || stored.is_recent && reached.0 > newest.index {
             true => stored.members.clone(),
             false => members_at(&stored.members, &history.snapshot, entries, applied)?,
         };
         let member = MemberId(log.metadata.node_id);
-        // A follower applies committed entries while it writes them, possibly over older ones.
-        if reached.0 < applied || log.hard_state.commit < applied && reached.1 < term {
+        let is_lowered = is_ahead && unrecorded.is_none();
+        if is_lowered {
             if !members.is_only(member) {
                 bail!(
                     "the database has applied entry {applied}, which is not in the WAL. If etcd was \
@@ -289,7 +373,12 @@ impl Plan {
         if stored.applied.is_some() {
             corrections.extend(meta::put_consistent(RaftIndex(reached.0), Term(reached.1)));
         }
-        Ok(Plan { member, cluster: ClusterId(log.metadata.cluster_id), history, corrections })
+        let release = stored.reversible_to(settings, snap_dir);
+        if is_swap {
+            corrections.extend(reversible::own_settings(settings, RaftIndex(applied)));
+        }
+        let cluster = ClusterId(log.metadata.cluster_id);
+        Ok(Plan { member, cluster, history, corrections, release, unrecorded, is_lowered })
     }
 }
 

@@ -8,12 +8,13 @@ use api::{
         DowngradeRequest, DowngradeResponse, InternalRaftRequest,
         downgrade_request::DowngradeAction,
     },
-    membershippb::DowngradeInfoSetRequest,
+    membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest},
 };
 use membership::{Downgrade, Version};
 
 use member_runtime::{failure::Failure, handle::Handle, member_status::MemberStatus};
-use member_runtime::{proposal::Proposer, reader::Reader, versions as decide};
+use member_runtime::{peer_client::PeerClient, proposal::Proposer, reader::Reader};
+use member_runtime::{store_handle::StoreHandle, versions as decide};
 
 /// The port that validates, begins and ends downgrades.
 #[derive(Clone)]
@@ -21,6 +22,8 @@ pub(crate) struct Downgrades {
     status: Arc<MemberStatus>,
     proposer: Arc<Proposer>,
     reader: Arc<Reader>,
+    store: StoreHandle,
+    peers: Arc<PeerClient>,
 }
 
 impl From<&Handle> for Downgrades {
@@ -29,6 +32,8 @@ impl From<&Handle> for Downgrades {
             status: handle.status().clone(),
             proposer: handle.proposer().clone(),
             reader: handle.reader().clone(),
+            store: handle.store().clone(),
+            peers: handle.peers().clone(),
         }
     }
 }
@@ -55,13 +60,18 @@ pub(crate) async fn downgrade(
 async fn validate(ports: &Downgrades, target: &str) -> Result<Version, Failure> {
     let target = parse(target)?;
     let current = cluster_version(ports)?;
-    check(ports, target).await?;
+    if !is_above_held_version(ports, target).await? {
+        check(ports, target).await?;
+    }
     Ok(current)
 }
 
 async fn enable(ports: &Downgrades, target: &str) -> Result<Version, Failure> {
     let enabled = async {
         let target = parse(target)?;
+        if is_above_held_version(ports, target).await? {
+            return raise(ports, target).await;
+        }
         check(ports, target).await?;
         set(ports, Some(target)).await
     };
@@ -70,6 +80,37 @@ async fn enable(ports: &Downgrades, target: &str) -> Result<Version, Failure> {
         return Err(failure);
     }
     cluster_version(ports)
+}
+
+/// Returns whether a reversible migration has kept the cluster from ever exceeding `target`, and every
+/// member supports it. The steps of a rollback begin at 3.7, and must also work in such a cluster.
+async fn is_above_held_version(ports: &Downgrades, target: Version) -> Result<bool, Failure> {
+    ports.reader.linearizable().await?;
+    let members = ports.status.shared().membership().clone();
+    let held = ports.store.reversible().release(&members).filter(|_| !members.downgrade().enabled);
+    if !held.is_some_and(|held| (held..decide::server().minor_only()).contains(&target)) {
+        return Ok(false);
+    }
+    let others = members.members().filter(|member| member.id != ports.status.member());
+    for member in others.filter(|_| held != Some(target)) {
+        let versions = ports.peers.versions(member, ports.status.limits().request_timeout).await;
+        if !versions
+            .is_some_and(|it| it.is_reversible || Version::parse(&it.server) >= Some(target))
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Raises the cluster version to `target`, unless it is there already.
+async fn raise(ports: &Downgrades, target: Version) -> Result<(), Failure> {
+    if cluster_version(ports)? < target {
+        let cluster_version_set = Some(ClusterVersionSetRequest { ver: target.to_string() });
+        let request = InternalRaftRequest { cluster_version_set, ..Default::default() };
+        ports.proposer.propose(request).await?;
+    }
+    Ok(())
 }
 
 /// Ends a downgrade. That there is none is no failure to the client.

@@ -94,7 +94,8 @@ async fn servers(handle: &Handle) -> Vec<Option<Version>> {
             server
         });
     }
-    let mut servers = vec![Some(decide::server())];
+    let held = handle.store().reversible().release(&handle.shared().membership());
+    let mut servers = vec![Some(held.unwrap_or_else(decide::server))];
     while let Some(answer) = asked.join_next().await {
         servers.push(answer.expect("asking for a version does not panic"));
     }

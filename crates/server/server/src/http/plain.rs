@@ -85,12 +85,24 @@ fn gzipped(text: &[u8]) -> Vec<u8> {
 
 /// The versions of server, cluster and storage.
 pub(crate) fn version_json(handle: &StoreHandle) -> String {
+    versions(handle, version::SERVER, "")
+}
+
+/// The versions for other members. A reversible member reports the release that it can be swapped for.
+pub(crate) fn peer_version_json(handle: &StoreHandle) -> String {
+    let release = handle.reversible().release(&handle.status().shared().membership());
+    match release {
+        Some(release) => versions(handle, &release.to_string(), r#","oxetcdReversible":true"#),
+        None => version_json(handle),
+    }
+}
+
+fn versions(handle: &StoreHandle, server: &str, more: &str) -> String {
     let cluster =
         handle.status().shared().membership().cluster_version().map(|version| version.to_string());
     let cluster = cluster.as_deref().unwrap_or("not_decided");
     // Other members go by the versions of the server and the cluster, also where a row is damaged.
     let storage = storage::version(handle).ok().flatten().map(|version| version.to_string());
     let storage = storage.as_deref().unwrap_or("unknown");
-    let server = version::SERVER;
-    format!(r#"{{"etcdserver":"{server}","etcdcluster":"{cluster}","storage":"{storage}"}}"#)
+    format!(r#"{{"etcdserver":"{server}","etcdcluster":"{cluster}","storage":"{storage}"{more}}}"#)
 }

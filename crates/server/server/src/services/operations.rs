@@ -9,8 +9,8 @@ use std::{
 use api::{
     etcdserverpb::{AlarmRequest, InternalRaftRequest},
     oxetcdpb::{
-        InspectRequest, InspectResponse, SetAutopilotRequest, SetAutopilotResponse,
-        operations_server::Operations,
+        FinalizeMigrationRequest, FinalizeMigrationResponse, InspectRequest, InspectResponse,
+        SetAutopilotRequest, SetAutopilotResponse, operations_server::Operations,
     },
 };
 use member_runtime::{
@@ -22,6 +22,7 @@ use member_runtime::{
     oversight::Oversight,
     room::{defrag, stalls},
     store_handle::StoreHandle,
+    threads::mirror_loop,
     usage::Reports,
 };
 use tonic::{Request, Response, Status};
@@ -37,6 +38,8 @@ pub(crate) struct OperationsService {
     oversight: Arc<Oversight>,
     store: StoreHandle,
     reports: Reports,
+    /// Finalizing a migration involves the member's threads.
+    handle: Handle,
 }
 
 impl From<&Handle> for OperationsService {
@@ -48,6 +51,7 @@ impl From<&Handle> for OperationsService {
             oversight: handle.oversight().clone(),
             store: handle.store().clone(),
             reports: handle.into(),
+            handle: handle.clone(),
         }
     }
 }
@@ -82,6 +86,8 @@ impl OperationsService {
             expected: findings.expected,
             repair: findings.repair.into_iter().collect(),
             twins: findings.twins,
+            reversibility: findings.reversibility,
+            run_time_settings: Some(members.settings_hash()),
             replacements: replacements.map(|id| id.0).collect(),
             backup_failures: backup.failures_in_a_row,
             backup_problems: super::backup::problems(&backup),
@@ -110,6 +116,21 @@ impl Operations for OperationsService {
             hash = Some(maintenance::hash_kv(&self.store, revision).await?);
         }
         Ok(Response::new(InspectResponse { hash, ..self.describe(is_admin).await? }))
+    }
+
+    async fn finalize_migration(
+        &self,
+        request: Request<FinalizeMigrationRequest>,
+    ) -> Result<Response<FinalizeMigrationResponse>, Status> {
+        let (caller, _) = Caller::split(request);
+        self.auth.require_admin(&caller).await?;
+        let handle = self.handle.clone();
+        let was_reversible =
+            maintenance::blocking(move || Ok(mirror_loop::finalize(&handle))).await?;
+        let was_reversible =
+            was_reversible.map_err(|error| Status::internal(format!("oxetcd: {error:#}")))?;
+        let header = Some(self.status.header(0));
+        Ok(Response::new(FinalizeMigrationResponse { header, was_reversible }))
     }
 
     async fn set_autopilot(

@@ -13,6 +13,14 @@ impl Membership {
         &self.autopilot
     }
 
+    /// Returns a checksum of the autopilot's settings and the quotas. Members can differ in these, because
+    /// etcd skips the entries that change them.
+    pub fn settings_hash(&self) -> u32 {
+        let quotas = self.quotas.iter().map(Message::encode_length_delimited_to_vec);
+        let autopilot = crc32c::crc32c(&self.autopilot.encode_length_delimited_to_vec());
+        quotas.fold(autopilot, |hash, quota| crc32c::crc32c_append(hash, &quota))
+    }
+
     /// Changes the settings that the request names.
     pub fn set_autopilot(&mut self, request: SetAutopilotRequest, ops: &mut Vec<Op>) {
         let old = if request.reset { AutopilotSettings::default() } else { self.autopilot.clone() };

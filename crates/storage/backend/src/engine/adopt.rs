@@ -10,6 +10,8 @@
 //! **Invariant:** `oxetcd.adopting` is never reused, and `oxetcd` never appears while `db` exists. So a
 //! backend cannot go stale because etcd ran after an interrupted attempt. After a crash between steps
 //! 3 and 4, the next attempt renames `db.adopted` back and starts over.
+//!
+//! A reversible migration omits step 3. The caller must then find out at every start whether etcd has run.
 
 use std::{
     fs,
@@ -29,6 +31,8 @@ pub const DB_NAME: &str = "db";
 pub const ADOPTED_NAME: &str = "db.adopted";
 /// The name of our backend in `member/snap`, a directory.
 pub const STORE_NAME: &str = "oxetcd";
+/// The name of that directory once etcd's database is newer: after an export, or after etcd has run.
+pub const EXPORTED_NAME: &str = "oxetcd.exported";
 /// The name of that directory until the takeover is committed.
 const UNFINISHED_NAME: &str = "oxetcd.adopting";
 
@@ -110,12 +114,14 @@ impl Adoption {
         Ok((backend, Adopted { consistent, bytes }))
     }
 
-    /// Makes the imported backend the member's own. After an error `db` is back in place.
-    pub fn commit(self) -> Result<(), Error> {
+    /// Makes the imported backend the member's own. `db` is renamed unless `keeps_db` is set, and is
+    /// back in place after an error.
+    pub fn commit(self, keeps_db: bool) -> Result<(), Error> {
         let dir = &self.snap_dir;
         fs::rename(&self.source, dir.join(DB_NAME)).map_err(io("rename", &self.source))?;
         sync(dir)?;
-        rename(dir, DB_NAME, ADOPTED_NAME)
+        let renamed = if keeps_db { Ok(()) } else { rename(dir, DB_NAME, ADOPTED_NAME) };
+        renamed
             .and_then(|()| rename(dir, UNFINISHED_NAME, STORE_NAME))
             // If this fails too, the next attempt does it. The first error is the one to report.
             .inspect_err(|_| drop(Adoption::revert(dir)))
@@ -153,7 +159,7 @@ pub fn adopt(
     let Some(adoption) = Adoption::begin(snap_dir)? else { return Ok(None) };
     let (backend, adopted) = adoption.import(options, progress)?;
     drop(backend);
-    adoption.commit()?;
+    adoption.commit(false)?;
     Ok(Some(adopted))
 }
 

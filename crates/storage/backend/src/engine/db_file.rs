@@ -11,7 +11,7 @@ use std::{
 
 use bbolt::{Db, Source};
 
-use crate::{Backend, Bucket, Error, Op, mem::MemBackend};
+use crate::{Error, image, mem::MemBackend};
 
 use super::error::io as io_error;
 
@@ -88,21 +88,9 @@ pub fn open_db(path: &Path) -> Result<Db<DbFile>, Error> {
     Ok(Db::open(DbFile::open(path)?)?)
 }
 
-/// Reads the small buckets that describe the cluster from a bbolt file: `meta`, `cluster`, `members`
-/// and `members_removed`.
+/// Calls [`image::cluster_buckets`] on the bbolt file at `path`.
 pub fn read_cluster_buckets(path: &Path) -> Result<MemBackend, Error> {
-    let (db, mut ops) = (open_db(path)?, Vec::new());
-    for bucket in [Bucket::Meta, Bucket::Cluster, Bucket::Members, Bucket::MembersRemoved] {
-        let Some(found) = db.bucket(bucket.name().as_bytes())? else { continue };
-        let mut cursor = found.cursor();
-        while let Some(entry) = cursor.next()? {
-            let (key, value) = (entry.key.to_vec().into(), entry.value.to_vec().into());
-            ops.push(Op::Put { bucket, key, value });
-        }
-    }
-    let backend = MemBackend::new();
-    backend.commit(&ops)?;
-    Ok(backend)
+    image::cluster_buckets(&open_db(path)?)
 }
 
 #[cfg(test)]

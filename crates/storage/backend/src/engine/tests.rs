@@ -271,7 +271,7 @@ fn a_takeover_whose_last_rename_fails_gives_etcd_its_db_back() {
     let adoption = Adoption::begin(snap).unwrap().unwrap();
     drop(adoption.import(options(), &mut |_, _| {}).unwrap());
     fs::remove_dir_all(snap.join("oxetcd.adopting")).unwrap();
-    adoption.commit().unwrap_err();
+    adoption.commit(false).unwrap_err();
     assert_eq!(fs::read_dir(snap).unwrap().count(), 1);
     assert_eq!(fs::read(snap.join(DB_NAME)).unwrap(), ETCD_3_5);
 }

@@ -15,6 +15,7 @@ pub(crate) mod downgrade;
 pub(crate) mod elect;
 pub(crate) mod endpoint;
 pub(crate) mod explorer;
+mod finalize_migration;
 pub(crate) mod get;
 pub(crate) mod help;
 pub(crate) mod lease;
@@ -80,6 +81,7 @@ pub(crate) static ROOT: Command = Command::parent(
         &backup::COMMAND,
         &doctor::COMMAND,
         &autopilot::COMMAND,
+        &finalize_migration::COMMAND,
         &top::COMMAND,
         &quota::COMMAND,
     ],

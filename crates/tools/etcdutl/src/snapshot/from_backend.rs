@@ -37,8 +37,11 @@ struct Gap {
     loss: String,
 }
 
-/// Returns the backend's file if `path` is that file, a copy of it, or its directory.
+/// Returns the backend's file if `path` is that file, a copy of it, its directory, or etcd's older
+/// database next to it.
 pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
+    let newer = open::newer_backend(path);
+    let path = newer.as_deref().unwrap_or(path);
     let file = if path.is_dir() { path.join(DATA_NAME) } else { path.to_owned() };
     open::is_backend(&file).then_some(file)
 }

@@ -1,0 +1,104 @@
+//! A data dir on which etcd and oxetcd can take turns.
+//!
+//! Such a directory has etcd's database and oxetcd's backend, and each of them is the result of a prefix of
+//! the same WAL. oxetcd writes the database only from what the backend has committed, so a database that
+//! is ahead of the backend shows that etcd has run. One that is behind is of no use to oxetcd, whoever
+//! wrote it, because the WAL still has everything after it.
+
+use std::{fs, io::ErrorKind};
+
+use anyhow::Result;
+use backend::{
+    Backend,
+    engine::{DATA_NAME, DB_NAME, EXPORTED_NAME, LmdbBackend, LmdbOptions, open_db},
+    image,
+    schema::read_consistent,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    examine::open_checked,
+    notes::{Note, Superseded},
+    place::{At, DataDir, rename, sync},
+};
+
+/// The marker of a reversible data dir.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Reversible {
+    /// The release of etcd for which the cluster version is held, until the cluster has one.
+    pub release: String,
+}
+
+impl Note for Reversible {
+    const PATH: &str = "member/snap/oxetcd.reversible";
+}
+
+impl DataDir {
+    /// Returns whether the migration of this data dir is reversible.
+    pub fn is_reversible(&self) -> bool {
+        self.path_of::<Reversible>().exists()
+    }
+
+    /// Returns whether the member's data is in oxetcd's backend, as opposed to etcd's database.
+    pub fn has_current_backend(&self) -> bool {
+        self.store().is_dir()
+            && !(self.is_reversible() && self.has_etcd_run(false).unwrap_or(false))
+    }
+
+    /// Compares the database with the backend. This fails if either is unreadable or the backend is in
+    /// use, which the caller reports when it opens the backend.
+    ///
+    /// Repairs must not open a backend before its pages are checked, which takes long. They therefore
+    /// skip a file that is unmodified, although it may be a snapshot that etcd had only just installed.
+    fn has_etcd_run(&self, is_start: bool) -> Result<bool> {
+        let db = open_db(&self.snap().join(DB_NAME))?;
+        if db.is_unmodified() && !is_start {
+            return Ok(false);
+        }
+        let Some((theirs, _)) = read_consistent(&*image::cluster_buckets(&db)?.read()?)? else {
+            return Ok(false);
+        };
+        if !self.store().join(DATA_NAME).exists() {
+            return Ok(true);
+        }
+        let backend = match is_start {
+            true => LmdbBackend::open(&self.store(), LmdbOptions::default())?,
+            false => open_checked(&self.store())?,
+        };
+        let (ours, _) = read_consistent(&*backend.read()?)?.unwrap_or_default();
+        Ok(theirs > ours || theirs == ours && !db.is_unmodified())
+    }
+
+    /// Sets the backend aside if etcd has run since it was written, which leaves what an export would.
+    /// If the cluster was recovered without this member, it removes etcd's older database instead,
+    /// because etcd ignores the fence and would bring the old cluster back.
+    pub fn drop_outdated_database(&self) -> Result<()> {
+        self.drop_outdated(false)
+    }
+
+    /// Works like [`DataDir::drop_outdated_database`], for a member that opens its backend next.
+    pub fn drop_outdated_database_at_start(&self) -> Result<()> {
+        self.drop_outdated(true)
+    }
+
+    fn drop_outdated(&self, is_start: bool) -> Result<()> {
+        if !self.is_reversible() || !self.store().is_dir() {
+            return Ok(());
+        }
+        let (aside, db) = (self.snap().join(EXPORTED_NAME), self.snap().join(DB_NAME));
+        match self.has_etcd_run(is_start) {
+            Ok(true) => {
+                match fs::remove_dir_all(&aside) {
+                    Err(error) if error.kind() == ErrorKind::NotFound => {}
+                    removed => removed.at("remove", &aside)?,
+                }
+                rename(&self.store(), &aside)
+            }
+            Ok(false) if self.path_of::<Superseded>().exists() => {
+                fs::remove_file(&db).at("remove", &db)?;
+                sync(&self.snap())
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Decides whether a starting member's migration is reversible, and prepares it (docs/start/rollback.md).
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use api::{ids::RaftIndex, raftpb::Entry};
+use apply::Payload;
+use backend::{
+    Backend, Op,
+    engine::{EXPORTED_NAME, LmdbBackend, LmdbOptions},
+    schema::{cluster, meta},
+};
+use datadir::{DataDir, Reversible};
+use export::reversible::{Limits, Mirror};
+use futures_util::future::join_all;
+use member_runtime::{
+    peer_client::PeerClient, reversible::Start, threads::mirror_loop::RETRY_MS, versions::shown,
+};
+use membership::{InitialCluster, Membership, Version};
+use wal::{Keep, Outline, Wal};
+
+use crate::settings::Settings;
+
+/// How long a joining member waits for each peer's version.
+const PEER_LIMIT: Duration = Duration::from_secs(2);
+
+pub(super) fn data_dir(settings: &Settings) -> DataDir {
+    DataDir::new(&settings.data_dir, Some(&settings.wal_dir))
+}
+
+/// Returns `--reversible-to`.
+pub(super) fn requested(settings: &Settings) -> Option<Version> {
+    Version::parse(settings.config.reversible_to())
+}
+
+/// Writes the marker, unless the data dir has one.
+pub(super) fn mark(settings: &Settings, release: Version) -> Result<()> {
+    let dir = data_dir(settings);
+    if dir.is_reversible() {
+        return Ok(());
+    }
+    let release = release.clamp(export::OLDEST, export::NEWEST);
+    if requested(settings).is_some_and(|requested| requested != release) {
+        tracing::warn!(
+            release = shown(release),
+            "the cluster version determines the release of etcd, and overrides --reversible-to"
+        );
+    }
+    dir.write(&Reversible { release: shown(release) })
+}
+
+/// Marks the data dir of a member without data, if its flags or its peers ask for that.
+pub(super) async fn mark_new_member(settings: &Settings, client: &PeerClient) -> Result<()> {
+    let dir = data_dir(settings);
+    // A member that rejoins a cluster has its peers in the roster, whatever its flags say.
+    let mut urls: Vec<String> = dir.roster().into_iter().flat_map(|peer| peer.urls).collect();
+    if !settings.config.is_new_cluster()
+        && let Ok(listed) = InitialCluster::parse(&settings.initial_cluster)
+    {
+        let members = listed.members(&settings.initial_cluster_token).unwrap_or_default();
+        urls.extend(members.into_iter().flat_map(|member| member.peer_urls));
+    }
+    urls.retain(|url| !settings.peer_urls.contains(url) && !dir.is_reversible());
+    let asked = urls.iter().map(|url| client.etcd_release(url, repair::standing::PATH, PEER_LIMIT));
+    let release = join_all(asked).await.into_iter().flatten().max().or(requested(settings));
+    release.map_or(Ok(()), |release| mark(settings, release))
+}
+
+/// Examines etcd's database, if the data dir is reversible. `log` is the WAL after its newest snapshot.
+pub(super) fn open(
+    settings: &Settings,
+    backend: &dyn Backend,
+    log: &Outline,
+) -> Result<Option<Start>> {
+    let dir = data_dir(settings);
+    let Some(marker) = dir.read::<Reversible>()? else { return Ok(None) };
+    let release = Version::parse(&marker.release)
+        .with_context(|| format!("{} is invalid", dir.path_of::<Reversible>().display()))?;
+    let limits = Limits {
+        entries_min: settings.limits.snapshot_count,
+        bytes_min: settings.limits.raft_log_bytes_max as u64,
+        quota: settings.limits.quota.bytes(),
+        retry_ms: RETRY_MS,
+    };
+    let mut mirror = Mirror::open(settings.fs.clone(), dir.snap(), log, limits);
+    let view = backend.read()?;
+    if meta::read_consistent(&*view)?.is_none() {
+        mirror.create_empty(&*view).context("failed to create the etcd database")?;
+    }
+    Ok(Some(Start { dir, release, mirror }))
+}
+
+/// Returns the rows of the run-time quotas and autopilot settings as of entry `applied`, if oxetcd has
+/// run here before. etcd skips the entries that change them, so its database has older ones.
+pub(super) fn own_settings(settings: &Settings, applied: RaftIndex) -> Vec<Op> {
+    let path = data_dir(settings).snap().join(EXPORTED_NAME);
+    let mut rows = Vec::new();
+    let mut has_settings = false;
+    let mut collect = || -> Result<()> {
+        let former = LmdbBackend::open(&path, LmdbOptions::default())?;
+        let view = former.read()?;
+        let (known, _) = meta::read_consistent(&*view)?.unwrap_or_default();
+        let [quotas, autopilot] = [cluster::read_quotas(&*view)?, cluster::read_autopilot(&*view)?];
+        has_settings = quotas.is_some() || autopilot.is_some();
+        rows.push(cluster::set_quotas(quotas.unwrap_or_default()));
+        rows.push(cluster::set_autopilot(autopilot.unwrap_or_default()));
+        let mut members = Membership::load(&*view, Default::default(), 0)?;
+        let (fs, wal_dir) = (&*settings.fs, &settings.wal_dir);
+        let records = Wal::valid_snapshots(fs, wal_dir)?.into_iter();
+        let start = records.filter(|at| at.index <= known.0).max_by_key(|at| at.index);
+        let start = start.context("etcd has purged that part of the WAL")?;
+        let log = Wal::read_keeping(fs, wal_dir, &start, Keep::NONE)?.outline;
+        for entry in
+            log.entries(fs, wal_dir, known).take(applied.0.saturating_sub(known.0) as usize)
+        {
+            replay(&entry?, &mut members, &mut rows);
+        }
+        anyhow::ensure!(log.last().0 >= applied, "etcd has installed a snapshot from the leader");
+        Ok(())
+    };
+    if path.is_dir()
+        && let Err(error) = collect()
+    {
+        tracing::warn!(
+            error = %format!("{error:#}"),
+            "has-earlier-settings" = has_settings,
+            "this member lacks any run-time quotas and autopilot settings that were changed while \
+             it ran etcd; etcdctl doctor reports if the members differ"
+        );
+    }
+    rows
+}
+
+fn replay(entry: &Entry, members: &mut Membership, rows: &mut Vec<Op>) {
+    let Ok(Payload::Request(request)) = Payload::decode(entry) else { return };
+    if let Some(set) = request.set_autopilot {
+        members.set_autopilot(set, rows);
+    } else if let Some(set) = &request.set_quota {
+        let _rejected_everywhere = members.set_quota(set, rows);
+    }
+}

@@ -1,0 +1,60 @@
+//! `finalize-migration`: ends the reversible migration of every member (docs/start/rollback.md).
+
+use go_flags::{
+    Command, Group, Invocation,
+    exit::{Failure, Outcome},
+};
+
+use super::replication::{ask_leader, failure};
+use crate::{
+    global::Spec,
+    session::{Session, say},
+};
+
+pub(crate) static COMMAND: Command = Command::new(
+    "finalize-migration",
+    "Stops keeping the members' data directories in a state from which etcd can start",
+    run,
+)
+.long(
+    "Ends the reversible migration of every member. The members remove the database that they \
+     keep for\netcd, and the cluster version rises to 3.7. Returning to etcd then needs etcdutl \
+     export.\nEvery member must be running oxetcd, and be reachable at its client URLs.",
+)
+.group(Group::Own);
+
+fn run(invocation: &Invocation) -> Outcome {
+    if !invocation.args().is_empty() {
+        return Err(Failure::bad_args("finalize-migration does not accept arguments"));
+    }
+    let session = Session::open(invocation)?;
+    let unchanged =
+        |why: &dyn std::fmt::Display| Failure::error(format!("{why}; no member was finalized"));
+    let mut reversible = Vec::new();
+    for member in ask_leader(&session).map_err(|why| unchanged(&why))?.members {
+        if member.client_urls.is_empty() {
+            return Err(unchanged(&format_args!("member {:x} has not started", member.id)));
+        }
+        let who = format!("{} at {}", member.name, member.client_urls.join(","));
+        let spec = Spec { endpoints: member.client_urls, ..session.spec().clone() };
+        let client = session.client_of(&spec)?.with_timeout(session.timeout());
+        let state =
+            session.run(client.inspect()).map_err(|error| unchanged(&failure(&who, &error)))?;
+        let responder = state.status.and_then(|status| status.header).unwrap_or_default().member_id;
+        if responder != member.id {
+            return Err(unchanged(&format_args!("another member responded in place of {who}")));
+        }
+        reversible.extend(state.reversibility.map(|_| (member.name, who, client)));
+    }
+    if reversible.is_empty() {
+        return say("Nothing to do: no member has a reversible migration.");
+    }
+    for (name, who, client) in reversible {
+        session.run(client.finalize_migration()).map_err(|error| {
+            let why = failure(&who, &error);
+            Failure::error(format!("{name} may not be finalized: {why}; run this command again"))
+        })?;
+        say(format_args!("Finalized the migration of {name}."))?;
+    }
+    Ok(())
+}
