@@ -17,7 +17,7 @@ use backend::{Backend, Window, schema};
 use member_core::{
     apply::Applier,
     consensus::Consensus,
-    snapshots::{Cuts, Snapshots},
+    snapshots::{Cuts, Recording, Snapshots},
     transfer::{
         self,
         received::{self, received_path},
@@ -34,6 +34,7 @@ use super::{
     checkpoints,
     disk::{Disk, Failing},
     member::{Happened, Identity, Live, snap_dir, wal_dir},
+    reversible,
     storage::Waiters,
     watching::Watching,
     workers::{Environment, Workers},
@@ -62,6 +63,9 @@ impl Live {
         received::remove_temporary(&*fs, &snap_dir()).map_err(|error| error.to_string())?;
         let backend = Arc::new(Failing::new(disk.store.open()?));
         let snapshot = newest_snapshot(&*fs, &mut disk, &*backend)?;
+        if !tuning.is_reversible {
+            disk.remove_covered(consistent_index(&*backend)?);
+        }
         let keep = Keep::for_restart(consistent_index(&*backend)?, tuning.raft.max_log_bytes);
         let opened = Wal::open_keeping(fs.clone(), &wal_dir(), &snapshot, tuning.wal.clone(), keep);
         let (mut wal, log) = opened.map_err(|error| error.to_string())?;
@@ -72,6 +76,10 @@ impl Live {
             wal.save(Some(&hard_state), &entries).map_err(|error| error.to_string())?;
         }
         let (machine, (applied, applied_term)) = open_machine(&identity, &disk, backend.clone())?;
+        reversible::check_swap(&identity, &disk, &machine)
+            .map_err(|error| format!("etcd cannot continue from this disk: {error}"))?;
+        let mirror = reversible::open(&identity, fs.clone(), &*backend, &log.outline)
+            .map_err(|error| error.to_string())?;
         hard_state.commit = hard_state.commit.max(applied.0);
         hard_state.term = hard_state.term.max(applied_term.0);
         let conf_state = conf_state(&machine, &snapshot);
@@ -104,6 +112,8 @@ impl Live {
             env: Environment {
                 watching: Watching::new(shared.store().revision(), tuning.watch),
                 waiters,
+                is_holding: mirror.is_some(),
+                mirror,
                 counted_bytes: 0,
                 identity,
                 shared,
@@ -124,7 +134,11 @@ impl Live {
             },
         };
         workers.env.measure().map_err(|died| died.0)?;
-        let consensus = Consensus::new(node, snapshots, ELECTION_MS, tuning.one_thread_entries_max);
+        let mut consensus =
+            Consensus::new(node, snapshots, ELECTION_MS, tuning.one_thread_entries_max);
+        if tuning.is_reversible {
+            consensus.set_recording(Recording::None);
+        }
         Ok(Live { consensus, workers, inputs: Vec::new(), is_busy: false, checkpointer })
     }
 }
@@ -164,7 +178,6 @@ fn newest_snapshot(
             .map_err(|error| error.to_string())?;
         disk.replaced = newest.index;
     }
-    disk.remove_covered(RaftIndex(consistent.max(newest.index)));
     Ok(newest)
 }
 

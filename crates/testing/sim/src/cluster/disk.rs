@@ -93,13 +93,15 @@ pub(super) struct Disk {
     pub(super) store: Store,
     /// The last snapshot of a leader that took the place of the store: the log may have nothing before it.
     pub(super) replaced: u64,
+    /// Whether the member has last reported that etcd can start from these files.
+    pub(super) is_swappable: bool,
 }
 
 impl Disk {
     /// An empty disk with a backend in memory.
     pub(super) fn in_memory() -> Disk {
         let store = Store::Memory(MemBackend::new());
-        Disk { fs: MemFs::new(), index: MemFs::new(), store, replaced: 0 }
+        Disk { fs: MemFs::new(), index: MemFs::new(), store, replaced: 0, is_swappable: false }
     }
 
     /// An empty disk with the backend of a run.
@@ -122,7 +124,7 @@ impl Disk {
     pub(super) fn fork(&self, seed: u64) -> Disk {
         let index = self.index.crash_clone(seed);
         let (fs, store) = (self.fs.crash_clone(seed), self.store.after_crash());
-        Disk { fs, index, store, replaced: self.replaced }
+        Disk { fs, index, store, replaced: self.replaced, is_swappable: self.is_swappable }
     }
 
     /// Returns whether a database from the leader is on the disk.

@@ -204,7 +204,7 @@ impl Live {
     }
 
     /// Has everything done that follows from what has happened, unless that waits for the one thread.
-    fn settle(&mut self, now_ms: u64) -> Result<(), Died> {
+    pub(super) fn settle(&mut self, now_ms: u64) -> Result<(), Died> {
         self.workers.env.now_ms = now_ms;
         while !self.workers.inline {
             self.consensus.settle(now_ms, &mut self.workers)?;
@@ -222,6 +222,7 @@ impl Live {
             match news {
                 News::Input(input) => self.consensus.handle(input, now_ms),
                 News::SnapshotCreated(snapshot) => self.consensus.snapshot_created(snapshot),
+                News::Recording(recording) => self.consensus.set_recording(recording),
                 News::Flushed(at) => self.consensus.flushed(at, now_ms),
             }
         }

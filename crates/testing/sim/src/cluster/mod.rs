@@ -16,6 +16,7 @@ mod older;
 mod pilots;
 mod readers;
 mod restart;
+mod reversible;
 mod sizes;
 mod snapshots;
 mod storage;

@@ -89,7 +89,9 @@ impl Workers {
         let v2: Vec<Op> = transfer::v2_rows(data).map_err(|error| failed(&error))?;
         let replaced = env.parts().install(at, image::import(&db), v2)?;
         env.waiters.opened(env.shared.store());
-        env.disk.remove_covered(at.0);
+        if !env.is_holding {
+            env.disk.remove_covered(at.0);
+        }
         env.disk.replaced = at.0.0;
         env.measure()?;
         env.news.push(News::Flushed(at));

@@ -62,6 +62,7 @@ impl Live {
 
     /// Takes the steps of the background work that is under way, and commits the window if that is due.
     pub(super) fn run_storage(&mut self, steps: Steps, now_ms: u64) -> Result<(), Died> {
+        self.run_mirror(now_ms)?;
         let env = &mut self.workers.env;
         let finished = |backend: &dyn Backend| meta::read_finished_compact(&*backend.read()?);
         let step = env.parts().compact(steps.compaction_batch)?;

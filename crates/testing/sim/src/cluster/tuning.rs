@@ -14,6 +14,8 @@ pub struct Tuning {
     /// Whether the backend is LMDB. Otherwise it is in memory.
     pub lmdb: bool,
     pub(super) compress: bool,
+    /// Whether the members maintain a database for etcd.
+    pub(super) is_reversible: bool,
     pub(super) raft: raft_node::Config,
     pub(super) snapshot_count: u64,
     pub(super) log: snapshots::Limits,
@@ -47,6 +49,7 @@ impl Tuning {
             is_shipped: true,
             lmdb: true,
             compress: true,
+            is_reversible: false,
             raft: raft_node::Config::new(api::ids::MemberId(0), 0),
             snapshot_count: thresholds::SNAPSHOT_COUNT as u64,
             log: snapshots::Limits {
@@ -82,6 +85,7 @@ impl Tuning {
             is_shipped: false,
             lmdb: rng.random_bool(0.1),
             compress: rng.random_bool(0.8),
+            is_reversible: max_revisions == 50,
             raft: raft_node::Config {
                 pre_vote: rng.random_bool(0.8),
                 max_size_per_msg: one_of(rng, &[256, 16 << 10, raft.max_size_per_msg]),

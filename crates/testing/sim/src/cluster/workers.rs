@@ -60,6 +60,9 @@ pub(super) struct Environment {
     pub(super) next_commit: Schedule,
     pub(super) watching: Watching,
     pub(super) waiters: Waiters,
+    pub(super) mirror: Option<export::reversible::Mirror>,
+    /// Whether databases from the leader are kept until the mirror removes them.
+    pub(super) is_holding: bool,
     /// The size that the quota counts, as of the last flush.
     pub(super) counted_bytes: u64,
     /// The IDs of the requests whose clients wait at this member.
@@ -82,6 +85,7 @@ pub(super) enum News {
     Input(Input),
     SnapshotCreated(Box<Snapshot>),
     Flushed(At),
+    Recording(snapshots::Recording),
 }
 
 /// A job for the state machine.
@@ -103,6 +107,7 @@ impl ApplyHooks for Environment {
     }
 
     fn observe(&mut self, entry: &Entry, _: Option<RequestKind>, applied: &Applied) {
+        self.mirror.as_ref().inspect(|mirror| mirror.activity().add_entry(entry.data.len()));
         self.happened.push(Happened::Applied(entry.clone(), applied.ops.clone()));
     }
 
@@ -137,7 +142,9 @@ impl ApplyHooks for Environment {
         }
     }
 
-    fn members_replaced(&mut self) {}
+    fn members_replaced(&mut self) {
+        self.mirror.as_ref().inspect(|mirror| mirror.activity().add_change());
+    }
 
     fn set_applied(&mut self, index: RaftIndex) {
         self.news.push(News::Input(Input::Applied { index }));

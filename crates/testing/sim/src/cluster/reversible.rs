@@ -1,0 +1,128 @@
+//! Runs the [`Mirror`] of a reversible member, and checks at every start that etcd could have started too.
+
+use std::{io, sync::Arc};
+
+use api::ids::RaftIndex;
+use apply::{Context, StateMachine};
+use backend::{Backend, ReadTx, engine::DB_NAME, image, mem::MemBackend, schema};
+use export::reversible::{Facts, Limits, Member, Mirror, Step};
+use member_core::{snapshots::Recording, transfer::received};
+use vfs::Fs;
+use wal::{Keep, Outline, Wal};
+
+use super::{
+    disk::Disk,
+    member::{Died, Happened, Identity, Live, snap_dir, wal_dir},
+    workers::{Environment, News},
+};
+
+type Checked<T> = Result<T, Box<dyn std::error::Error>>;
+
+/// Opens the mirror of a starting member, if the run has reversible members.
+pub(super) fn open(
+    identity: &Identity,
+    fs: Arc<dyn Fs>,
+    backend: &dyn Backend,
+    log: &Outline,
+) -> Checked<Option<Mirror>> {
+    let tuning = &identity.tuning;
+    if !tuning.is_reversible {
+        return Ok(None);
+    }
+    let (entries_min, bytes_min) = (tuning.snapshot_count, tuning.raft.max_log_bytes);
+    let limits = Limits { entries_min, bytes_min, quota: None, retry_ms: 1_000 };
+    let (mut mirror, view) = (Mirror::open(fs, snap_dir(), log, limits), backend.read()?);
+    if schema::read_consistent(&*view)?.is_none() {
+        mirror.create_empty(&*view)?;
+    }
+    Ok(Some(mirror))
+}
+
+/// Starts from the files as etcd does, if the member has claimed that it can, and compares the result
+/// with the member's own state.
+pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -> Checked<()> {
+    if !disk.is_swappable {
+        return Ok(());
+    }
+    let (fs, backend) = (&disk.fs, Arc::new(MemBackend::new()));
+    let record = Wal::valid_snapshots(fs, &wal_dir())?.pop().unwrap_or_default();
+    let load = |path: std::path::PathBuf| -> Checked<StateMachine> {
+        image::restore(&*backend, &received::open_unverified(fs, &path)?)?;
+        let config = apply::Config::new(identity.member, identity.cluster);
+        Ok(StateMachine::open(backend.clone(), config)?.0)
+    };
+    let mut etcd = load(snap_dir().join(DB_NAME))?;
+    if etcd.applied().0 < record.index {
+        etcd = load(received::received_path(&snap_dir(), RaftIndex(record.index)))?;
+    }
+    let log = Wal::read_keeping(fs, &wal_dir(), &record, Keep::after(etcd.applied()))?;
+    for entry in log.entries.iter().filter(|entry| entry.index <= own.applied().0) {
+        etcd.apply(entry, Context { now_ms: 0, has_waiter: false, size_in_use: 0, unix_ns: 0 });
+    }
+    let state = |machine: &StateMachine| -> Checked<_> {
+        let shared = machine.shared();
+        let (members, mut leases) =
+            (shared.membership().conf_state(), shared.lessor().lock().leases());
+        leases.sort();
+        Ok((machine.applied(), shared.store().hash_kv(0)?.hash, members, leases))
+    };
+    let (theirs, ours) = (state(&etcd)?, state(own)?);
+    if theirs != ours {
+        return Err(format!("it reaches {theirs:?} instead of {ours:?}").into());
+    }
+    Ok(())
+}
+
+impl Live {
+    /// Takes a step of the mirror. Now and then the disk is full for a second.
+    pub(super) fn run_mirror(&mut self, now_ms: u64) -> Result<(), Died> {
+        let applied = self.applied();
+        let env = &mut self.workers.env;
+        let Some(mut mirror) = env.mirror.take() else { return Ok(()) };
+        let facts = Facts {
+            applied,
+            release: export::OLDEST,
+            uses_v2: false,
+            // A run is too short to write twice the size of its backend more than once.
+            size: 0,
+            free_bytes: u64::MAX,
+            is_disk_low: false,
+            is_disk_full: now_ms / 1_000 % 13 == 7,
+            now_ms,
+        };
+        let backend = env.backend.clone();
+        let mut host = Host { env, flushed: Ok(()) };
+        let step = mirror.step(facts, &*backend, &mut host);
+        host.flushed?;
+        if let Some(Step::Renewed) = step {
+            env.happened.push(Happened::Counted("renewals of etcd's database"));
+        }
+        env.disk.is_swappable = mirror.obstacle().is_none();
+        env.mirror = Some(mirror);
+        self.settle(now_ms)
+    }
+}
+
+struct Host<'a> {
+    env: &'a mut Environment,
+    flushed: Result<(), Died>,
+}
+
+impl Member for Host<'_> {
+    fn set_recording(&mut self, recording: Recording) {
+        self.env.is_holding = !matches!(recording, Recording::All);
+        self.env.news.push(News::Recording(recording));
+    }
+
+    fn flush(&mut self) {
+        self.flushed = self.env.flush();
+    }
+
+    fn pace(&mut self, _: &dyn ReadTx, _: u64, _: u64) -> io::Result<()> {
+        self.flushed.as_ref().copied().map_err(|died| io::Error::other(died.0.clone()))
+    }
+
+    fn remove_received(&mut self, index: RaftIndex) {
+        self.env.disk.remove_covered(index);
+    }
+}
