@@ -26,7 +26,7 @@ pub(super) const CONSOLE: &[Flag] = rows! { Group::Console;
     "Let users of the web console create, change and delete the keys that their roles allow.";
     "console-allow-keys-without-tls", Kind::Bool(|c| &mut c.console_allow_keys_without_tls), Status::Extension,
     "Show keys and values on http URLs of the web console although clients need a certificate \
-     (--client-cert-auth or --trusted-ca-file), which those URLs cannot ask for.";
+     because of --client-cert-auth or --trusted-ca-file. Those URLs cannot ask for one.";
     "console-allowed-hosts", Kind::UniqueWords(|c| &mut c.console_allowed_hosts), Status::Extension,
     "Comma-separated additional host names under which the web console may be opened, such as \
      that of a reverse proxy. Loopback names, the listener's address and the hosts of \
