@@ -9,6 +9,7 @@ mod process;
 mod proxy;
 mod reference;
 mod repair;
+mod reversible;
 mod secrets;
 mod sh;
 mod systemd;

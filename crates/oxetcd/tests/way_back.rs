@@ -7,7 +7,7 @@ use crate::process::{PATIENT_ETCDCTL, Process, ended_in_order};
 
 /// Runs a tool in the member's folder, and looks for a text in all that it prints.
 #[track_caller]
-fn check(member: &Process, line: &str, code: i32, told: &str) {
+pub(crate) fn check(member: &Process, line: &str, code: i32, told: &str) {
     let mut tool = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
     tool.args(line.split(' ')).current_dir(&member.dir).env("ETCDCTL_ENDPOINTS", member.address());
     let output = tool.envs(PATIENT_ETCDCTL).output().unwrap();
