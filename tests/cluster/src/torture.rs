@@ -1,5 +1,5 @@
 //! A model-based test of a binary: seeded schedules of the faults of [`crate::chaos`], combined with
-//! repairs, recoveries, restores and exports (`docs/internals/torture.md`).
+//! repairs, recoveries, restores, exports and swaps (`docs/internals/torture.md`).
 //!
 //! | module | what |
 //! |---|---|
@@ -9,6 +9,7 @@
 //! | `doctor`, `backups` | checks of what the product claims about itself |
 //! | `repairs`, `recoveries` | the procedures of an operator |
 //! | `members`, `concurrency`, `durability` | membership changes, also concurrent ones, and crashes right after acknowledgements |
+//! | `swaps` | changes between etcd and oxetcd on the same data directory |
 //! | [`shrink`] | the search for a shorter schedule that fails in the same way |
 //! | [`tally`] | the counts of steps and claims |
 
@@ -24,6 +25,7 @@ mod run;
 mod scenario;
 pub mod schedule;
 pub mod shrink;
+mod swaps;
 pub mod tally;
 
 pub use self::scenario::{Failure, Scenario};

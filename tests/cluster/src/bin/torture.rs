@@ -36,6 +36,10 @@ struct Arguments {
     /// Runs these steps instead of the seed's own, such as `isolate+kill-leader+doctor:7,restore:1`.
     #[arg(long, value_delimiter = ',', conflicts_with = "minutes")]
     steps: Vec<Step>,
+    /// Draws reversible clusters and mostly swaps, and continues with the following seeds until this many
+    /// members have been swapped. With `--steps`, it only selects the seed's reversible cluster.
+    #[arg(long)]
+    swaps: Option<usize>,
     /// The binary under test.
     #[arg(long, default_value = "oxetcd")]
     binary: String,
@@ -90,10 +94,11 @@ fn main() -> Result<ExitCode> {
             "memory limits",
             Cgroup::with_memory(1 << 30).err().map(|error| format!("{error:#}")),
         ),
-        etcd: has("export and takeover", etcd.as_ref().err().map(|error| format!("{error:#}"))),
+        etcd: has("exports and swaps", etcd.as_ref().err().map(|error| format!("{error:#}"))),
     };
     let (untested, etcd) = (untested.concat(), etcd.ok());
     ensure!(untested.is_empty() || !arguments.strict, "--strict was given, but:\n{untested}");
+    ensure!(etcd.is_some() || arguments.swaps.is_none(), "--swaps needs etcd, but:\n{untested}");
     print!("{untested}");
 
     fs::create_dir_all(&arguments.out)
@@ -102,7 +107,8 @@ fn main() -> Result<ExitCode> {
     let deadline = arguments.minutes.map(|minutes| Instant::now() + minutes);
     let mut tally = Tally::default();
     for seed in arguments.seed..=u64::MAX {
-        let (config, drawn) = schedule::draw(seed, facilities);
+        let draw = if arguments.swaps.is_some() { schedule::draw_swaps } else { schedule::draw };
+        let (config, drawn) = draw(seed, facilities);
         let steps = if arguments.steps.is_empty() { drawn } else { arguments.steps.clone() };
         println!("seed {seed}: {config:?}\nsteps: {}", schedule::text(&steps));
         if arguments.dry_run {
@@ -116,7 +122,12 @@ fn main() -> Result<ExitCode> {
             return Ok(ExitCode::FAILURE);
         }
         fs::remove_dir_all(&scenario.directory)?;
-        if deadline.is_none_or(|deadline| Instant::now() > deadline) {
+        let is_late = deadline.map(|deadline| Instant::now() > deadline);
+        let has_enough = arguments.swaps.map(|goal| tally.checks(Claim::Swap) >= goal);
+        if !arguments.steps.is_empty()
+            || is_late == Some(true)
+            || has_enough.unwrap_or(is_late.is_none())
+        {
             break;
         }
     }
@@ -142,6 +153,7 @@ fn report(arguments: &Arguments, scenario: &Scenario, steps: &[Step], failure: &
         let mut line =
             format!("--seed {seed} --rate {rate} --binary {}", scenario.oxetcd.path().display());
         line.extend(scenario.etcd.iter().map(|etcd| format!(" --etcd {}", etcd.path().display())));
+        line.extend(arguments.swaps.map(|count| format!(" --swaps {count}")));
         line.extend((!steps.is_empty()).then(|| format!(" --steps {}", schedule::text(steps))));
         println!("replay: cargo xtask torture {line}");
     };

@@ -251,6 +251,7 @@ impl Run<'_> {
         if start <= last {
             return Err(anyhow!("revisions after {start} were used before").context(Claim::Restore));
         }
+        self.is_reversible = self.has_markers();
         self.model.rewind(revision, start);
         self.open_epoch(start);
         Ok(())

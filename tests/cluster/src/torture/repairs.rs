@@ -22,6 +22,9 @@ use crate::{
 impl Run<'_> {
     /// Corrupts a value in one member's WAL or backend, and has the member repaired.
     pub(super) async fn corrupt(&mut self, in_wal: bool) -> Result<()> {
+        if self.members_of(Kind::Oxetcd).is_empty() {
+            self.take_over(0).await?;
+        }
         let ours = self.members_of(Kind::Oxetcd);
         let slot = self.pick(&ours);
         let marker = format!("<marker {}>", self.clock.now());
@@ -164,6 +167,7 @@ impl Run<'_> {
             self.open_epoch(revision);
         }
         self.may_conflict = true;
+        self.is_reversible |= all_stopped;
         self.settle().await?;
         self.idle(1000..4000).await;
         let kept = usize::from(self.chance(0.6));

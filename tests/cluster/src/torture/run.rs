@@ -10,7 +10,7 @@ use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use super::{
     model::{Model, Observed},
     scenario::Scenario,
-    schedule::{Action, Config, Drill, Step},
+    schedule::{Action, Config, Drill, Origin, SWAPS, Step},
     tally::{Claim, Tally},
 };
 use crate::{
@@ -51,6 +51,8 @@ pub(super) struct Run<'a> {
     /// Whether the backup may report a conflict: a gap that formed while etcd was leading looks like another
     /// cluster's data, and two clusters that were recovered separately have both written a timeline.
     pub(super) may_conflict: bool,
+    /// Whether etcd must be able to start on the data directory of every member.
+    pub(super) is_reversible: bool,
 }
 
 impl<'a> Run<'a> {
@@ -74,7 +76,8 @@ impl<'a> Run<'a> {
             model: Model::default(),
             restored: Vec::new(),
             bucket: scenario.bucket(0),
-            may_conflict: scenario.config.mixed,
+            may_conflict: scenario.config.origin == Origin::Mixed,
+            is_reversible: matches!(scenario.config.origin, Origin::Etcd | Origin::Reversible),
         };
         run.nemesis.spares_etcd = true;
         run.nemesis.say(&format!("the time is {}", run.wall_time(0)));
@@ -111,7 +114,8 @@ impl<'a> Run<'a> {
     }
 
     fn applies(&mut self, action: Action) -> bool {
-        let Config { members, backup, wired, volatile, .. } = self.scenario.config;
+        let Config { members, backup, wired, volatile, short_log, .. } = self.scenario.config;
+        let has_etcd = self.scenario.etcd.is_some();
         match action {
             Action::Fault(Fault::Grow) => members == 1,
             Action::Fault(Fault::Promote | Fault::Shrink | Fault::Freeze | Fault::FreezeLeader) => {
@@ -124,7 +128,11 @@ impl<'a> Run<'a> {
             Action::Drill(Drill::TestRestore | Drill::Restore | Drill::RestoreAfterEmptyStart) => {
                 backup
             }
-            Action::Drill(Drill::Export) => self.scenario.etcd.is_some(),
+            Action::Drill(Drill::Export | Drill::Swap | Drill::SwapJoiner | Drill::Finalize) => {
+                has_etcd
+            }
+            Action::Drill(Drill::SwapInRenewal) => has_etcd && short_log,
+            Action::Drill(Drill::SwapAfterSnapshot) => has_etcd && short_log && members > 1,
             Action::Drill(Drill::Takeover) => !self.members_of(Kind::Etcd).is_empty(),
             Action::Drill(
                 Drill::ConcurrentChanges | Drill::CrashAfterChanges | Drill::CrashAfterWrite,
@@ -153,8 +161,11 @@ impl<'a> Run<'a> {
     }
 
     async fn drill(&mut self, drill: Drill) -> Result<()> {
-        if !matches!(drill, Drill::Compact | Drill::Doctor | Drill::TestRestore) {
+        if !matches!(drill, Drill::Compact | Drill::Doctor | Drill::TestRestore | Drill::Swap) {
             self.settle().await?;
+        }
+        if SWAPS.contains(&drill) {
+            self.make_reversible().await?;
         }
         match drill {
             Drill::Compact => {
@@ -180,6 +191,11 @@ impl<'a> Run<'a> {
             Drill::ConcurrentChanges => self.change_concurrently().await,
             Drill::CrashAfterChanges => self.crash_after_changes().await,
             Drill::CrashAfterWrite => self.crash_after_write().await,
+            Drill::Swap => self.swap_at_random().await,
+            Drill::SwapInRenewal => self.swap_in_renewal().await,
+            Drill::SwapAfterSnapshot => self.swap_after_snapshot().await,
+            Drill::SwapJoiner => self.swap_joiner().await,
+            Drill::Finalize => self.finalize().await,
         }
     }
 
@@ -229,7 +245,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn ensure_no_crash(&mut self) -> Result<()> {
+    pub(super) fn ensure_no_crash(&mut self) -> Result<()> {
         self.nemesis.collect_crashes(self.cluster);
         let crashes = &self.nemesis.summary.crashes;
         ensure!(crashes.is_empty(), "a member crashed: {}", crashes.join("\n"));

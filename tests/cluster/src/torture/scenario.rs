@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::{
     run::Run,
-    schedule::{Config, Step},
+    schedule::{Config, Origin, Step},
     tally::{Claim, Tally},
 };
 use crate::{
@@ -76,6 +76,12 @@ impl Scenario {
             for slot in 0..=self.scratch() {
                 cluster.member(slot).successor = Some(self.oxetcd.clone());
             }
+            if let (Origin::Reversible, Some(etcd)) = (self.config.origin, &self.etcd) {
+                // The spare slot does not have it, because a joining member must not need it.
+                let variable = ("ETCD_REVERSIBLE_TO", format!("3.{}", etcd.release().1));
+                (0..self.config.members)
+                    .for_each(|slot| cluster.member(slot).environment.push(variable.clone()));
+            }
             self.configure(cluster, &bucket);
         };
         let result = Cluster::with_prepared(options, prepare, async |cluster| {
@@ -100,8 +106,10 @@ impl Scenario {
     fn plan(&self) -> chaos::Plan {
         let Config { members, tls, wired, volatile, keep, .. } = self.config;
         let mut binaries = vec![self.oxetcd.clone(); members + 2];
-        if let Some(etcd) = self.etcd.as_ref().filter(|_| self.config.mixed) {
-            binaries[0] = etcd.clone();
+        match (self.config.origin, &self.etcd) {
+            (Origin::Mixed, Some(etcd)) => binaries[0] = etcd.clone(),
+            (Origin::Etcd, Some(etcd)) => binaries[..members].fill(etcd.clone()),
+            _ => {}
         }
         let mut flags = vec!["--bcrypt-cost=4".to_owned()];
         flags.extend(self.config.short_log.then(|| "--snapshot-count=100".to_owned()));

@@ -22,10 +22,23 @@ pub struct Facilities {
     pub namespaces: bool,
     /// FUSE, for losses of power and for full, slow and failing disks.
     pub fuse: bool,
-    /// A real etcd, for mixed clusters, exports and takeovers.
+    /// A real etcd, for mixed clusters, exports and swaps.
     pub etcd: bool,
     /// Memory cgroups, for memory limits.
     pub cgroups: bool,
+}
+
+/// What the founding members of a cluster run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// All run oxetcd.
+    Oxetcd,
+    /// The first runs etcd, and the others oxetcd.
+    Mixed,
+    /// All run etcd.
+    Etcd,
+    /// All run oxetcd with `ETCD_REVERSIBLE_TO`.
+    Reversible,
 }
 
 /// The cluster of a seed.
@@ -43,8 +56,8 @@ pub struct Config {
     pub backup: bool,
     /// `--self-heal`.
     pub self_heal: bool,
-    /// Whether the first member starts as a real etcd.
-    pub mixed: bool,
+    /// What the members run at first.
+    pub origin: Origin,
     /// Whether the network can fail.
     pub wired: bool,
     /// Whether the disks can lose power and fail.
@@ -90,7 +103,31 @@ pub enum Drill {
     CrashAfterChanges,
     /// Crashes members right after a put is acknowledged.
     CrashAfterWrite,
+    /// Swaps members between etcd and oxetcd at random moments.
+    Swap,
+    /// Swaps a member while it renews the etcd database.
+    SwapInRenewal,
+    /// Swaps a member while it installs a snapshot from the leader.
+    SwapAfterSnapshot,
+    /// Swaps a member that has just joined.
+    SwapJoiner,
+    /// Finalizes the migration, and then exports the data directories.
+    Finalize,
 }
+
+/// The drills that need a reversible cluster, in the proportions in which they are drawn.
+pub(super) const SWAPS: &[Drill] = &[
+    Drill::Swap,
+    Drill::Swap,
+    Drill::Swap,
+    Drill::Swap,
+    Drill::Swap,
+    Drill::SwapInRenewal,
+    Drill::SwapInRenewal,
+    Drill::SwapAfterSnapshot,
+    Drill::SwapJoiner,
+    Drill::Finalize,
+];
 
 /// One part of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,7 +159,7 @@ pub fn draw(seed: u64, has: Facilities) -> (Config, Vec<Step>) {
         wal_dir: rng.random_bool(0.4),
         backup: rng.random_bool(0.7),
         self_heal: rng.random(),
-        mixed: rng.random_bool(0.25) && has.etcd,
+        origin: if rng.random_bool(0.25) && has.etcd { Origin::Mixed } else { Origin::Oxetcd },
         wired: rng.random_bool(0.7) && has.namespaces,
         volatile: rng.random_bool(0.5) && has.fuse,
         short_log: rng.random_bool(0.6),
@@ -130,6 +167,33 @@ pub fn draw(seed: u64, has: Facilities) -> (Config, Vec<Step>) {
         memory_mib: [128, 128, 256].get(rng.random_range(0..6)).copied().filter(|_| has.cgroups),
     };
     (config, (0..STEPS).map(|_| step(&config, has, rng)).collect())
+}
+
+/// Draws a small reversible cluster, and a schedule that consists mostly of swaps.
+pub fn draw_swaps(seed: u64, has: Facilities) -> (Config, Vec<Step>) {
+    let rng = &mut SmallRng::seed_from_u64(!seed);
+    let config = Config {
+        members: if rng.random_bool(0.3) { 1 } else { 3 },
+        origin: if rng.random_bool(0.6) { Origin::Etcd } else { Origin::Reversible },
+        volatile: rng.random_bool(0.85) && has.fuse,
+        short_log: rng.random_bool(0.8),
+        // A small database is renewed often.
+        keep: 100,
+        ..draw(seed, has).0
+    };
+    let steps = (0..STEPS).map(|_| {
+        let mut step = step(&config, has, rng);
+        if rng.random_bool(0.75) {
+            // Maintenance and faults of the network overlap with the swaps.
+            step.actions.retain(|action| match action {
+                Action::Fault(it) => *it == Fault::Defragment || fault::NETWORK.contains(it),
+                Action::Drill(it) => *it == Drill::Compact,
+            });
+            step.actions.push(Action::Drill(*SWAPS.choose(rng).expect("there are drills")));
+        }
+        step
+    });
+    (config, steps.collect())
 }
 
 fn step(config: &Config, has: Facilities, rng: &mut SmallRng) -> Step {
@@ -140,7 +204,7 @@ fn step(config: &Config, has: Facilities, rng: &mut SmallRng) -> Step {
         (Drill::CorruptBackend, several),
         (Drill::CorruptWal, several),
         (Drill::Export, has.etcd),
-        (Drill::Takeover, config.mixed),
+        (Drill::Takeover, config.origin != Origin::Oxetcd),
         (Drill::Recover, several),
         (Drill::RecoverBehind, several),
         (Drill::RecoverTwice, several),
@@ -150,6 +214,7 @@ fn step(config: &Config, has: Facilities, rng: &mut SmallRng) -> Step {
         (Drill::ConcurrentChanges, true),
         (Drill::CrashAfterChanges, true),
         (Drill::CrashAfterWrite, true),
+        (*SWAPS.choose(rng).expect("there are drills"), has.etcd),
     ];
     let drills: Vec<Drill> = drills.iter().filter(|(_, fits)| *fits).map(|(it, _)| *it).collect();
     let mut actions = Vec::new();

@@ -25,6 +25,10 @@ pub enum Claim {
     Membership,
     /// An acknowledged write or membership change outlasts an immediate crash.
     Durability,
+    /// After a member has changed its program, all members take a write and have the same hash.
+    Swap,
+    /// The same holds for a member that was stopped while it renewed the etcd database.
+    Renewal,
 }
 
 /// A claim is the context of the error that refutes it.
@@ -48,6 +52,8 @@ pub struct Tally {
     pub actions: BTreeMap<String, usize>,
     /// Claims that were made and held.
     pub claims: BTreeMap<Claim, usize>,
+    /// Swaps, by direction and kind of stop, and again by their circumstances.
+    pub swaps: BTreeMap<String, usize>,
     /// Other outcomes, such as a refused restore or an action that did not apply.
     pub notes: BTreeMap<String, usize>,
     /// Requests with a response.
@@ -57,6 +63,11 @@ pub struct Tally {
 impl Tally {
     pub(super) fn held(&mut self, claim: Claim) {
         *self.claims.entry(claim).or_default() += 1;
+    }
+
+    /// Returns how often a claim was checked.
+    pub fn checks(&self, claim: Claim) -> usize {
+        self.claims.get(&claim).copied().unwrap_or(0)
     }
 
     pub(super) fn note(&mut self, what: &str) {
@@ -78,11 +89,14 @@ impl Tally {
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "seeds passed: {}, with {} requests", self.seeds, self.requests)?;
-        let count = |claim| (name(claim), self.claims.get(claim).copied().unwrap_or(0));
+        let count = |claim: &Claim| (name(claim), self.checks(*claim));
         let claims = Claim::value_variants().iter().map(count).collect();
-        for (title, counts) in
-            [("actions", &self.actions), ("claims checked", &claims), ("notes", &self.notes)]
-        {
+        for (title, counts) in [
+            ("actions", &self.actions),
+            ("claims checked", &claims),
+            ("swaps", &self.swaps),
+            ("notes", &self.notes),
+        ] {
             writeln!(f, "{title}:")?;
             counts.iter().try_for_each(|(name, count)| writeln!(f, "  {count:>5}  {name}"))?;
         }
