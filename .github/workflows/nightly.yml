@@ -18,14 +18,18 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [sim, mutants, torture, fuzz]
-    # The torture test needs Debian, root, FUSE and network namespaces.
+        part: [sim, mutants, torture, kubeadm, fuzz]
+    # The torture test needs Debian, root, FUSE and network namespaces, and the kubeadm nodes need cgroups.
     container:
       image: rust:1.95-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$PWD"
+      - if: matrix.part == 'kubeadm'
+        uses: mamba-org/setup-micromamba@v2
+      - if: matrix.part == 'kubeadm'
+        run: apt-get -qq update && apt-get -qq install -y python3-venv
       - run: .ci/nightly ${{ matrix.part }}
         env:
           NIGHTLY_FIRST_SEED: ${{ inputs.first-seed }}
@@ -34,5 +38,7 @@ jobs:
         uses: actions/upload-artifact@v4
         with:
           name: nightly-${{ matrix.part }}
-          path: target/nightly
+          path: |
+            target/nightly
+            target/kubeadm-logs
           if-no-files-found: ignore
