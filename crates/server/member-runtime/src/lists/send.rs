@@ -93,6 +93,11 @@ impl Lists {
         self.rest.is_none()
     }
 
+    /// Returns whether [`Lists::next_page`] certainly does not wait.
+    pub fn has_page_ready(&self) -> bool {
+        !self.kept.is_empty()
+    }
+
     /// Returns the next key-values, which the caller must count against the memory budget before it
     /// waits. It is an error to ask for more than the lists have.
     pub async fn next_page(&mut self) -> Result<Vec<Value>, Failure> {

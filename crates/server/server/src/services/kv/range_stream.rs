@@ -10,11 +10,14 @@ use std::{
     task::{Context, Poll},
 };
 
-use api::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
+use api::{
+    etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse},
+    kv::RawKeyValue,
+};
 use auth::Identity;
 use diagnostics::trace::Span;
 use futures_core::Stream;
-use mvcc::{RangeAnswer, RangeQuery};
+use mvcc::RangeQuery;
 use prost::Message;
 use tonic::Status;
 
@@ -114,7 +117,8 @@ impl Cursor {
     /// Reads the next chunk.
     async fn step(mut self) -> Result<Step, Failure> {
         let first = self.pinned == 0;
-        let answer = self.read().await?;
+        let store = self.ports.status.shared().store();
+        let answer = self.ports.lists.chunk(self.payer.as_ref(), store, self.query()).await?;
         if first {
             self.pinned =
                 if self.request.revision > 0 { self.request.revision } else { answer.revision };
@@ -125,7 +129,7 @@ impl Cursor {
         let limit_reached = self.request.limit > 0 && self.sent >= self.request.limit;
         if self.request.count_only || limit_reached || !answer.more {
             let more = answer.more && !self.request.count_only;
-            return Ok(Step { response: self.last(answer, more), rest: None });
+            return Ok(Step { response: self.last(answer.kvs, more), rest: None });
         }
         let response = RangeResponse { kvs: answer.kvs, ..RangeResponse::default() };
         // A chunk of large values ends before its limit.
@@ -136,7 +140,8 @@ impl Cursor {
         Ok(Step { response, rest: Some(self) })
     }
 
-    async fn read(&self) -> Result<RangeAnswer, Failure> {
+    /// Returns the query of the next chunk.
+    fn query(&self) -> RangeQuery {
         let mut query = self.request.clone();
         if self.pinned > 0 {
             query.revision = self.pinned;
@@ -145,13 +150,13 @@ impl Cursor {
         let left = self.request.limit - self.sent;
         query.limit =
             if self.request.limit > 0 { left.min(self.chunk_keys) } else { self.chunk_keys };
-        self.ports.lists.chunk(self.payer.as_ref(), self.ports.status.shared().store(), query).await
+        query
     }
 
-    fn last(&self, answer: RangeAnswer, more: bool) -> RangeResponse {
+    fn last(&self, kvs: Vec<RawKeyValue>, more: bool) -> RangeResponse {
         RangeResponse {
             header: Some(self.ports.status.header(self.header)),
-            kvs: answer.kvs,
+            kvs,
             more,
             count: self.count,
         }

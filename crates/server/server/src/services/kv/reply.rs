@@ -30,8 +30,8 @@ use prost::{
     encoding::{WireType, encode_key, encode_varint, encoded_len_varint},
 };
 
-/// A piece ends with a page of key-values, unless it is shorter than this.
-const PIECE_BYTES_MIN: usize = 32 << 10;
+/// A piece ends with a page of key-values, unless it is shorter than this and the next page is ready.
+const PIECE_BYTES_MIN: usize = 96 << 10;
 /// The most bytes that the tag and the length of a field take.
 const FIELD_BYTES: usize = 6;
 
@@ -126,7 +126,9 @@ impl Pieces {
                 Part::Bytes(bytes) => piece.short().put_slice(bytes),
                 Part::List(field, size) => {
                     if self.page.len() == 0 {
-                        if piece.length() >= PIECE_BYTES_MIN {
+                        // A piece is not counted against the memory budget yet, so it must not wait.
+                        let enough = if self.lists.has_page_ready() { PIECE_BYTES_MIN } else { 1 };
+                        if piece.length() >= enough {
                             break;
                         }
                         self.page = self.lists.next_page().await?.into_iter();
@@ -315,7 +317,7 @@ mod tests {
             assert_eq!(pieces.length(), expected.len());
             let mut whole = Vec::new();
             while let Some(piece) = pieces.next().await.unwrap() {
-                assert!(piece.remaining() < bytes + (200 << 10));
+                assert!(piece.remaining() < bytes + (256 << 10));
                 whole.put(piece);
             }
             assert_eq!(whole[1..PREFIX_BYTES], (expected.len() as u32).to_be_bytes());
@@ -337,7 +339,8 @@ mod tests {
             while let Ok(piece) = pieces.next().await {
                 sent += piece.expect("the message is complete").remaining();
             }
-            assert!(sent < pieces.length());
+            let announced = (PREFIX_BYTES + pieces.length()).checked_add_signed(bytes).unwrap();
+            assert!(sent < announced, "{keys} keys and {bytes} bytes more were measured");
         }
     }
 }
