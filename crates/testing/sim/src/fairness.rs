@@ -98,7 +98,9 @@ pub fn queuing(seed: u64) -> Result<(), String> {
             connections.push(Connection { sender, cost, outstanding: 0 });
         }
     }
-    let load = Load { window, running: [0; 3], has_waiting: false };
+    let is_narrowed = seed % 2 == 1;
+    let load = Load { window, running: [0; 3], has_waiting: false, is_narrowed };
+    let (ahead, busy_tenths) = if is_narrowed { (window / 3, 6) } else { (window + window / 4, 9) };
     let (queue, running) = (FairQueue::default(), VecDeque::new());
     let mut member = Member { now: 0, latency, busy_until: 0, load, queue, running, connections };
     for number in 1..member.connections.len() {
@@ -109,7 +111,7 @@ pub fn queuing(seed: u64) -> Result<(), String> {
     let mut served = vec![0; weights.len()];
     while member.now < DURATION {
         let (number, took) = member.respond().ok_or("requests wait while none is running")?;
-        if number == 0 && took > window + window / 4 + COST_MAX + latency {
+        if number == 0 && took > ahead + CALL_COST + COST_MAX + latency {
             return Err(format!("a modest request took {took} with a window of {window}"));
         }
         served[member.connections[number].sender.client as usize] +=
@@ -117,7 +119,7 @@ pub fn queuing(seed: u64) -> Result<(), String> {
         member.arrive(number);
     }
     let total: u64 = served.iter().sum();
-    if total < DURATION / 10 * 9 {
+    if total < DURATION / 10 * busy_tenths {
         return Err(format!("the member worked for only {total} of {DURATION}"));
     }
     let shares: u64 = weights.iter().copied().map(u64::from).sum();

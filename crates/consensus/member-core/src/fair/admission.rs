@@ -3,6 +3,12 @@
 //! Raft, the WAL and the reader threads serve requests in arrival order, so a request waits for all that
 //! started before it. The *window* bounds the cost of those. It is large enough to keep the member busy,
 //! and everything beyond it waits where it can still be reordered.
+//!
+//! A light request passes the queue, but not the requests that have started. While light writes compete
+//! with a flood, the window is therefore *narrowed*, which trades some of the flood's throughput for their
+//! latency. A flood that is alone, or a load that is spread over many connections, has the whole window.
+
+use api::range::KeyRange;
 
 /// The bounds of the window for writes.
 pub const WRITE_WINDOW_MIN: u64 = 6_000;
@@ -11,6 +17,15 @@ const WRITE_WINDOW_MAX: u64 = 200_000;
 pub const READ_WINDOW: u64 = 32_000;
 /// The window for long writes, which therefore run one at a time.
 pub const LONG_WRITE_WINDOW: u64 = 1;
+/// The cost of the waiting writes that are served in a narrowed window after each light one.
+pub const NARROWED_COST: u64 = 1_000_000;
+/// A transaction may always visit a key this often: to compare its revisions, to compare its value, and to
+/// delete it.
+pub const OVERLAP_MAX: usize = 3;
+/// The keys that a transaction with more overlap may visit.
+pub const VISITS_MAX: u64 = 1_000_000;
+/// The bytes of values that it may compare.
+pub const COMPARED_BYTES_MAX: u64 = 1 << 30;
 /// The longest pause between two long writes, in microseconds.
 const REST_MAX: u64 = 4_000_000;
 /// The size of the largest write to a Kubernetes Lease object that counts as urgent.
@@ -36,6 +51,8 @@ pub struct Load {
     pub running: [u64; 3],
     /// Whether any request waits.
     pub has_waiting: bool,
+    /// Whether ordinary requests may use only a third of the window.
+    pub is_narrowed: bool,
 }
 
 impl Load {
@@ -48,14 +65,25 @@ impl Load {
         if !self.has_waiting && self.has_room() {
             return Some(Lane::Ordinary);
         }
-        let is_light = outstanding <= self.window / 32;
-        (is_light && self.running[Lane::Light as usize] < self.window / 4).then_some(Lane::Light)
+        let has_room = self.running[Lane::Light as usize] < self.window / 4;
+        (self.is_light(outstanding) && has_room).then_some(Lane::Light)
+    }
+
+    /// Returns whether a connection with this cost outstanding asks for very little.
+    pub fn is_light(&self, outstanding: u64) -> bool {
+        outstanding <= self.window / 32
+    }
+
+    /// Returns whether a connection with this cost outstanding floods the queue.
+    pub fn is_flood(&self, outstanding: u64) -> bool {
+        outstanding > self.window / 4
     }
 
     /// Returns whether the next waiting request may start. Its own cost does not matter, so a request
     /// that is larger than the window is served too.
     pub fn has_room(&self) -> bool {
-        self.running[Lane::Ordinary as usize] < self.window
+        self.running[Lane::Ordinary as usize]
+            < if self.is_narrowed { self.window / 3 } else { self.window }
     }
 }
 
@@ -69,6 +97,27 @@ pub fn write_window(latency: u64) -> u64 {
 /// nothing can overtake it there.
 pub fn is_long_write(keys: u64) -> bool {
     super::cost(0, 0, keys) > WRITE_WINDOW_MIN
+}
+
+/// Returns the largest number of ranges that have a key in common. Single keys are not counted.
+pub fn overlap<'a>(ranges: impl IntoIterator<Item = &'a KeyRange>) -> usize {
+    let mut edges = Vec::new();
+    for range in ranges {
+        match range {
+            KeyRange::Span(start, end) if start < end => {
+                edges.extend([(start, true), (end, false)])
+            }
+            KeyRange::From(start) => edges.push((start, true)),
+            KeyRange::Span(..) | KeyRange::Single(_) => {}
+        }
+    }
+    // A range excludes its end, so at one key the ends sort before the starts.
+    edges.sort_unstable();
+    let depths = edges.into_iter().scan(0, |depth, (_, is_start)| {
+        *depth = if is_start { *depth + 1 } else { *depth - 1 };
+        Some(*depth)
+    });
+    depths.max().unwrap_or(0)
 }
 
 /// Returns how long the next long write waits after one that took `took` microseconds. While the member
@@ -90,13 +139,25 @@ mod tests {
 
     #[test]
     fn only_light_and_urgent_requests_pass_a_full_window() {
-        let idle = Load { window: 3200, running: [0; 3], has_waiting: false };
+        let idle = Load { window: 3200, running: [0; 3], has_waiting: false, is_narrowed: false };
         assert_eq!(idle.lane(1 << 40, false), Some(Lane::Ordinary));
         assert_eq!(Load { has_waiting: true, ..idle }.lane(101, false), None);
         let full = Load { running: [3200, 799, 3199], ..idle };
         assert_eq!([100, 101].map(|cost| full.lane(cost, false)), [Some(Lane::Light), None]);
         assert_eq!(full.lane(1 << 40, true), Some(Lane::Urgent));
         assert_eq!(Load { running: [3200, 800, 3200], ..idle }.lane(10, true), None);
+    }
+
+    #[test]
+    fn ranges_that_only_touch_do_not_overlap() {
+        let of = |ranges: &[(&'static str, &'static str)]| {
+            let range =
+                |&(key, end): &(&'static str, &'static str)| KeyRange::new(key.into(), end.into());
+            overlap(&ranges.iter().map(range).collect::<Vec<_>>())
+        };
+        assert_eq!(of(&[("a", ""), ("z", "a")]), 0);
+        assert_eq!(of(&[("b", "c"), ("a", "b"), ("c", "\0")]), 1);
+        assert_eq!(of(&[("a", "\0"), ("b", "d"), ("c", "e"), ("d", "f")]), 3);
     }
 
     #[test]

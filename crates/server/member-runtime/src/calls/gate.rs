@@ -16,7 +16,7 @@ use std::{
 };
 
 use member_core::fair::{
-    admission::{Lane, Load, write_window},
+    admission::{Lane, Load, NARROWED_COST, write_window},
     queue::{FairQueue, Sender},
 };
 use parking_lot::Mutex;
@@ -46,6 +46,10 @@ pub(super) struct Gate {
     running: [[AtomicU64; 3]; TERMS],
     has_waiting: AtomicBool,
     waiting: Mutex<FairQueue<(oneshot::Sender<Turn>, Turn)>>,
+    /// Whether the request that began to wait last was part of a flood.
+    is_flooded: AtomicBool,
+    /// The cost of waiting requests that must still be served before the window is no longer narrowed.
+    narrowed: AtomicU64,
     /// The latency of the last write that ran alone, in microseconds.
     last_alone: AtomicU64,
 }
@@ -58,6 +62,8 @@ impl Gate {
             running: Default::default(),
             has_waiting: AtomicBool::new(false),
             waiting: Mutex::default(),
+            is_flooded: AtomicBool::new(false),
+            narrowed: AtomicU64::new(0),
             last_alone: AtomicU64::new(u64::MAX),
         }
     }
@@ -85,6 +91,7 @@ impl Gate {
             window: self.window.load(Relaxed),
             running: self.running[self.slot()].each_ref().map(|cost| cost.load(SeqCst)),
             has_waiting: self.has_waiting.load(SeqCst),
+            is_narrowed: self.narrowed.load(Relaxed) > 0,
         }
     }
 
@@ -100,6 +107,7 @@ impl Gate {
         {
             if !sender.is_closed() {
                 turn.lane = Some(self.start(Lane::Ordinary, turn.cost));
+                self.narrowed.store(self.narrowed.load(Relaxed).saturating_sub(turn.cost), Relaxed);
             }
             started.push((sender, turn));
         }
@@ -120,7 +128,7 @@ pub struct Turn {
     /// The term and the lane in which the request runs, or `None` until it has started.
     lane: Option<(usize, Lane)>,
     cost: u64,
-    /// Whether nothing else was running when the request started.
+    /// Whether little else was running when the request started.
     is_alone: bool,
 }
 
@@ -133,11 +141,19 @@ impl Turn {
         cost: u64,
         is_urgent: bool,
     ) -> Option<Turn> {
-        let gate = &connection.clients().gates.as_ref()?[queue as usize];
+        let gates = connection.clients().gates.as_ref()?;
+        let gate = &gates[queue as usize];
         let outstanding = connection.outstanding()[queue as usize].fetch_add(cost, Relaxed) + cost;
         let load = gate.load();
         let lane = load.lane(outstanding, is_urgent).map(|lane| gate.start(lane, cost));
-        let is_alone = load.running == [0; 3];
+        if queue == Queue::Write
+            && load.has_waiting
+            && load.is_light(outstanding)
+            && gate.is_flooded.load(Relaxed)
+        {
+            gate.narrowed.store(NARROWED_COST, Relaxed);
+        }
+        let is_alone = load.is_light(load.running.iter().sum()) && !has_long_write(gates);
         Some(Turn { connection: connection.clone(), queue, lane, cost, is_alone })
     }
 
@@ -157,6 +173,8 @@ impl Turn {
             Sender { client: client.id(), weight: client.weight, connection: connection.id() };
         let (sender, receiver) = oneshot::channel();
         metrics.waiting[queue as usize].inc();
+        let outstanding = connection.outstanding()[queue as usize].load(Relaxed);
+        gate.is_flooded.store(gate.load().is_flood(outstanding), Relaxed);
         {
             let mut waiting = gate.waiting.lock();
             waiting.push(from, self.cost, (sender, self));
@@ -189,11 +207,17 @@ impl Turn {
     }
 
     /// Adapts the window to the latency of a small write. Any write can show that the cluster has become
-    /// faster, but only two in a row that ran alone show that it has become slower.
+    /// faster, but only two in a row that ran alone show that it has become slower. A write that a
+    /// flood or a long write has delayed must not widen the window, because that would delay all others.
     pub(crate) fn observe_write(&self, took: Duration) {
-        let gate = gate(&self.connection, self.queue);
-        let took = took.as_micros() as u64;
-        if self.is_alone {
+        let Some(gates) = &self.connection.clients().gates else { return };
+        let (gate, took) = (&gates[self.queue as usize], took.as_micros() as u64);
+        let is_still_alone = || {
+            let load = gate.load();
+            let others = load.running.iter().sum::<u64>().saturating_sub(self.cost);
+            load.is_light(others) && !has_long_write(gates)
+        };
+        if self.is_alone && is_still_alone() {
             let latency = took.min(gate.last_alone.swap(took, Relaxed));
             gate.window.store(write_window(latency), Relaxed);
         } else if write_window(took) < gate.window.load(Relaxed) {
@@ -206,6 +230,10 @@ impl Drop for Turn {
     fn drop(&mut self) {
         self.release(self.cost);
     }
+}
+
+fn has_long_write(gates: &[Gate; 3]) -> bool {
+    gates[Queue::LongWrite as usize].load().running != [0; 3]
 }
 
 fn gate(connection: &Connection, queue: Queue) -> &Gate {
@@ -244,6 +272,49 @@ mod tests {
         drop((&mut backlog[0]).now_or_never().unwrap());
         let _turn = large.now_or_never().unwrap();
         assert!((&mut backlog[1]).now_or_never().is_none());
+    }
+
+    /// Keeps 2,000 small writes of one connection outstanding until `count` have finished, and returns how
+    /// many are running then.
+    fn flood(connection: &Arc<Connection>, count: usize, meanwhile: impl FnOnce()) -> u64 {
+        let start = || {
+            let mut write = Box::pin(futures_util::future::maybe_done(enter(connection, 10)));
+            write.as_mut().now_or_never();
+            write
+        };
+        let mut writes: std::collections::VecDeque<_> = (0..2000).map(|_| start()).collect();
+        meanwhile();
+        for _ in 0..count {
+            writes.pop_front();
+            writes.push_back(start());
+        }
+        gate(connection, Queue::Write).load().running.iter().sum::<u64>() / 10
+    }
+
+    #[test]
+    fn a_flood_has_fewer_writes_in_flight_while_a_light_connection_writes() {
+        let clients = Arc::new(Clients::default());
+        let (greedy, modest) = (connect(&clients, "greedy"), connect(&clients, "modest"));
+        let write = || drop(enter(&modest, 10).now_or_never().unwrap());
+        assert_eq!(flood(&greedy, 1000, || {}), 600);
+        assert_eq!(flood(&greedy, 1000, write), 200);
+        assert_eq!(flood(&greedy, NARROWED_COST as usize / 10 + 1, write), 600);
+    }
+
+    #[test]
+    fn only_writes_that_nothing_has_delayed_widen_the_window() {
+        let clients = Arc::new(Clients::default());
+        let (connection, slow) = (connect(&clients, "a"), Duration::from_millis(20));
+        let window = || gate(&connection, Queue::Write).load().window;
+        let usual = window();
+        for queue in [Queue::Write, Queue::LongWrite] {
+            let write = enter(&connection, 10).now_or_never().unwrap();
+            let _delay = Turn::request(&connection, queue, LARGE, false);
+            write.observe_write(slow);
+            assert_eq!(window(), usual);
+        }
+        enter(&connection, 10).now_or_never().unwrap().observe_write(slow);
+        assert_eq!(window(), 80_000);
     }
 
     #[test]
