@@ -1,15 +1,13 @@
-//! Connects the request path to the accounting of usage, the prefix quotas and the audit log.
+//! Connects the request path to the accounting of usage and the audit log.
 
 use api::ids::LeaseId;
-use apply::{Response, Shared};
+use apply::Response;
 
 use crate::{
     audit::subjects::{self, key_use},
     calls::{self, Consumer, Record},
-    failure::Failure,
     observers::Observers,
     proposal::Proposal,
-    usage::Reserved,
 };
 
 impl Consumer for Observers {
@@ -34,21 +32,6 @@ impl Observers {
             Proposal::Txn(txn) => subjects::of_txn(txn, &[], &mut details.keys),
             Proposal::Other(request) => subjects::of_other(request, details),
         });
-    }
-
-    /// Notes what a request names. Rejects it if it would exceed a prefix quota, or if it must be
-    /// audited and cannot be. Keep the result until the request has been applied.
-    pub(crate) fn proposing(
-        &self,
-        shared: &Shared,
-        proposal: &Proposal,
-        permit: impl FnOnce(&[u8]) -> Result<(), Failure>,
-    ) -> Result<Option<Box<Reserved<'_>>>, Failure> {
-        self.note_subjects(proposal);
-        self.audit().admit_proposal()?;
-        let reserved = self.usage().admit(shared, proposal, permit)?;
-        self.audit().note(|details| details.is_proposed = true);
-        Ok(reserved)
     }
 
     /// Attributes the result of a proposal to the client of the current call.

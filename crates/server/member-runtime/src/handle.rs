@@ -1,7 +1,8 @@
 //! The [`Handle`] of a running member, which gives out its ports.
 //!
-//! A port is a narrow interface to one part of the member: [`MemberStatus`], [`Proposer`], [`Reader`],
-//! [`Authenticator`], [`Observers`] or [`StoreHandle`]. A service is a plain struct whose fields are the
+//! A port is a narrow interface to one part of the member: [`MemberStatus`], [`Admission`], [`Proposer`],
+//! [`Reader`], [`Authenticator`], [`Observers`] or [`StoreHandle`].
+//! A service is a plain struct whose fields are the
 //! ports that it needs, and it takes them from the handle in its `From<&Handle>` implementation. No port
 //! holds the handle, so ports can be tested without a running member.
 
@@ -28,7 +29,7 @@ use crate::{
     oversight::Oversight,
     peer_client::PeerClient,
     progress::Progress,
-    proposal::Proposer,
+    proposal::{Proposer, admission::Admission},
     reader::Reader,
     store_handle::StoreHandle,
     threads::{
@@ -42,6 +43,7 @@ use crate::{
 #[derive(Clone)]
 pub struct Handle {
     inner: Arc<Inner>,
+    admission: Arc<Admission>,
 }
 
 /// The parts that a handle shares.
@@ -68,12 +70,20 @@ pub(crate) struct Inner {
 
 impl Handle {
     pub(crate) fn new(inner: Inner) -> Handle {
-        Handle { inner: Arc::new(inner) }
+        let Inner { auth, proposer, reader, store, .. } = &inner;
+        let admission =
+            Admission::new(auth.clone(), proposer.clone(), reader.clone(), store.clone());
+        Handle { inner: Arc::new(inner), admission: Arc::new(admission) }
     }
 
     /// Returns the port for the member's IDs, leader, indexes and replicated state.
     pub fn status(&self) -> &Arc<MemberStatus> {
         &self.inner.status
+    }
+
+    /// Returns the port that admits and proposes the writes of clients.
+    pub fn admission(&self) -> &Arc<Admission> {
+        &self.admission
     }
 
     /// Returns the port that proposes requests to Raft.

@@ -49,6 +49,8 @@ pub struct Limits {
     pub quota: apply::Quota,
     /// The quota as `Status` and metrics show it; negative for none.
     pub quota_bytes: i64,
+    /// The quotas of `--quota-prefixes`.
+    pub prefix_quotas: Vec<api::oxetcdpb::Quota>,
     /// Most operations in one list of a transaction (`--max-txn-ops`).
     pub txn_ops_max: usize,
     /// How long a request may take from proposal to answer: 5 s and two election timeouts.
@@ -169,6 +171,7 @@ impl Limits {
                 bytes => bytes,
             },
             request_bytes_max,
+            prefix_quotas: config.prefix_quotas().expect("the flags have been validated"),
             txn_ops_max: usize::try_from(config.max_txn_ops()).unwrap_or(usize::MAX),
             request_timeout: Duration::from_secs(5) + 2 * election_timeout,
             election_timeout,

@@ -1,6 +1,6 @@
 //! The port for metrics, trace spans, usage, the audit log and the statistics of the v2 API.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use config::Config;
 use diagnostics::trace::Tracer;
@@ -8,13 +8,13 @@ use prometheus::IntCounter;
 
 use crate::{audit::Audit, metrics::Metrics, usage::Usage, v2_stats::V2Stats};
 
-/// The instrumentation of one member. Only prefix quotas and the audit log can reject a request.
+/// The instrumentation of one member. It only observes: `admission` decides about requests.
 pub struct Observers {
     metrics: Metrics,
     tracer: Tracer,
     v2_stats: V2Stats,
     usage: Usage,
-    audit: Audit,
+    audit: Arc<Audit>,
     slow_apply: Duration,
 }
 
@@ -26,7 +26,7 @@ impl Observers {
             tracer: Tracer::start(config.tracing()),
             v2_stats: V2Stats::new(name, config.enable_v2()),
             usage: Usage::new(config),
-            audit: Audit::new(name),
+            audit: Arc::new(Audit::new(name)),
             slow_apply,
         }
     }
@@ -47,7 +47,7 @@ impl Observers {
     }
 
     /// Returns the audit log.
-    pub fn audit(&self) -> &Audit {
+    pub fn audit(&self) -> &Arc<Audit> {
         &self.audit
     }
 

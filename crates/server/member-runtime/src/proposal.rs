@@ -3,11 +3,14 @@
 //! Every request is encoded as an `InternalRaftRequest`. That struct has a field for every kind of
 //! request and is expensive to move, so the frequent kinds are encoded directly from a [`Proposal`].
 
+pub mod admission;
 mod raft_control;
-pub(crate) mod turns;
 
 use std::{
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
@@ -34,7 +37,6 @@ use crate::{
     observers::Observers,
     request_id::RequestIds,
     threads::NodeEvent,
-    usage::Reserved,
     waiters::{Ended, Wait, Waiters},
 };
 
@@ -128,27 +130,30 @@ const EXPIRY_IDLE: Duration = Duration::from_secs(1);
 
 /// While at most this many proposals are pending, the proposer's thread stands in for the node thread.
 /// With more, the node thread combines proposals into fewer messages.
-const STAND_IN_PENDING_MAX: i64 = 4;
+const STAND_IN_PENDING_MAX: usize = 4;
 
 /// The outcome of a proposal: the state machine's response, or the reason why there is none.
 pub type Outcome = Result<apply::Response, Failure>;
 
 /// Counts and times a v3 request while its caller waits.
 struct Pending<'a> {
+    count: &'a AtomicUsize,
     gauge: &'a IntGauge,
     kind: RequestKind,
     began: Instant,
 }
 
 impl<'a> Pending<'a> {
-    fn new(gauge: &'a IntGauge, kind: RequestKind) -> Pending<'a> {
+    fn new(count: &'a AtomicUsize, gauge: &'a IntGauge, kind: RequestKind) -> Pending<'a> {
+        count.fetch_add(1, Relaxed);
         gauge.inc();
-        Pending { gauge, kind, began: Instant::now() }
+        Pending { count, gauge, kind, began: Instant::now() }
     }
 }
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
+        self.count.fetch_sub(1, Relaxed);
         self.gauge.dec();
     }
 }
@@ -161,8 +166,6 @@ pub(crate) struct Sent<'a> {
     pending: Option<Pending<'a>>,
     /// How the proposed transaction differs from the client's.
     rewrite: Option<Box<Rewrite>>,
-    /// Its bytes count against prefix quotas until it has been applied.
-    _reserved: Option<Box<Reserved<'a>>>,
 }
 
 /// The port that proposes requests to Raft.
@@ -171,6 +174,9 @@ pub struct Proposer {
     observers: Arc<Observers>,
     ids: RequestIds,
     waiters: Waiters<Outcome>,
+    pending: AtomicUsize,
+    /// Whether a client has read since the last long write began.
+    has_reads: AtomicBool,
     node_inbox: Arc<Inbox<NodeEvent>>,
     /// Only its size is read, because proposals are rejected while the backend is far behind.
     window: Arc<Window>,
@@ -206,7 +212,9 @@ impl Proposer {
         node_inbox: Arc<Inbox<NodeEvent>>,
     ) -> Proposer {
         let ids = RequestIds::new(status.member(), clock::unix_ms());
-        Proposer { status, observers, ids, waiters: Waiters::new(), node_inbox, window }
+        let (waiters, pending, has_reads) =
+            (Waiters::new(), AtomicUsize::new(0), AtomicBool::new(false));
+        Proposer { status, observers, ids, waiters, pending, has_reads, node_inbox, window }
     }
 
     /// Returns the status of this member.
@@ -225,14 +233,19 @@ impl Proposer {
         &self.waiters
     }
 
+    /// Returns the number of v3 requests that have been proposed and wait for their results.
+    pub(crate) fn pending(&self) -> usize {
+        self.pending.load(Relaxed)
+    }
+
     /// Returns a request ID that is unique in the cluster.
     pub fn next_id(&self) -> u64 {
         self.ids.next()
     }
 
-    /// Proposes a request without a user, and returns the result of applying it. The steps are those of
-    /// etcd (`docs/internals/spec/raft-server.md`, section 4): check backpressure, check the size,
-    /// propose and wait.
+    /// Proposes one of the member's own requests, and returns the result of applying it. The steps are
+    /// those of etcd (`docs/internals/spec/raft-server.md`, section 4): check backpressure, check the size,
+    /// propose and wait. The requests of clients go through `admission` instead.
     pub fn propose(
         &self,
         request: InternalRaftRequest,
@@ -241,6 +254,7 @@ impl Proposer {
         let proposal = Proposal::from(request);
         async move {
             self.check_pressure()?;
+            self.observers.note_subjects(&proposal);
             self.propose_for(Identity::nobody(), proposal).await
         }
     }
@@ -273,7 +287,6 @@ impl Proposer {
             had_leader,
             pending: None,
             rewrite: None,
-            _reserved: None,
         }
     }
 
@@ -289,9 +302,7 @@ impl Proposer {
         mut proposal: Proposal,
         as_leader_of: Option<Term>,
     ) -> Result<Sent<'_>, Failure> {
-        let shared = self.status.shared();
-        let permit = |key: &[u8]| Ok(shared.auth().check_write_key(&who, key)?);
-        let _reserved = self.observers.proposing(shared, &proposal, permit)?;
+        self.observers.audit().note(|details| details.is_proposed = true);
         let rewrite = match &mut proposal {
             Proposal::Txn(txn) => Rewrite::apply(txn).map(Box::new),
             _ => None,
@@ -302,11 +313,12 @@ impl Proposer {
         let data = proposal.encode(header, self.status.limits().request_bytes_max);
         let data = Bytes::from(data.ok_or(Error::RequestTooLarge)?);
         // The request counts as pending from before the push until its future finishes or is cancelled.
-        let pending = Pending::new(&self.observers.metrics().proposals_pending, kind);
+        let pending =
+            Pending::new(&self.pending, &self.observers.metrics().proposals_pending, kind);
         calls::note(|call| call.asks(Asked::Proposal(data.clone())));
         diagnostics::trace::event("Send raft proposal");
         let sent = self.send_entry(id, data, as_leader_of)?;
-        Ok(Sent { pending: Some(pending), rewrite, _reserved, ..sent })
+        Ok(Sent { pending: Some(pending), rewrite, ..sent })
     }
 
     /// Passes the encoded request `id` to the node thread. Fails if the thread's inbox is full.
@@ -319,7 +331,7 @@ impl Proposer {
         let (sent, size) = (self.wait_for(id), data.len());
         self.status.progress().add_unsynced(size);
         let event = NodeEvent::Propose { id, data, as_leader_of };
-        let is_light = self.observers.metrics().proposals_pending.get() <= STAND_IN_PENDING_MAX;
+        let is_light = self.pending() <= STAND_IN_PENDING_MAX;
         let handled = if is_light { self.node_inbox.try_handle(event) } else { Err(event) };
         if handled.or_else(|event| self.node_inbox.push(event)).is_err() {
             self.status.progress().remove_unsynced(size);

@@ -14,7 +14,7 @@ use crate::{
     handle::Handle,
     member_status::MemberStatus,
     observers::Observers,
-    proposal::{Proposer, turns::Demand},
+    proposal::{Proposer, admission},
     store_handle::StoreHandle,
 };
 
@@ -75,14 +75,9 @@ impl V2Keys {
 
     /// Takes a request through raft.
     pub async fn propose(&self, request: V2Request) -> Result<Arc<Event>, V2Failure> {
-        self.proposer.check_pressure()?;
         let grows = matches!(&request.method[..], b"PUT" | b"POST");
         let cost = if grows { request.path.len() + request.val.len() } else { 0 };
-        self.store.check_quota(cost as u64).await?;
-        let turn = self.proposer.take_turn(Demand::of_bytes(cost)).await?;
-        let outcome = self.through_raft(request).await;
-        self.proposer.end_turn(turn, outcome.is_ok());
-        match outcome? {
+        match admission::propose_v2(&self.store, cost, self.through_raft(request)).await? {
             Response::V2(answer) => answer.map_err(V2Failure::Store),
             other => panic!("a request of the v2 API is answered with an event: {other:?}"),
         }

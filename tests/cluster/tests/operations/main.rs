@@ -1,6 +1,7 @@
 //! The autopilot, the doctor, leader priority, certificate expiry, quotas and the audit log, as an operator
 //! sees them: through etcdctl, metrics and logs. With `--nocapture` the tests print their transcripts.
 
+mod admission;
 mod audit;
 mod autopilot;
 mod certificates;

@@ -23,13 +23,13 @@ pub(crate) fn channel(cluster: &Cluster, slot: usize) -> Result<Channel> {
     Ok(Endpoint::from_shared(format!("http://{}", cluster.server(slot).address))?.connect_lazy())
 }
 
-fn is_full(status: &tonic::Status) -> bool {
+pub(crate) fn is_full(status: &tonic::Status) -> bool {
     status.code() == tonic::Code::ResourceExhausted
         && status.message() == "etcdserver: mvcc: database space exceeded"
 }
 
 /// Rewrites one key with 1,000 bytes until that is rejected, and returns how often it succeeded.
-async fn fill(connection: &Connection, key: &str) -> Result<usize> {
+pub(crate) async fn fill(connection: &Connection, key: &str) -> Result<usize> {
     for count in 0..100 {
         match connection.put(key, &"v".repeat(1000)).await {
             Err(status) if is_full(&status) => return Ok(count),

@@ -21,7 +21,7 @@ use api::{
     },
     ids::{RaftIndex, Term},
 };
-use apply::{Permit, Response, compat};
+use apply::{Permit, Response};
 use auth::Identity;
 use aws_lc_rs::digest;
 use jwt::Provider;
@@ -46,7 +46,7 @@ const SWEEP: Duration = Duration::from_secs(1);
 /// The number of letters before the index in a simple token.
 const TOKEN_LETTERS: usize = 16;
 
-/// The port that identifies callers, checks their permissions and proposes requests on their behalf.
+/// The port that identifies callers, checks their permissions and logs them in.
 pub struct Authenticator {
     status: Arc<MemberStatus>,
     proposer: Arc<Proposer>,
@@ -149,61 +149,13 @@ impl Authenticator {
         Ok(self.status.shared().auth().check_current(who)?)
     }
 
-    /// Applies backpressure, identifies the caller, waits for its turn, proposes the request and waits for
-    /// its result. The entry carries the user's name, and the state machine checks the permissions.
-    pub fn propose_as(
-        &self,
-        caller: &Caller,
-        request: impl Into<Proposal>,
-    ) -> impl Future<Output = Outcome> + Send {
-        // Converting outside the future keeps a large request out of it.
-        let proposal = request.into();
-        async move {
-            self.proposer.check_pressure_on(&proposal)?;
-            let who = self.identify(caller).await?;
-            let turn = self.proposer.take_turn(self.proposer.demand(&proposal)).await?;
-            // Users or roles may have changed during the wait, and the entry must not carry an old revision.
-            let who = match who {
-                Some(who) if who.revision != self.status.shared().auth().revision() => {
-                    self.identify(caller).await?
-                }
-                who => who,
-            };
-            let who = who.unwrap_or_default();
-            let checked = match compat::has_older_members(self.status.shared()) {
-                true => Box::pin(self.check_for_older_members(caller, who, &proposal)).await,
-                false => Ok(who),
-            };
-            let who = match checked {
-                Ok(who) => who,
-                Err(failure) => {
-                    self.proposer.end_turn(turn, false);
-                    return Err(failure);
-                }
-            };
-            let outcome = self.proposer.propose_for(who, proposal).await;
-            self.proposer.end_turn(turn, outcome.is_ok());
-            outcome
-        }
-    }
-
-    /// Rejects a request that members with an older etcd release would apply although this one would
-    /// not. Returns the identity with which the request has passed.
-    async fn check_for_older_members(
-        &self,
-        caller: &Caller,
-        mut who: Identity,
-        proposal: &Proposal,
-    ) -> Result<Identity, Failure> {
-        let (shared, request) = (self.status.shared(), proposal.to_request());
-        if compat::check(shared, &who, &request).is_err() {
-            // This member may be behind.
-            self.reader.linearizable().await?;
-            who = self.identify(caller).await?.unwrap_or_default();
-            compat::check(shared, &who, &request)
-                .inspect_err(|_| self.proposer.observers().note_subjects(proposal))?;
-        }
-        Ok(who)
+    /// Proposes an administrator's change of a setting, which needs no turn and no quota.
+    pub async fn propose_as(&self, caller: &Caller, request: InternalRaftRequest) -> Outcome {
+        let proposal = Proposal::from(request);
+        self.proposer.check_pressure()?;
+        let who = self.identify(caller).await?.unwrap_or_default();
+        self.proposer.observers().note_subjects(&proposal);
+        self.proposer.propose_for(who, proposal).await
     }
 
     /// Proposes an internal request with root permissions, provided that this member still leads

@@ -13,9 +13,9 @@
 mod measure;
 mod send;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use api::{error::Error, etcdserverpb::Compare, kv::RawKeyValue, range::KeyRange};
+use api::{error::Error, etcdserverpb::TxnRequest, kv::RawKeyValue, range::KeyRange};
 use apply::txn::ReadOnly;
 use bytes::BytesMut;
 use executor::{Workers, priority};
@@ -186,25 +186,37 @@ impl RangeReaders {
         Ok(answer)
     }
 
-    /// Evaluates one comparison of the current call's read-only transaction at `revision`.
-    pub async fn holds(
+    /// Evaluates the comparisons of the current call's read-only transaction at `revision`.
+    pub async fn all_hold(
         &self,
         store: &Arc<Store>,
         revision: i64,
-        compare: &Compare,
+        txn: &TxnRequest,
     ) -> Result<bool, Failure> {
-        if compare.range_end.is_empty() {
-            return Ok(ReadOnly::at(store, revision).holds(compare)?);
+        // Each range takes its own turn, so that other clients' reads can run in between.
+        let mut by_range = BTreeMap::<_, TxnRequest>::new();
+        for compare in &txn.compare {
+            if !compare.range_end.is_empty() {
+                let same = by_range.entry((&compare.key, &compare.range_end)).or_default();
+                same.compare.push(compare.clone());
+            } else if !ReadOnly::at(store, revision).holds(compare)? {
+                return Ok(false);
+            }
         }
-        let keys = store.keys_in(&KeyRange::new(compare.key.clone(), compare.range_end.clone()));
-        calls::note(|call| call.visited(keys as u64));
-        let turn = take_turn(Payer::current().as_ref(), fair::cost(0, 0, 4 * keys as u64)).await;
-        let (store, compare) = (store.clone(), compare.clone());
-        let holds = self.run(move || {
-            let _turn = turn;
-            ReadOnly::at(&store, revision).holds(&compare)
-        });
-        Ok(holds.await??)
+        for ((key, end), same) in by_range {
+            let keys = store.keys_in(&KeyRange::new(key.clone(), end.clone()));
+            calls::note(|call| call.visited(keys as u64));
+            let cost = fair::cost(0, 0, 4 * keys as u64);
+            let (turn, store) = (take_turn(Payer::current().as_ref(), cost).await, store.clone());
+            let holds = self.run(move || {
+                let _turn = turn;
+                ReadOnly::at(&store, revision).all_hold(&same)
+            });
+            if !holds.await?? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }
 

@@ -9,13 +9,14 @@ use prometheus::{Encoder, TextEncoder, proto::MetricFamily};
 use super::{Metrics, named, network, oversight, process, usage};
 use crate::{
     handle::Handle, member_status::MemberStatus, observers::Observers, oversight::Oversight,
-    store_handle::StoreHandle,
+    proposal::admission::Admission, store_handle::StoreHandle,
 };
 
 /// The sources of the series.
 #[derive(Clone)]
 pub struct Exposition {
     status: Arc<MemberStatus>,
+    admission: Arc<Admission>,
     observers: Arc<Observers>,
     oversight: Arc<Oversight>,
     store: StoreHandle,
@@ -26,6 +27,7 @@ impl From<&Handle> for Exposition {
     fn from(handle: &Handle) -> Exposition {
         Exposition {
             status: handle.status().clone(),
+            admission: handle.admission().clone(),
             observers: handle.observers().clone(),
             oversight: handle.oversight().clone(),
             store: handle.store().clone(),
@@ -47,9 +49,8 @@ pub fn text(ports: &Exposition) -> Vec<u8> {
     let mut text = Vec::new();
     let mut families = metrics.registry.gather();
     families.extend(of_oversight(ports));
-    let (accounts, audit) = (ports.observers.usage(), ports.observers.audit().stats());
-    let quotas = accounts.quotas(ports.status.shared());
-    families.extend(usage::gather(&quotas, accounts.rejections(), audit));
+    let (quotas, audit) = (ports.admission.quotas(), ports.observers.audit().stats());
+    families.extend(usage::gather(&quotas.uses(), quotas.rejections(), audit));
     TextEncoder::new().encode(&families, &mut text).expect("a vector grows");
     text.extend_from_slice(of_network(ports).as_bytes());
     text.extend_from_slice(process::text(ports.store.tasks()).as_bytes());

@@ -1,17 +1,14 @@
-//! Who uses a member and what fills it: recent load, sizes, quotas by prefix, and the writers of recent
+//! Who uses a member and what fills it: recent load, sizes, and the writers of recent
 //! revisions (docs/operate/isolation.md).
 //!
 //! [`Usage`] is fed on the request path, [`run`] does the background work, and [`Reports`] builds the
 //! responses of the `Usage` service. All of it uses bounded memory.
 
-mod admission;
 mod meter;
 mod monitor;
-mod quotas;
 mod reports;
 mod sketch;
 mod tally;
 mod watchers;
 
 pub use self::{monitor::run, reports::Reports, tally::Usage, watchers::WatchStream};
-pub(crate) use admission::Reserved;

@@ -3,6 +3,7 @@
 
 use std::{
     collections::BTreeSet,
+    sync::atomic::Ordering::Relaxed,
     time::{Duration, Instant},
 };
 
@@ -13,11 +14,8 @@ use go_text::quote::escape;
 use mvcc::SizeStep;
 use tokio::time::{sleep, timeout};
 
-use super::{
-    quotas,
-    tally::{Sample, Usage},
-};
-use crate::{handle::Handle, threads::storage_loop};
+use super::tally::{Sample, Usage};
+use crate::{handle::Handle, proposal::admission::rules, threads::storage_loop};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The versions that one step counts, and the time after which counting pauses for as long again.
@@ -38,9 +36,10 @@ pub(super) const LEASES_AT_ONCE: usize = 1000;
 /// Runs until it is cancelled.
 pub async fn run(handle: Handle) {
     let (usage, store) = (handle.observers().usage(), handle.shared().store());
+    let quotas = handle.admission().quotas();
     let (mut warned, mut refined) = (BTreeSet::new(), None::<Instant>);
     loop {
-        warn(&usage.quotas(handle.shared()), &mut warned);
+        warn(&quotas.uses(), &mut warned);
         sample(usage, handle.shared());
         forget_leases(usage, handle.shared()).await;
         if refined.is_none_or(|at| at.elapsed() > REFINE_INTERVAL) && store.refine_sizes() {
@@ -50,14 +49,14 @@ pub async fn run(handle: Handle) {
         if is_counting {
             count(&handle).await;
         } else {
-            let _elapsed = timeout(INTERVAL, usage.wake.notified()).await;
+            let _elapsed = timeout(INTERVAL, quotas.wake.notified()).await;
         }
     }
 }
 
-/// Counts sizes for up to one interval, with half of one CPU at most.
+/// Counts sizes for up to one interval, with half of one CPU at most unless writes wait for them.
 async fn count(handle: &Handle) {
-    let began = Instant::now();
+    let (quotas, began) = (handle.admission().quotas(), Instant::now());
     while began.elapsed() < INTERVAL {
         let (store, turn) = (handle.shared().store().clone(), Instant::now());
         let backend = handle.store().clone();
@@ -72,8 +71,11 @@ async fn count(handle: &Handle) {
                 step => return step,
             }
         };
-        match executor::blocking(steps).await {
-            Ok(Ok(SizeStep::Done)) => return,
+        let step = executor::blocking(steps).await;
+        quotas.has_count_failed.store(matches!(step, Ok(Err(_))), Relaxed);
+        match step {
+            Ok(Ok(SizeStep::Done)) => return quotas.is_count_awaited.store(false, Relaxed),
+            Ok(Ok(SizeStep::Advanced)) if quotas.is_count_awaited.load(Relaxed) => {}
             Ok(Ok(SizeStep::Advanced)) => sleep(turn.elapsed().min(10 * TURN)).await,
             Ok(Ok(SizeStep::Blocked)) | Err(_) => sleep(BLOCKED).await,
             Ok(Err(error)) => {
@@ -86,7 +88,7 @@ async fn count(handle: &Handle) {
 
 /// Logs a prefix once when it is nearly full, and once when it starts to reject writes.
 fn warn(uses: &[QuotaUse], warned: &mut BTreeSet<(Bytes, bool)>) {
-    let full = uses.iter().filter(|used| quotas::is_nearly_full(used));
+    let full = uses.iter().filter(|used| rules::is_nearly_full(used));
     let before = std::mem::take(warned);
     for used in full {
         warned.extend([(used.prefix.clone(), false), (used.prefix.clone(), used.rejecting)]);

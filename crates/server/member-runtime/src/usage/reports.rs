@@ -22,7 +22,6 @@ use tokio::{sync::oneshot, time::sleep};
 use super::{
     meter::Window,
     monitor::LEASES_AT_ONCE,
-    quotas,
     sketch::{Counts, shortened},
     tally::{Usage, shortened_key},
 };
@@ -33,6 +32,7 @@ use crate::{
     inbox::Inbox,
     member_status::MemberStatus,
     observers::Observers,
+    proposal::admission::{Admission, rules},
     threads::{WatchCommand, events::Surveyed},
 };
 
@@ -49,6 +49,7 @@ const INTERNAL: &str = "(lock or election)";
 #[derive(Clone)]
 pub struct Reports {
     status: Arc<MemberStatus>,
+    admission: Arc<Admission>,
     observers: Arc<Observers>,
     watch: Arc<Inbox<WatchCommand>>,
     clients: Arc<Clients>,
@@ -58,6 +59,7 @@ impl From<&Handle> for Reports {
     fn from(handle: &Handle) -> Reports {
         Reports {
             status: handle.status().clone(),
+            admission: handle.admission().clone(),
             observers: handle.observers().clone(),
             watch: handle.watch().clone(),
             clients: handle.clients().clone(),
@@ -104,7 +106,7 @@ impl Reports {
     /// Reports the recent load, the sizes and the slow requests. The first call makes the member track
     /// sizes from then on.
     pub async fn top(&self) -> TopResponse {
-        self.usage().want_sizes(self.status.shared());
+        self.admission.quotas().want_sizes();
         self.wait_for(|sizes| sizes.is_complete(None)).await;
         let (watchers, own) = (self.survey().await, self.clone());
         executor::blocking(move || own.assemble(&watchers)).await.unwrap_or_default()
@@ -150,7 +152,7 @@ impl Reports {
 
     /// Lists the quotas and how full they are.
     pub fn quotas(&self) -> QuotasResponse {
-        let quotas = self.usage().quotas(self.status.shared());
+        let quotas = self.admission.quotas().uses();
         QuotasResponse { header: Some(self.status.header(0)), quotas }
     }
 
@@ -166,14 +168,14 @@ impl Reports {
 
     /// Adds the facts about clients and prefixes from which the doctor derives its findings.
     pub async fn inspect(&self, response: &mut InspectResponse) {
-        let (usage, shared) = (self.usage(), self.status.shared());
+        let shared = self.status.shared();
         response.audit_error = self.observers.audit().error().unwrap_or_default();
-        response.full_quotas = usage.quotas(shared);
-        response.full_quotas.retain(quotas::is_nearly_full);
+        response.full_quotas = self.admission.quotas().uses();
+        response.full_quotas.retain(rules::is_nearly_full);
         let quota = u64::try_from(self.status.limits().quota_bytes).unwrap_or(u64::MAX);
         let is_alarmed = shared.alarms().has(AlarmType::Nospace);
         if is_alarmed || self.status.progress().db_counted() >= quota / 5 * 4 {
-            usage.want_sizes(shared);
+            self.admission.quotas().want_sizes();
             self.wait_for(|sizes| sizes.is_complete(None)).await;
         }
         let sizes = self.sizes(1);
@@ -240,7 +242,7 @@ impl Reports {
             methods: methods.notable(&total),
             total: Some(total),
             sizes: Some(self.sizes(SIZES_MAX)),
-            quotas: usage.quotas(self.status.shared()),
+            quotas: self.admission.quotas().uses(),
             slow,
             refusals: self.clients.recent_refusals(),
         }

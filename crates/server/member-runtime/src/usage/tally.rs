@@ -2,40 +2,26 @@
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::Arc,
     time::Duration,
 };
 
-use api::{
-    ids::LeaseId,
-    oxetcdpb::{Quota, QuotaUse, SlowRequest},
-    prefix,
-};
-use apply::Shared;
+use api::{ids::LeaseId, oxetcdpb::SlowRequest, prefix};
 use bytes::Bytes;
 use config::Config;
-use parking_lot::{Mutex, RwLock};
-use tokio::sync::Notify;
+use parking_lot::Mutex;
 use tonic::Code;
 use watch::delivery::StreamId;
 
-use super::{admission::InFlight, meter::Meter, quotas::Rules, sketch::Counts};
+use super::{meter::Meter, sketch::Counts};
 use crate::{
     calls::{Cost, Record, short_method},
     clock::{Clock, unix_ms},
 };
 
-/// The memory for the sizes of all prefixes, and for those of each pattern with a wildcard.
-const TABLE_BYTES: usize = 4 << 20;
-/// How many slow requests, writers and rejected prefixes are remembered.
+/// How many slow requests and writers are remembered.
 const SLOW_MAX: usize = 64;
 const WRITERS_MAX: usize = 65_536;
-const REJECTED_MAX: usize = 1024;
-/// For how long a prefix counts as rejecting writes.
-const REJECTING_MS: u64 = 60_000;
 /// The length to which keys in reports are cut.
 const KEY_BYTES_MAX: usize = 256;
 /// The methods that wait for other clients, so that their duration is not a latency.
@@ -75,14 +61,6 @@ pub struct Usage {
     pub(super) streams: Mutex<HashMap<StreamId, Arc<str>>>,
     /// Oldest first.
     pub(super) samples: Mutex<VecDeque<Sample>>,
-    /// Wakes the monitor when sizes have to be counted.
-    pub(super) wake: Notify,
-    flags: Vec<Quota>,
-    pub(super) in_flight: InFlight,
-    rules: RwLock<Option<Arc<Rules>>>,
-    /// When a write under each prefix was last rejected.
-    rejected: Mutex<HashMap<Bytes, u64>>,
-    rejections: AtomicU64,
 }
 
 impl Usage {
@@ -96,12 +74,6 @@ impl Usage {
             grants: Mutex::default(),
             streams: Mutex::default(),
             samples: Mutex::default(),
-            wake: Notify::new(),
-            flags: config.prefix_quotas().expect("the flags have been validated"),
-            in_flight: InFlight::default(),
-            rules: RwLock::default(),
-            rejected: Mutex::default(),
-            rejections: AtomicU64::new(0),
         }
     }
 
@@ -165,70 +137,5 @@ impl Usage {
     /// Remembers that a client was granted a lease.
     pub(crate) fn granted(&self, client: &Arc<str>, lease: LeaseId) {
         self.grants.lock().insert(lease, client.clone());
-    }
-
-    pub(super) fn has_quotas(&self, shared: &Shared) -> bool {
-        !self.flags.is_empty() || !shared.membership().quotas().is_empty()
-    }
-
-    /// Notes that a write under `prefix` was rejected.
-    pub(super) fn note_rejection(&self, prefix: &[u8]) {
-        self.rejections.fetch_add(1, Ordering::Relaxed);
-        let (mut rejected, prefix) = (self.rejected.lock(), shortened_key(prefix));
-        if rejected.len() < REJECTED_MAX || rejected.contains_key(&prefix) {
-            rejected.insert(prefix, self.clock.now_ms());
-        }
-    }
-
-    /// Returns the quotas in effect. If they have changed, the store starts to track their prefixes.
-    pub(super) fn rules(&self, shared: &Shared) -> Arc<Rules> {
-        let membership = shared.membership();
-        let current = |rules: &Option<Arc<Rules>>| {
-            rules.as_ref().filter(|it| Arc::ptr_eq(&it.run_time, membership.quotas())).cloned()
-        };
-        if let Some(rules) = current(&self.rules.read()) {
-            return rules;
-        }
-        let mut cached = self.rules.write();
-        let rules = Arc::new(Rules::new(&self.flags, membership.quotas().clone()));
-        let is_tracked = shared.store().sizes().is_tracked();
-        if is_tracked || rules.patterns().next().is_some() {
-            self.track(shared, &rules);
-        }
-        // A limit may have been raised.
-        self.rejected.lock().clear();
-        cached.insert(rules).clone()
-    }
-
-    fn track(&self, shared: &Shared, rules: &Rules) {
-        shared.store().track_sizes(rules.patterns(), TABLE_BYTES);
-        self.wake.notify_one();
-    }
-
-    /// Makes the store track sizes, which it otherwise does only if there are quotas.
-    pub(super) fn want_sizes(&self, shared: &Shared) {
-        self.rules(shared);
-        // The lock keeps a concurrent change of the rules from being overwritten.
-        if let Some(rules) = &*self.rules.read()
-            && !shared.store().sizes().is_tracked()
-        {
-            self.track(shared, rules);
-        }
-    }
-
-    /// Lists how full the quotas are, fullest first.
-    pub(crate) fn quotas(&self, shared: &Shared) -> Vec<QuotaUse> {
-        let rules = self.rules(shared);
-        let mut uses = rules.uses(&shared.store().sizes());
-        let (mut rejected, now_ms) = (self.rejected.lock(), self.clock.now_ms());
-        rejected.retain(|_, at_ms| now_ms < *at_ms + REJECTING_MS);
-        uses.iter_mut()
-            .for_each(|used| used.rejecting = rejected.contains_key(&shortened_key(&used.prefix)));
-        uses
-    }
-
-    /// Returns how many writes prefix quotas have rejected.
-    pub(crate) fn rejections(&self) -> u64 {
-        self.rejections.load(Ordering::Relaxed)
     }
 }

@@ -39,6 +39,7 @@ use member_runtime::{
     member_status::MemberStatus,
     metrics::Call,
     observers::Observers,
+    proposal::admission::Admission,
 };
 
 use crate::services::{self, Health};
@@ -103,6 +104,7 @@ pub(crate) struct Grpc {
     pub(super) keys: Arc<services::KvService>,
     receive_max: usize,
     status: Arc<MemberStatus>,
+    pub(super) admission: Arc<Admission>,
     pub(super) observers: Arc<Observers>,
 }
 
@@ -138,6 +140,7 @@ impl Grpc {
             keys: Arc::new(handle.into()),
             receive_max: limit,
             status: handle.status().clone(),
+            admission: handle.admission().clone(),
             observers: handle.observers().clone(),
         }
     }
@@ -267,7 +270,7 @@ impl Grpc {
         if asks_for_leader(headers) && self.status.progress().leader() == MemberId(0) {
             return Err(Error::NoLeader.into());
         }
-        self.observers.audit().admit(path)?;
+        self.admission.admit_call(path)?;
         Ok(version)
     }
 

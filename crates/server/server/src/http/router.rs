@@ -93,7 +93,7 @@ impl Router {
             Method::DELETE => "/v2/DELETE",
             _ => "unknown",
         };
-        if let Err(refusal) = self.grpc.observers.audit().admit(method) {
+        if let Err(refusal) = self.grpc.admission.admit_call(method) {
             let mut response = Response::new(Body::new(format!("{}\n", refusal.message())));
             *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
             return response;

@@ -14,18 +14,24 @@ use member_runtime::{
     failure::Failure,
     handle::Handle,
     member_status::MemberStatus,
+    proposal::admission::Admission,
 };
 
 /// Serves `Auth`.
 #[derive(Clone)]
 pub(crate) struct AuthService {
     status: Arc<MemberStatus>,
+    admission: Arc<Admission>,
     auth: Arc<Authenticator>,
 }
 
 impl From<&Handle> for AuthService {
     fn from(handle: &Handle) -> AuthService {
-        AuthService { status: handle.status().clone(), auth: handle.auth().clone() }
+        AuthService {
+            status: handle.status().clone(),
+            admission: handle.admission().clone(),
+            auth: handle.auth().clone(),
+        }
     }
 }
 
@@ -40,7 +46,7 @@ macro_rules! raft {
 macro_rules! answered {
     ($self:ident, $request:ident, $field:ident, $applied:ident) => {{
         let (caller, request) = Caller::split($request);
-        match $self.auth.propose_as(&caller, raft!($field: request)).await? {
+        match $self.admission.propose(&caller, raft!($field: request)).await? {
             Applied::$applied(mut response) => {
                 $self.status.complete_header(&mut response.header);
                 Ok(Response::new(response))
@@ -57,7 +63,7 @@ impl AuthService {
         caller: &Caller,
         request: InternalRaftRequest,
     ) -> Result<Option<ResponseHeader>, Failure> {
-        match self.auth.propose_as(caller, request).await? {
+        match self.admission.propose(caller, request).await? {
             Applied::AuthChange(mut header) => {
                 self.status.complete_header(&mut header);
                 Ok(header)

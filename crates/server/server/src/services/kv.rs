@@ -16,7 +16,7 @@ use api::{
     },
 };
 use apply::{
-    Response as Applied, Unfinished, quota,
+    Response as Applied, Unfinished,
     txn::{self, ReadOnly},
     validate,
 };
@@ -36,7 +36,7 @@ use member_runtime::{
     lists::{Lists, RangeReaders, Read},
     member_status::MemberStatus,
     observers::Observers,
-    proposal::Proposal,
+    proposal::{Proposal, admission::Admission},
     reader::Reader,
     slow,
     store_handle::StoreHandle,
@@ -46,6 +46,7 @@ use member_runtime::{
 #[derive(Clone)]
 pub(crate) struct KvService {
     status: Arc<MemberStatus>,
+    admission: Arc<Admission>,
     auth: Arc<Authenticator>,
     lists: Arc<RangeReaders>,
     observers: Arc<Observers>,
@@ -57,6 +58,7 @@ impl From<&Handle> for KvService {
     fn from(handle: &Handle) -> KvService {
         KvService {
             status: handle.status().clone(),
+            admission: handle.admission().clone(),
             auth: handle.auth().clone(),
             lists: handle.lists().clone(),
             observers: handle.observers().clone(),
@@ -79,6 +81,7 @@ impl KvService {
             return Err(Failure::from(Error::NotSupportedForLearner).into());
         }
         self.observers.metrics().ranges.inc();
+        self.admission.note_read();
         validate::check_range(&request).map_err(Failure::from)?;
         calls::note(|call| {
             call.touches(&request.key);
@@ -106,17 +109,15 @@ impl KvService {
         Ok(Reply::new(response, lists))
     }
 
-    /// Checks the quota and the request, proposes the put, and waits until it is applied.
+    /// Proposes a put, and waits until it is applied.
     pub(crate) async fn serve_put(
         &self,
         request: Request<PutRequest>,
     ) -> Result<Reply<PutResponse>, Status> {
         let (caller, request) = Caller::split(request);
         calls::note(|call| call.touches(&request.key));
-        self.store.check_quota(quota::put_cost(&request)).await?;
-        validate::check_put(&request).map_err(Failure::from)?;
         let span = diagnostics::trace::child("put", || diagnostics::trace::key_only(&request.key));
-        let proposal = self.auth.propose_as(&caller, Proposal::Put(request));
+        let proposal = self.admission.propose(&caller, Proposal::Put(request));
         match self.complete(diagnostics::trace::within(span, proposal).await?).await? {
             (Applied::Put(mut response), lists) => {
                 self.status.complete_header(&mut response.header);
@@ -134,10 +135,9 @@ impl KvService {
     ) -> Result<Reply<DeleteRangeResponse>, Status> {
         let (caller, request) = Caller::split(request);
         calls::note(|call| call.touches(&request.key));
-        validate::check_delete_range(&request).map_err(Failure::from)?;
         let span =
             diagnostics::trace::child("delete_range", || diagnostics::trace::deletion(&request));
-        let proposal = self.auth.propose_as(&caller, Proposal::DeleteRange(request));
+        let proposal = self.admission.propose(&caller, Proposal::DeleteRange(request));
         match self.complete(diagnostics::trace::within(span, proposal).await?).await? {
             (Applied::DeleteRange(mut response), lists) => {
                 self.status.complete_header(&mut response.header);
@@ -157,9 +157,12 @@ impl KvService {
         if let Some(key) = first_key(&request) {
             calls::note(|call| call.touches(key));
         }
-        self.store.check_quota(quota::txn_cost(&request)).await?;
-        validate::check_txn(&request, self.status.limits().txn_ops_max).map_err(Failure::from)?;
         let read_only = txn::is_read_only(&request);
+        if read_only {
+            validate::check_txn(&request, self.status.limits().txn_ops_max)
+                .map_err(Failure::from)?;
+            self.admission.note_read();
+        }
         let span = diagnostics::trace::child("txn", || {
             diagnostics::trace::transaction(&request, read_only)
         });
@@ -180,7 +183,7 @@ impl KvService {
             );
             read?
         } else {
-            let proposal = self.auth.propose_as(&caller, Proposal::Txn(request));
+            let proposal = self.admission.propose(&caller, Proposal::Txn(request));
             match self.complete(diagnostics::trace::within(span, proposal).await?).await? {
                 (Applied::Txn(response), lists) => (response, lists),
                 (other, _) => unreachable!("a transaction was answered by {other:?}"),
@@ -226,6 +229,7 @@ impl Kv for KvService {
             call.asks(Asked::Range(request.clone()));
         });
         self.observers.metrics().ranges.inc();
+        self.admission.note_read();
         validate::check_range(&request).map_err(Failure::from)?;
         validate::check_range_stream(&request).map_err(Failure::from)?;
         let span = diagnostics::trace::child("range_streaming", || {
@@ -265,7 +269,7 @@ impl Kv for KvService {
         let compaction = Some(request);
         let request = InternalRaftRequest { compaction, ..Default::default() };
         // For a physical compaction, the span continues until the history has been removed.
-        let proposal = self.auth.propose_as(&caller, request);
+        let proposal = self.admission.propose(&caller, request);
         let outcome = diagnostics::trace::within(span.clone(), proposal).await;
         // A request for an already compacted revision also waits, for the compaction that superseded
         // it.
@@ -403,10 +407,7 @@ async fn read_only_at(
     revision: i64,
 ) -> Result<Read<TxnResponse>, Failure> {
     let store = ports.status.shared().store();
-    let mut succeeded = true;
-    for compare in &request.compare {
-        succeeded = succeeded && ports.lists.holds(store, revision, compare).await?;
-    }
+    let succeeded = ports.lists.all_hold(store, revision, request).await?;
     let branch = ReadOnly::at(store, revision).branch(request, succeeded)?;
     match ports.finish(Box::new(branch)).await? {
         (Applied::Txn(response), lists) => Ok((response, lists)),

@@ -17,7 +17,7 @@ use api::{
     },
     ids::LeaseId,
 };
-use apply::{Response as Applied, quota::LEASE_COST};
+use apply::Response as Applied;
 use diagnostics::trace::Span;
 use futures_core::Stream;
 use tokio::time::{Sleep, sleep};
@@ -30,30 +30,29 @@ use member_runtime::{
     leases::{self, Leases, Queue, Renewed},
     member_status::MemberStatus,
     observers::Observers,
-    proposal::Proposer,
-    store_handle::StoreHandle,
+    proposal::{Proposer, admission::Admission},
 };
 
 /// Serves `Lease`.
 #[derive(Clone)]
 pub(crate) struct LeaseService {
     status: Arc<MemberStatus>,
+    admission: Arc<Admission>,
     auth: Arc<Authenticator>,
     leases: Leases,
     observers: Arc<Observers>,
     proposer: Arc<Proposer>,
-    store: StoreHandle,
 }
 
 impl From<&Handle> for LeaseService {
     fn from(handle: &Handle) -> LeaseService {
         LeaseService {
             status: handle.status().clone(),
+            admission: handle.admission().clone(),
             auth: handle.auth().clone(),
             leases: Leases::from(handle),
             observers: handle.observers().clone(),
             proposer: handle.proposer().clone(),
-            store: handle.store().clone(),
         }
     }
 }
@@ -184,16 +183,14 @@ impl Lease for LeaseService {
         request: Request<LeaseGrantRequest>,
     ) -> Result<Response<LeaseGrantResponse>, Status> {
         let (caller, mut request) = Caller::split(request);
-        self.store.check_quota(LEASE_COST).await?;
         while request.id == 0 {
             // A positive id: the sign bit is cleared.
             request.id = (self.proposer.next_id() & (u64::MAX >> 1)) as i64;
         }
         let span = diagnostics::trace::child("lease_grant", || diagnostics::trace::grant(&request));
-        self.auth.require_user(&caller).await?;
         let lease_grant = Some(request);
         let request = InternalRaftRequest { lease_grant, ..Default::default() };
-        match diagnostics::trace::within(span, self.auth.propose_as(&caller, request)).await? {
+        match diagnostics::trace::within(span, self.admission.propose(&caller, request)).await? {
             Applied::LeaseGrant(mut response) => {
                 self.status.complete_header(&mut response.header);
                 Ok(Response::new(response))
@@ -209,10 +206,9 @@ impl Lease for LeaseService {
         let (caller, request) = Caller::split(request);
         let span =
             diagnostics::trace::child("lease_revoke", || diagnostics::trace::id_only(request.id));
-        self.auth.require_user(&caller).await?;
         let lease_revoke = Some(request);
         let request = InternalRaftRequest { lease_revoke, ..Default::default() };
-        match diagnostics::trace::within(span, self.auth.propose_as(&caller, request)).await? {
+        match diagnostics::trace::within(span, self.admission.propose(&caller, request)).await? {
             Applied::LeaseRevoke(mut response) => {
                 self.status.complete_header(&mut response.header);
                 Ok(Response::new(response))

@@ -29,7 +29,7 @@ use member_runtime::{
     handle::Handle,
     member_status::MemberStatus,
     observers::Observers,
-    proposal::Proposer,
+    proposal::{Proposer, admission::Admission},
     room,
     store_handle::StoreHandle,
     threads::storage_loop,
@@ -41,6 +41,7 @@ use crate::cluster_version::{self, downgrade};
 #[derive(Clone)]
 pub(crate) struct MaintenanceService {
     status: Arc<MemberStatus>,
+    admission: Arc<Admission>,
     auth: Arc<Authenticator>,
     downgrades: downgrade::Downgrades,
     observers: Arc<Observers>,
@@ -52,6 +53,7 @@ impl From<&Handle> for MaintenanceService {
     fn from(handle: &Handle) -> MaintenanceService {
         MaintenanceService {
             status: handle.status().clone(),
+            admission: handle.admission().clone(),
             auth: handle.auth().clone(),
             downgrades: downgrade::Downgrades::from(handle),
             observers: handle.observers().clone(),
@@ -86,7 +88,7 @@ impl Maintenance for MaintenanceService {
         }
         let alarm = Some(request);
         let request = InternalRaftRequest { alarm, ..Default::default() };
-        match self.auth.propose_as(&caller, request).await? {
+        match self.admission.propose(&caller, request).await? {
             Applied::Alarm(mut response) => {
                 self.status.complete_header(&mut response.header);
                 Ok(Response::new(response))

@@ -16,6 +16,7 @@ use member_runtime::{
     auth::{Authenticator, Caller},
     handle::Handle,
     member_status::MemberStatus,
+    proposal::admission::Admission,
     reader::Reader,
     usage::Reports,
 };
@@ -28,6 +29,7 @@ const REVISIONS_MAX: usize = 1000;
 #[derive(Clone)]
 pub(crate) struct UsageService {
     status: Arc<MemberStatus>,
+    admission: Arc<Admission>,
     auth: Arc<Authenticator>,
     reader: Arc<Reader>,
     reports: Reports,
@@ -37,6 +39,7 @@ impl From<&Handle> for UsageService {
     fn from(handle: &Handle) -> UsageService {
         UsageService {
             status: handle.status().clone(),
+            admission: handle.admission().clone(),
             auth: handle.auth().clone(),
             reader: handle.reader().clone(),
             reports: handle.into(),
@@ -120,7 +123,7 @@ impl Usage for UsageService {
         // alarms, which changes nothing.
         let (alarm, set_quota) = (Some(AlarmRequest::default()), Some(request));
         let request = InternalRaftRequest { alarm, set_quota, ..Default::default() };
-        self.auth.propose_as(&caller, request).await?;
+        self.admission.propose(&caller, request).await?;
         let prefix = &*escape(&quota.pattern);
         tracing::info!(prefix, limit = quota.limit, removed, "changed a prefix quota");
         Ok(Response::new(self.reports.counted_quotas().await))

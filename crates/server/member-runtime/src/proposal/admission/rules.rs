@@ -23,13 +23,13 @@ const WARNING_PERCENT: u128 = 80;
 const LISTED_MAX: usize = 200;
 
 /// Returns the percentage of its quota that a prefix uses; 0 if it has no limit.
-pub(super) fn percent(used: &QuotaUse) -> u128 {
+fn percent(used: &QuotaUse) -> u128 {
     let limit = used.quota.as_ref().map_or(0, |quota| quota.limit);
     (u128::from(used.bytes) * 100).checked_div(limit.into()).unwrap_or(0)
 }
 
 /// Returns whether an operator should know about a prefix.
-pub(super) fn is_nearly_full(used: &QuotaUse) -> bool {
+pub(crate) fn is_nearly_full(used: &QuotaUse) -> bool {
     used.rejecting || percent(used) >= WARNING_PERCENT
 }
 
