@@ -111,6 +111,14 @@ groups:
         annotations:
           summary: "The prefix {{ $labels.prefix }} uses more than 80% of its quota."
 
+      - alert: EtcdRequestsRefused
+        expr: oxetcd_client_recent_refusals{job=~".*etcd.*"} > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has refused requests of {{ $labels.client }} because of the limit {{ $labels.limit }}."
+
       - alert: EtcdAuditLogFailing
         expr: oxetcd_audit_failing{job=~".*etcd.*"} == 1 or increase(oxetcd_audit_dropped_records_total{job=~".*etcd.*"}[10m]) > 0
         for: 2m

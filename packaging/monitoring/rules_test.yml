@@ -119,12 +119,14 @@ tests:
       - {series: 'oxetcd_audit_failing{job="etcd", instance="a"}', values: 1+0x40}
       - {series: 'oxetcd_audit_dropped_records_total{job="etcd", instance="a"}', values: 0+5x40}
       - {series: 'oxetcd_audit_failing{job="etcd", instance="b"}', values: 0+0x40}
+      - {series: 'oxetcd_client_recent_refusals{job="etcd", instance="a", client="cert:apiserver", limit="memory"}', values: 1+0x40}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="EtcdPrefixQuotaNearlyFull"}', value: 1}
           - {labels: '{alertname="EtcdAuditLogFailing"}', value: 1}
+          - {labels: '{alertname="EtcdRequestsRefused"}', value: 1}
 
   - name: the backup fails, and only the leader's lag counts
     interval: 1m

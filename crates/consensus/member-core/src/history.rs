@@ -1,6 +1,10 @@
 //! The store as watchers read it: what changed since a revision, and what it replaced.
 
-use api::{event::Changes, ids::Revision, kv::RawKeyValue};
+use api::{
+    event::{Changes, Event},
+    ids::Revision,
+    kv::RawKeyValue,
+};
 use mvcc::{ReadError, Store};
 use watch::history::{History, HistoryError};
 
@@ -15,6 +19,15 @@ impl<'a> StoreHistory<'a> {
     /// `fail` ends the member: the store cannot be read at all.
     pub fn new(store: &'a Store, fail: fn(&ReadError) -> !) -> StoreHistory<'a> {
         StoreHistory { store, fail }
+    }
+
+    fn error(&self, error: ReadError) -> HistoryError {
+        match error {
+            ReadError::Compacted => {
+                HistoryError::Compacted { compact_revision: self.store.compact_revision() }
+            }
+            error => HistoryError::Failed(Box::new(error)),
+        }
     }
 }
 
@@ -33,12 +46,11 @@ impl History for StoreHistory<'_> {
         max_revisions: usize,
         max_bytes: usize,
     ) -> Result<Vec<Changes>, HistoryError> {
-        self.store.events(from, max_revisions, max_bytes).map_err(|error| match error {
-            ReadError::Compacted => {
-                HistoryError::Compacted { compact_revision: self.store.compact_revision() }
-            }
-            error => HistoryError::Failed(Box::new(error)),
-        })
+        self.store.events(from, max_revisions, max_bytes).map_err(|error| self.error(error))
+    }
+
+    fn events_of(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, HistoryError> {
+        self.store.events_of(from, max_bytes).map_err(|error| self.error(error))
     }
 
     fn value(&self, at: Revision) -> Option<RawKeyValue> {

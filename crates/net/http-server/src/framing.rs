@@ -74,6 +74,20 @@ impl Decoder {
         Ok(Some(framed.slice(PREFIX_BYTES..)))
     }
 
+    /// Returns the length of the next message, once its prefix has arrived and if it is not compressed.
+    pub fn next_length(&self) -> Option<usize> {
+        let held: &[u8] = if self.joined.is_empty() { &self.chunk } else { &self.joined };
+        prefix(held).filter(|(flag, _)| *flag == 0).map(|(_, length)| length)
+    }
+
+    /// Removes up to `bytes` that have arrived, for a caller that reads a message in pieces.
+    pub fn take(&mut self, bytes: usize) -> Bytes {
+        if !self.joined.is_empty() {
+            self.chunk = std::mem::take(&mut self.joined).freeze();
+        }
+        self.chunk.split_to(bytes.min(self.chunk.len()))
+    }
+
     /// Checks that the stream ended between messages.
     pub fn finish(&self) -> Result<(), FrameError> {
         if self.chunk.is_empty() && self.joined.is_empty() {

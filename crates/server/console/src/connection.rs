@@ -72,7 +72,11 @@ impl Console {
         builder.timer(TokioTimer::new()).header_read_timeout(IDLE).max_buf_size(HEAD_BYTES_MAX);
         let connection = builder.serve_connection(TokioIo::new(stream), service);
         tokio::pin!(connection);
-        if timeout(LIFETIME, connection.as_mut()).await.is_err() {
+        let served = tokio::select! {
+            served = timeout(LIFETIME, connection.as_mut()) => served,
+            () = client.evicted() => return,
+        };
+        if served.is_err() {
             connection.as_mut().graceful_shutdown();
             let _closed_either_way = timeout(GRACE, connection).await;
         }

@@ -2,12 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, request::Parts};
-use http_body_util::{BodyExt, Limited};
 use http_server::reply::go_error;
 use hyper::body::Incoming;
-use member_runtime::calls::Connection;
+use member_runtime::calls::{BodyError, Connection, Reservation};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use tonic::body::Body;
@@ -91,15 +89,8 @@ async fn api(
         (true, "login") => {
             let origin = head.headers.get(http::header::ORIGIN);
             let is_https = origin.is_some_and(|it| it.as_bytes().starts_with(b"https:"));
-            return login::login(
-                state,
-                link,
-                connection,
-                credentials,
-                is_https,
-                read(body, LOGIN_BYTES_MAX).await?,
-            )
-            .await;
+            let (login, _memory) = read(connection, body, LOGIN_BYTES_MAX).await?;
+            return login::login(state, link, connection, credentials, is_https, login).await;
         }
         (true, "logout") => return login::logout(state, link, credentials),
         _ => {}
@@ -134,8 +125,14 @@ async fn api(
             let message = "The console is read-only. Start the member with --console-allow-edits to change keys.";
             Err(Refusal::new(StatusCode::FORBIDDEN, "read-only", message))
         }
-        (true, "edit") => edits::apply(call, read(body, EDIT_BYTES_MAX).await?).await,
-        (true, "edit/preview") => edits::preview(call, read(body, EDIT_BYTES_MAX).await?).await,
+        (true, "edit") => {
+            let (edit, _memory) = read(connection, body, EDIT_BYTES_MAX).await?;
+            edits::apply(call, edit).await
+        }
+        (true, "edit/preview") => {
+            let (edit, _memory) = read(connection, body, EDIT_BYTES_MAX).await?;
+            edits::preview(call, edit).await
+        }
         _ => Err(Refusal::not_found(format!(
             "The API has no {} request with this path.",
             head.method
@@ -143,9 +140,15 @@ async fn api(
     }
 }
 
-async fn read<T: DeserializeOwned>(body: Incoming, bytes_max: usize) -> Result<T, Refusal> {
-    let bytes: Bytes = match timeout(BODY_TIMEOUT, Limited::new(body, bytes_max).collect()).await {
-        Ok(Ok(collected)) => collected.to_bytes(),
+/// Reads and parses a body. The reservation covers the result.
+async fn read<T: DeserializeOwned>(
+    connection: &Arc<Connection>,
+    body: Incoming,
+    bytes_max: usize,
+) -> Result<(T, Reservation), Refusal> {
+    let (bytes, memory) = match timeout(BODY_TIMEOUT, connection.read_body(body, bytes_max)).await {
+        Ok(Ok(read)) => read,
+        Ok(Err(BodyError::Refused(failure))) => return Err(failure.into()),
         _ => {
             return Err(Refusal::invalid(format!(
                 "The request body is incomplete or exceeds {bytes_max} bytes."
@@ -153,5 +156,6 @@ async fn read<T: DeserializeOwned>(body: Incoming, bytes_max: usize) -> Result<T
         }
     };
     serde_json::from_slice(&bytes)
+        .map(|parsed| (parsed, memory))
         .map_err(|error| Refusal::invalid(format!("The request body is invalid: {error}.")))
 }

@@ -257,5 +257,19 @@ fn the_client_or_prefix_that_causes_trouble_is_named() {
         all[1].told.largest_prefix = Some(largest);
     });
     assert!(text.contains("the largest prefix is /e/ with 7 B"), "{text}");
+    let refused = |limit: &str, age_ms| api::oxetcdpb::Refusals {
+        client: "cert:apiserver".into(),
+        limit: limit.into(),
+        count: 3,
+        age_ms,
+        ..Default::default()
+    };
+    let text = check("requests-refused", 10, |all| all[1].told.refusals.push(refused("memory", 0)));
+    assert!(text.contains("refused 3 requests of the client cert:apiserver"), "{text}");
+    for noted in [refused("memory", 60_000), refused("txn-ops", 0)] {
+        check_all(&["healthy", "requests-refused"], 0, |visits| {
+            visits.answered[1].told.refusals.push(noted);
+        });
+    }
     check("audit-fails", 10, |all| all[2].told.audit_error = "No space left on device".into());
 }

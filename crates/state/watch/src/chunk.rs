@@ -1,7 +1,8 @@
 //! A stretch of history shared by all watchers that are fed from it.
 //!
 //! What watchers receive is built once for each distinct set of events and then shared; a replaced
-//! value is looked up once for each event, and only when somebody wants it.
+//! value is looked up once for each event, and only when somebody wants it. Both are forgotten when they
+//! exceed twice the size of the largest delivery.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,8 +15,17 @@ use api::{
 
 use crate::{history::History, watcher::Watcher};
 
-/// Events by position in the chunk, as sent to watchers.
-type Built = BTreeMap<Vec<u32>, Arc<[mvccpb::Event]>>;
+/// Events by position in the chunk, as sent to watchers. See [`Chunk::build`].
+type Built = BTreeMap<Vec<u32>, Option<Arc<[mvccpb::Event]>>>;
+
+/// The limits on the events of one delivery.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sizes {
+    /// No further revision is added once the previous values have this size.
+    pub(crate) replaced_bytes: usize,
+    /// The most memory that they may take.
+    pub(crate) bytes_max: usize,
+}
 
 /// Consecutive changes, flattened to events in order.
 pub(crate) struct Chunk<'a> {
@@ -27,6 +37,8 @@ pub(crate) struct Chunk<'a> {
     replaced: BTreeMap<u32, Option<RawKeyValue>>,
     plain: Built,
     with_prev: Built,
+    /// The memory of the three maps.
+    kept_bytes: usize,
 }
 
 impl<'a> Chunk<'a> {
@@ -39,6 +51,7 @@ impl<'a> Chunk<'a> {
             replaced: BTreeMap::new(),
             plain: BTreeMap::new(),
             with_prev: BTreeMap::new(),
+            kept_bytes: 0,
         }
     }
 
@@ -79,38 +92,74 @@ impl<'a> Chunk<'a> {
         positions
     }
 
-    /// The events at these positions in the form that is sent.
-    pub(crate) fn build(&mut self, positions: &[u32], prev_kv: bool) -> Arc<[mvccpb::Event]> {
+    /// Builds the events at the first of these positions in the form that is sent: as many whole revisions
+    /// as `sizes` allow. Returns `None` if the first revision alone is too large.
+    pub(crate) fn build(
+        &mut self,
+        positions: &[u32],
+        prev_kv: bool,
+        sizes: Sizes,
+    ) -> Option<Arc<[mvccpb::Event]>> {
         let known = if prev_kv { &self.with_prev } else { &self.plain };
         if let Some(built) = known.get(positions) {
             return built.clone();
         }
-        let mut built = Vec::with_capacity(positions.len());
-        for position in positions {
-            let event = self.events[*position as usize];
-            let kind = match event.kind {
-                EventKind::Put => EventType::Put,
-                EventKind::Delete => EventType::Delete,
-            };
-            let prev_kv = if prev_kv { self.replaced(*position) } else { None };
-            let kv = Some(event.kv.clone());
-            built.push(mvccpb::Event { r#type: kind as i32, kv, prev_kv });
+        if self.kept_bytes / 2 > sizes.bytes_max {
+            (self.replaced, self.plain, self.with_prev, self.kept_bytes) = Default::default();
         }
-        let built: Arc<[mvccpb::Event]> = built.into();
+        let most = sizes.bytes_max / size_of::<mvccpb::Event>();
+        let mut built = Vec::with_capacity(positions.len().min(most));
+        // `whole` is the number of events in the revisions before the current one.
+        let (mut bytes, mut replaced_bytes, mut whole) = (0, 0, 0);
+        for (at, position) in positions.iter().enumerate() {
+            let event = self.events[*position as usize];
+            if event.revision.main != self.revision(positions[whole]) {
+                if replaced_bytes >= sizes.replaced_bytes {
+                    break;
+                }
+                whole = at;
+            }
+            let prev_kv = if prev_kv { self.replaced(*position) } else { None };
+            replaced_bytes += prev_kv.as_ref().map_or(0, |kv| kv.0.len());
+            let event = sent_form(event, prev_kv);
+            bytes += memory_of(&event);
+            if bytes > sizes.bytes_max {
+                built.truncate(whole);
+                break;
+            }
+            built.push(event);
+        }
+        let built = (!built.is_empty()).then(|| Arc::from(built));
+        self.kept_bytes += bytes + size_of_val(positions);
         let known = if prev_kv { &mut self.with_prev } else { &mut self.plain };
         known.insert(positions.to_vec(), built.clone());
         built
     }
 
-    /// The value that an event replaced. etcd reads it at the revision before the event's and says
-    /// nothing when that revision is compacted, even where the value itself is still there.
     fn replaced(&mut self, position: u32) -> Option<RawKeyValue> {
-        let event = self.events[position as usize];
-        let history = self.history;
-        let look_up = || {
-            let readable = event.revision.main > history.compact_revision();
-            event.prev.filter(|_| readable).and_then(|prev| history.value(prev))
-        };
-        self.replaced.entry(position).or_insert_with(look_up).clone()
+        let (event, history) = (self.events[position as usize], self.history);
+        self.replaced.entry(position).or_insert_with(|| replaced_by(event, history)).clone()
     }
+}
+
+/// The value that an event replaced. etcd reads it at the revision before the event's and says
+/// nothing when that revision is compacted, even where the value itself is still there.
+pub(crate) fn replaced_by(event: &Event, history: &dyn History) -> Option<RawKeyValue> {
+    let readable = event.revision.main > history.compact_revision();
+    event.prev.filter(|_| readable).and_then(|prev| history.value(prev))
+}
+
+/// Returns an event in the form that is sent.
+pub(crate) fn sent_form(event: &Event, prev_kv: Option<RawKeyValue>) -> mvccpb::Event {
+    let kind = match event.kind {
+        EventKind::Put => EventType::Put,
+        EventKind::Delete => EventType::Delete,
+    };
+    mvccpb::Event { r#type: kind as i32, kv: Some(event.kv.clone()), prev_kv }
+}
+
+/// Returns the memory that an event takes in that form.
+pub(crate) fn memory_of(event: &mvccpb::Event) -> usize {
+    let kvs = event.kv.iter().chain(&event.prev_kv);
+    size_of::<mvccpb::Event>() + kvs.map(|kv| kv.0.len()).sum::<usize>()
 }

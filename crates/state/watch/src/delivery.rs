@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use api::mvccpb;
 
+use crate::large::Large;
+
 /// One gRPC watch stream, numbered by the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StreamId(pub u64);
@@ -34,6 +36,13 @@ pub enum Delivery {
         /// Whether the client accepts a response in fragments.
         fragment: bool,
     },
+    /// The events of one revision, which the stream has to read itself.
+    Large {
+        /// The watcher.
+        watch_id: i64,
+        /// The description of the events.
+        events: Arc<Large>,
+    },
     /// The watcher asked for history that is gone; it has been dropped.
     Compacted {
         /// The watcher.
@@ -58,7 +67,27 @@ impl Delivery {
             Delivery::Events { events, .. } => {
                 HEADER_BYTES + events.iter().map(event_size).sum::<usize>()
             }
-            Delivery::Compacted { .. } | Delivery::Progress { .. } => HEADER_BYTES,
+            Delivery::Large { .. } | Delivery::Compacted { .. } | Delivery::Progress { .. } => {
+                HEADER_BYTES
+            }
+        }
+    }
+
+    /// Returns the watcher that the message is for.
+    pub fn watch_id(&self) -> i64 {
+        let (Delivery::Events { watch_id, .. }
+        | Delivery::Large { watch_id, .. }
+        | Delivery::Compacted { watch_id, .. }
+        | Delivery::Progress { watch_id, .. }) = self;
+        *watch_id
+    }
+
+    /// Returns the number of events.
+    pub fn count(&self) -> usize {
+        match self {
+            Delivery::Events { events, .. } => events.len(),
+            Delivery::Large { events, .. } => events.count,
+            Delivery::Compacted { .. } | Delivery::Progress { .. } => 0,
         }
     }
 }

@@ -1,6 +1,10 @@
 //! What the hub asks of the store: events of the past, and replaced values.
 
-use api::{event::Changes, ids::Revision, kv::RawKeyValue};
+use api::{
+    event::{Changes, Event},
+    ids::Revision,
+    kv::RawKeyValue,
+};
 
 /// The history of the store, as the hub reads it.
 ///
@@ -21,6 +25,10 @@ pub trait History {
         max_revisions: usize,
         max_bytes: usize,
     ) -> Result<Vec<Changes>, HistoryError>;
+
+    /// The events of one transaction from the sub revision of `from` on, of about `max_bytes`, but at
+    /// least one when there is one.
+    fn events_of(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, HistoryError>;
 
     /// The key-value that was put at `at`; `None` when it was compacted away.
     fn value(&self, at: Revision) -> Option<RawKeyValue>;

@@ -24,12 +24,16 @@ mod progress;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use crate::{
-    chunk::Chunk,
+    chunk::{Chunk, Sizes},
     delivery::{Delivery, Sink, StreamId, WatcherKey},
     group::Group,
+    large::Large,
     lineup::Lineup,
     watcher::{Slot, State, Watcher, WatcherSpec},
 };
@@ -96,6 +100,8 @@ pub struct WatchHub {
     /// The next change will not come through `notify`: it has to be read.
     behind: bool,
     budget: Budget,
+    /// See `limit_deliveries()`.
+    delivery_bytes_max: usize,
     watchers: Vec<Option<Watcher>>,
     free: Vec<Slot>,
     streams: BTreeMap<StreamId, Stream>,
@@ -114,6 +120,7 @@ impl WatchHub {
             revision,
             behind: false,
             budget,
+            delivery_bytes_max: usize::MAX,
             watchers: Vec::new(),
             free: Vec::new(),
             streams: BTreeMap::new(),
@@ -122,6 +129,12 @@ impl WatchHub {
             unreadable: None,
             delivered_events: 0,
         }
+    }
+
+    /// Limits the memory of one delivery. A revision whose events would take more is offered as
+    /// [`Delivery::Large`].
+    pub fn limit_deliveries(&mut self, bytes_max: usize) {
+        self.delivery_bytes_max = bytes_max;
     }
 
     /// Every synced watcher was offered everything up to this revision.
@@ -270,28 +283,41 @@ impl WatchHub {
         taken
     }
 
-    /// Offers a watcher these events of the chunk; false when its stream has no room.
+    /// Offers a watcher these events of the chunk. When its stream has no room for all of them, the error
+    /// is the first revision that was not taken.
     fn feed(
         &mut self,
         slot: Slot,
-        positions: &[u32],
+        mut positions: &[u32],
         header_revision: i64,
         chunk: &mut Chunk<'_>,
         sink: &mut dyn Sink,
-    ) -> bool {
-        let watcher = self.watcher(slot);
-        let (key, fragment) = (watcher.key, watcher.spec.fragment);
-        if self.lineup.is_blocked(key.stream) {
-            return false;
-        }
-        let events = chunk.build(positions, watcher.spec.prev_kv);
-        let watch_id = key.watch_id;
-        let delivery = Delivery::Events { watch_id, header_revision, events, fragment };
-        let taken = self.offer(key.stream, delivery, sink);
-        if taken {
+    ) -> Result<(), i64> {
+        let sizes =
+            Sizes { replaced_bytes: self.budget.max_bytes, bytes_max: self.delivery_bytes_max };
+        while let Some(first) = positions.first() {
+            let (Watcher { key, spec, .. }, revision) =
+                (self.watcher(slot), chunk.revision(*first));
+            let (WatcherKey { stream, watch_id }, fragment) = (*key, spec.fragment);
+            if self.lineup.is_blocked(stream) {
+                return Err(revision);
+            }
+            let delivery = match chunk.build(positions, spec.prev_kv, sizes) {
+                Some(events) => Delivery::Events { watch_id, header_revision, events, fragment },
+                None => {
+                    let count = positions.partition_point(|at| chunk.revision(*at) == revision);
+                    let large = Large { header_revision, revision, count, spec: spec.clone() };
+                    Delivery::Large { watch_id, events: Arc::new(large) }
+                }
+            };
+            let count = delivery.count();
+            if !self.offer(stream, delivery, sink) {
+                return Err(revision);
+            }
             self.watcher_mut(slot).quiet = false;
-            self.delivered_events += positions.len() as u64;
+            self.delivered_events += count as u64;
+            positions = &positions[count..];
         }
-        taken
+        Ok(())
     }
 }

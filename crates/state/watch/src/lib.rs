@@ -20,6 +20,7 @@ mod group;
 pub mod history;
 pub mod hub;
 mod interval_map;
+pub mod large;
 mod lineup;
 pub mod request;
 pub mod response;

@@ -5,13 +5,19 @@ use prost::{Message, encoding::encoded_len_varint};
 
 use crate::delivery::Delivery;
 
-/// The response for a delivery. Its header has the revision alone: the service fills in the ids.
+/// The response for a delivery. Its header has the revision alone: the service fills in the ids, and the
+/// events of a large revision.
 pub fn response(delivery: Delivery) -> WatchResponse {
     match delivery {
         Delivery::Events { watch_id, header_revision, events, .. } => WatchResponse {
             header: header(header_revision),
             watch_id,
             events: events.to_vec(),
+            ..WatchResponse::default()
+        },
+        Delivery::Large { watch_id, events } => WatchResponse {
+            header: header(events.header_revision),
+            watch_id,
             ..WatchResponse::default()
         },
         // etcd leaves the revision of this header 0, and gives no reason.

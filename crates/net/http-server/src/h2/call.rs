@@ -21,11 +21,6 @@ pub struct Call {
 }
 
 impl Call {
-    /// Returns whether the application refused the memory for the message, which is then incomplete.
-    pub fn is_refused(&self) -> bool {
-        self.is_refused
-    }
-
     /// Returns the message, if there is exactly one, it is not compressed, and it has at most `max`
     /// bytes.
     pub fn message(&self, max: usize) -> Option<Bytes> {

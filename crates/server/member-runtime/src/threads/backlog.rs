@@ -24,6 +24,9 @@ use watch::{
 use super::{WatchCommand, outlet::Outlet};
 use crate::{fatal::fatal, inbox::Inbox};
 
+/// The most memory of one delivery, whatever the budget.
+const DELIVERY_BYTES_MAX: usize = 64 << 20;
+
 /// The outlets of all streams, as the hub's sink.
 #[derive(Default)]
 pub(super) struct Outlets {
@@ -70,9 +73,11 @@ fn bytes_of(changes: &[Changes]) -> usize {
 }
 
 impl Backlog {
-    /// Creates the hub, which will be notified of every change after `revision`.
-    pub(super) fn open(&self, revision: i64) {
-        let hub = WatchHub::new(revision, Budget::ETCD);
+    /// Creates the hub, which will be notified of every change after `revision`. It builds events before
+    /// they are counted, so one delivery may take only a small part of the clients' memory `budget`.
+    pub(super) fn open(&self, revision: i64, budget: usize) {
+        let mut hub = WatchHub::new(revision, Budget::ETCD);
+        hub.limit_deliveries((budget / 16).min(DELIVERY_BYTES_MAX));
         *self.lock() = Some(Watchers { hub, outlets: Outlets::default() });
     }
 
@@ -175,7 +180,7 @@ mod tests {
         let nothing = mvcc::RecentLimits { bytes: 0, revisions: 0 };
         let store = Store::open_with(Arc::new(MemBackend::new()), nothing).unwrap().store;
         let backlog = Backlog::default();
-        backlog.open(store.revision());
+        backlog.open(store.revision(), usize::MAX);
         watch(&backlog, Outlet::new(8).0);
         let [first, second] = [1, 1].map(|bytes| put(&store, bytes));
         let watchers = backlog.lock();
@@ -190,7 +195,7 @@ mod tests {
         let store = Store::open(Arc::new(MemBackend::new())).unwrap().store;
         let (inbox, backlog, stats) = (Inbox::new(0), Backlog::default(), Mutex::default());
         let (outlet, items) = Outlet::new(8);
-        backlog.open(store.revision());
+        backlog.open(store.revision(), usize::MAX);
         watch(&backlog, outlet);
         let deliver = |changes: &[Changes]| backlog.try_deliver(&inbox, changes, &store, &stats);
         let [small, large, later] = [1, 1 << 20, 1].map(|bytes| put(&store, bytes));

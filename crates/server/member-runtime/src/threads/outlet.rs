@@ -6,6 +6,7 @@ use std::sync::{
 };
 
 use api::etcdserverpb::WatchResponse;
+use member_core::fair::memory::SMALL_BYTES;
 use tokio::sync::mpsc;
 use watch::delivery::{Delivery, Full};
 
@@ -75,7 +76,7 @@ impl Outlet {
         let size = match item {
             Item::Delivery(delivery) => {
                 let size = delivery.size();
-                self.refund(self.charge_of(delivery, size));
+                self.refund(Outlet::charge_of(delivery, size));
                 size
             }
             Item::Reply(_) | Item::Damaged => 0,
@@ -87,21 +88,21 @@ impl Outlet {
     }
 
     /// Returns what a delivery of `size` takes from the budget. Progress notifications take nothing, so
-    /// they never wait. The events of one revision cannot be split, so their charge has a limit.
-    fn charge_of(&self, delivery: &Delivery, size: usize) -> usize {
-        match (&self.connection, delivery) {
-            (Some(connection), Delivery::Events { .. }) => size.min(connection.response_max() / 2),
-            _ => 0,
-        }
+    /// they never wait. A large revision is counted by the stream that reads it.
+    fn charge_of(delivery: &Delivery, size: usize) -> usize {
+        if matches!(delivery, Delivery::Events { .. }) { size } else { 0 }
     }
 
-    fn need(&self) -> Need {
-        if self.charged.load(Ordering::Relaxed) > 0 { Need::Backlog } else { Need::Ordinary }
+    /// Returns the purpose of `bytes` more. A short queue is no backlog, so that small events are sent in
+    /// batches even while the backlogs of other streams have all the memory that backlogs get.
+    fn need(&self, bytes: usize) -> Need {
+        let charged = self.charged.load(Ordering::Relaxed);
+        if charged == 0 || charged + bytes <= SMALL_BYTES { Need::Ordinary } else { Need::Backlog }
     }
 
     fn try_charge(&self, bytes: usize) -> bool {
         let Some(connection) = self.connection.as_ref().filter(|_| bytes > 0) else { return true };
-        let is_taken = connection.try_take(bytes, self.need());
+        let is_taken = connection.try_take(bytes, self.need(bytes));
         if is_taken {
             self.charged.fetch_add(bytes, Ordering::Relaxed);
         } else {
@@ -127,8 +128,9 @@ impl Outlet {
     /// bytes. If so, it is added to those.
     pub(super) fn has_memory(&self, promised: &mut usize) -> bool {
         let wanted = self.wanted.load(Ordering::Relaxed);
-        let fits =
-            |connection: &Arc<Connection>| connection.could_take(wanted, *promised, self.need());
+        let fits = |connection: &Arc<Connection>| {
+            connection.could_take(wanted, *promised, self.need(wanted))
+        };
         if !self.connection.as_ref().is_none_or(fits) {
             return false;
         }
@@ -142,7 +144,7 @@ impl Outlet {
             return Err(delivery);
         }
         let size = delivery.size();
-        let charge = self.charge_of(&delivery, size);
+        let charge = Outlet::charge_of(&delivery, size);
         if !self.try_charge(charge) {
             return Err(delivery);
         }

@@ -63,7 +63,9 @@ pub fn run(handle: &Handle) {
         }
     }
 
-    handle.watch_backlog().open(handle.shared().store().revision());
+    handle
+        .watch_backlog()
+        .open(handle.shared().store().revision(), handle.limits().client_memory_bytes);
     let _close = Close(handle);
     let mut timers =
         Timers { ticks: BTreeSet::new(), tick_of: BTreeMap::new(), retry_at: Instant::now() };

@@ -12,12 +12,10 @@ use std::{
     time::Duration,
 };
 
-use api::error::Error;
 use bytes::Buf as _;
 use h2::{SendStream, server::SendResponse};
 use http::{HeaderMap, HeaderValue, Response, header, request::Parts};
 use http_server::{Call, Next, has_room, payload::Payload};
-use member_runtime::failure::Failure;
 use prost::Message;
 use tonic::{Request, Status, metadata::MetadataMap};
 
@@ -88,11 +86,6 @@ where
     Q: Message + Default + Send + 'static,
     A: Message + 'static,
 {
-    if call.is_refused() {
-        let (_, mut respond) = call.accept();
-        let refusal = Answer::Failure(Failure::from(Error::TooManyRequests).into());
-        return Next::AtOnce(Box::pin(async move { drop(send(&mut respond, refusal).await) }));
-    }
     let whole = call.message(router.grpc.receive_max());
     let Some((bytes, message)) =
         whole.and_then(|message| Some((message.len(), Q::decode(message).ok()?)))

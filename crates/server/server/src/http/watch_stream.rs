@@ -2,16 +2,16 @@
 //!
 //! tonic keeps one buffer for each stream, which stays as large as the largest response so far. A
 //! thousand streams that have each seen one large event would hold a gigabyte that no budget counts. Here
-//! a large buffer leaves with its frame. Compressed streams still go through tonic.
+//! a large buffer leaves with its frame. Compressed streams still go through tonic. The events of a
+//! large revision pass in pieces, and are never in memory as a whole.
 
 use std::{
     pin::Pin,
     task::{Context, Poll},
 };
 
-use api::etcdserverpb::{WatchRequest, WatchResponse, watch_server::Watch as _};
+use api::etcdserverpb::{WatchRequest, watch_server::Watch as _};
 use bytes::{Bytes, BytesMut};
-use futures_core::Stream;
 use http::{HeaderMap, HeaderValue, Request, Response, header};
 use http_server::{framing, grpc::ENCODING};
 use hyper::body::{Body as HttpBody, Frame};
@@ -23,7 +23,10 @@ use tonic::{
     metadata::MetadataMap,
 };
 
-use crate::services::WatchService;
+use crate::services::{
+    WatchService,
+    watch::{Part, Responses},
+};
 
 /// Responses that are ready are combined into one frame until it has this size.
 const FRAME_BYTES: usize = 32 << 10;
@@ -47,7 +50,8 @@ pub(super) async fn serve(
     match service.watch(tonic::Request::from_parts(metadata, head.extensions, requests)).await {
         Ok(response) => {
             let responses = Some(response.into_inner());
-            let frames = Frames { responses, buffer: BytesMut::new(), status: None };
+            let frames =
+                Frames { responses, buffer: BytesMut::new(), is_incomplete: false, status: None };
             let mut response = Response::new(Body::new(frames));
             let kind = HeaderValue::from_static("application/grpc");
             response.headers_mut().insert(header::CONTENT_TYPE, kind);
@@ -68,15 +72,25 @@ impl Decoder for Requests {
     }
 }
 
-struct Frames<S> {
+struct Frames {
     /// The responses, or `None` once they have ended with `status`.
-    responses: Option<S>,
+    responses: Option<Responses>,
     buffer: BytesMut,
+    /// Whether only some pieces of the last response have been taken.
+    is_incomplete: bool,
     status: Option<Status>,
 }
 
-impl<S> Frames<S> {
-    fn append(&mut self, response: &WatchResponse) -> Result<(), Status> {
+impl Frames {
+    fn append(&mut self, part: Part) -> Result<(), Status> {
+        let response = match part {
+            Part::Response(response) => response,
+            Part::Piece { data, is_last } => {
+                self.is_incomplete = !is_last;
+                self.buffer.unsplit(data.into());
+                return Ok(());
+            }
+        };
         let length = response.encoded_len();
         if i32::try_from(length).is_err() {
             return Err(Status::out_of_range(format!(
@@ -88,12 +102,12 @@ impl<S> Frames<S> {
             self.buffer.reserve(KEPT_BYTES);
         }
         framing::begin(length, &mut self.buffer);
-        api::encode::append(response, length, &mut self.buffer);
+        api::encode::append(&response, length, &mut self.buffer);
         Ok(())
     }
 }
 
-impl<S: Stream<Item = Result<WatchResponse, Status>> + Unpin> HttpBody for Frames<S> {
+impl HttpBody for Frames {
     type Data = Bytes;
     type Error = Status;
 
@@ -104,10 +118,10 @@ impl<S: Stream<Item = Result<WatchResponse, Status>> + Unpin> HttpBody for Frame
         let this = &mut *self;
         while this.buffer.len() < FRAME_BYTES
             && let Some(responses) = &mut this.responses
-            && let Poll::Ready(next) = Pin::new(responses).poll_next(cx)
+            && let Poll::Ready(next) = responses.poll_part(cx, true)
         {
-            let response = next.unwrap_or_else(|| Err(Status::ok("")));
-            if let Err(status) = response.and_then(|response| this.append(&response)) {
+            let part = next.unwrap_or_else(|| Err(Status::ok("")));
+            if let Err(status) = part.and_then(|part| this.append(part)) {
                 (this.responses, this.status) = (None, Some(status));
             }
         }
@@ -121,6 +135,10 @@ impl<S: Stream<Item = Result<WatchResponse, Status>> + Unpin> HttpBody for Frame
             return Poll::Pending;
         }
         Poll::Ready(this.status.take().map(|status| {
+            // No status can follow a part of a message. The stream is reset, and the client resumes.
+            if this.is_incomplete {
+                return Err(status);
+            }
             let mut trailers = HeaderMap::new();
             status.add_header(&mut trailers).map(|()| Frame::trailers(trailers))
         }))

@@ -13,7 +13,7 @@ mod operations;
 mod session;
 mod snapshot;
 mod usage;
-mod watch;
+pub(crate) mod watch;
 
 pub(crate) use auth::AuthService;
 pub(crate) use backup::BackupService;

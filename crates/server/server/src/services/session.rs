@@ -25,6 +25,7 @@ use tokio::sync::mpsc;
 use tonic::{Request, Status, metadata::MetadataMap};
 use watch::{
     delivery::{Delivery, StreamId, WatcherKey},
+    large::Pieces,
     watcher::{Start, WatcherSpec},
 };
 
@@ -290,6 +291,8 @@ pub(super) struct LocalWatch {
     stream: StreamId,
     outlet: Arc<Outlet>,
     items: mpsc::Receiver<Item>,
+    /// The rest of a large revision, with the revision of its header.
+    large: Option<(i64, Pieces)>,
 }
 
 impl LocalWatch {
@@ -308,13 +311,19 @@ impl LocalWatch {
         };
         let key = WatcherKey { stream, watch_id: 0 };
         ports.watch.push_always(WatchCommand::Create(key, Box::new(spec)));
-        LocalWatch { ports: ports.clone(), stream, outlet, items }
+        LocalWatch { ports: ports.clone(), stream, outlet, items, large: None }
     }
 
     /// The next events, with the revision of their header.
     pub(super) async fn next(&mut self) -> Result<(i64, Arc<[api::mvccpb::Event]>), Status> {
         let lost = || Status::unknown("lost watcher waiting for delete");
         loop {
+            if let Some((revision, pieces)) = self.large.take().filter(|(_, it)| !it.is_done()) {
+                let (events, pieces) =
+                    super::watch::large::read(&self.ports.status, pieces).await?;
+                self.large = Some((revision, pieces));
+                return Ok((revision, events.into()));
+            }
             let item = tokio::select! {
                 item = self.items.recv() => item.ok_or_else(lost)?,
                 () = self.ports.status.progress().wait_stopping() => return Err(lost()),
@@ -325,6 +334,9 @@ impl LocalWatch {
             match item {
                 Item::Delivery(Delivery::Events { header_revision, events, .. }) => {
                     return Ok((header_revision, events));
+                }
+                Item::Delivery(Delivery::Large { events, .. }) => {
+                    self.large = Some((events.header_revision, Pieces::new(&events)));
                 }
                 Item::Delivery(Delivery::Compacted { .. }) => {
                     return Err(Status::unknown(api::error::Error::Compacted.message()));

@@ -1,18 +1,19 @@
 //! Watch: one stream carries many watchers (`docs/internals/spec/grpc.md`, section 5). Requests are judged
 //! here, the watch thread does the rest; what it delivers and what is replied here share one queue.
 
+pub(super) mod large;
 mod memory;
 mod rights;
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{HashMap, HashSet, VecDeque},
     future::Future,
     pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Instant,
 };
 
@@ -23,7 +24,8 @@ use api::{
 };
 use diagnostics::trace::Span;
 use futures_core::Stream;
-use tokio::sync::{mpsc, oneshot};
+use futures_util::{StreamExt as _, stream::BoxStream};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
 use watch::{
     delivery::{Delivery, StreamId, WatcherKey},
@@ -31,7 +33,7 @@ use watch::{
     response,
 };
 
-use self::{memory::WatcherMemory, rights::Rights};
+use self::{large::Sending, memory::WatcherMemory, rights::Rights};
 use member_runtime::{
     auth::{Authenticator, Caller},
     calls::{self, Connection},
@@ -48,6 +50,11 @@ use member_runtime::{
     usage::WatchStream,
 };
 
+pub(crate) use large::Part;
+
+/// The streams of one listener that may measure a piece of a large revision at the same time.
+const MEASURING_MAX: usize = 2;
+
 /// Serves `Watch`.
 #[derive(Clone)]
 pub(crate) struct WatchService {
@@ -55,6 +62,7 @@ pub(crate) struct WatchService {
     auth: Arc<Authenticator>,
     observers: Arc<Observers>,
     watch: Arc<Inbox<WatchCommand>>,
+    measuring: Arc<Semaphore>,
 }
 
 impl From<&Handle> for WatchService {
@@ -64,6 +72,7 @@ impl From<&Handle> for WatchService {
             auth: handle.auth().clone(),
             observers: handle.observers().clone(),
             watch: handle.watch().clone(),
+            measuring: Arc::new(Semaphore::new(MEASURING_MAX)),
         }
     }
 }
@@ -90,8 +99,8 @@ impl Watch for WatchService {
         self.watch.push_always(WatchCommand::Open(stream, outlet.clone()));
         let (caller, requests) = Caller::split(request);
         let account = WatchStream::new(self.observers.clone(), stream);
-        let connection = calls::note(|call| call.connection().clone());
-        let input = Input { caller, connection, requests, account };
+        let connection = calls::note(|call| call.connection().clone()).expect("a stream is a call");
+        let input = Input { caller, connection: connection.clone(), requests, account };
         let work = serve(self.clone(), stream, input, outlet.clone(), end);
         executor::spawn(diagnostics::trace::within(diagnostics::trace::current(), work));
         Ok(Response::new(Responses {
@@ -101,6 +110,9 @@ impl Watch for WatchService {
             items,
             ended: Some(ended),
             fragments: VecDeque::new(),
+            connection,
+            large: None,
+            dropped: HashSet::new(),
             sent: SentEvents::new(self.observers.metrics()),
         }))
     }
@@ -109,7 +121,7 @@ impl Watch for WatchService {
 /// The client's side of a stream, and who the client is.
 struct Input {
     caller: Caller,
-    connection: Option<Arc<Connection>>,
+    connection: Arc<Connection>,
     requests: Streaming<WatchRequest>,
     account: WatchStream,
 }
@@ -262,6 +274,12 @@ pub(crate) struct Responses {
     ended: Option<oneshot::Receiver<Status>>,
     /// The rest of a response that is sent in parts.
     fragments: VecDeque<WatchResponse>,
+    connection: Arc<Connection>,
+    /// The rest of a large revision.
+    large: Option<BoxStream<'static, Result<Part, Status>>>,
+    /// The watchers that were canceled in place of a large revision. As after a compaction, they keep their
+    /// IDs until the client cancels them, but nothing more is sent for them.
+    dropped: HashSet<i64>,
     sent: SentEvents,
 }
 
@@ -289,7 +307,7 @@ impl Responses {
                 None
             }
             Delivery::Progress { .. } => Some(metrics.sends.progress.start_timer()),
-            Delivery::Compacted { .. } => None,
+            Delivery::Large { .. } | Delivery::Compacted { .. } => None,
         };
         let whole = self.complete(response::response(delivery));
         if !fragmented {
@@ -299,14 +317,15 @@ impl Responses {
         self.fragments = response::fragment(whole, limit).into();
         self.fragments.pop_front().expect("a response has at least one part")
     }
-}
 
-impl Stream for Responses {
-    type Item = Result<WatchResponse, Status>;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+    /// Returns what the stream sends next. It is a [`Part::Piece`] only if the caller `takes_pieces`.
+    pub(crate) fn poll_part(
+        &mut self,
+        cx: &mut Context<'_>,
+        takes_pieces: bool,
+    ) -> Poll<Option<Result<Part, Status>>> {
         if let Some(fragment) = self.fragments.pop_front() {
-            return Poll::Ready(Some(Ok(fragment)));
+            return Poll::Ready(Some(Ok(Part::Response(fragment))));
         }
         if let Some(ended) = &mut self.ended
             && let Poll::Ready(status) = Pin::new(ended).poll(cx)
@@ -316,29 +335,74 @@ impl Stream for Responses {
                 return Poll::Ready(Some(Err(status)));
             }
         }
-        let item = match self.items.poll_recv(cx) {
-            Poll::Ready(Some(item)) => item,
-            none => {
-                self.publish();
-                return none.map(|_| None);
+        let response = loop {
+            if let Some(large) = &mut self.large {
+                let part = ready!(large.poll_next_unpin(cx));
+                match &part {
+                    Some(Ok(Part::Response(notice))) if notice.canceled => {
+                        self.dropped.insert(notice.watch_id);
+                        return Poll::Ready(part);
+                    }
+                    Some(_) => return Poll::Ready(part),
+                    None => self.large = None,
+                }
+            }
+            let item = match self.items.poll_recv(cx) {
+                Poll::Ready(Some(item)) => item,
+                none => {
+                    self.publish();
+                    return none.map(|_| None);
+                }
+            };
+            if self.outlet.taken(&item, self.items.len()) {
+                self.ports.watch.push_always(WatchCommand::Room(self.stream));
+            }
+            let metrics = self.ports.observers.metrics();
+            match item {
+                Item::Damaged => {
+                    return Poll::Ready(Some(Err(Failure::from(Error::Corrupt).into())));
+                }
+                Item::Delivery(delivery) if self.dropped.contains(&delivery.watch_id()) => {
+                    metrics.events_taken.inc_by(delivery.count() as u64);
+                }
+                Item::Delivery(Delivery::Large { watch_id, events }) => {
+                    self.sent.add(events.count, metrics);
+                    let large = events.clone();
+                    let sending = Sending {
+                        status: self.ports.status.clone(),
+                        connection: self.connection.clone(),
+                        measuring: self.ports.measuring.clone(),
+                        large,
+                        empty: self
+                            .complete(response::response(Delivery::Large { watch_id, events })),
+                        takes_pieces,
+                    };
+                    self.large = Some(sending.parts());
+                }
+                Item::Delivery(delivery) => break self.unpack(delivery),
+                Item::Reply(response) => {
+                    let began = Instant::now();
+                    if response.canceled {
+                        self.dropped.remove(&response.watch_id);
+                    }
+                    let response = self.complete(*response);
+                    metrics.sends.control.observe(began.elapsed().as_secs_f64());
+                    break response;
+                }
             }
         };
-        if self.outlet.taken(&item, self.items.len()) {
-            self.ports.watch.push_always(WatchCommand::Room(self.stream));
-        }
-        Poll::Ready(Some(Ok(match item {
-            Item::Damaged => {
-                let failure = Failure::from(api::error::Error::Corrupt);
-                return Poll::Ready(Some(Err(failure.into())));
-            }
-            Item::Delivery(delivery) => self.unpack(delivery),
-            Item::Reply(response) => {
-                let began = Instant::now();
-                let response = self.complete(*response);
-                self.ports.observers.metrics().sends.control.observe(began.elapsed().as_secs_f64());
-                response
-            }
-        })))
+        Poll::Ready(Some(Ok(Part::Response(response))))
+    }
+}
+
+impl Stream for Responses {
+    type Item = Result<WatchResponse, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.poll_part(cx, false).map_ok(|part| match part {
+            Part::Response(response) => response,
+            Part::Piece { .. } => unreachable!("pieces were not asked for"),
+        })
     }
 }
 
@@ -348,8 +412,8 @@ impl Drop for Responses {
         // Events that will never be sent no longer count as pending.
         self.items.close();
         while let Ok(item) = self.items.try_recv() {
-            if let Item::Delivery(Delivery::Events { events, .. }) = item {
-                self.ports.observers.metrics().events_taken.inc_by(events.len() as u64);
+            if let Item::Delivery(delivery) = item {
+                self.ports.observers.metrics().events_taken.inc_by(delivery.count() as u64);
             }
         }
         self.ports.watch.push_always(WatchCommand::Close(self.stream));

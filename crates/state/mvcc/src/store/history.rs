@@ -19,6 +19,8 @@ use crate::{
     raw::{self, Parts},
 };
 
+const INVALID_ROW: &str = "invalid revision or key-value pair";
+
 /// A piece of history under construction, within limits. A transaction is taken as a whole.
 struct Piece {
     transactions: Vec<Changes>,
@@ -79,6 +81,48 @@ impl Store {
         }
     }
 
+    /// Reads a part of one transaction: its events from the sub revision of `from` on, until they have
+    /// `max_bytes` and at least one if there is any. Fails when it is below the compact revision.
+    pub fn events_of(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, ReadError> {
+        loop {
+            let generation = self.generations.now();
+            let events = self.events_of_once(from, max_bytes);
+            if !self.generations.changed_since(generation) {
+                return self.still_readable(from.main).and(events);
+            }
+        }
+    }
+
+    fn events_of_once(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, ReadError> {
+        let (mut events, mut bytes) = (Vec::new(), 0);
+        let mut add = |event: Event| {
+            bytes += size_of::<Event>() + event.kv.0.len();
+            events.push(event);
+            if bytes < max_bytes { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        };
+        let recent = self.recent.read().since(from.main).next().cloned();
+        if let Some(changes) = recent.filter(|changes| changes.revision == from.main) {
+            let first = changes.events.partition_point(|event| event.revision.sub < from.sub);
+            let _is_full = changes.events[first..].iter().cloned().try_for_each(add);
+            return Ok(events);
+        }
+        let mut is_valid = true;
+        let tx = self.backend.read()?;
+        tx.scan(Bucket::Key, &RevisionKey::new(from, false), &mut |stored, value| {
+            match event(stored, value) {
+                Some((revision, event)) if revision.main == from.main => return add(event),
+                Some(_) => {}
+                None => is_valid = false,
+            }
+            ControlFlow::Break(())
+        })?;
+        if !is_valid {
+            return Err(Error::Corrupt { bucket: Bucket::Key.name(), what: INVALID_ROW }.into());
+        }
+        self.find_replaced(&mut events);
+        Ok(events)
+    }
+
     fn events_once(
         &self,
         from: i64,
@@ -132,7 +176,7 @@ impl Store {
         let mut failure = None;
         tx.scan(Bucket::Key, &start, &mut |stored, value| {
             let Some((revision, event)) = event(stored, value) else {
-                failure = Some("invalid revision or key-value pair");
+                failure = Some(INVALID_ROW);
                 return ControlFlow::Break(());
             };
             if group.last().is_some_and(|last| last.revision.main != revision.main) {
@@ -155,12 +199,16 @@ impl Store {
 
     /// Completes the events of one transaction with what each replaced.
     fn transaction(&self, group: &mut Vec<Event>) -> Changes {
-        let index = self.index.read();
-        for event in &mut *group {
-            event.prev = index.get(&event.key).and_then(|entry| entry.replaced_by(event.revision));
-        }
+        self.find_replaced(group);
         let revision = group[0].revision.main;
         Changes { revision, events: std::mem::take(group).into() }
+    }
+
+    fn find_replaced(&self, events: &mut [Event]) {
+        let index = self.index.read();
+        for event in events {
+            event.prev = index.get(&event.key).and_then(|entry| entry.replaced_by(event.revision));
+        }
     }
 }
 

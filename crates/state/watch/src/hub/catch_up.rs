@@ -126,13 +126,11 @@ impl WatchHub {
     fn serve_one(&mut self, turn: Turn, stretch: &mut Stretch<'_>, sink: &mut dyn Sink) {
         let slot = turn.slot;
         let positions = stretch.chunk.select(self.watcher(slot));
-        if let Some(first) = positions.first() {
-            let header_revision = stretch.header_revision;
-            if !self.feed(slot, &positions, header_revision, &mut stretch.chunk, sink) {
-                self.watcher_mut(slot).cursor = stretch.chunk.revision(*first);
-                self.put_back(turn);
-                return;
-            }
+        let header_revision = stretch.header_revision;
+        if let Err(first) = self.feed(slot, &positions, header_revision, &mut stretch.chunk, sink) {
+            self.watcher_mut(slot).cursor = first;
+            self.put_back(turn);
+            return;
         }
         self.watcher_mut(slot).cursor = stretch.last + 1;
         self.place(slot);

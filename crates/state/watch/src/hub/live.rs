@@ -18,6 +18,9 @@ use crate::{
 const LIGHT_WORK_MAX: usize = 16;
 /// The most bytes of such events.
 const LIGHT_BYTES_MAX: usize = 64 << 10;
+/// The most matches of events and watchers that are listed at once. Their number is the product of both,
+/// so the events of the watchers that have further matches are selected for one watcher at a time.
+const HITS_MAX: usize = if cfg!(test) { 8 } else { 1 << 19 };
 
 impl WatchHub {
     /// Changes that were applied, oldest first. Those that the hub has seen are passed over; when
@@ -140,27 +143,41 @@ impl WatchHub {
     fn hand_out_run(&mut self, run: &[Changes], history: &dyn History, sink: &mut dyn Sink) {
         let last = run.last().expect("a run is not empty").revision;
         let mut chunk = Chunk::new(run, history);
-        let mut hits: Vec<(Slot, u32)> = Vec::new();
+        let (mut hits, mut has_more) = (Vec::<(Slot, u32)>::new(), Vec::new());
         for (position, event) in chunk.events().iter().enumerate() {
             self.synced.matching(&event.key, |slot| {
                 let watcher = self.watcher(slot);
                 let due = watcher.cursor <= event.revision.main || is_on(Mutant::FutureEvents);
-                if due && watcher.spec.admits(event) {
+                if !(due && watcher.spec.admits(event)) {
+                    return;
+                }
+                if hits.len() < HITS_MAX {
                     hits.push((slot, position as u32));
+                } else {
+                    has_more.resize(self.watchers.len(), false);
+                    has_more[slot.0 as usize] = true;
                 }
             });
         }
         hits.sort_unstable();
+        let mut offer = |hub: &mut WatchHub, slot, positions: &[u32], chunk: &mut Chunk<'_>| {
+            if let Err(first) = hub.feed(slot, positions, last, chunk, sink) {
+                let lost = is_on(Mutant::EventsLostWhenFull);
+                hub.fall_back(slot, if lost { last + 1 } else { first });
+            }
+        };
         let mut positions = Vec::new();
         for hits in hits.chunk_by(|a, b| a.0 == b.0) {
             let slot = hits[0].0;
-            positions.clear();
-            positions.extend(hits.iter().map(|(_, position)| *position));
-            if !self.feed(slot, &positions, last, &mut chunk, sink) {
-                let first = chunk.revision(positions[0]);
-                let lost = is_on(Mutant::EventsLostWhenFull);
-                self.fall_back(slot, if lost { last + 1 } else { first });
+            if has_more.get(slot.0 as usize) != Some(&true) {
+                positions.clear();
+                positions.extend(hits.iter().map(|(_, position)| *position));
+                offer(self, slot, &positions, &mut chunk);
             }
+        }
+        for (slot, _) in (0..).map(Slot).zip(has_more).filter(|(_, has_more)| *has_more) {
+            let positions = chunk.select(self.watcher(slot));
+            offer(self, slot, &positions, &mut chunk);
         }
         self.revision = last;
     }

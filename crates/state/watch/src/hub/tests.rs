@@ -455,3 +455,25 @@ fn one_that_never_reads_costs_a_number_and_delays_none_of_a_thousand() {
     let Some(Delivery::Events { events, .. }) = caught_up.first() else { panic!("nothing") };
     assert_eq!((caught_up.len(), events.len()), (1, 200 - QUEUE));
 }
+
+#[test]
+fn previous_values_count_for_the_size_of_a_delivery_and_a_larger_revision_is_only_described() {
+    let mut world = World::new(1, 100);
+    world.hub.limit_deliveries(2500);
+    let (keys, value) = (["a", "b", "c", "d", "e", "f", "x"], "v".repeat(1000));
+    world.write(&keys.map(|key| (key, Some(&*value))));
+    keys[..3].iter().for_each(|key| world.write(&[(*key, None)]));
+    world.write(&[("d", None), ("x", None), ("e", None), ("f", None)]);
+    world.watch(0, 0, WatcherSpec { prev_kv: true, ..spec("a", "g", Start::At(3)) });
+    world.sync();
+    let deliveries = world.take(0);
+    assert_eq!(deliveries.iter().map(Delivery::count).collect::<Vec<_>>(), [2, 1, 3]);
+    let Delivery::Large { events, .. } = &deliveries[2] else { panic!("it was built") };
+    let mut pieces = crate::large::Pieces::new(events);
+    for key in ["d", "e", "f"] {
+        let piece = pieces.read(&world.store, 1).unwrap();
+        let prev = piece[0].prev_kv.as_ref().unwrap().decode().unwrap();
+        assert_eq!((piece.len(), &prev.key[..], prev.value.len()), (1, key.as_bytes(), 1000));
+    }
+    assert!(pieces.is_done());
+}

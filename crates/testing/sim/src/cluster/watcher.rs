@@ -68,6 +68,7 @@ impl Watcher {
                 let segment = self.segments.last_mut().expect("a watcher has a segment");
                 segment.events.extend(events.iter().cloned());
             }
+            Delivery::Large { .. } => return Err("a hub without a limit described events".into()),
             Delivery::Progress { revision, .. } => {
                 if revision + 1 < self.next {
                     return Err(format!(

@@ -6,13 +6,22 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use http::Response;
 use http_body_util::{BodyExt as _, Full, StreamBody};
-use http_server::framing::{self, Decoder};
+use http_server::{
+    framing::{self, Decoder},
+    grpc::PREFIX_BYTES,
+};
 use hyper::body::Frame;
-use member_runtime::calls::{Connection, Need, Reservation};
-use protojson::{Method, Splitter};
+use member_runtime::{
+    calls::{Connection, Limit, Need, Reservation},
+    failure::Failure,
+};
+use protojson::{Encoder, Method, Splitter};
 use tokio::{sync::mpsc, task::JoinHandle};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};
+
+/// A longer message of a stream is converted to JSON in pieces of this size.
+const PIECE_BYTES: usize = 128 << 10;
 
 /// The task that passes the requests of a stream to its call. It is aborted when this is dropped.
 pub(super) struct Feeding(JoinHandle<()>, mpsc::Receiver<()>);
@@ -44,6 +53,7 @@ pub(super) struct Values {
     body: Body,
     splitter: Splitter,
     limit: usize,
+    connection: Arc<Connection>,
     /// The memory of the largest value so far, because the splitter keeps its buffer.
     memory: Reservation,
     /// Whether reading the body has failed.
@@ -53,7 +63,7 @@ pub(super) struct Values {
 impl Values {
     pub(super) fn new(body: Body, limit: usize, connection: &Arc<Connection>) -> Values {
         let (splitter, memory) = (Splitter::default(), connection.hold(0));
-        Values { body, splitter, limit, memory, is_broken: false }
+        Values { body, splitter, limit, connection: connection.clone(), memory, is_broken: false }
     }
 
     /// The next value; `None` at the end.
@@ -69,7 +79,8 @@ impl Values {
                 let limit = self.limit;
                 let text =
                     format!("grpc: received message larger than max ({pending} vs. {limit})");
-                return Err(Status::resource_exhausted(text));
+                let failure = Failure::new(api::error::Code::ResourceExhausted, text.into());
+                return Err(self.connection.refuse(Limit::RequestSize, failure).into());
             }
             match self.body.frame().await {
                 None => return self.splitter.finish().map_err(broken),
@@ -146,53 +157,91 @@ pub(super) struct Answers {
     /// The status from the headers, when there is no body.
     status: Option<Status>,
     feeding: Option<Feeding>,
+    /// The long message that is being converted, and its remaining bytes.
+    long: Option<(Encoder, usize)>,
 }
 
 impl Answers {
     pub(super) fn new(response: Response<Body>, feeding: Option<Feeding>) -> Answers {
         let (parts, body) = response.into_parts();
         let status = Status::from_header_map(&parts.headers);
-        Answers { body, decoder: Decoder::default(), status, feeding }
+        Answers { body, decoder: Decoder::default(), status, feeding, long: None }
     }
 
     /// The next message; `None` at a good end.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        if let Some(status) = &self.status {
-            return ended(status.clone());
-        }
         loop {
-            let message = self.decoder.next_message();
-            if let Some(message) = message.map_err(|error| Status::internal(error.to_string()))? {
+            if let Some(message) = self.decoder.next_message().map_err(internal)? {
                 return Ok(Some(message));
             }
-            let frame = match &mut self.feeding {
-                None => self.body.frame().await,
-                Some(feeding) => tokio::select! {
-                    frame = self.body.frame() => frame,
-                    () = feeding.client_left() => return Err(Status::cancelled("context canceled")),
-                },
-            };
-            let frame = match frame {
-                Some(frame) => frame?,
-                None => return Err(Status::internal("the gRPC response ended without a status")),
-            };
-            match frame.into_data() {
-                Ok(data) => self.decoder.push(data),
-                Err(frame) => {
-                    let trailers = frame.into_trailers().unwrap_or_default();
-                    let status = Status::from_header_map(&trailers);
-                    let status = status.unwrap_or_else(|| Status::unknown(""));
-                    self.status = Some(status.clone());
-                    return ended(status);
-                }
+            if !self.receive().await? {
+                return Ok(None);
             }
         }
+    }
+
+    /// Returns the next line of a stream's JSON, or the next piece of a long line. Only the end of a line
+    /// has a newline.
+    pub(super) async fn next_line(&mut self, method: &Method) -> Result<Option<String>, Status> {
+        let mut json = String::new();
+        loop {
+            if self.long.is_none()
+                && let Some(length) = self.decoder.next_length().filter(|it| *it > PIECE_BYTES)
+            {
+                self.decoder.take(PREFIX_BYTES);
+                self.long = Some((Encoder::new(method.output), length));
+                json.push_str("{\"result\":");
+            }
+            if let Some((encoder, left)) = &mut self.long {
+                let data = self.decoder.take(PIECE_BYTES.min(*left));
+                *left -= data.len();
+                encoder.push(&data, &mut json).map_err(internal)?;
+                if let Some((encoder, _)) = self.long.take_if(|(_, left)| *left == 0) {
+                    encoder.finish(&mut json).map_err(internal)?;
+                    json.push_str("}\n");
+                }
+                if !json.is_empty() {
+                    return Ok(Some(json));
+                }
+                if !data.is_empty() {
+                    continue;
+                }
+            } else if let Some(message) = self.decoder.next_message().map_err(internal)? {
+                let json = protojson::encode(method.output, &message).map_err(internal)?;
+                return Ok(Some(format!("{{\"result\":{json}}}\n")));
+            }
+            if !self.receive().await? {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Waits for more bytes. Returns false at a good end.
+    async fn receive(&mut self) -> Result<bool, Status> {
+        if let Some(status) = &self.status {
+            return if status.code() == Code::Ok { Ok(false) } else { Err(status.clone()) };
+        }
+        let frame = match &mut self.feeding {
+            None => self.body.frame().await,
+            Some(feeding) => tokio::select! {
+                frame = self.body.frame() => frame,
+                () = feeding.client_left() => return Err(Status::cancelled("context canceled")),
+            },
+        };
+        match frame
+            .ok_or_else(|| internal("the gRPC response ended without a status"))??
+            .into_data()
+        {
+            Ok(data) => self.decoder.push(data),
+            Err(frame) => {
+                let status = Status::from_header_map(&frame.into_trailers().unwrap_or_default());
+                self.status = Some(status.unwrap_or_else(|| Status::unknown("")));
+            }
+        }
+        Ok(true)
     }
 }
 
-fn ended(status: Status) -> Result<Option<Bytes>, Status> {
-    match status.code() {
-        Code::Ok => Ok(None),
-        _ => Err(status),
-    }
+fn internal(error: impl ToString) -> Status {
+    Status::internal(error.to_string())
 }

@@ -140,7 +140,7 @@ impl Gateway {
 
     /// A stream of answers, one a line. How it began is known with the first of them.
     async fn lines(&self, method: &'static Method, mut answers: Answers) -> Response<Body> {
-        let first = match next_line(method, &mut answers).await {
+        let first = match answers.next_line(method).await {
             Err(status) => {
                 let mut response = failure(&status);
                 *response.body_mut() = Body::new(Full::new(Bytes::from(error_line(&status))));
@@ -153,30 +153,39 @@ impl Gateway {
             }
             Ok(Some(line)) => line,
         };
-        let (lines, body) = mpsc::channel::<Bytes>(1);
+        let (lines, body) = mpsc::channel::<Result<Bytes, Status>>(1);
         let connection = self.connection.clone();
         #[expect(clippy::disallowed_methods, reason = "long answers are made where they are sent")]
         tokio::spawn(async move {
             let mut line = first;
-            while lines.send(unsent(&connection, line)).await.is_ok() {
+            loop {
+                let is_whole = line.ends_with('\n');
+                if lines.send(Ok(unsent(&connection, line))).await.is_err() {
+                    return;
+                }
                 let next = tokio::select! {
                     // A client that has left cancels the call, even if its requests have ended too.
                     biased;
                     () = lines.closed() => return,
-                    next = next_line(method, &mut answers) => next,
+                    next = answers.next_line(method) => next,
                 };
                 line = match next {
                     Ok(Some(line)) => line,
                     Ok(None) => return,
                     Err(status) => {
-                        let _gone = lines.send(error_line(&status).into()).await;
+                        // Nothing can follow a part of a line, so the HTTP body fails instead.
+                        let last =
+                            if is_whole { Ok(error_line(&status).into()) } else { Err(status) };
+                        let _gone = lines.send(last).await;
                         return;
                     }
                 };
             }
         });
-        let body = ReceiverStream::new(body).map(|line| Ok::<_, Status>(Frame::data(line)));
-        success(Body::new(StreamBody::new(body)))
+        let body = ReceiverStream::new(body).map(|line| line.map(Frame::data));
+        let mut response = success(Body::new(StreamBody::new(body)));
+        response.extensions_mut().insert(InPieces);
+        response
     }
 }
 
@@ -185,11 +194,6 @@ fn unsent(connection: &Arc<Connection>, mut json: String) -> Bytes {
     json.shrink_to_fit();
     let unsent = connection.hold_unsent(json.len());
     keeping(json.into(), unsent)
-}
-
-async fn next_line(method: &Method, answers: &mut Answers) -> Result<Option<String>, Status> {
-    let Some(message) = answers.next().await? else { return Ok(None) };
-    Ok(Some(format!("{{\"result\":{}}}\n", json(method, &message)?)))
 }
 
 fn json(method: &Method, message: &[u8]) -> Result<String, Status> {

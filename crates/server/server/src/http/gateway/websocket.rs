@@ -144,17 +144,23 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
     let answer = async {
         let (head, mut body) = gateway.answer(request).await.into_parts();
         if head.extensions.get::<InPieces>().is_some() {
-            // A long response is one message in many frames, which lacks its last one after a failure.
+            // A long response or line is one message in many frames, which lacks its last one after a
+            // failure.
             let mut kind = Data::Text;
             loop {
-                let (data, is_last) = match body.frame().await {
+                let (mut data, mut is_last) = match body.frame().await {
                     Some(Ok(frame)) => (frame.into_data().unwrap_or_default(), false),
-                    Some(Err(_)) => return,
-                    None => (Bytes::new(), true),
+                    None if kind == Data::Continue => (Bytes::new(), true),
+                    Some(Err(_)) | None => return,
                 };
-                let opcode = OpCode::Data(std::mem::replace(&mut kind, Data::Continue));
+                if data.ends_with(b"\n") {
+                    data.truncate(data.len() - 1);
+                    is_last = true;
+                }
+                let next = if is_last { Data::Text } else { Data::Continue };
+                let opcode = OpCode::Data(std::mem::replace(&mut kind, next));
                 let fragment = Message::Frame(Fragment::message(data, opcode, is_last));
-                if sink.send(fragment).await.is_err() || is_last {
+                if sink.send(fragment).await.is_err() {
                     return;
                 }
             }

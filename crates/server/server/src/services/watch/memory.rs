@@ -11,21 +11,21 @@ const WATCHER_BYTES: usize = 512;
 
 /// The memory that the watchers of one stream have reserved.
 pub(super) struct WatcherMemory {
-    connection: Option<Arc<Connection>>,
+    connection: Arc<Connection>,
     /// The memory of the watcher that is being created.
     next: Option<Reservation>,
     of_watchers: HashMap<i64, Reservation>,
 }
 
 impl WatcherMemory {
-    pub(super) fn new(connection: Option<Arc<Connection>>) -> WatcherMemory {
+    pub(super) fn new(connection: Arc<Connection>) -> WatcherMemory {
         WatcherMemory { connection, next: None, of_watchers: HashMap::new() }
     }
 
     pub(super) fn reserve(&mut self, range: &KeyRange) -> Result<(), Error> {
-        let Some(connection) = &self.connection else { return Ok(()) };
         let end = if let KeyRange::Span(_, end) = range { end.len() } else { 0 };
-        let reserved = connection.reserve(WATCHER_BYTES + range.start().len() + end, Need::Lasting);
+        let reserved =
+            self.connection.reserve(WATCHER_BYTES + range.start().len() + end, Need::Lasting);
         self.next = Some(reserved.map_err(|_| Error::TooManyRequests)?);
         Ok(())
     }

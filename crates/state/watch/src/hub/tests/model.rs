@@ -292,9 +292,7 @@ impl Model {
 
     fn receive(&mut self, stream: u64, delivery: Delivery) {
         let store = &self.world.store;
-        let (Delivery::Events { watch_id, .. }
-        | Delivery::Compacted { watch_id, .. }
-        | Delivery::Progress { watch_id, .. }) = delivery;
+        let watch_id = delivery.watch_id();
         if let Delivery::Progress { watch_id: NO_WATCH_ID, revision } = delivery {
             // It holds for the watchers that there were when it was queued.
             let told = self.notices.entry(stream).or_default().pop_front();
@@ -313,6 +311,7 @@ impl Model {
             Delivery::Events { header_revision, events, .. } => {
                 follower.receive(&events, header_revision, store);
             }
+            Delivery::Large { .. } => unreachable!("deliveries have no limit"),
             Delivery::Compacted { compact_revision, .. } => {
                 assert!(compact_revision <= store.compact_revision());
                 assert!(follower.next < compact_revision && !follower.compacted);

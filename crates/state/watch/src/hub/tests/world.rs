@@ -134,6 +134,11 @@ impl History for Store {
         Ok(found.cloned().collect())
     }
 
+    fn events_of(&self, from: Revision, _max_bytes: usize) -> Result<Vec<Event>, HistoryError> {
+        let changes = self.events(from.main, 1, 1)?;
+        Ok(changes[0].events.iter().skip(from.sub as usize).take(2).cloned().collect())
+    }
+
     fn value(&self, at: Revision) -> Option<RawKeyValue> {
         self.value_reads.set(self.value_reads.get() + 1);
         self.values.get(&at).cloned()
@@ -262,6 +267,9 @@ fn shown(delivery: &Delivery) -> String {
         Delivery::Events { watch_id, header_revision, events, .. } => {
             let events: Vec<String> = events.iter().map(shown_event).collect();
             format!("{watch_id}@{header_revision}: {}", events.join(" "))
+        }
+        Delivery::Large { watch_id, events } => {
+            format!("{watch_id} large {} of {}", events.count, events.revision)
         }
         Delivery::Compacted { watch_id, compact_revision } => {
             format!("{watch_id} compacted {compact_revision}")

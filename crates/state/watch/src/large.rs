@@ -1,0 +1,82 @@
+//! The events of one revision that are too large to be held in memory for a watcher.
+//!
+//! A revision cannot be split over deliveries, and a deletion with its previous values can be as large as
+//! the key space. The hub therefore delivers only a description, and the stream reads the events from
+//! history while it sends them.
+
+use std::vec::IntoIter;
+
+use api::{event::Event, ids::Revision, mvccpb};
+
+use crate::{
+    chunk::{memory_of, replaced_by, sent_form},
+    history::{History, HistoryError},
+    watcher::WatcherSpec,
+};
+
+/// The bytes of events that are read from history at a time, without their previous values.
+const BATCH_BYTES: usize = 64 << 10;
+
+/// Describes the events of one revision for one watcher.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Large {
+    /// The revision for the response header.
+    pub header_revision: i64,
+    /// The revision of the events.
+    pub revision: i64,
+    /// The number of events that the watcher receives.
+    pub count: usize,
+    /// What the watcher has asked for.
+    pub spec: WatcherSpec,
+}
+
+/// Reads the events of a [`Large`] piece by piece.
+#[derive(Debug)]
+pub struct Pieces {
+    spec: WatcherSpec,
+    batch: IntoIter<Event>,
+    /// The position after `batch`.
+    next: Revision,
+    left: usize,
+}
+
+impl Pieces {
+    /// Starts at the first event.
+    pub fn new(large: &Large) -> Pieces {
+        let (spec, next) = (large.spec.clone(), Revision { main: large.revision, sub: 0 });
+        Pieces { spec, batch: IntoIter::default(), next, left: large.count }
+    }
+
+    /// Returns whether all events have been read.
+    pub fn is_done(&self) -> bool {
+        self.left == 0
+    }
+
+    /// Reads the next events until they take `bytes` of memory. After a compaction at exactly this revision,
+    /// they lack their previous values.
+    pub fn read(
+        &mut self,
+        history: &dyn History,
+        bytes: usize,
+    ) -> Result<Vec<mvccpb::Event>, HistoryError> {
+        let (mut events, mut taken) = (Vec::new(), 0);
+        while self.left > 0 && taken < bytes {
+            let Some(event) = self.batch.next() else {
+                let batch = history.events_of(self.next, BATCH_BYTES)?;
+                let compact_revision = self.next.main + 1;
+                let last = batch.last().ok_or(HistoryError::Compacted { compact_revision })?;
+                self.next.sub = last.revision.sub + 1;
+                self.batch = batch.into_iter();
+                continue;
+            };
+            if self.spec.range.contains(&event.key) && self.spec.admits(&event) {
+                let prev_kv = self.spec.prev_kv.then(|| replaced_by(&event, history)).flatten();
+                let event = sent_form(&event, prev_kv);
+                taken += memory_of(&event);
+                events.push(event);
+                self.left -= 1;
+            }
+        }
+        Ok(events)
+    }
+}
