@@ -75,6 +75,7 @@ const OF_LEARNERS: &[&str] = &[
     "/etcdserverpb.Maintenance/Snapshot",
     "/etcdserverpb.KV/Range",
     "/oxetcdpb.Backup/Status",
+    "/oxetcdpb.Operations/FinalizeMigration",
     "/oxetcdpb.Usage/Top",
     "/oxetcdpb.Usage/Watchers",
     "/oxetcdpb.Usage/Writers",
