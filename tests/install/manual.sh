@@ -89,25 +89,50 @@ for n in 1 2 3; do on_host $n && systemctl start; done
 eventually etcdctl endpoint health --cluster
 run etcdctl put written-by etcd
 
+cluster_version_is() { curl -fsS "http://$ETCDCTL_ENDPOINTS/version" | grep -F "\"etcdcluster\":\"$1"; }
+is_reversible() { curl -fsS "http://$ETCDCTL_ENDPOINTS/metrics" | grep -Fx 'oxetcd_reversible{release="3.5"} 1'; }
+
 . "$(blocks migrate '-_(Before|1)_')"
 for n in 1 2 3; do
   on_host $n
   . "$(blocks migrate '-_[23]_')"
   versions "$VERSION" $n
+  eventually is_reversible
 done
-cluster_version_is() { curl -fsS "http://$ETCDCTL_ENDPOINTS/version" | grep -F "\"etcdcluster\":\"$1"; }
-eventually cluster_version_is 3.7
 eventually etcdctl doctor
 . "$(blocks migrate '-_4_')"
 value_is written-by etcd
 run etcdctl put written-by oxetcd
 
-. "$(blocks rollback '-_(Roll|1)_')"
+. "$(blocks rollback '-_Roll_back_to_')"
+for n in 1 2 3; do
+  on_host $n
+  . "$(blocks rollback '-_Swap_')"
+  versions "$OLD" $n
+  value_is written-by oxetcd
+done
+run etcdctl put written-by etcd-again
+
+for n in 1 2 3; do
+  on_host $n
+  ends 1 . etcdctl finalize-migration
+  . "$(blocks migrate '-_[23]_')"
+  value_is written-by etcd-again
+done
+. "$(blocks rollback '-_Finalize_')"
+for n in 1 2 3; do
+  on_host $n
+  eventually cluster_version_is 3.7
+  eventually test ! -e /var/lib/etcd/member/snap/db
+done
+run etcdctl put written-by oxetcd-finalized
+
+. "$(blocks rollback '-_1_')"
 for n in 1 2 3; do
   on_host $n
   . "$(blocks rollback '-_2_')"
   versions "$OLD" $n
-  value_is written-by oxetcd
+  value_is written-by oxetcd-finalized
 done
 for n in 1 2 3; do on_host $n && systemctl stop; done
 rm /var/lib/etcd
