@@ -3,6 +3,8 @@
 
 # This is the name in the runbook's example. The binary in it can be any release of etcd 3.5.
 ETCD_IMAGE=registry.k8s.io/etcd:3.5.21-0
+# The nodes import this image from the archive when they follow the runbook.
+export OXETCD_IMAGE=localhost/oxetcd/etcd:3.7.1-0
 
 # pack NAME PROGRAM: writes an image that has the program and its libraries, in the format of `docker save`.
 pack() {

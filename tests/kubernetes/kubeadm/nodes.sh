@@ -38,13 +38,18 @@ enter_cgroups() {
         for file in cpuset.cpus cpuset.mems; do cat "$directory/../$file" >"$directory/$file"; done
       fi
     done
+    # On a busy machine, all nodes together would otherwise get only as much CPU time as one thread.
+    [ ! -e "$group/cpu.shares" ] || echo 4096 >"$group/cpu.shares"
+    [ ! -e "$group/cpu.weight" ] || echo 400 >"$group/cpu.weight"
     echo $BASHPID >"$group/node$1/cgroup.procs"
   done
 }
 
+# remove_cgroups [NODE]: removes the cgroups of that node, or of all nodes.
 remove_cgroups() {
   local group
   for group in $(cgroups); do
+    group+=/${1:-}
     [ ! -d "$group" ] || eventually find "$group" -depth -type d -delete
   done
 }
@@ -117,4 +122,6 @@ power_off() {
   kill -KILL "$pid"
   eventually test ! -e "/proc/$pid"
   rm "$WORK/node$1.pid"
+  # When the kubelet starts, it waits three seconds for each cgroup of a container that is gone.
+  remove_cgroups "node$1"
 }

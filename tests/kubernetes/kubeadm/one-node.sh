@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The life of a cluster with one node: from etcd 3.5 to oxetcd and back in every way, and then for good.
+# The life of a cluster with one node: it goes from etcd 3.5 to oxetcd and back in three ways, and then finalizes.
 
 RUNBOOK=docs/start/migrate-kubeadm.md
 
@@ -36,21 +36,24 @@ END
   mirror_pod_is_current 0
   eventually kubectl 0 -n kube-system get pod kube-{apiserver,controller-manager,scheduler}-node0
   eventually kubectl 0 wait --for condition=Ready --timeout 0 node node0
-  on 0 sh -c 'echo $$ >upgrade.pid && exec kubeadm upgrade apply --config upgrade.yaml' &>"$WORK/node0/var/log/upgrade.log" &
+  # A shell stays between nsenter and kubeadm, because nsenter stops itself when its child is stopped.
+  on 0 sh -c 'kubeadm upgrade apply --config upgrade.yaml & echo $! >upgrade.pid && wait $!' &>"$WORK/node0/var/log/upgrade.log" &
   local upgrade=$! pid
   eventually grep -q 'image: localhost/oxetcd' "$WORK/node0$MANIFEST"
   # kubeadm is paused, so that its timeout cannot take effect before oxetcd has accepted a write.
   pid=$(<"$WORK/node0/root/upgrade.pid")
   on 0 kill -STOP "$pid"
+  diff <(flag_names "$WORK/node0$MANIFEST") <(flag_names "$SOURCE/packaging/kubeadm-etcd.yaml")
   is_reversible 0
   eventually etcdctl 0 --endpoints 192.0.2.10:2379 put during-the-upgrade yes
   on 0 kill -CONT "$pid"
   if wait $upgrade; then echo "the upgrade succeeded" >&2 && return 1; fi
-  prints 'Etcd was rolled back' cat "$WORK/node0/var/log/upgrade.log"
+  prints 'Failed to upgrade etcd' cat "$WORK/node0/var/log/upgrade.log"
   runs_etcd 0
   has 0 by-etcd
   prints '^yes$' etcdctl 0 get during-the-upgrade
 }
+flag_names() { sed -nE 's/^ +- (--[a-z-]+)=.*/\1/p' "$1" | sort; }
 
 migrate() {
   say "migrate by the runbook"
@@ -83,34 +86,33 @@ shell_lists_members() {
   [ "$(grep -c ', started, node0,' <<<"$output")" = ${#lines[@]} ]
 }
 
-kill_and_swap_back() {
-  say "all processes are killed, and the node returns with only the image changed back"
-  write 0 before-the-kill
+# reboot_with IMAGE: kills all processes of the node, and starts it with only etcd's image changed.
+reboot_with() {
   power_off 0
-  sed -i "s|image: .*|image: $ETCD_IMAGE|" "$WORK/node0$MANIFEST"
+  sed -i "s|image: .*|image: $1|" "$WORK/node0$MANIFEST"
   boot 0
+}
+
+kill_and_swap_back() {
+  say "all processes are killed, and the node returns with etcd's image"
+  write 0 before-the-kill
+  reboot_with "$ETCD_IMAGE"
   runs_etcd 0
   has 0 by-etcd by-oxetcd before-the-kill
-  write 0 by-etcd-again
 }
 
-upgrade_with_backup() {
-  say "kubeadm writes the manifest, with oxetcd's image and a backup"
-  { example $RUNBOOK imageTag && example docs/operate/kubeadm.md ETCD_BACKUP_URL; } | will_enter
-  follow 0 migrate-kubeadm 4
-  mirror_pod_is_current 0
-  follow 0 kubeadm 'Mount the backup'
-  follow 0 kubeadm 'Apply the settings'
+# kill_and_take_over NAME: etcd stores a ConfigMap of that name just before it is killed.
+kill_and_take_over() {
+  say "all processes are killed, and the node returns with oxetcd's image"
+  write 0 "$1"
+  reboot_with "$OXETCD_IMAGE"
   runs_oxetcd 0
-  has 0 by-etcd-again
-  follow 0 kubeadm 'Check the backup'
-  prints . ls "$WORK/backup/first"
-  diff <(flag_names "$WORK/node0$MANIFEST") <(flag_names "$SOURCE/packaging/kubeadm-etcd.yaml")
+  is_reversible 0
+  has 0 by-etcd by-oxetcd before-the-kill "$1"
 }
-flag_names() { sed -nE 's/^ +- (--[a-z-]+)=.*/\1/p' "$1" | sort; }
 
 roll_back() {
-  say "roll back by the runbook, from a manifest that etcd 3.5 never ran"
+  say "roll back by the runbook"
   write 0 before-the-rollback
   follow 0 migrate-kubeadm 'Roll back'
   runs_etcd 0
@@ -127,20 +129,8 @@ finalize() {
   say "the runbook's rollback now leaves the pod alone"
   cp "$WORK/node0$MANIFEST" "$WORK/manifest.yaml"
   if follow 0 migrate-kubeadm 'Roll back' 2>/dev/null; then echo "the rollback succeeded" >&2 && return 1; fi
+  prints "snap/db': No such file" cat "$WORK/output"
   cmp "$WORK/node0$MANIFEST" "$WORK/manifest.yaml"
-}
-
-restore_a_snapshot() {
-  say "restore a snapshot"
-  follow 0 kubeadm 'Save a snapshot'
-  write 0 after-the-snapshot
-  follow 0 kubeadm 'Stop all'
-  follow 0 kubeadm 'From a snapshot'
-  follow 0 kubeadm 'Start all'
-  runs_oxetcd 0
-  has 0 by-etcd by-oxetcd before-the-rollback
-  lacks 0 after-the-snapshot
-  write 0 after-the-restore
 }
 
 start_with_etcd
@@ -148,9 +138,8 @@ fail_an_upgrade
 migrate
 use_the_pod
 kill_and_swap_back
-upgrade_with_backup
+kill_and_take_over after-the-swap
 roll_back
-migrate
+kill_and_take_over after-the-rollback
 finalize
-restore_a_snapshot
 all_blocks_ran migrate-kubeadm

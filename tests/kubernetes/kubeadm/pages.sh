@@ -40,9 +40,9 @@ example() {
 # will_enter: reads the fields of etcd.local that the next `kubectl edit` on node 0 enters.
 will_enter() { cat >"$WORK/node0/root/etcd-local.yaml"; }
 
-# all_blocks_ran PAGE [PATTERN]: every block of the page was run, except for the headings that match.
+# all_blocks_ran PAGE: every block of the page was run.
 all_blocks_ran() {
   local missed
-  missed=$(find "$WORK/blocks/$1" -type f | { grep -vxFf "$WORK/run" || true; } | { grep -vE -- "${2:-^$}" || true; })
+  missed=$(find "$WORK/blocks/$1" -type f | { grep -vxFf "$WORK/run" || true; })
   [ -z "$missed" ] || { printf 'these blocks were not run:\n%s\n' "$missed" >&2 && return 1; }
 }

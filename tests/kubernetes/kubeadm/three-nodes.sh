@@ -49,7 +49,7 @@ hashes_are_equal() {
 }
 
 upgrade_with_backup() {
-  local n image=localhost/oxetcd/etcd:3.7.1
+  local n image=${OXETCD_IMAGE%-0}
   say "kubeadm upgrades to the next revision of the image, and enables the backup"
   {
     example docs/start/migrate-kubeadm.md imageTag | sed 's/3.7.1-0/3.7.1-1/'
@@ -57,13 +57,14 @@ upgrade_with_backup() {
   } | will_enter
   follow 0 kubeadm 'Edit the configuration'
   for n in 0 1 2; do
-    quietly on $n ctr -n k8s.io images tag $image-0 $image-1
+    quietly on $n ctr -n k8s.io images tag "$image-0" "$image-1"
     mirror_pod_is_current $n
     follow $n kubeadm 'Apply the settings'
     prints "image: $image-1" cat "$WORK/node$n$MANIFEST"
     runs_oxetcd $n
   done
   follow 0 kubeadm 'Check the backup'
+  prints . ls "$WORK/backup/first"
 }
 
 reset_and_join() {
@@ -129,6 +130,21 @@ restore() {
   eventually hashes_are_equal
 }
 
+restore_a_snapshot() {
+  say "restore a snapshot as a cluster with one node"
+  follow 0 kubeadm 'Save a snapshot'
+  write 0 after-the-snapshot
+  power_off 1
+  power_off 2
+  follow 0 kubeadm 'Stop all'
+  follow 0 kubeadm 'From a snapshot'
+  follow 0 kubeadm 'Start all'
+  runs_oxetcd 0
+  has 0 by-etcd by-oxetcd after-the-restore
+  lacks 0 after-the-snapshot
+  write 0 after-the-second-restore
+}
+
 create
 roll_back_and_migrate
 upgrade_with_backup
@@ -136,5 +152,5 @@ reset_and_join
 repair
 recover
 restore
-# one-node.sh runs the blocks about snapshots.
-all_blocks_ran kubeadm _a_snapshot
+restore_a_snapshot
+all_blocks_ran kubeadm
