@@ -164,24 +164,28 @@ impl RangeReaders {
     /// Reads one chunk of a stream in key order, which has fewer keys than its limit if they are large.
     /// The caller must encode it without waiting, so that its memory is counted again.
     pub async fn chunk(
-        &self,
+        self: &Arc<Self>,
         payer: Option<&Payer>,
         store: &Arc<Store>,
         query: RangeQuery,
     ) -> Result<RangeAnswer, Failure> {
-        let memory = take_memory(payer, CHUNK_BYTES, self.patience).await?;
-        let turn = take_turn(payer, measure::cost(store, &query, CHUNK_BYTES)).await;
-        let store = store.clone();
-        let read = self.run(move || {
-            let _held = (memory, turn);
-            loop {
-                match read_chunk(&store, &query) {
-                    Err(ReadError::Compacted) if query.revision <= 0 => {}
-                    read => return read,
+        let (readers, payer, store) = (self.clone(), payer.cloned(), store.clone());
+        // Nothing polls a stream while its client does not read, so a task holds the turn.
+        let read = executor::spawn(async move {
+            let memory = take_memory(payer.as_ref(), CHUNK_BYTES, readers.patience).await?;
+            let turn = take_turn(payer.as_ref(), measure::cost(&store, &query, CHUNK_BYTES)).await;
+            let read = readers.run(move || {
+                let _held = (memory, turn);
+                loop {
+                    match read_chunk(&store, &query) {
+                        Err(ReadError::Compacted) if query.revision <= 0 => {}
+                        read => return read,
+                    }
                 }
-            }
+            });
+            Ok::<_, Failure>(read.await??)
         });
-        let (answer, visited) = read.await??;
+        let (answer, visited) = read.await.map_err(|_| api::error::Error::Stopped)??;
         calls::note(|call| call.visited(visited as u64));
         Ok(answer)
     }

@@ -67,9 +67,13 @@ impl Store {
         Pin { pins: Pins(self.pins.0.clone()), revision, generation: self.generations.now() }
     }
 
-    /// Pins a revision on any thread. Returns `None` if it is compacted.
+    /// Pins a revision on any thread. Returns `None` if it is compacted, or if a snapshot was being
+    /// installed, after which the caller may try again.
     pub fn try_pin(&self, revision: i64) -> Option<Pin> {
+        let pin = self.pin(revision);
+        // The generation of an installation spans two states, so reads must not trust it.
+        let is_settled = !self.generations.changed_since(pin.generation);
         // A compaction announces its revision before it looks for pins, so one sees the other.
-        Some(self.pin(revision)).filter(|_| revision >= self.compact_revision())
+        (is_settled && revision >= self.compact_revision()).then_some(pin)
     }
 }

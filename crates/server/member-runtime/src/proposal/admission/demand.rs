@@ -176,7 +176,8 @@ impl Estimate<'_> {
     }
 
     fn add_put(&mut self, put: &PutRequest) {
-        let value = if put.ignore_value { self.stored_bytes(&put.key) } else { put.value.len() };
+        // This size is reserved, so an upper bound would refuse transactions that fit.
+        let value = if put.ignore_value { self.look_up(&put.key) } else { put.value.len() };
         self.demand.bytes += put.key.len() + value;
     }
 
@@ -188,17 +189,22 @@ impl Estimate<'_> {
         }
     }
 
-    /// Returns the size of a key's current version.
+    /// Returns the size of a key's current version, or an upper bound after many lookups.
     fn stored_bytes(&mut self, key: &Bytes) -> usize {
         self.lookups += 1;
         if self.lookups > LOOKUPS_MAX || self.lookup_bytes > LOOKUP_BYTES_MAX {
             return self.member.limits().request_bytes_max;
         }
+        let bytes = self.look_up(key);
+        self.lookup_bytes += bytes;
+        bytes
+    }
+
+    fn look_up(&self, key: &Bytes) -> usize {
         let (query, mut meter) =
             (RangeQuery::new(KeyRange::Single(key.clone())), Meter::measure(usize::MAX));
         // The state machine reports a value that cannot be read.
         let _unreadable = self.member.shared().store().range_within(&query, &mut meter);
-        self.lookup_bytes += meter.peak();
         meter.peak()
     }
 

@@ -149,10 +149,16 @@ impl Sending {
     async fn start(&self) -> Result<Rest, Obstacle> {
         let (mut pieces, mut length, mut largest) = (Pieces::new(&self.large), 0, PIECE_BYTES);
         while !pieces.is_done() {
-            let _turn = self.measuring.acquire().await;
-            let events;
-            (events, pieces) = read(&self.status, pieces).await?;
-            let bytes = only(events).encoded_len();
+            let (status, measuring) = (self.status.clone(), self.measuring.clone());
+            // Nothing polls this future while its client does not read, so a task holds the turn.
+            let measured = executor::spawn(async move {
+                let _turn = measuring.acquire().await;
+                let (events, pieces) = read(&status, pieces).await?;
+                Ok::<_, Obstacle>((only(events).encoded_len(), pieces))
+            });
+            let bytes;
+            (bytes, pieces) =
+                measured.await.map_err(|_| Obstacle::Failed(Error::Stopped.into()))??;
             (length, largest) = (length + bytes, largest.max(bytes));
         }
         let (connection, revision) = (&self.connection, self.large.revision);
