@@ -403,3 +403,16 @@ fn with_mutual_tls_and_authentication_the_data_dir_and_a_password_are_enough() {
     old.restart();
     eventually(&old, remedy(&output, "promote"), "promoted");
 }
+
+#[test]
+fn a_rebuild_of_a_reversible_member_does_not_reuse_its_database_for_etcd() {
+    let [peer, mut member] = pair(&["--reversible-to=3.5"]);
+    member.terminate();
+    let db = member.path("data/member/snap/db");
+    fs::write(&db, "corrupt").unwrap();
+    let rebuild = format!("etcdutl rebuild --data-dir data --endpoints {}", peer.address());
+    check(&member, &rebuild, true, "was rebuilt");
+    member.restart();
+    eventually(&member, "etcdctl get a", "kept");
+    eventually(&member, "etcdctl doctor", "etcd 3.5 can start");
+}

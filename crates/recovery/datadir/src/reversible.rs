@@ -5,13 +5,19 @@
 //! is ahead of the backend shows that etcd has run. One that is behind is of no use to oxetcd, whoever
 //! wrote it, because the WAL still has everything after it.
 
-use std::{fs, io::ErrorKind};
+use std::{
+    fs,
+    io::{ErrorKind, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::Path,
+};
 
 use anyhow::Result;
 use backend::{
     Backend,
     engine::{DATA_NAME, DB_NAME, EXPORTED_NAME, LmdbBackend, LmdbOptions, open_db},
-    image,
+    image::{self, Image},
+    mem::MemBackend,
     schema::read_consistent,
 };
 use serde::{Deserialize, Serialize};
@@ -19,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     examine::open_checked,
     notes::{Note, Superseded},
-    place::{At, DataDir, rename, sync},
+    place::{At, DataDir, rename, with_suffix},
 };
 
 /// The marker of a reversible data dir.
@@ -33,7 +39,34 @@ impl Note for Reversible {
     const PATH: &str = "member/snap/oxetcd.reversible";
 }
 
+/// Gives a directory an empty database, so that both programs load the snapshot that a repair has put
+/// there. Without the file, etcd 3.5 would delete that snapshot.
+pub(crate) fn write_empty_database(snap: &Path) -> Result<()> {
+    let (empty, path) = (MemBackend::new(), snap.join("tmp-empty-db"));
+    // If a leftover cannot be removed, creating the file reports it.
+    let _ = fs::remove_file(&path);
+    let file = fs::File::options().write(true).create_new(true).mode(0o600).open(&path);
+    let mut file = file.at("create", &path)?;
+    Image::plan(&*empty.read()?)?.write(&mut |chunk| file.write_all(&chunk))?;
+    file.sync_all().at("sync", &path)?;
+    rename(&path, &snap.join(DB_NAME))
+}
+
 impl DataDir {
+    /// Sets etcd's database aside before a rebuild, if the data dir is reversible. It was written from the
+    /// data that is being replaced.
+    pub fn empty_database(&self) -> Result<()> {
+        let db = self.snap().join(DB_NAME);
+        if !self.is_reversible() {
+            return Ok(());
+        }
+        let aside = with_suffix(&db, "damaged");
+        if db.exists() && !aside.exists() {
+            rename(&db, &aside)?;
+        }
+        write_empty_database(&self.snap())
+    }
+
     /// Returns whether the migration of this data dir is reversible.
     pub fn is_reversible(&self) -> bool {
         self.path_of::<Reversible>().exists()
@@ -70,7 +103,7 @@ impl DataDir {
     }
 
     /// Sets the backend aside if etcd has run since it was written, which leaves what an export would.
-    /// If the cluster was recovered without this member, it removes etcd's older database instead,
+    /// If the cluster was recovered without this member, it renames etcd's older database instead,
     /// because etcd ignores the fence and would bring the old cluster back.
     pub fn drop_outdated_database(&self) -> Result<()> {
         self.drop_outdated(false)
@@ -95,8 +128,7 @@ impl DataDir {
                 rename(&self.store(), &aside)
             }
             Ok(false) if self.path_of::<Superseded>().exists() => {
-                fs::remove_file(&db).at("remove", &db)?;
-                sync(&self.snap())
+                rename(&db, &with_suffix(&db, "fenced"))
             }
             _ => Ok(()),
         }

@@ -23,7 +23,7 @@ use crate::{
     place::{At, DataDir, Held, rename, staged, sync, with_suffix},
     preflight::Repair,
     record::inode,
-    reversible::Reversible,
+    reversible::{Reversible, write_empty_database},
 };
 
 /// A committed swap. It names no paths, because a container sees different ones than its host.
@@ -195,6 +195,14 @@ impl Staged {
         }
         if let Ok(Some(marker)) = self.0.read::<Reversible>() {
             self.write(&marker)?;
+            if self
+                .snap()
+                .read_dir()?
+                .flatten()
+                .any(|file| file.path().extension() == Some("db".as_ref()))
+            {
+                write_empty_database(&self.snap())?;
+            }
         }
         let dirs = self.0.directories();
         sync(&self.snap())?;

@@ -122,10 +122,18 @@ pub fn export(
         progress(bytes, total);
         Ok(())
     })?;
+    // etcd can start from a reversible data dir at any time, so its file must not fall behind the record.
+    let db = files.snap_dir.join(DB_NAME);
+    let is_reversible = has_store && fs.exists(&db).map_err(failed("stat", &db))?;
+    if is_reversible {
+        rename(fs, &files.snap_dir, UNFINISHED_DB, DB_NAME)?;
+    }
     write_snap(files, &plan.cut, plan.v2_store)?;
     wal.save(Some(&plan.hard_state), &[])?;
     wal.save_snapshot(&plan.cut)?;
-    rename(fs, &files.snap_dir, UNFINISHED_DB, DB_NAME)?;
+    if !is_reversible {
+        rename(fs, &files.snap_dir, UNFINISHED_DB, DB_NAME)?;
+    }
     if has_store {
         rename(fs, &files.snap_dir, STORE_NAME, EXPORTED_NAME)?;
     }

@@ -6,7 +6,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use backend::engine::{DATA_NAME, DB_NAME, DbFile, STORE_NAME, Share};
+use backend::{
+    Backend,
+    engine::{DATA_NAME, DB_NAME, DbFile, STORE_NAME, Share, read_cluster_buckets},
+    schema::read_consistent,
+};
 use bbolt::{Db, Source};
 use datadir::DataDir;
 use go_flags::exit::Failure;
@@ -72,11 +76,17 @@ pub(crate) fn data_dir_of(path: &Path) -> Option<PathBuf> {
     })
 }
 
-/// Returns the backend if `path` is the older database that a reversible member keeps for etcd.
+/// Returns the backend if `path` is the older database that a reversible member keeps for etcd, or the
+/// empty one that a failed start of etcd has left.
 pub(crate) fn newer_backend(path: &Path) -> Option<PathBuf> {
     let dir = DataDir::new(&data_dir_of(path)?, None);
     let is_db = path.canonicalize().ok()? == dir.snap().join(DB_NAME).canonicalize().ok()?;
-    (is_db && dir.is_reversible() && dir.has_current_backend()).then(|| dir.snap().join(STORE_NAME))
+    let is_empty = || {
+        let applied = read_cluster_buckets(path).and_then(|db| read_consistent(&*db.read()?));
+        matches!(applied, Ok(None))
+    };
+    (is_db && dir.has_current_backend() && (dir.is_reversible() || is_empty()))
+        .then(|| dir.snap().join(STORE_NAME))
 }
 
 /// Returns a sentence that tells how to supply a WAL that was not found, or nothing for another error.

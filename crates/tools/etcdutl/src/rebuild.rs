@@ -116,6 +116,7 @@ pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
     })?;
 
     snapshot.place(&snap)?;
+    dir.empty_database()?;
     let aside = set_backend_aside(dir)?;
     let old = log.hard_state;
     let vote = if snapshot.term > old.term { 0 } else { old.vote };

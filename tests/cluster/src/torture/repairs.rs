@@ -22,7 +22,8 @@ use crate::{
 impl Run<'_> {
     /// Corrupts a value in one member's WAL or backend, and has the member repaired.
     pub(super) async fn corrupt(&mut self, in_wal: bool) -> Result<()> {
-        if self.members_of(Kind::Oxetcd).is_empty() {
+        // A rebuild needs a peer that runs oxetcd, unless etcd is 3.6 or later.
+        if self.members_of(Kind::Oxetcd).len() < 2 {
             self.take_over(0).await?;
         }
         let ours = self.members_of(Kind::Oxetcd);

@@ -45,6 +45,7 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("Continuous backup (with `--backup-url`)", &["oxetcd_backup_"]),
     ("Client isolation", &["oxetcd_client_", "oxetcd_prefix_", "oxetcd_audit_"]),
     ("Certificates", &["oxetcd_certificate_"]),
+    ("Reversible migration", &["oxetcd_reversible"]),
     ("Network", &["etcd_network_"]),
     ("gRPC", &["grpc_", "etcd_grpc_"]),
     ("Debugging", &["etcd_debugging_"]),

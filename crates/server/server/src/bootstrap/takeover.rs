@@ -31,6 +31,8 @@ use crate::settings::Settings;
 
 /// The free disk space that the import must leave, so that the member can commit its first writes.
 const FREE_BYTES_MIN: u64 = 32 << 20;
+/// The most entries that a crashed etcd is assumed to have applied before they were in its WAL.
+const CRASH_GAP_MAX: u64 = 1_000;
 /// From this cluster version on, etcd reads its members from the backend.
 const MEMBERS_IN_BACKEND: Version = Version { major: 3, minor: 6, patch: 0 };
 
@@ -159,13 +161,17 @@ fn import(
     snap_dir: &Path,
     options: LmdbOptions,
 ) -> Result<(LmdbBackend, Adopted), backend::Error> {
+    let check_space = || match engine::disk_room(snap_dir) {
+        Some(free) if free < FREE_BYTES_MIN => Err(backend::Error::Full(snap_dir.to_owned())),
+        _ => Ok(()),
+    };
+    // On a full disk, LMDB would crash when it maps its lock file.
+    check_space()?;
     let imported = adoption.import(options, &mut |done, total| {
         let path = adoption.source().display();
         tracing::info!(%path, done, total, "importing the etcd database");
     })?;
-    if engine::disk_room(snap_dir).is_some_and(|free| free < FREE_BYTES_MIN) {
-        return Err(backend::Error::Full(snap_dir.to_owned()));
-    }
+    check_space()?;
     Ok(imported)
 }
 
@@ -330,10 +336,27 @@ impl Plan {
         let mut reached = (reached.0, log.outline.term(reached).map_or(newest.term, |term| term.0));
         // A follower applies committed entries while it writes them, possibly over older ones.
         let is_ahead = reached.0 < applied || log.hard_state.commit < applied && reached.1 < term;
-        // After a swap, the WAL is known to be the one that belongs to the file.
-        let is_swap = reversible::data_dir(settings).is_reversible();
-        let unrecorded =
-            (is_ahead && is_swap && term > 0).then_some((RaftIndex(applied), Term(term)));
+        let is_swap = reversible::data_dir(settings).is_reversible()
+            && snap_dir.join(export::EXPORTED_NAME).is_dir();
+        // An etcd that lacked its --wal-dir has started a new WAL, and written other entries to its file.
+        let own = settings.data_dir.join("member/wal");
+        let has_other_wal = own.canonicalize().ok() != wal_dir.canonicalize().ok()
+            && repair::log::Log::read(fs, &own).is_ok_and(|other| other.last.index >= applied);
+        ensure!(
+            !is_swap
+                || !(has_other_wal
+                    || is_ahead && stored.members.is_only(MemberId(log.metadata.node_id))),
+            "etcd has run with another WAL than {}, so its database and oxetcd's backend have \
+             different writes. To keep etcd's, start with the --wal-dir that etcd had. To keep \
+             oxetcd's, move db out of {}, and rename {} there to {}",
+            wal_dir.display(),
+            snap_dir.display(),
+            export::EXPORTED_NAME,
+            engine::STORE_NAME
+        );
+        // After a swap, a short gap is the work of a crash. A long one points to an outdated WAL.
+        let is_crash = is_ahead && is_swap && term > 0 && applied - reached.0 <= CRASH_GAP_MAX;
+        let unrecorded = is_crash.then_some((RaftIndex(applied), Term(term)));
         if unrecorded.is_some() {
             reached = (applied, term);
         }

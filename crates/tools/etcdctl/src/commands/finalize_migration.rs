@@ -52,7 +52,9 @@ fn run(invocation: &Invocation) -> Outcome {
     for (name, who, client) in reversible {
         session.run(client.finalize_migration()).map_err(|error| {
             let why = failure(&who, &error);
-            Failure::error(format!("{name} may not be finalized: {why}; run this command again"))
+            Failure::error(format!(
+                "{name} may not be finalized: {why}; once that is solved, run this command again"
+            ))
         })?;
         say(format_args!("Finalized the migration of {name}."))?;
     }

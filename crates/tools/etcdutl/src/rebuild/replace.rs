@@ -132,6 +132,13 @@ impl Replacement<'_> {
         new.is_learner |=
             discarded.is_some() || !tolerates_another_voter(voters().count(), running);
 
+        let version = self.dialer.call(client.status(Default::default()))?.version;
+        ensure!(
+            membership::Version::parse(&version).is_none_or(|it| it.minor_only() > export::OLDEST),
+            "the peer runs etcd {version}, whose snapshots lack the v2 API keys: try a peer that \
+             runs oxetcd, or remove this member (etcdctl member remove) and add it again with an \
+             empty data directory"
+        );
         let repair = Repair::Replace { snapshot_bytes: source.snapshot_bytes()? };
         let staged = self.member.held.prepare(repair).map_err(Refused::from)?;
         if listed.is_some() {

@@ -55,6 +55,15 @@ pub(super) fn restore(config: &Restore, file: &Path, scratch: &Scratch) -> Resul
             file.display()
         )));
     }
+    if let Some(dir) = open::data_dir_of(file).map(|root| DataDir::new(&root, None))
+        && !dir.has_current_backend()
+    {
+        let db = dir.snap().join(engine::DB_NAME);
+        eprintln!(
+            "Warning: etcd has run since this backend was written, so {} has newer data.",
+            db.display()
+        );
+    }
     let _stopped = exclude_member(file)?;
     let step = Step::begin(format!("Reading {}", file.display()));
     let (dir, snapshot) = (scratch.path.join("backend"), scratch.path.join("db"));
