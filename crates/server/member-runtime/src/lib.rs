@@ -1,8 +1,8 @@
 //! A running member: its threads, and the ports through which services use it.
 //!
 //! A member's logic is deterministic and lives in `member-core`, `raft-node` and `apply`. This crate
-//! connects it to clocks, disks and threads. [`handle`] describes the ports, [`proposal`] is where a
-//! write enters, and [`threads`] shows how it continues.
+//! connects it to clocks, disks and threads. [`handle`] describes the ports, [`proposal::admission`] is
+//! where a write enters, and [`threads`] shows how it continues.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 

@@ -27,7 +27,7 @@ use crate::{
     oversight::Oversight,
     peer_client::PeerClient,
     progress::Progress,
-    proposal::Proposer,
+    proposal::{Proposer, admission::Admission},
     reader::Reader,
     room::{Room, keeper},
     store_handle::{StoreHandle, StoreParts},
@@ -361,14 +361,15 @@ async fn v2_reads_stay_local_and_changes_carry_their_id_and_time_through_raft() 
 #[tokio::test]
 async fn a_bad_token_is_ignored_while_authentication_is_off() {
     let (proposer, observers) = ports(|_| {});
-    let reader =
-        Arc::new(Reader::new(proposer.status().clone(), observers, proposer.node_inbox().clone()));
-    let port = Authenticator::new(&config::Config::default(), proposer.clone(), reader).unwrap();
+    let (dir, inbox) = (tempfile::tempdir().unwrap(), proposer.node_inbox().clone());
+    let reader = Arc::new(Reader::new(proposer.status().clone(), observers.clone(), inbox));
+    let auth = Authenticator::new(&config::Config::default(), proposer.clone(), reader.clone());
+    let store = store_port(&proposer, observers, dir.path());
+    let port = Admission::new(Arc::new(auth.unwrap()), proposer.clone(), reader, store);
     let mut request = tonic::Request::new(InternalRaftRequest::default());
     request.metadata_mut().insert("token", "bad".parse().unwrap());
     let (caller, request) = Caller::split(request);
-    assert!(port.identify(&caller).await.unwrap().is_none());
-    let mut proposal = pin!(port.propose_as(&caller, request));
+    let mut proposal = pin!(port.propose(&caller, request));
     assert!(proposal.as_mut().now_or_never().is_none());
     proposer.waiters().answer([(asked(&proposer).await, Ok(Response::Empty))]);
     assert_eq!(proposal.await, Ok(Response::Empty));

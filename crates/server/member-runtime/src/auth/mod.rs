@@ -149,15 +149,6 @@ impl Authenticator {
         Ok(self.status.shared().auth().check_current(who)?)
     }
 
-    /// Proposes an administrator's change of a setting, which needs no turn and no quota.
-    pub async fn propose_as(&self, caller: &Caller, request: InternalRaftRequest) -> Outcome {
-        let proposal = Proposal::from(request);
-        self.proposer.check_pressure()?;
-        let who = self.identify(caller).await?.unwrap_or_default();
-        self.proposer.observers().note_subjects(&proposal);
-        self.proposer.propose_for(who, proposal).await
-    }
-
     /// Proposes an internal request with root permissions, provided that this member still leads
     /// `term`. A decision based on one leader's clock must not be proposed by the next leader.
     pub(crate) async fn propose_as_leader(

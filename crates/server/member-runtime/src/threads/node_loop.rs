@@ -49,8 +49,7 @@ impl NodeLoop {
     /// third of them. By Little's law, collecting it costs a third of the latency that clients see
     /// anyway, and it saves most syncs and wake-ups.
     fn gather(handle: &Handle) -> Gather {
-        let pending =
-            usize::try_from(handle.observers().metrics().proposals_pending.get()).unwrap_or(0);
+        let pending = handle.proposer().pending();
         if pending >= handle.limits().batch_pending_min {
             return Gather::For(pending / 3, handle.limits().batch_linger);
         }

@@ -152,7 +152,7 @@ impl Operations for OperationsService {
         // a listing of alarms, which changes nothing.
         let (alarm, set_autopilot) = (Some(AlarmRequest::default()), Some(request));
         let request = InternalRaftRequest { alarm, set_autopilot, ..Default::default() };
-        self.auth.propose_as(&caller, request).await?;
+        self.handle.admission().propose(&caller, request).await?;
         let policy = self.oversight.policy(&self.status.shared().membership());
         tracing::info!(
             enabled = policy.enabled,
