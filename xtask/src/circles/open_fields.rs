@@ -16,6 +16,7 @@ pub(super) const VALUES: &[(&str, &str)] = &[
     ("api::KeyValue", "a message of the protocol"),
     ("api::RawKeyValue", "a name for bytes"),
     ("api::Revision", "a pair of numbers"),
+    ("auth::Identity", "the user and the auth revision in the header of an entry"),
     ("backup::Base", "the numbers in an object's name"),
     ("backup::Catalog", "the parsed names of a listing"),
     ("backup::History", "an id of two numbers"),
