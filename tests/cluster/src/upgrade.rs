@@ -235,7 +235,8 @@ async fn applied(cluster: &Cluster) -> Result<u64> {
     Ok(cluster.connection(leader).status().await?.raft_applied_index)
 }
 
-/// A member has to be healthy and of its release, in a cluster of the lowest.
+/// A member has to be healthy and of its release, in a cluster of the lowest. A reversible member holds
+/// the cluster at an earlier one.
 async fn check_http(cluster: &mut Cluster, slot: usize) -> Result<()> {
     let address = cluster.network().client_endpoint(slot);
     let version = cluster.member(slot).binary().version().to_owned();
@@ -244,9 +245,11 @@ async fn check_http(cluster: &mut Cluster, slot: usize) -> Result<()> {
         lowest = lowest.min(cluster.member(other).binary().version().to_owned());
     }
     let minor = lowest.rsplit_once('.').map_or("", |(minor, _)| minor);
+    let is_held = cluster.member(slot).data_dir().join("member/snap/oxetcd.reversible").exists();
+    let minor = if is_held { "3.".to_owned() } else { format!("{minor}.0") };
     let wanted = [
         ("/health", r#""health":"true""#.to_owned()),
-        ("/version", format!(r#""etcdserver":"{version}","etcdcluster":"{minor}.0""#)),
+        ("/version", format!(r#""etcdserver":"{version}","etcdcluster":"{minor}"#)),
     ];
     for (path, wanted) in wanted {
         let asked = async || {

@@ -51,6 +51,9 @@ impl Programs {
             for slot in 0..3 {
                 self.replace(cluster, &load, slot, Way::Stopped, &self.oxetcd).await?;
             }
+            let url = cluster.member(0).client_url().to_owned();
+            let words = ["ctl", "finalize-migration", "--endpoints"];
+            until(async || tool(&self.oxetcd, &words, url.as_ref()), READY_LIMIT).await?;
             wait_version(cluster, self.oxetcd.release()).await?;
             let orderly = self.downgrade(cluster).await?;
             self.replace(cluster, &load, 0, orderly, &self.etcd).await?;

@@ -34,6 +34,7 @@ pub(super) const VALUES: &[(&str, &str)] = &[
     ("backend::LmdbOptions", "named arguments of opening a store"),
     ("server::Settings", "the parsed flags of a member"),
     ("sim::Disk", "the file systems of a simulated member"),
+    ("sim::Live", "the parts of a simulated member, which the world drives one by one"),
     ("tls::ClientOptions", "named arguments of a connector"),
     ("wal::Options", "named arguments of opening a WAL"),
     ("watch::StreamId", "an id"),

@@ -40,6 +40,8 @@ const MEMBERS_IN_BACKEND: Version = Version { major: 3, minor: 6, patch: 0 };
 pub(crate) struct Takeover {
     snap_dir: PathBuf,
     is_reversible: bool,
+    /// The marker, if this takeover has written it.
+    new_marker: Option<PathBuf>,
 }
 
 impl Takeover {
@@ -61,6 +63,8 @@ impl Takeover {
         if matches!(cause.downcast_ref(), Some(backend::Error::Locked(_))) {
             return;
         }
+        // A marker that stays does no harm to etcd.
+        let _ = self.new_marker.map(fs::remove_file);
         match Adoption::revert(&self.snap_dir) {
             Ok(()) => tracing::warn!("reverted the takeover; etcd can start from the data dir"),
             Err(error) => tracing::error!(
@@ -116,6 +120,8 @@ pub(super) fn run(
             .context("failed to record the state of the database in the WAL")?;
     }
     drop((machine, backend));
+    let marker = reversible::data_dir(settings).path_of::<datadir::Reversible>();
+    let new_marker = Some(marker).filter(|marker| !marker.exists());
     if let Some(release) = plan.release {
         reversible::mark(settings, release)?;
     }
@@ -133,7 +139,11 @@ pub(super) fn run(
             false => "the original file is kept and can be removed",
         }
     );
-    Ok(Some(Takeover { snap_dir: snap_dir.to_owned(), is_reversible: plan.release.is_some() }))
+    Ok(Some(Takeover {
+        snap_dir: snap_dir.to_owned(),
+        is_reversible: plan.release.is_some(),
+        new_marker,
+    }))
 }
 
 /// Records a database that is ahead of the WAL as if the leader had sent it. That is safe because etcd
