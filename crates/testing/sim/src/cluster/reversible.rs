@@ -2,11 +2,12 @@
 
 use std::{io, sync::Arc};
 
-use api::ids::RaftIndex;
+use api::{ids::RaftIndex, range::KeyRange};
 use apply::{Context, StateMachine};
 use backend::{Backend, ReadTx, engine::DB_NAME, image, mem::MemBackend, schema};
 use export::reversible::{Facts, Limits, Member, Mirror, Step};
 use member_core::{snapshots::Recording, transfer::received};
+use mvcc::RangeQuery;
 use vfs::Fs;
 use wal::{Keep, Outline, Wal};
 
@@ -64,7 +65,8 @@ pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -
         let (members, mut leases) =
             (shared.membership().conf_state(), shared.lessor().lock().leases());
         leases.sort();
-        Ok((machine.applied(), shared.store().hash_kv(0)?.hash, members, leases))
+        let keys = shared.store().range(&RangeQuery::new(KeyRange::From("\0".into())))?;
+        Ok((machine.applied(), keys, shared.store().compact_revision(), members, leases))
     };
     let (theirs, ours) = (state(&etcd)?, state(own)?);
     if theirs != ours {

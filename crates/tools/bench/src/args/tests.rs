@@ -118,7 +118,7 @@ fn nonsense_is_refused() {
     for line in [
         "put --rate 0",
         "put --rate x",
-        "put --duration 3d",
+        "put --duration 3x",
         "put --user nobody",
         "put --cert a",
         "put --background sleep",
