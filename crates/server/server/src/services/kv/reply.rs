@@ -209,7 +209,7 @@ impl Outline {
     }
 
     /// Makes this message a field of another.
-    fn as_field(mut self, field: u32) -> Outline {
+    fn into_field(mut self, field: u32) -> Outline {
         let mut head = Vec::with_capacity(FIELD_BYTES);
         encode_key(field, WireType::LengthDelimited, &mut head);
         encode_varint(self.length as u64, &mut head);
@@ -264,13 +264,13 @@ impl Outlined for TxnResponse {
         let responses = std::mem::take(&mut self.responses);
         responses.into_iter().fold(Outline::of(&self), |outline, op| {
             let op = match op.response {
-                Some(Op::ResponseRange(range)) => range.outline(sizes).as_field(1),
-                Some(Op::ResponsePut(put)) => put.outline(sizes).as_field(2),
-                Some(Op::ResponseDeleteRange(delete)) => delete.outline(sizes).as_field(3),
-                Some(Op::ResponseTxn(inner)) => inner.outline(sizes).as_field(4),
+                Some(Op::ResponseRange(range)) => range.outline(sizes).into_field(1),
+                Some(Op::ResponsePut(put)) => put.outline(sizes).into_field(2),
+                Some(Op::ResponseDeleteRange(delete)) => delete.outline(sizes).into_field(3),
+                Some(Op::ResponseTxn(inner)) => inner.outline(sizes).into_field(4),
                 None => Outline::of(&()),
             };
-            outline.then(op.as_field(3))
+            outline.then(op.into_field(3))
         })
     }
 }
