@@ -96,7 +96,8 @@ impl Notes {
     /// Notes the current state of the Raft log.
     pub(super) fn note(&mut self, state: &LogState) {
         if self.revisions.back().is_none_or(|(_, revision)| *revision < state.revision) {
-            self.revisions.push_back((state.applied, state.revision));
+            // The revision advances during a batch, and the applied index only after it.
+            self.revisions.push_back((state.applied.max(state.committed), state.revision));
             thin(&mut self.revisions);
         }
         self.term = state.term;
@@ -246,6 +247,13 @@ mod tests {
 
     fn marks(timestamps: &Timestamps) -> Vec<(u64, u64, bool)> {
         timestamps.marks.iter().map(|(after, mark)| (after.0, mark.time_ms, mark.exact)).collect()
+    }
+
+    #[test]
+    fn a_revision_from_the_middle_of_a_batch_is_not_credited_to_earlier_entries() {
+        let (mut notes, applied, committed) = (Notes::default(), RaftIndex(10), RaftIndex(50));
+        notes.note(&LogState { applied, committed, revision: 30, ..LogState::default() });
+        assert_eq!([applied, committed].map(|at| notes.revision_at(at)), [None, Some(30)]);
     }
 
     #[test]
