@@ -12,6 +12,8 @@
 //! 4  the store renamed to `oxetcd.exported`       from here on oxetcd adopts `db` at its start
 //! ```
 //!
+//! In a reversible data dir, step 3 comes before step 2, because etcd can start at any time.
+//!
 //! **Architecture invariant:** the store receives nothing but committed entries. After a crash at any point
 //! oxetcd starts with all its data, and the export can be repeated. Between 3 and 4 there are two databases;
 //! each is a prefix of the one log, and neither program starts from one that the log has left behind.

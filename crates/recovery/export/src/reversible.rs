@@ -280,7 +280,7 @@ impl Mirror {
         Some(renewed.map_or_else(Step::Failed, |()| Step::Renewed))
     }
 
-    /// Returns whether there is no file, or the WAL since then has reached `factor` times its limit.
+    /// Returns whether the file is missing, or the WAL after it has reached `factor` times its limit.
     fn is_due(&self, facts: Facts, factor: u64) -> bool {
         let Ok(database) = self.database else { return true };
         let entries = facts.applied.0.saturating_sub(database.index.0) / factor;

@@ -2,6 +2,7 @@
 //!
 //! Everything up to [`Adoption::commit`] only reads etcd's files, so etcd still starts from the data dir
 //! after a failed check or a crash. If the rest of the start fails, [`Takeover::revert`] undoes the commit.
+//! The one earlier write is a snapshot record after a crash of etcd, from which etcd starts too.
 
 use std::{
     fs,
