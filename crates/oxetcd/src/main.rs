@@ -42,7 +42,7 @@ fn main() -> ExitCode {
             };
             server::main(named("etcd", args), allocator)
         }
-        Role::Ctl => etcdctl::main(named("etcdctl", args)),
+        Role::Ctl => etcdctl::main(named("etcdctl", args), etcdutl::main, etcdutl::backup::run),
         Role::Utl => etcdutl::main(named("etcdutl", args)),
         Role::Bench => bench::main(named("oxetcd bench", args)),
         Role::Proxy => proxy::main(args),

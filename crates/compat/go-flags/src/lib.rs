@@ -17,6 +17,7 @@ pub mod flag;
 pub mod format;
 pub mod go;
 mod parse;
+pub mod progress;
 pub mod prompt;
 mod read;
 pub mod secret;

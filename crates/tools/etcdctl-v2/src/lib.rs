@@ -21,12 +21,18 @@ mod tables;
 mod transport;
 mod url;
 
-use std::{ffi::OsString, os::unix::ffi::OsStringExt, process::ExitCode};
+use std::{ffi::OsString, os::unix::ffi::OsStringExt, process::ExitCode, sync::OnceLock};
 
 use error::Ended;
 
+/// Runs `backup` with its flags. That command works on files, so the binary supplies it.
+pub type Backup = fn(&go_flags::flag::Flags) -> go_flags::exit::Outcome;
+
+static BACKUP: OnceLock<Backup> = OnceLock::new();
+
 /// Runs the command line; the first of `args` is the program's name.
-pub fn main(args: Vec<OsString>) -> ExitCode {
+pub fn main(args: Vec<OsString>, backup: Backup) -> ExitCode {
+    BACKUP.get_or_init(|| backup);
     let words: Vec<_> = args.into_iter().skip(1).map(OsString::into_vec).collect();
     app::run(&words).map_or_else(Ended::exit, |()| ExitCode::SUCCESS)
 }

@@ -22,10 +22,15 @@ use go_flags::{Asked, Command, Misused, exit::Failure, usage};
 
 pub use console::console;
 
-/// Runs the command line; the first of `args` is the program's name.
+/// The entry point of a tool.
+pub type Main = fn(Vec<OsString>) -> ExitCode;
+
+/// Runs the command line; the first of `args` is the program's name. The few commands that work on files are
+/// passed to `etcdutl` and `v2_backup`.
 ///
 /// `ETCDCTL_API=2` in the environment asks for the command line of the v2 store.
-pub fn main(args: Vec<OsString>) -> ExitCode {
+pub fn main(args: Vec<OsString>, etcdutl: Main, v2_backup: etcdctl_v2::Backup) -> ExitCode {
+    commands::snapshot::ETCDUTL.get_or_init(|| etcdutl);
     if std::env::var_os("ETCDCTL_API").is_some_and(|version| version == "2") {
         for name in ["ETCDCTL_CA_FILE", "ETCDCTL_CERT_FILE", "ETCDCTL_KEY_FILE"] {
             let value = std::env::var(name).unwrap_or_default();
@@ -33,7 +38,7 @@ pub fn main(args: Vec<OsString>) -> ExitCode {
                 return Failure::error(why).exit();
             }
         }
-        return etcdctl_v2::main(args);
+        return etcdctl_v2::main(args, v2_backup);
     }
     let words: Vec<_> = args.into_iter().skip(1).map(OsString::into_vec).collect();
     run(&ROOT, &words).unwrap_or_else(|failure| failure.exit())

@@ -26,7 +26,7 @@ use backend::{
     schema::meta,
 };
 use bbolt::{Db, Source};
-use go_flags::exit::Failure;
+use go_flags::{exit::Failure, flag::Flags};
 use prost::Message;
 use vfs::os::OsFs;
 use wal::{Keep, Wal};
@@ -54,6 +54,20 @@ pub struct Backup {
     pub backup_wal_dir: Option<PathBuf>,
     /// Copies the v3 store too.
     pub with_v3: bool,
+}
+
+/// Runs the command with its flags.
+pub fn run(flags: &Flags) -> Result<(), Failure> {
+    let path = |name: &str| PathBuf::from(flags.text(name));
+    let own = |name: &str| Some(path(name)).filter(|path| !path.as_os_str().is_empty());
+    let config = Backup {
+        data_dir: path("data-dir"),
+        wal_dir: own("wal-dir"),
+        backup_dir: path("backup-dir"),
+        backup_wal_dir: own("backup-wal-dir"),
+        with_v3: flags.bool("with-v3"),
+    };
+    backup(&config, &mut |line| eprintln!("{line}"))
 }
 
 /// Makes the copy; `tell` is given a line about each entry that is left out.

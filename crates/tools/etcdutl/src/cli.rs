@@ -17,10 +17,10 @@ use go_flags::{
 };
 
 use crate::{
-    bbolt_files, check, defrag, hashkv, migrate,
+    bbolt_files, check, defrag, from_backup, hashkv, migrate,
     open::Timeout,
     print::{Column, render},
-    restore, rollback, snapshot,
+    rollback, snapshot,
 };
 
 pub(crate) type Command = ::go_flags::Command<Result<String, Ended>>;
@@ -371,7 +371,7 @@ fn from_backup(invocation: &Invocation) -> Result<String, Ended> {
         let message = "--start-revision and --bump-revision cannot be used together";
         return Err(Failure::bad_args(message).into());
     }
-    Ok(restore::restore(restore::FromBackup {
+    Ok(from_backup::restore(from_backup::FromBackup {
         url: flags.text("from").to_owned(),
         key_file: Some(flags.text("encryption-key").to_owned()).filter(|path| !path.is_empty()),
         selection: restore::flags::selection(flags)?,

@@ -16,6 +16,7 @@ mod copy;
 mod defrag;
 mod exit;
 mod file_store;
+mod from_backup;
 mod hashkv;
 mod lost_writes;
 mod member_dir;
@@ -23,14 +24,14 @@ mod migrate;
 mod open;
 mod peer_query;
 mod print;
-mod progress;
 mod rebuild;
 mod recover;
-pub mod restore;
 mod rollback;
 pub mod snapshot;
 
 use std::{ffi::OsString, process::ExitCode};
+
+use go_flags::progress;
 
 /// Runs a command line; the first argument is the program's name.
 pub fn main(args: Vec<OsString>) -> ExitCode {

@@ -13,11 +13,11 @@ mod restore_namespace;
 mod source;
 mod spans;
 
-use etcdutl::restore::flags::{FROM, KEY_FILE, TIMELINE};
 use go_flags::{
     Command, Group,
     flag::{Flag, Kind},
 };
+use restore::flags::{FROM, KEY_FILE, TIMELINE};
 
 use super::endpoint::CLUSTER;
 

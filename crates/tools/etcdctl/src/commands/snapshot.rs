@@ -13,6 +13,7 @@ use std::{
     },
     path::{Path, PathBuf},
     process::ExitCode,
+    sync::OnceLock,
     time::Instant,
 };
 
@@ -63,6 +64,9 @@ static RESTORE: Command = Command::named(
 )
 .forwards(restore);
 
+/// The entry point of `etcdutl`, which the binary passes to [`crate::main`].
+pub(crate) static ETCDUTL: OnceLock<crate::Main> = OnceLock::new();
+
 fn status(words: Vec<Vec<u8>>) -> ExitCode {
     offline("status", words)
 }
@@ -76,7 +80,7 @@ fn offline(verb: &str, words: Vec<Vec<u8>>) -> ExitCode {
     eprintln!("Deprecated: Use `etcdutl snapshot {verb}` instead.\n");
     let mut args: Vec<OsString> = vec!["etcdutl".into(), "snapshot".into(), verb.into()];
     args.extend(without_cluster_flags(words).into_iter().map(OsString::from_vec));
-    etcdutl::main(args)
+    ETCDUTL.get().expect("`main` has set it")(args)
 }
 
 /// The words without flags that say how to reach a cluster: no cluster is asked here.

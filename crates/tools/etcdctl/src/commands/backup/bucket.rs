@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use backup::{lineage::Kind, plan::Moment};
-use etcdutl::restore::{self, State};
 use go_flags::{
     Invocation,
     exit::{Failure, Outcome},
 };
 use go_text::{duration, size};
+use restore::State;
 
 use super::spans::{self, Row};
 use crate::{

@@ -23,14 +23,14 @@ use etcdctl_shell::{
         text,
     },
 };
-use etcdutl::restore::{
-    self, Fetch, State,
-    flags::{FROM, KEY_FILE, TIMELINE},
-};
 use go_flags::{
     Command, Invocation,
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
+};
+use restore::{
+    Fetch, State,
+    flags::{FROM, KEY_FILE, TIMELINE},
 };
 use serde_json::json;
 

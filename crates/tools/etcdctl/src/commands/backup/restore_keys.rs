@@ -18,15 +18,12 @@ use etcdctl_shell::{
         text,
     },
 };
-use etcdutl::restore::{
-    self,
-    flags::{AT, FROM, INDEX, KEY_FILE, REVISION, TIMELINE},
-};
 use go_flags::{
     Command, Invocation,
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
+use restore::flags::{AT, FROM, INDEX, KEY_FILE, REVISION, TIMELINE};
 
 use super::{
     apply::{self, DRY_RUN, MAX_TXN_OPS, YES},

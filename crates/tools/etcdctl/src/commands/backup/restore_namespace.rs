@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, HashSet};
 
 use backup::plan::{Moment, Target};
 use etcdctl_shell::decode::text;
-use etcdutl::restore::{
-    self, State,
-    flags::{AT, FROM, INDEX, KEY_FILE, REVISION, TIMELINE},
-};
 use go_flags::{
     Command, Invocation,
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
+};
+use restore::{
+    State,
+    flags::{AT, FROM, INDEX, KEY_FILE, REVISION, TIMELINE},
 };
 use serde_json::{Value, json};
 

@@ -7,8 +7,8 @@ use backup::plan::Selection;
 use bytes::Bytes;
 use client::kv::get;
 use etcdctl_shell::decoded;
-use etcdutl::restore::{Fetch, State};
 use go_flags::exit::Failure;
+use restore::{Fetch, State};
 
 use crate::session::Session;
 

@@ -10,8 +10,8 @@ use backup::{
     replay::Change,
 };
 use bytes::Bytes;
-use etcdutl::restore::{Fetch, State};
 use go_flags::exit::Failure;
+use restore::{Fetch, State};
 
 use super::{
     super::{

@@ -10,9 +10,13 @@ use backup::{
 use go_flags::{
     exit::Failure,
     flag::{Flag, Flags, Kind},
+    progress,
 };
 
-use super::{Fetch, time};
+use crate::{Fetch, Reporter, time};
+
+/// The reporter of a command, which writes to standard error.
+pub const REPORTER: Reporter = Reporter { begin: progress::begin, warn: progress::warn };
 
 /// `--from`.
 pub const FROM: Flag = Flag::new(
@@ -59,7 +63,7 @@ fn text<'a>(flags: &'a Flags, flag: &Flag) -> Option<&'a str> {
 pub fn open(flags: &Flags) -> Result<Fetch, Failure> {
     let missing = || Failure::bad_args("--from is required: give the URL of the backup");
     let url = text(flags, &FROM).ok_or_else(missing)?;
-    Fetch::open(url, text(flags, &KEY_FILE).map(Path::new))
+    Fetch::open(url, text(flags, &KEY_FILE).map(Path::new), REPORTER)
 }
 
 /// Parses whichever of [`AT`], [`REVISION`], [`INDEX`] and [`TIMELINE`] the command has.

@@ -11,14 +11,7 @@
 //! The work is done inside the data directory, which may be the only writable volume. The working directory
 //! is removed at the end, also after a failure. A member refuses to start while it marks an unfinished restore.
 
-mod fetch;
-pub mod flags;
 mod members;
-mod record;
-mod route;
-mod start;
-mod state;
-mod time;
 
 use std::{
     fs::{self, File},
@@ -28,53 +21,51 @@ use std::{
 
 use backend::{Backend, image::Image};
 use backup::{
+    catalog::Catalog,
     info,
     plan::{Moment, Plan, Selection},
+    revisions,
 };
 use go_flags::exit::Failure;
 
-pub use self::{
-    fetch::Fetch,
-    state::{Keys, State},
-    time::{now_ms, parse as parse_time},
-};
-use self::{route::Route, start::Start};
+use restore::{Fetch, State, flags::REPORTER, now_ms};
+
 use crate::{console, exit::io, snapshot};
 
 const PLACE: &str = "utl/restore.rs";
 
 /// What to restore, and as which member.
 #[derive(Clone, Debug)]
-pub struct FromBackup {
+pub(crate) struct FromBackup {
     /// The URL of the backup.
-    pub url: String,
+    pub(crate) url: String,
     /// The file with the secret key, if the backup is encrypted.
-    pub key_file: Option<String>,
+    pub(crate) key_file: Option<String>,
     /// The state to restore.
-    pub selection: Selection,
+    pub(crate) selection: Selection,
     /// The start revision, if the restore of another member has determined it.
-    pub start_revision: Option<i64>,
+    pub(crate) start_revision: Option<i64>,
     /// The amount to add to a start revision that is determined here.
-    pub bump_revision: u64,
+    pub(crate) bump_revision: u64,
     /// Whether only to describe the restore.
-    pub dry_run: bool,
+    pub(crate) dry_run: bool,
     /// The member to create. Its `snapshot` and its revision settings are filled in here.
-    pub member: snapshot::Restore,
+    pub(crate) member: snapshot::Restore,
     /// Whether `--name` was given.
-    pub has_name: bool,
+    pub(crate) has_name: bool,
     /// Whether `--initial-cluster` or the peer URLs were given. Otherwise they come from the backup.
-    pub has_membership: bool,
+    pub(crate) has_membership: bool,
 }
 
 /// Restores a member, and returns the report.
-pub fn restore(mut config: FromBackup) -> Result<String, Failure> {
+pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
     if config.has_membership {
         snapshot::check(&config.member)?;
     }
-    let fetch = Fetch::open(&config.url, config.key_file.as_deref().map(Path::new))?;
+    let fetch = Fetch::open(&config.url, config.key_file.as_deref().map(Path::new), REPORTER)?;
     let catalog = fetch.catalog()?;
     let plan = fetch.plan(&catalog, &config.selection)?;
-    let backed_up = Route::new(&fetch, &plan).info()?.members;
+    let backed_up = fetch.metadata(&plan)?.members;
     if !config.has_membership {
         members::adopt(&mut config.member, config.has_name, &backed_up);
         snapshot::check(&config.member)?;
@@ -105,13 +96,11 @@ pub fn restore(mut config: FromBackup) -> Result<String, Failure> {
     let skipped: String = restored.corrupt.iter().map(|of| format!("skipped: {of}\n")).collect();
     let v2 = write_snapshot(&*restored.backend, &scratch.path.join("snapshot"))?;
     drop(restored);
-    let store = scratch.path.join(state::STORE);
+    let store = scratch.path.join("store");
     fs::remove_dir_all(&store).map_err(|error| io("remove", &store, &error))?;
 
     let point = format!("--timeline {} --index {}", plan.history, state.index);
-    let start =
-        start::decide(&fetch, &catalog, &config, (point, members::cluster(&config.member)))?;
-    let revision = start.record.start.revision;
+    let revision = config.start_revision.map_or_else(|| start_revision(&catalog, &config), Ok)?;
     let member = snapshot::Restore {
         snapshot: scratch.path.join("snapshot"),
         skip_hash_check: true,
@@ -122,12 +111,6 @@ pub fn restore(mut config: FromBackup) -> Result<String, Failure> {
         ..config.member.clone()
     };
     snapshot::restore_with_v2(&member, Some(&v2), &scratch)?;
-    if start.is_recorded
-        && config.start_revision.is_some()
-        && let Err(error) = start.record.add_member(&fetch, &member.name)
-    {
-        eprintln!("Warning: could not record this restore in object storage: {error}");
-    }
     scratch.finish()?;
     Ok(format!(
         "{about}{skipped}restored revision {} as of {}; entries replayed after the full backup: \
@@ -138,7 +121,7 @@ pub fn restore(mut config: FromBackup) -> Result<String, Failure> {
         state.hashes + 1,
         member.name,
         member.initial_cluster,
-        next_steps(&config, &start),
+        next_steps(&config, &point, revision),
     ))
 }
 
@@ -158,15 +141,28 @@ fn describe(plan: &Plan, members: &[info::Member]) -> String {
     )
 }
 
-fn next_steps(config: &FromBackup, start: &Start) -> String {
-    let mut text = String::new();
-    let commands = members::commands(config, start);
-    if start.has_joined && start.is_recorded {
-        let (time, first) = (Moment(start.record.start.time_ms), &start.record.members[0]);
-        text += &format!("this member belongs to the restore that began with {first} at {time}\n");
+/// Returns a start revision above all that clients can have seen.
+fn start_revision(catalog: &Catalog, config: &FromBackup) -> Result<i64, Failure> {
+    let now_ms = now_ms();
+    let revision = revisions::start(catalog, None, now_ms)
+        .checked_add_unsigned(config.bump_revision)
+        .filter(|revision| *revision < i64::MAX / 2)
+        .ok_or_else(|| Failure::bad_args("--bump-revision is too large"))?;
+    let lead = revision - revisions::of_clock(now_ms);
+    if lead > 0 {
+        eprintln!(
+            "Warning: the start revision is ahead of this machine's clock. To keep revisions \
+             from repeating, give any later restore --bump-revision {}.",
+            lead.saturating_add(1_000_000_000)
+        );
     }
-    // Without a record, only the first member knows that the others are missing.
-    if !commands.is_empty() && (start.is_recorded || !start.has_joined) {
+    Ok(revision)
+}
+
+fn next_steps(config: &FromBackup, point: &str, revision: i64) -> String {
+    let mut text = String::new();
+    let commands = members::commands(config, point, revision);
+    if !commands.is_empty() && config.start_revision.is_none() {
         text += "\nAll members must have the same state and start revision. Restore the others with \
                  exactly these\ncommands, changing only the paths:\n";
         text.extend(commands.iter().map(|command| format!("  {command}\n")));

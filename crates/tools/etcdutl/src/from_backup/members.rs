@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use backup::info;
+use datadir::shell_word;
 
-use super::{FromBackup, start::Start};
+use super::FromBackup;
 use crate::snapshot;
 
 /// Takes the membership of the backed-up cluster for a restore that was given none, if it is clear which
@@ -44,17 +45,9 @@ fn peer_urls(initial_cluster: &str) -> BTreeMap<&str, BTreeSet<&str>> {
     members
 }
 
-/// Returns a text that is the same for all members of one cluster, whatever the order of their flags.
-pub(super) fn cluster(member: &snapshot::Restore) -> String {
-    let members = peer_urls(&member.initial_cluster);
-    let entries =
-        members.iter().flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
-    format!("{} {}", entries.collect::<Vec<_>>().join(","), member.token)
-}
-
-/// Returns the command for each member that has yet to be restored. It fixes everything that the members
+/// Returns the command for each of the other members. It fixes everything that the members
 /// must agree on: the state, the start revision, the membership and the token.
-pub(super) fn commands(config: &FromBackup, start: &Start) -> Vec<String> {
+pub(super) fn commands(config: &FromBackup, point: &str, revision: i64) -> Vec<String> {
     let own = &config.member;
     // A path that contains the member's name is probably different for each member.
     let path = |path: &std::path::Path, name: &str| {
@@ -68,7 +61,7 @@ pub(super) fn commands(config: &FromBackup, start: &Start) -> Vec<String> {
         let flags = [
             ("from", Some(config.url.clone())),
             ("encryption-key", config.key_file.clone()),
-            ("start-revision", Some(start.record.start.revision.to_string())),
+            ("start-revision", Some(revision.to_string())),
             ("initial-cluster", Some(own.initial_cluster.clone())),
             ("initial-cluster-token", Some(own.token.clone())),
             ("name", Some(name.to_owned())),
@@ -79,20 +72,10 @@ pub(super) fn commands(config: &FromBackup, start: &Start) -> Vec<String> {
         let flags = flags
             .iter()
             .filter_map(|(flag, value)| Some(format!(" --{flag} {}", shell_word(value.as_ref()?))));
-        format!("etcdutl restore {}{}", start.record.state, flags.collect::<String>())
+        format!("etcdutl restore {point}{}", flags.collect::<String>())
     };
-    let is_missing = |(name, _): &(&str, _)| {
-        *name != own.name && !start.record.members.iter().any(|member| member == name)
-    };
-    peer_urls(&own.initial_cluster).into_iter().filter(is_missing).map(command).collect()
-}
-
-fn shell_word(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-+=:,./@%".contains(c);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
+    let members = peer_urls(&own.initial_cluster).into_iter();
+    members.filter(|(name, _)| *name != own.name).map(command).collect()
 }
 
 #[cfg(test)]

@@ -13,8 +13,7 @@ use backup::{
 };
 use go_flags::exit::Failure;
 
-use super::fetch::{Download, Fault, Fetch};
-use crate::progress::Progress;
+use crate::fetch::{Download, Fault, Fetch};
 
 /// The number of segments that are downloaded in parallel, which hides the latency of each request.
 const PARALLEL: usize = 16;
@@ -22,31 +21,33 @@ const PARALLEL: usize = 16;
 const DOWNLOAD_BYTES_MAX: u64 = 8 << 20;
 
 /// A plan that is revised as objects turn out to be missing or corrupt.
-pub(super) struct Route<'a> {
+pub(crate) struct Route<'a> {
     fetch: &'a Fetch,
-    pub(super) plan: Plan,
+    pub(crate) plan: Plan,
     /// The entry that the original plan led to. No revised plan may end before it.
     end: RaftIndex,
     /// Segments that could not be read.
     avoided: Vec<names::Segment>,
     /// Descriptions of the corrupt objects that others replaced.
-    pub(super) corrupt: Vec<String>,
+    pub(crate) corrupt: Vec<String>,
+}
+
+impl Fetch {
+    /// Returns the metadata of the plan's full backup or, if that is corrupt, of the one that replaces it.
+    pub fn metadata(&self, plan: &Plan) -> Result<Info, Failure> {
+        Route::new(self, plan).read_base(Fetch::info)
+    }
 }
 
 impl<'a> Route<'a> {
-    pub(super) fn new(fetch: &'a Fetch, plan: &Plan) -> Route<'a> {
+    pub(crate) fn new(fetch: &'a Fetch, plan: &Plan) -> Route<'a> {
         let (plan, end) = (plan.clone(), plan.end());
         Route { fetch, plan, end, avoided: Vec::new(), corrupt: Vec::new() }
     }
 
     /// Writes the snapshot of the newest intact full backup to a file.
-    pub(super) fn snapshot(&mut self, path: &Path) -> Result<Info, Failure> {
+    pub(crate) fn snapshot(&mut self, path: &Path) -> Result<Info, Failure> {
         self.read_base(|fetch, plan| fetch.snapshot(plan, path))
-    }
-
-    /// Returns the metadata of the newest full backup for which it is intact.
-    pub(super) fn info(mut self) -> Result<Info, Failure> {
-        self.read_base(Fetch::info)
     }
 
     /// Reads the plan's full backup, or else the newest older one that leads to the same state.
@@ -76,13 +77,13 @@ impl<'a> Route<'a> {
     }
 
     /// Applies segments up to the target.
-    pub(super) fn apply(
+    pub(crate) fn apply(
         &mut self,
         replay: &mut Replay,
         observe: &mut dyn FnMut(&Change<'_>),
     ) -> Result<(), Failure> {
         let (timeline, entries) = (self.plan.history, self.end.0 - self.plan.base.index.0);
-        let mut progress = Progress::new("replaying entries", entries);
+        let mut progress = (self.fetch.reporter.begin)("replaying entries", entries);
         // The downloads of the first segments of the plan.
         let mut downloads: VecDeque<Option<Download>> = VecDeque::new();
         while !self.plan.segments.is_empty() && !replay.progress().is_reached {
@@ -98,7 +99,7 @@ impl<'a> Route<'a> {
                     ReplayError::Target(error) => Failure::error(error),
                     error => Failure::error(format!("segment {name}: {error}")),
                 })?;
-                progress.add(now.entries - before);
+                progress(now.entries - before);
                 Ok(!now.is_reached)
             });
             let Err(fault) = applied else { continue };
@@ -179,7 +180,8 @@ mod tests {
     #[test]
     fn corrupt_metadata_is_replaced_by_that_of_an_older_full_backup() {
         let directory = tempfile::tempdir().unwrap();
-        let fetch = Fetch::open(&format!("file://{}", directory.path().display()), None).unwrap();
+        let url = format!("file://{}", directory.path().display());
+        let fetch = Fetch::open(&url, None, crate::Reporter::SILENT).unwrap();
         let put = |object: Object, body: Vec<u8>| {
             fetch.put(&object.to_string(), body.into()).unwrap();
         };
@@ -191,7 +193,7 @@ mod tests {
         };
         let read = || {
             let plan = fetch.catalog().unwrap().plan(Target::Latest, None).unwrap();
-            Route::new(&fetch, &plan).info()
+            fetch.metadata(&plan)
         };
         put_base(20, b"corrupt".to_vec());
         let error = read().unwrap_err().to_string();

@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
 use api::{etcdserverpb::RangeRequest, kv::KeyValue};
 use backend::{
     Backend,
-    engine::{LmdbBackend, LmdbOptions},
+    engine::{LmdbBackend, LmdbOptions, open_db},
 };
 use backup::{
     plan::{Plan, Selection},
@@ -16,11 +16,10 @@ use go_flags::exit::Failure;
 use mvcc::{RangeQuery, Store};
 use tempfile::TempDir;
 
-use super::{fetch::Fetch, route::Route};
-use crate::{exit::io, snapshot};
+use crate::{fetch::Fetch, files::io, route::Route};
 
 /// The name of the backend in the working directory of a restore.
-pub(super) const STORE: &str = "store";
+pub(crate) const STORE: &str = "store";
 
 /// A restored state. It is exactly the state that was asked for.
 pub struct State {
@@ -28,7 +27,8 @@ pub struct State {
     pub progress: replay::Progress,
     /// Descriptions of the corrupt objects that others replaced.
     pub corrupt: Vec<String>,
-    pub(super) backend: Arc<dyn Backend>,
+    /// The data.
+    pub backend: Arc<dyn Backend>,
     /// The temporary directory. It is declared after the backend, which must be closed first.
     _directory: Option<TempDir>,
 }
@@ -58,7 +58,7 @@ impl State {
     }
 
     /// Follows a plan in `directory`. Fails if a hash differs from the one that the members recorded.
-    pub(super) fn restore(
+    pub fn restore(
         fetch: &Fetch,
         plan: &Plan,
         directory: &Path,
@@ -71,7 +71,7 @@ impl State {
         let backend = LmdbBackend::open(&store, LmdbOptions::default());
         let backend: Arc<dyn Backend> = Arc::new(backend.map_err(Failure::error)?);
         // Its checksum was verified during the download.
-        let image = bbolt::Db::open(snapshot::verified(&db, true)?).map_err(Failure::error)?;
+        let image = open_db(&db).map_err(Failure::error)?;
         replay::fill(&*backend, &image).map_err(Failure::error)?;
         drop(image);
         fs::remove_file(&db).map_err(|error| io("remove", &db, &error))?;
@@ -87,11 +87,11 @@ impl State {
         route.apply(&mut replay, observe)?;
         let progress = replay.finish().map_err(Failure::error)?;
         if let Some(before) = progress.coarse_after {
-            eprintln!(
-                "Warning: an earlier release wrote this part of the backup with coarser \
+            (fetch.reporter.warn)(&format!(
+                "an earlier release wrote this part of the backup with coarser \
                  timestamps, so the state may include writes from about {SAMPLING_MS} ms after \
                  that time. The previous restore point is {before}"
-            );
+            ));
         }
         Ok(State { progress, corrupt: route.corrupt, backend, _directory: None })
     }

@@ -1,4 +1,4 @@
-//! Reports on standard error that long work is still going on.
+//! Reports on standard error that long work is still running.
 
 use std::{
     io::{IsTerminal, Write},
@@ -11,13 +11,25 @@ const FIRST_REPORT: Duration = Duration::from_secs(2);
 /// The time between two lines about the same work.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Begins a [`Progress`], and returns the callback that advances it.
+pub fn begin(what: &'static str, total: u64) -> Box<dyn FnMut(u64) + Send> {
+    let mut progress = Progress::new(what, total);
+    Box::new(move |done| progress.add(done))
+}
+
+/// Prints a warning.
+pub fn warn(warning: &str) {
+    eprintln!("Warning: {warning}");
+}
+
 /// Work of unknown length. It is reported periodically until this is dropped.
-pub(crate) struct Step {
+pub struct Step {
     _running: mpsc::Sender<()>,
 }
 
 impl Step {
-    pub(crate) fn begin(what: impl Into<String>) -> Step {
+    /// Begins the work that `what` describes.
+    pub fn begin(what: impl Into<String>) -> Step {
         let (what, began) = (what.into(), Instant::now());
         let (running, ended) = mpsc::channel();
         // The work can continue without a thread that reports it.
@@ -33,7 +45,7 @@ impl Step {
 }
 
 /// Work of known size. A terminal shows one line that is overwritten, and a log gets a line periodically.
-pub(crate) struct Progress {
+pub struct Progress {
     what: &'static str,
     total: u64,
     done: u64,
@@ -44,13 +56,14 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    pub(crate) fn new(what: &'static str, total: u64) -> Progress {
+    /// Begins the work that `what` describes.
+    pub fn new(what: &'static str, total: u64) -> Progress {
         let is_terminal = std::io::stderr().is_terminal();
         Progress { what, total, done: 0, is_terminal, shown: None, logged: Instant::now() }
     }
 
     /// Records that more bytes are done. A failure to report that is ignored.
-    pub(crate) fn add(&mut self, bytes: u64) {
+    pub fn add(&mut self, bytes: u64) {
         self.done += bytes;
         let percent = (self.done * 100).checked_div(self.total).unwrap_or(100).min(100);
         if self.is_terminal {

@@ -25,7 +25,7 @@ use object_storage::{
 };
 use tokio::{runtime::Runtime, task::JoinHandle};
 
-use crate::{exit, progress::Progress};
+use crate::{Advance, Reporter, files};
 
 /// The number of parts of a segment that are read and decrypted ahead of the one being applied.
 const AHEAD: usize = 8;
@@ -34,7 +34,7 @@ const SNAPSHOT_BYTES_MAX: u64 = 1 << 42;
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// Why an object cannot be used.
-pub(super) enum Fault {
+pub(crate) enum Fault {
     /// It no longer exists, as after a merge. Others may have its entries.
     Gone(String),
     /// It is corrupt. Others may have its entries.
@@ -67,7 +67,7 @@ impl From<Failure> for Fault {
 }
 
 /// An object that is being downloaded in the background.
-pub(super) struct Download(JoinHandle<Result<Bytes, object_storage::Error>>);
+pub(crate) struct Download(JoinHandle<Result<Bytes, object_storage::Error>>);
 
 impl Drop for Download {
     fn drop(&mut self) {
@@ -80,16 +80,17 @@ pub struct Fetch {
     runtime: Runtime,
     bucket: Bucket,
     keys: Keys,
+    pub(crate) reporter: Reporter,
 }
 
 impl Fetch {
     /// Reads the key file, if there is one. Makes no request yet.
-    pub fn open(url: &str, key_file: Option<&Path>) -> Result<Fetch, Failure> {
+    pub fn open(url: &str, key_file: Option<&Path>, reporter: Reporter) -> Result<Fetch, Failure> {
         let bucket = Bucket::open(url, &Options::of_process()).map_err(Failure::error)?;
         let keys = key_file.map(Keys::read).transpose().map_err(Failure::error)?;
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(2).enable_all().build().map_err(Failure::error)?;
-        Ok(Fetch { runtime, bucket, keys: keys.unwrap_or_default() })
+        Ok(Fetch { runtime, bucket, keys: keys.unwrap_or_default(), reporter })
     }
 
     /// Returns the location, which displays as a URL without options.
@@ -120,21 +121,17 @@ impl Fetch {
         self.put(&Object::Proof(plan.history, proof).to_string(), Bytes::new()).map(drop)
     }
 
-    pub(super) fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, Failure> {
+    pub(crate) fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, Failure> {
         let listing = self.runtime.block_on(self.bucket.list(prefix)).map_err(Failure::error)?;
         Ok(listing.into_iter().map(|object| (object.name, object.bytes)).collect())
     }
 
-    pub(super) fn get(&self, name: &str) -> Result<Bytes, Failure> {
-        self.runtime.block_on(self.bucket.get(name)).map_err(Failure::error)
-    }
-
-    pub(super) fn put(&self, name: &str, body: Bytes) -> Result<Put, Failure> {
+    pub(crate) fn put(&self, name: &str, body: Bytes) -> Result<Put, Failure> {
         self.runtime.block_on(self.bucket.put(name, body)).map_err(Failure::error)
     }
 
     /// Reads the metadata of the plan's full backup.
-    pub(super) fn info(&self, plan: &Plan) -> Result<Info, Fault> {
+    pub(crate) fn info(&self, plan: &Plan) -> Result<Info, Fault> {
         let name = Object::Info(plan.history, plan.base);
         let info = self.runtime.block_on(self.bucket.get(&name.to_string()));
         let info = info.map_err(|error| Fault::of_bucket(name, &error))?;
@@ -147,17 +144,17 @@ impl Fetch {
     }
 
     /// Writes the snapshot of the plan's full backup to a file, and returns its metadata.
-    pub(super) fn snapshot(&self, plan: &Plan, path: &Path) -> Result<Info, Fault> {
+    pub(crate) fn snapshot(&self, plan: &Plan, path: &Path) -> Result<Info, Fault> {
         let info = self.info(plan)?;
         let name = Object::Image(plan.history, plan.base);
         let _inside = self.runtime.enter();
         let reader = self.read(name)?;
-        let progress = Progress::new("downloading the full backup", reader.bytes());
+        let progress = (self.reporter.begin)("downloading the full backup", reader.bytes());
         let mut source =
             Summed { source: Blocking::new(reader), sum: Context::new(&SHA256), progress };
         let mut opener = Opener::new(&self.keys, &mut source, SNAPSHOT_BYTES_MAX)
             .map_err(|error| Fault::of_bucket(name, &error))?;
-        let mut file = File::create(path).map_err(|error| exit::io("create", path, &error))?;
+        let mut file = File::create(path).map_err(|error| files::io("create", path, &error))?;
         let mut buffer = vec![0; BUFFER_BYTES];
         loop {
             let read = opener.read(&mut buffer).map_err(|error| Fault::of_read(name, error))?;
@@ -165,7 +162,7 @@ impl Fetch {
                 break;
             }
             let written = file.write_all(&buffer[..read]);
-            written.map_err(|error| exit::io("write", path, &error))?;
+            written.map_err(|error| files::io("write", path, &error))?;
         }
         drop(opener);
         let sum = go_text::hex::encode(source.sum.finish().as_ref());
@@ -178,14 +175,14 @@ impl Fetch {
     }
 
     /// Starts to download a small object.
-    pub(super) fn download(&self, object: Object) -> Download {
+    pub(crate) fn download(&self, object: Object) -> Download {
         let bucket = self.bucket.clone();
         Download(self.runtime.spawn(async move { bucket.get(&object.to_string()).await }))
     }
 
     /// Passes the parts of a stored segment that have entries after `after` to `take`, in order, until it
     /// returns false. The segment is streamed unless it is being downloaded.
-    pub(super) fn segment(
+    pub(crate) fn segment(
         &self,
         (timeline, name): (History, names::Segment),
         download: Option<Download>,
@@ -244,14 +241,14 @@ impl Fetch {
 struct Summed<R> {
     source: R,
     sum: Context,
-    progress: Progress,
+    progress: Advance,
 }
 
 impl<R: Read> Read for Summed<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.source.read(buffer)?;
         self.sum.update(&buffer[..read]);
-        self.progress.add(read as u64);
+        (self.progress)(read as u64);
         Ok(read)
     }
 }
