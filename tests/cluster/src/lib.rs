@@ -19,12 +19,14 @@
 //! | [`way_back`] | from a real etcd to oxetcd and back |
 //! | [`backup`] | everything lost under load, and restored as it was at a second |
 //! | [`recovery`] | a quorum lost and brought back |
+//! | [`advice`] | the commands in a message, run as printed |
 //! | [`http`] | requests to what has no gRPC |
 //! | [`kept`] | data dirs that earlier releases left |
 //!
 //! Members may be oxetcd or real etcd, mixed in one cluster. Namespaces need root; without it
 //! everything but faults of the network works on loopback, and what needs them says so.
 
+pub mod advice;
 pub mod backup;
 pub mod binary;
 pub mod certificates;

@@ -1,10 +1,11 @@
 //! Follows the doctor's advice word for word: the commands in a remedy are passed to a shell unchanged.
 
-use std::{os::unix::fs::symlink, process::Stdio};
-
 use anyhow::{Context, Result, ensure};
-use cluster::cluster::{READY_LIMIT, until};
-use tokio::{io::AsyncWriteExt, process::Command};
+use cluster::{
+    advice::{self, Shell},
+    cluster::{READY_LIMIT, until},
+};
+use tokio::process::Command;
 
 use crate::Ctl;
 
@@ -14,8 +15,7 @@ pub(crate) const PASSWORD: &str = "s3cr3t";
 /// The commands in the remedy of one finding.
 pub(crate) struct Remedy {
     commands: Vec<String>,
-    directory: tempfile::TempDir,
-    environment: Vec<(String, String)>,
+    shell: Shell,
 }
 
 impl Ctl {
@@ -30,8 +30,8 @@ impl Ctl {
         code: &str,
         variables: &[(&str, &str)],
     ) -> Result<Remedy> {
-        let environment: Vec<_> =
-            variables.iter().map(|&(a, b)| (a.to_owned(), b.to_owned())).collect();
+        let mut shell = Shell::new()?;
+        shell.environment = variables.iter().map(|&(a, b)| (a.to_owned(), b.to_owned())).collect();
         let mut commands = Vec::new();
         // A member that responds too late changes the remedy, so the timeout is short only where the doctor
         // has to wait for a member that is down or cut off.
@@ -42,7 +42,7 @@ impl Ctl {
             doctor
                 .args(["ctl", "doctor", "-w", "json", "--command-timeout", timeout])
                 .args(&self.1);
-            let output = doctor.envs(environment.clone()).kill_on_drop(true).output().await?;
+            let output = doctor.envs(variables.to_vec()).kill_on_drop(true).output().await?;
             let text = String::from_utf8(output.stdout)?;
             assert!(!text.contains(PASSWORD), "{text}");
             let findings: Vec<serde_json::Value> =
@@ -51,16 +51,12 @@ impl Ctl {
             let finding = finding.with_context(|| format!("no finding {code} in {text}"))?;
             println!("{code}: {}; {}", finding["problem"], finding["remedy"]);
             let remedy = finding["remedy"].as_str().context("no remedy")?;
-            commands = remedy.split('`').skip(1).step_by(2).map(str::to_owned).collect();
+            commands = advice::commands(remedy);
             ensure!(!commands.is_empty(), "no command in {finding}");
             Ok(())
         };
         until(attempt, READY_LIMIT).await?;
-        let directory = tempfile::tempdir()?;
-        for tool in ["etcdctl", "etcdutl"] {
-            symlink(self.0.path().canonicalize()?, directory.path().join(tool))?;
-        }
-        Ok(Remedy { commands, directory, environment })
+        Ok(Remedy { commands, shell })
     }
 }
 
@@ -71,24 +67,7 @@ impl Remedy {
         let mut printed = String::new();
         for line in &self.commands {
             let attempt = async || {
-                let mut shell = Command::new("/bin/sh");
-                shell.args(["-c", line]).current_dir(self.directory.path());
-                shell.env("PATH", self.directory.path()).envs(self.environment.clone());
-                // A command that times out may have taken effect, and would then fail when it is repeated.
-                if !line.contains("--command-timeout") {
-                    shell.env("ETCDCTL_COMMAND_TIMEOUT", "60s");
-                }
-                shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-                let mut child = shell.kill_on_drop(true).spawn()?;
-                let mut input = child.stdin.take().context("no input")?;
-                // A command that reads nothing may have exited already.
-                let _ = input.write_all(format!("{typed}\n").as_bytes()).await;
-                drop(input);
-                let output = child.wait_with_output().await?;
-                let text = String::from_utf8([output.stdout, output.stderr].concat())?;
-                ensure!(output.status.success(), "$ {line}\n{text}[{}]", output.status);
-                println!("$ {line}\n{text}");
-                printed += &text;
+                printed += &self.shell.run(line, typed).await?.success()?.stdout;
                 Ok(())
             };
             until(attempt, READY_LIMIT).await?;
@@ -98,6 +77,6 @@ impl Remedy {
 
     /// Returns the path of a file that a command has written to its working directory.
     pub(crate) fn file(&self, name: &str) -> std::path::PathBuf {
-        self.directory.path().join(name)
+        self.shell.file(name)
     }
 }
