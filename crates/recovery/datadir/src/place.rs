@@ -85,6 +85,15 @@ impl DataDir {
         command
     }
 
+    /// Returns the remedy for a corrupt backend.
+    pub fn rebuild_advice(&self) -> String {
+        format!(
+            "to replace the backend with a copy from a healthy peer, run `{}` while the member is \
+             stopped",
+            self.command("rebuild")
+        )
+    }
+
     /// Returns the `etcdutl` command line that creates a new data dir from this member's backend, in
     /// backticks and followed by the flags that it still needs, or `None` if there is no backend.
     pub fn restore_advice(&self) -> Option<String> {

@@ -31,8 +31,8 @@ const STEPS_PER_SAVE: u64 = 64;
 /// The file that holds the position, in `member/snap`.
 const POSITION_NAME: &str = "oxetcd.scrub";
 
-/// Reports the corruption that reads have found, until the member stops.
-pub(crate) async fn watch(handle: Handle) {
+/// Logs the corruption that reads have found, with `remedy`, until the member stops.
+pub(crate) async fn watch(handle: Handle, remedy: String) {
     let mut known = BTreeSet::new();
     loop {
         tokio::select! {
@@ -47,7 +47,7 @@ pub(crate) async fn watch(handle: Handle) {
         }
         let first = handle.store().damaged().add(found.len());
         for damage in &found {
-            log_row(&handle, damage);
+            log_row(&handle, damage, &remedy);
         }
         if first && handle.status().leads() {
             tracing::warn!("transferring leadership because the backend is corrupt");
@@ -77,14 +77,13 @@ async fn forget_compacted(handle: &Handle, known: &mut BTreeSet<Damage>) {
     }
 }
 
-fn log_row(handle: &Handle, damage: &Damage) {
+fn log_row(handle: &Handle, damage: &Damage, remedy: &str) {
     let key = user_key(handle, damage);
     tracing::error!(
         "local-member-id" = %handle.member(),
         row = %damage,
         key = key.as_deref().unwrap_or("unknown"),
-        "a row in the backend is corrupt and will not be served; rebuild the member from its peers with \
-         `etcdutl rebuild`"
+        "a row in the backend is corrupt and will not be served; {remedy}"
     );
 }
 

@@ -114,7 +114,8 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     bootstrap::discover(&mut settings).await?;
     config_warnings::warn(config);
     // Joining waits for other members; nothing has been begun that could not be left as it is.
-    let explained = backend::engine::explain_signals(&settings.data_dir);
+    let dir = datadir::DataDir::new(&settings.data_dir, Some(&settings.wal_dir));
+    let explained = backend::engine::explain_signals(dir.root(), &dir.rebuild_advice());
     let member = tokio::select! {
         started = Member::start(&settings, &listeners.peer) => started?,
         signal = signalled(&mut terminate, &mut interrupt) => leave(signal),

@@ -138,7 +138,8 @@ impl Member {
         tasks.spawn(member_runtime::v2::sync((&handle).into()));
         tasks.spawn(auth::sweep(handle.status().clone()));
         tasks.spawn(systemd::run(handle.clone()));
-        monitors::spawn(&handle, &settings.monitors, &settings.security, &mut tasks);
+        let dir = datadir::DataDir::new(&settings.data_dir, Some(&settings.wal_dir));
+        monitors::spawn(&handle, &settings.monitors, &settings.security, &dir, &mut tasks);
         let repairs = self_heal::Monitor::new(&handle, &local);
         tasks.spawn(repairs.clone().run());
         let publish = publish::run(

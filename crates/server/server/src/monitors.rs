@@ -48,6 +48,7 @@ pub(crate) fn spawn(
     handle: &Handle,
     settings: &MonitorSettings,
     security: &Security,
+    dir: &datadir::DataDir,
     tasks: &mut JoinSet<()>,
 ) {
     tasks.spawn(until_stop(handle.clone(), autopilot::run(handle.clone())));
@@ -58,7 +59,7 @@ pub(crate) fn spawn(
     tasks.spawn(monitor::watch_cluster(handle.clone(), settings.version_check));
     tasks.spawn(monitor::watch_storage(handle.clone(), settings.version_check));
     tasks.spawn(leadership::watch_streams(handle.status().clone()));
-    tasks.spawn(damage::watch(handle.clone()));
+    tasks.spawn(damage::watch(handle.clone(), dir.rebuild_advice()));
     if !settings.scrub.is_zero() {
         tasks.spawn(damage::scrub(handle.clone(), settings.scrub));
     }

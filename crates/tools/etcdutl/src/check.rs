@@ -4,11 +4,7 @@
 //! (whether they hold together), each row of it (its checksum, and what it says), the two rows of each revision against each other, and where store
 //! and log end. Nothing is repaired; a torn end of the log is no fault, the next start cuts it off.
 
-use std::{
-    fmt::Write as _,
-    ops::ControlFlow,
-    path::{Path, PathBuf},
-};
+use std::{fmt::Write as _, ops::ControlFlow, path::Path};
 
 use api::ids::RaftIndex;
 use backend::{
@@ -17,6 +13,7 @@ use backend::{
     image::key_value,
     schema::{self, revision},
 };
+use datadir::DataDir;
 use go_flags::exit::Failure;
 use vfs::{Fs, os::OsFs};
 use wal::{Keep, Wal};
@@ -54,14 +51,13 @@ struct LogEnds {
 }
 
 /// Checks a data dir. The text says what was read; with faults it comes with an exit code.
-pub fn check(data_dir: &Path, wal_dir: Option<PathBuf>) -> Result<String, Failure> {
-    let snap_dir = data_dir.join("member/snap");
-    let wal_dir = wal_dir.unwrap_or_else(|| data_dir.join("member/wal"));
+pub fn check(dir: &DataDir) -> Result<String, Failure> {
+    let snap_dir = dir.snap();
     let mut findings = Findings::default();
-    let ends = log(&wal_dir, &mut findings);
+    let ends = log(dir.wal(), &mut findings);
     snapshots(&snap_dir, &mut findings)?;
-    let store_dir = snap_dir.join(STORE_NAME);
-    if store_dir.is_dir() && !datadir::DataDir::new(data_dir, None).has_current_backend() {
+    let (store_dir, other_faults) = (snap_dir.join(STORE_NAME), findings.faults);
+    if store_dir.is_dir() && !dir.has_current_backend() {
         let why =
             "etcd has run on this data directory last: start oxetcd, which imports its database";
         return Err(Failure::error(why));
@@ -69,7 +65,7 @@ pub fn check(data_dir: &Path, wal_dir: Option<PathBuf>) -> Result<String, Failur
     if store_dir.is_dir() {
         // The engine follows what stands on a damaged page, wherever that leads.
         if are_pages_sound(&store_dir, &mut findings)? {
-            let _explained = engine::explain_signals(data_dir);
+            let _explained = engine::explain_signals(dir.root(), &dir.rebuild_advice());
             match LmdbBackend::open(&store_dir, LmdbOptions::default()) {
                 Ok(store) => store_of(&store, ends.as_ref(), &mut findings)?,
                 Err(error @ backend::Error::Locked(_)) => return Err(Failure::error(error)),
@@ -87,11 +83,14 @@ pub fn check(data_dir: &Path, wal_dir: Option<PathBuf>) -> Result<String, Failur
         return Ok(text);
     }
     print!("{text}");
-    let mut summary = format!("{faults} faults found");
-    if is_wal_lost {
-        summary = datadir::DataDir::new(data_dir, None).without_wal(summary);
-    }
-    Err(Failure::error(summary))
+    let summary = format!("{faults} faults found");
+    Err(Failure::error(match is_wal_lost {
+        true => dir.without_wal(summary),
+        false if faults > other_faults && store_dir.is_dir() => {
+            format!("{summary}; {}", dir.rebuild_advice())
+        }
+        false => summary,
+    }))
 }
 
 /// Whether the store has no page that leads astray.

@@ -145,8 +145,7 @@ static CHECK: Command = Command::new(
     |invocation| {
         require(invocation, &["data-dir"])?;
         let _owner = as_member(invocation);
-        let dir = repair::data_dir(invocation)?;
-        Ok(check::check(&path_of(invocation, "data-dir"), Some(dir.wal().to_owned()))?)
+        Ok(check::check(&repair::data_dir(invocation)?)?)
     },
 )
 .flags(&[MEMBER_DIR, WAL_DIR]);

@@ -58,11 +58,10 @@ pub(crate) fn run(flags: &Flags, timeout: Timeout) -> Result<String, Failure> {
         )));
     }
     if has_pending_snapshot(&dir) {
-        return Err(Failure::error(format!(
+        return Err(Failure::error(
             "the member has not loaded its new snapshot yet: start it with oxetcd, stop it once \
-             it is healthy, and run `{}` again",
-            dir.command("export")
-        )));
+             it is healthy, and run this command again",
+        ));
     }
     let database = open::find(root)?;
     if !wal::Wal::exists(&OsFs, dir.wal())? {
@@ -70,7 +69,7 @@ pub(crate) fn run(flags: &Flags, timeout: Timeout) -> Result<String, Failure> {
         let refusal = format!("no WAL found in {wal}: specify its location with --wal-dir");
         return Err(Failure::error(dir.without_wal(refusal)));
     }
-    let _explained = engine::explain_signals(root);
+    let _explained = engine::explain_signals(root, &dir.rebuild_advice());
     match database {
         Database::Store(path) => from_backend(&dir, &path, target),
         Database::File(path) => from_file(&dir, &path, target, timeout),

@@ -43,7 +43,7 @@ enum LostWal {
     Missing,
     #[error(
         "the backend has applied entry {applied}, but the WAL ends at entry {last}: check \
-         --wal-dir, or run `etcdutl check`"
+         --wal-dir"
     )]
     EndsEarly { applied: u64, last: u64 },
 }

@@ -32,14 +32,13 @@ impl Drop for Explained {
     }
 }
 
-/// Has the process say that the store below `data_dir` is damaged when reading it ends by a signal. For
-/// the whole process; the first call counts.
-pub fn explain_signals(data_dir: &Path) -> Explained {
+/// Makes the process report that the backend in `data_dir` is corrupt, and print `remedy`, if reading it
+/// raises a signal. It applies to the whole process, and only the first call sets the message.
+pub fn explain_signals(data_dir: &Path, remedy: &str) -> Explained {
     let dir = data_dir.display();
     let text = format!(
         "oxetcd: invalid memory access; most likely the backend in {dir} is corrupt or its disk is \
-         failing; run `etcdutl check --data-dir {dir}` to confirm, and `etcdutl rebuild` to \
-         rebuild the backend from a healthy peer\n"
+         failing; {remedy}\n"
     );
     READS_ALONE.store(true, Ordering::Relaxed);
     if TEXT.set(text).is_ok() {
@@ -92,7 +91,7 @@ mod tests {
 
     /// Reads memory behind the end of a file, or none at all.
     fn read_nothing(how: &str) {
-        let explained = explain_signals(Path::new("/data"));
+        let explained = explain_signals(Path::new("/data"), "rebuild it");
         if how == "later" {
             drop(explained);
         }
@@ -121,6 +120,7 @@ mod tests {
             let ended = ended.unwrap();
             let said = String::from_utf8_lossy(&ended.stderr);
             assert!(said.contains("the backend in /data is corrupt"), "{how}: {said}");
+            assert!(said.contains("; rebuild it\n"), "{how}: {said}");
             assert_eq!(ended.status.code(), code, "{how}: {said}");
         }
     }
