@@ -34,7 +34,7 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
                     );
                     Note.of("backup-view-differs", text, &remedy)
                 } else {
-                    Warning.of(code(&problem.kind), text, &problem.remedy)
+                    Warning.of(code(&problem.kind), text, &visits.complete(&problem.remedy))
                 };
                 findings.push(finding.about(visit.id));
             }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 /// The connection flags of etcdctl that `etcdutl rebuild` has too.
-const REBUILD_FLAGS: [&str; 3] = ["cacert", "cert", "key"];
+const REBUILD_FLAGS: [&str; 4] = ["cacert", "cert", "key", "insecure-skip-tls-verify"];
 /// The timeout for commands whose duration depends on the size of the backend.
 pub(super) const LONG_TIMEOUT: (&str, &str) = ("command-timeout", "10m");
 

@@ -183,6 +183,19 @@ fn a_learner_is_promoted_through_the_leader() {
 }
 
 #[test]
+fn commands_in_remedies_keep_the_flags_of_the_connection() {
+    let text = check_all(&["damaged", "backup-fails"], 20, |visits| {
+        visits.commands.flags = vec![("insecure-skip-tls-verify", "true".to_owned())];
+        let remedy = "fix `it`, then run `etcdctl backup now`".to_owned();
+        let problem = api::oxetcdpb::BackupProblem { remedy, ..Default::default() };
+        visits.answered[0].told.backup_problems.push(problem);
+        visits.answered[2].told.damage = "1 backend row is corrupt".to_owned();
+    });
+    assert!(text.contains("fix `it`, then run `etcdctl backup now --endpoints=m1:2379,"), "{text}");
+    assert_eq!(text.matches(" --insecure-skip-tls-verify=true`").count(), 2, "{text}");
+}
+
+#[test]
 fn corrupt_voters_are_rebuilt_from_an_intact_learner() {
     let corrupt = |count: usize| {
         move |visits: &mut Visits| {

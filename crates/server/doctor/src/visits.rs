@@ -272,6 +272,16 @@ impl Visits {
         self.commands.etcdctl(arguments, &self.endpoints(None), &[])
     }
 
+    /// Adds the connection flags to the etcdctl commands in a remedy that a member has reported.
+    pub fn complete(&self, remedy: &str) -> String {
+        let part = |(at, text): (usize, &str)| match text.strip_prefix("etcdctl ") {
+            _ if at % 2 == 0 => text.to_owned(),
+            Some(arguments) => self.etcdctl(arguments),
+            None => format!("`{text}`"),
+        };
+        remedy.split('`').enumerate().map(part).collect()
+    }
+
     /// Returns a complete etcdctl command whose duration depends on the size of the backend.
     pub fn slow_etcdctl(&self, arguments: &str) -> String {
         self.commands.etcdctl(arguments, &self.endpoints(None), &[LONG_TIMEOUT])
