@@ -47,15 +47,26 @@ impl Certificates {
         self.files == TlsFiles::default()
     }
 
+    /// Returns the same choice without a client certificate.
+    pub(crate) fn without_key_pair(&self) -> Certificates {
+        Certificates::from_flags(self.files.ca.clone(), None, self.files.auto_tls)
+    }
+
     /// Returns the flags that select these files, each preceded by a space.
     pub(crate) fn flags(&self) -> String {
+        let flag = |(name, value): (&str, String)| format!(" --{name}={}", shell_word(&value));
+        self.settings().map(flag).collect()
+    }
+
+    /// Returns the names and values of those flags.
+    pub(crate) fn settings(&self) -> impl Iterator<Item = (&'static str, String)> {
         let (cert, key) = self.files.key_pair.clone().unzip();
         let named = [("cacert", self.files.ca.clone()), ("cert", cert), ("key", key)];
-        let flag = |(name, path): (&str, Option<PathBuf>)| {
-            Some(format!(" --{name}={}", shell_word(&path?.to_string_lossy())))
+        let flag = |(name, path): (&'static str, Option<PathBuf>)| {
+            Some((name, path?.to_string_lossy().into_owned()))
         };
-        let skip = self.files.auto_tls.then(|| " --insecure-skip-tls-verify".to_owned());
-        named.into_iter().filter_map(flag).chain(skip).collect()
+        let skip = self.files.auto_tls.then(|| ("insecure-skip-tls-verify", "true".to_owned()));
+        named.into_iter().filter_map(flag).chain(skip)
     }
 
     /// Reads the files. Root reads a recorded key only if the member's user can.

@@ -19,6 +19,7 @@
 //!
 //! A member whose WAL is corrupt must not return under its ID: [`replace`] is for that case.
 
+mod advice;
 mod fetch;
 mod received;
 mod replace;
@@ -31,6 +32,7 @@ use api::{
     raftpb::HardState,
 };
 use backend::engine::STORE_NAME;
+use client::endpoint::Endpoint;
 use datadir::{DataDir, Repair, Superseded};
 use vfs::os::OsFs;
 use wal::{Keep, Wal};
@@ -39,13 +41,22 @@ use self::{
     fetch::{Dialer, Refused},
     received::Received,
 };
-use crate::{defrag::sync_dir, member_dir::MemberDir, open::Timeout};
+use crate::{certificates::Certificates, defrag::sync_dir, member_dir::MemberDir, open::Timeout};
 
-pub(crate) use fetch::Peers;
 pub(crate) use replace::{has_pending_snapshot, replace};
 
 /// The name of the backend once it has been set aside.
 const DAMAGED_NAME: &str = "oxetcd.damaged";
+
+/// The flags that say where the other members are, and how to connect to them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Peers {
+    /// Client URLs, which are tried in order. If there are none, the members are asked for theirs.
+    pub(crate) endpoints: Vec<Endpoint>,
+    pub(crate) certificates: Certificates,
+    /// The name and password of a user with the root role.
+    pub(crate) user: Option<(String, String)>,
+}
 
 /// The flags of the command.
 pub(crate) struct Rebuild {
@@ -61,12 +72,13 @@ pub(crate) struct Rebuild {
 /// Rebuilds the backend, and returns the output.
 pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
     let (dir, snap) = (&config.dir, config.dir.snap());
-    let dialer = Dialer::new(&config.peers, dir, "rebuild")?;
+    let dialer = Dialer::new(config, "rebuild")?;
     let member = MemberDir::hold(dir, config.timeout)?;
     let _stopped = member.stopped()?;
     let ids = member.ids()?;
     let (cluster, id) = (ClusterId(ids.cluster_id), MemberId(ids.node_id));
-    let replace = format!("to rejoin as a new member, run `{}`", dialer.command_with("--replace"));
+    let replace =
+        format!("to rejoin as a new member, run `{}`", dialer.advice.command_with("--replace"));
     ensure!(
         dir.read::<Superseded>()?.is_none(),
         "the cluster was recovered without this member: {replace}"

@@ -1,10 +1,9 @@
 //! Connects to another member's client port, and downloads a snapshot as `etcdctl snapshot save` does.
 
-use std::{fs::File, io::Write, path::Path, time::Duration};
+use std::{cmp::Reverse, fs::File, io::Write, path::Path, time::Duration};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::{
-    error::Error,
     etcdserverpb::StatusRequest,
     ids::{ClusterId, MemberId},
 };
@@ -13,9 +12,14 @@ use client::{
     config::{Config, Credentials},
     endpoint::{Address, Endpoint, Security},
 };
-use datadir::{DataDir, Superseded, TlsFiles, shell_word};
+use datadir::{DataDir, Superseded, TlsFiles};
+use repair::standing::State;
 use tokio::io::AsyncReadExt;
 
+use super::{
+    Peers, Rebuild,
+    advice::{Advice, Etcdctl, is_denied, is_unavailable},
+};
 use crate::{
     certificates::Certificates,
     peer_query::{PeerQuery, Reply},
@@ -27,16 +31,6 @@ pub(super) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 /// The time for a server to reject a client certificate, which TLS 1.3 does after the handshake.
 const REJECTION_WAIT: Duration = Duration::from_millis(300);
 
-/// The flags that say where the other members are, and how to connect to them.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Peers {
-    /// Client URLs, which are tried in order. If there are none, the members are asked for theirs.
-    pub(crate) endpoints: Vec<Endpoint>,
-    pub(crate) certificates: Certificates,
-    /// The name and password of a user with the root role.
-    pub(crate) user: Option<(String, String)>,
-}
-
 /// The means to reach the other members. It is made before acting as the data dir's owner, because it
 /// reads the TLS files.
 pub(super) struct Dialer<'a> {
@@ -45,8 +39,7 @@ pub(super) struct Dialer<'a> {
     pub(super) peer_ports: PeerQuery,
     /// The choices of TLS files for client ports, best first.
     choices: Vec<(Certificates, Result<tls::Connector>)>,
-    /// The command line that continues with added flags.
-    command: String,
+    pub(super) advice: Advice<'a>,
     runtime: tokio::runtime::Runtime,
 }
 
@@ -54,14 +47,14 @@ pub(super) struct Dialer<'a> {
 pub(super) struct Source<'a> {
     pub(super) client: Client,
     pub(super) cluster: ClusterId,
-    /// `etcdctl` with the flags for this connection.
-    pub(super) etcdctl: String,
+    pub(super) etcdctl: Etcdctl,
     dialer: &'a Dialer<'a>,
 }
 
 impl<'a> Dialer<'a> {
     /// `words` is the subcommand with its flags, for messages.
-    pub(super) fn new(flags: &'a Peers, dir: &'a DataDir, words: &str) -> Result<Dialer<'a>> {
+    pub(super) fn new(config: &'a Rebuild, words: &str) -> Result<Dialer<'a>> {
+        let (flags, dir) = (&config.peers, &config.dir);
         let given = &flags.certificates;
         let mut choices = Vec::new();
         if let Some(record) = dir.record().filter(|record| record.client_tls != TlsFiles::default())
@@ -80,11 +73,6 @@ impl<'a> Dialer<'a> {
             let connector = choice.connector(Some(dir), options.clone());
             (choice, connector)
         };
-        let mut command = dir.command(words) + &given.flags();
-        if !flags.endpoints.is_empty() {
-            let urls: Vec<&str> = flags.endpoints.iter().map(Endpoint::as_str).collect();
-            command += &format!(" --endpoints={}", shell_word(&urls.join(",")));
-        }
         // The flags name client certificates. They serve for peer ports only if nothing is recorded.
         let for_peers = if dir.record().is_some() { &Certificates::default() } else { given };
         Ok(Dialer {
@@ -92,15 +80,9 @@ impl<'a> Dialer<'a> {
             dir,
             peer_ports: PeerQuery::new(for_peers, Some(dir))?,
             choices: choices.into_iter().map(open).collect(),
-            command,
+            advice: Advice::new(config, words),
             runtime: tokio::runtime::Builder::new_current_thread().enable_all().build()?,
         })
-    }
-
-    /// Returns this command line with another flag.
-    pub(super) fn command_with(&self, flag: &str) -> String {
-        let user = self.flags.user.iter().map(|(name, _)| format!(" --user={}", shell_word(name)));
-        format!("{}{} {flag}", self.command, user.collect::<String>())
     }
 
     /// Returns the client URLs from the flags, or else those that the other members report.
@@ -114,26 +96,41 @@ impl<'a> Dialer<'a> {
             others.flat_map(|peer| peer.urls).chain(mark.peer_urls).collect();
         asked.sort_unstable();
         asked.dedup();
-        let (mut reports, mut failures) = (Vec::new(), String::new());
+        let (mut reports, mut failures) = (Vec::new(), Vec::new());
         for (reply, url) in self.peer_ports.ask(&asked).into_iter().zip(&asked) {
-            match reply {
-                Reply::Failed(why) => failures += &format!("; {url}: {why}"),
-                reply => reports.extend(reply.standing()),
-            }
+            let why = match reply {
+                Reply::Reported(one) if one.state == State::Stopped => "it has not started".into(),
+                // A learner serves no snapshot.
+                Reply::Reported(one) if one.own().is_none_or(|own| own.is_learner) => {
+                    "it is not a voting member".into()
+                }
+                Reply::Reported(one) => {
+                    reports.push(one);
+                    "it has not published a client URL".into()
+                }
+                Reply::Unreachable => "it is unreachable".into(),
+                Reply::Stalled => "it did not respond".into(),
+                Reply::Failed(why) => why,
+            };
+            failures.push(format!("{url}: {why}"));
         }
-        reports.retain(|one| one.state == repair::standing::State::Serving);
-        // A learner serves no snapshot.
-        reports.retain(|one| one.own().is_some_and(|own| !own.is_learner));
-        reports.sort_by_key(|one| (std::cmp::Reverse(one.removed.len()), one.fault.is_some()));
+        // A member without quorum has only applied committed entries, so its snapshot is valid too. Stopping
+        // the member that is to be rebuilt may have cost the quorum, or started an election.
+        reports.sort_by_key(|one| {
+            (Reverse(one.removed.len()), one.fault.is_some(), one.state != State::Serving)
+        });
         let reported = reports.iter().filter_map(|one| one.client_urls.get(&one.member)).flatten();
         let mut urls: Vec<&String> = reported.collect();
-        if urls.is_empty() {
-            urls.extend(&mark.client_urls);
+        let marked: Vec<_> = mark.client_urls.iter().filter(|url| !urls.contains(url)).collect();
+        urls.extend(marked);
+        if asked.is_empty() {
+            failures.push("the data directory lists no other member".to_owned());
         }
         ensure!(
             !urls.is_empty(),
-            "no other member with quorum reported its client URL: specify one with --endpoints \
-             or, if quorum is lost for good, run `etcdutl recover` on a surviving member{failures}"
+            "no other member reported its client URL ({}): start another member, or specify its \
+             client URL with --endpoints",
+            failures.join("; ")
         );
         Ok(urls.into_iter().map(|url| Endpoint::parse(url)).collect())
     }
@@ -159,16 +156,16 @@ impl<'a> Dialer<'a> {
         let _step = Step::begin(format!("Connecting to {}", endpoint.as_str()));
         let mut config = Config::new(vec![endpoint.clone()]);
         config.dial_timeout = Some(RESPONSE_LIMIT);
-        let mut etcdctl = format!("etcdctl --endpoints={}", shell_word(endpoint.as_str()));
+        let mut etcdctl = Etcdctl(vec![("endpoints", endpoint.as_str().to_owned())]);
         if let Some((certificates, connector)) = self.runtime.block_on(self.choose(endpoint))? {
             config.tls = Some(connector.clone());
-            etcdctl += &certificates.flags();
+            etcdctl.0.extend(certificates.settings());
         }
         if let Some((name, password)) = self.flags.user.clone() {
-            etcdctl += &format!(" --user={}", shell_word(&name));
+            etcdctl.0.push(("user", name.clone()));
             config.credentials = Some(Credentials::Password { name, password });
         }
-        let (client, status) = self.call(async {
+        let (client, status) = self.call(&etcdctl, async {
             let client = Client::with_proxy(config, None).await?;
             let status = client.with_timeout(RESPONSE_LIMIT).status(StatusRequest {}).await?;
             Ok((client, status))
@@ -224,21 +221,23 @@ impl<'a> Dialer<'a> {
     }
 
     /// Runs a request, and adds the cause or the next step to its error.
-    pub(super) fn call<T>(
+    fn call<T>(
         &self,
+        etcdctl: &Etcdctl,
         request: impl Future<Output = Result<T, client::error::Error>>,
     ) -> Result<T> {
-        let denied = [Error::PermissionDenied, Error::UserNotFound, Error::UserEmpty];
         self.runtime.block_on(request).map_err(|error| match &error {
-            client::error::Error::DeadlineExceeded { connecting: Some(why) } => anyhow!("failed to connect: {why}"),
-            client::error::Error::DeadlineExceeded { .. } => {
-                anyhow!("the member did not respond in time, so the cluster may have no quorum: check it with `etcdctl doctor`")
+            client::error::Error::DeadlineExceeded { connecting: Some(why) } => {
+                anyhow!("failed to connect: {why}")
             }
-            _ if denied.into_iter().any(|known| error.is(known)) => anyhow!(Refused(format!(
-                "{}: authentication is enabled, and this command needs the root role: run `{} --user=root`",
-                error.message(),
-                self.command
-            ))),
+            _ if is_unavailable(&error) => anyhow!(
+                "the member did not respond in time, so the cluster may have no quorum: check it \
+                 with `{}`",
+                etcdctl.command("doctor")
+            ),
+            _ if is_denied(&error) => {
+                anyhow!(Refused(format!("{}: {}", error.message(), self.advice.as_root())))
+            }
             _ => anyhow!(error),
         })
     }
@@ -278,12 +277,19 @@ impl Refused {
 }
 
 impl Source<'_> {
+    /// Runs a request, and adds the cause or the next step to its error.
+    pub(super) fn call<T>(
+        &self,
+        request: impl Future<Output = Result<T, client::error::Error>>,
+    ) -> Result<T> {
+        self.dialer.call(&self.etcdctl, request)
+    }
+
     /// Returns the size of a snapshot, which also shows that this user may take one.
     pub(super) fn snapshot_bytes(&self) -> Result<u64> {
         let _step = Step::begin("Waiting for the peer to prepare a snapshot");
-        let first = self
-            .dialer
-            .call(async { self.client.with_v2_keys().snapshot().await?.next().await })?;
+        let first =
+            self.call(async { self.client.with_v2_keys().snapshot().await?.next().await })?;
         Ok(first.map_or(0, |piece| piece.blob.len() as u64 + piece.remaining_bytes))
     }
 
@@ -295,12 +301,12 @@ impl Source<'_> {
         let mut file = File::create_new(path).with_context(failed)?;
         let mut step = Some(Step::begin("Waiting for the peer to send a snapshot"));
         let client = self.client.with_v2_keys();
-        let (mut pieces, mut progress) = (self.dialer.call(client.snapshot())?, None);
+        let (mut pieces, mut progress) = (self.call(client.snapshot())?, None);
         loop {
             // The peer reads its whole backend before it sends the first piece.
             let limit = if step.is_some() { Duration::from_secs(3600) } else { 6 * RESPONSE_LIMIT };
             let next = async { tokio::time::timeout(limit, pieces.next()).await.ok().transpose() };
-            let next = self.dialer.call(next)?.context("the peer stopped sending the snapshot")?;
+            let next = self.call(next)?.context("the peer stopped sending the snapshot")?;
             let Some(piece) = next else { return file.sync_all().with_context(failed) };
             step = None;
             let bytes = piece.blob.len() as u64;

@@ -40,7 +40,7 @@ const HEALTHY_LIMIT: Duration = Duration::from_secs(15);
 pub(crate) fn replace(config: &Rebuild) -> Result<String> {
     let (dir, discards) = (&config.dir, config.discard_writes);
     let words = if discards { "rebuild --replace --discard-writes" } else { "rebuild --replace" };
-    let dialer = Dialer::new(&config.peers, dir, words)?;
+    let dialer = Dialer::new(config, words)?;
     let member = MemberDir::hold(dir, config.timeout)?;
     drop(member.stopped()?);
     let ids = member.ids().context(
@@ -74,9 +74,8 @@ pub(crate) fn has_pending_snapshot(dir: &DataDir) -> bool {
 fn next_step(source: &Source, new: &Peer) -> String {
     match new.is_learner {
         true => format!(
-            "Start it, and then promote it to a voter: {} member promote {}\n",
-            source.etcdctl,
-            MemberId(new.id)
+            "Start it, and then promote it to a voter: {}\n",
+            source.etcdctl.member("promote", new.id)
         ),
         false => "Start it.\n".to_owned(),
     }
@@ -86,8 +85,7 @@ impl Replacement<'_> {
     fn run(&self, source: &Source) -> Result<String> {
         let (dir, old) = (self.member.dir, MemberId(self.ids.node_id));
         let client = source.client.with_timeout(RESPONSE_LIMIT);
-        let list =
-            self.dialer.call(client.member_list(MemberListRequest { linearizable: true }))?;
+        let list = source.call(client.member_list(MemberListRequest { linearizable: true }))?;
         let members: Vec<Peer> = (list.members.into_iter())
             .map(|m| Peer { id: m.id, name: m.name, urls: m.peer_urls, is_learner: m.is_learner })
             .collect();
@@ -132,19 +130,20 @@ impl Replacement<'_> {
         new.is_learner |=
             discarded.is_some() || !tolerates_another_voter(voters().count(), running);
 
-        let version = self.dialer.call(client.status(Default::default()))?.version;
+        let version = source.call(client.status(Default::default()))?.version;
         ensure!(
             membership::Version::parse(&version).is_none_or(|it| it.minor_only() > export::OLDEST),
             "the peer runs etcd {version}, whose snapshots lack the v2 API keys: try a peer that \
-             runs oxetcd, or remove this member (etcdctl member remove) and add it again with an \
-             empty data directory"
+             runs oxetcd, or remove this member with `{}`, and add it again with an empty data \
+             directory",
+            source.etcdctl.member("remove", old.0)
         );
         let repair = Repair::Replace { snapshot_bytes: source.snapshot_bytes()? };
         let staged = self.member.held.prepare(repair).map_err(Refused::from)?;
         if listed.is_some() {
             dir.write(&Roster(members.clone()))?;
             let request = MemberRemoveRequest { id: old.0 };
-            self.patiently(source, async |client| match client.member_remove(request).await {
+            patiently(source, async |client| match client.member_remove(request).await {
                 // The request of an interrupted run was applied after the members were listed.
                 Err(error) if error.is(Error::MemberNotFound) => Ok(()),
                 removed => removed.map(drop),
@@ -245,7 +244,7 @@ impl Replacement<'_> {
                 "this member {loss}, and nothing was changed: list them with `{}`, and then \
                  rejoin without them with `{}`",
                 dir.command("lost-writes"),
-                self.dialer.command_with("--discard-writes")
+                self.dialer.advice.command_with("--discard-writes")
             )));
         }
         Ok(Some(loss))
@@ -253,7 +252,7 @@ impl Replacement<'_> {
 
     fn add(&self, source: &Source, new: Peer, members: &[Peer]) -> Result<Peer> {
         let request = MemberAddRequest { peer_urls: new.urls.clone(), is_learner: new.is_learner };
-        let added = self.patiently(source, async |client| client.member_add(request.clone()).await);
+        let added = patiently(source, async |client| client.member_add(request.clone()).await);
         let is_limit = |error: &anyhow::Error| {
             error
                 .downcast_ref::<client::error::Error>()
@@ -262,38 +261,36 @@ impl Replacement<'_> {
         let learner = members.iter().find(|peer| peer.is_learner && peer.id != self.ids.node_id);
         match (added, learner) {
             (Err(error), Some(learner)) if is_limit(&error) => bail!(
-                "{error}: first start learner {}, and promote it with `{} member promote {}`",
+                "{error}: first start learner {}, and promote it with `{}`",
                 learner.label(),
-                source.etcdctl,
-                MemberId(learner.id)
+                source.etcdctl.member("promote", learner.id)
             ),
             (added, _) => Ok(Peer { id: added?.member.unwrap_or_default().id, ..new }),
         }
     }
+}
 
-    /// Retries a membership change while the members have not been connected for long enough, or while the new
-    /// ID is that of a removed member: etcd and earlier releases derive it from the current second.
-    fn patiently<T>(
-        &self,
-        source: &Source,
-        change: impl AsyncFn(client::client::Client) -> Result<T, client::error::Error>,
-    ) -> Result<T> {
-        let _step = Step::begin("Waiting for the cluster to accept the membership change");
-        let began = Instant::now();
-        let is_transient = |error: &client::error::Error| {
-            error.is(Error::UnhealthyCluster) || error.is(Error::MemberNotFound)
-        };
-        self.dialer.call(async {
-            loop {
-                match change(source.client.with_timeout(RESPONSE_LIMIT)).await {
-                    Err(error) if is_transient(&error) && began.elapsed() < HEALTHY_LIMIT => {
-                        tokio::time::sleep(Duration::from_millis(500)).await;
-                    }
-                    other => return other,
+/// Retries a membership change while the members have not been connected for long enough, or while the new
+/// ID is that of a removed member: etcd and earlier releases derive it from the current second.
+fn patiently<T>(
+    source: &Source,
+    change: impl AsyncFn(client::client::Client) -> Result<T, client::error::Error>,
+) -> Result<T> {
+    let _step = Step::begin("Waiting for the cluster to accept the membership change");
+    let began = Instant::now();
+    let is_transient = |error: &client::error::Error| {
+        error.is(Error::UnhealthyCluster) || error.is(Error::MemberNotFound)
+    };
+    source.call(async {
+        loop {
+            match change(source.client.with_timeout(RESPONSE_LIMIT)).await {
+                Err(error) if is_transient(&error) && began.elapsed() < HEALTHY_LIMIT => {
+                    tokio::time::sleep(Duration::from_millis(500)).await;
                 }
+                other => return other,
             }
-        })
-    }
+        }
+    })
 }
 
 #[cfg(test)]
