@@ -75,6 +75,9 @@ pub struct BackupStatusResponse {
     /// Whether there is no problem. Earlier releases do not set it.
     #[prost(bool, optional, tag = "27")]
     pub healthy: ::core::option::Option<bool>,
+    /// The timelines under the URL that this cluster does not continue.
+    #[prost(message, repeated, tag = "28")]
+    pub other_timelines: ::prost::alloc::vec::Vec<BackupTimeline>,
 }
 /// Nested message and enum types in `BackupStatusResponse`.
 pub mod backup_status_response {
@@ -134,6 +137,14 @@ pub mod backup_status_response {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupTimeline {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The revision that it has reached at least.
+    #[prost(int64, tag = "2")]
+    pub revision: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupProblem {
     /// The kind of problem, as in the metric oxetcd_backup_problem.
     #[prost(string, tag = "1")]
@@ -150,6 +161,9 @@ pub struct MakeBaseRequest {
     /// Start a timeline that supersedes all others under the backup URL.
     #[prost(bool, tag = "1")]
     pub accept_timeline: bool,
+    /// Continue an encrypted backup although the leader has no encryption key.
+    #[prost(bool, tag = "2")]
+    pub allow_unencrypted: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MakeBaseResponse {
@@ -421,6 +435,14 @@ pub struct MemberSetup {
     #[prost(string, tag = "5")]
     pub wal_dir: ::prost::alloc::string::String,
 }
+/// The value of a flag that must be the same on all members. It never contains a secret.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SharedSetting {
+    #[prost(string, tag = "1")]
+    pub flag: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InspectRequest {
     /// Also returns the result of HashKV for this revision, which learners otherwise reject. Only
@@ -489,6 +511,16 @@ pub struct InspectResponse {
     /// Everything that is wrong with the backup, most serious first.
     #[prost(message, repeated, tag = "40")]
     pub backup_problems: ::prost::alloc::vec::Vec<BackupProblem>,
+    /// Whether the member has had a restore point, or has lacked one, for longer than all members need to
+    /// notice a change in the backup.
+    #[prost(bool, tag = "41")]
+    pub backup_is_settled: bool,
+    /// The flags that must be the same on all members. Only administrators receive this field and the next.
+    #[prost(message, repeated, tag = "42")]
+    pub shared_settings: ::prost::alloc::vec::Vec<SharedSetting>,
+    /// Why the audit log would not outlast the member's container or machine; empty if it would.
+    #[prost(string, tag = "43")]
+    pub audit_log_risk: ::prost::alloc::string::String,
     /// The prefix quotas that are at least 80 % full, fullest first. Only administrators receive this
     /// field and the next four.
     #[prost(message, repeated, tag = "50")]

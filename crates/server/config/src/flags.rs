@@ -14,10 +14,11 @@ mod observe;
 mod older;
 mod row;
 mod security;
+mod shared;
 mod tuning;
 
 pub(crate) use self::kind::Kind;
-pub(crate) use self::row::{Flag, Group, Status};
+pub(crate) use self::row::{Agreement, Flag, Group, Status};
 use go_text::number::truth;
 
 use crate::meant;
@@ -64,6 +65,28 @@ pub(crate) fn is_certificate(flag: &Flag) -> bool {
 }
 
 impl Config {
+    /// Returns the flags that must be the same on all members, each with a value that contains no secret.
+    pub fn shared_settings(&self) -> Vec<(&'static str, String)> {
+        let mut config = self.clone();
+        let setting = |flag: &Flag| {
+            let value = match (flag.agreement, flag.kind) {
+                (Agreement::Own, _) => return None,
+                (Agreement::SameBy(value), _) => value(self),
+                (Agreement::Same, Kind::Words(field)) => {
+                    field(&mut config).sort();
+                    flag.shown(&mut config)
+                }
+                (Agreement::Same, _) => flag.shown(&mut config),
+            };
+            Some((flag.name, logging::redact::value(flag.name, &value)))
+        };
+        // Without a backup, its other flags have no effect.
+        let has_backup = !self.backup_url.is_empty();
+        let applies =
+            |flag: &&Flag| flag.group != Group::Backup || flag.name == "backup-url" || has_backup;
+        all().filter(applies).filter_map(setting).collect()
+    }
+
     /// Sets one flag, named without dashes. The whole is not checked again.
     pub fn set(&mut self, flag: &str, value: impl ToString) -> Result<(), String> {
         find(flag).ok_or_else(|| format!("unknown flag --{flag}"))?.set(self, &value.to_string())

@@ -1,6 +1,6 @@
 //! Generates `docs/reference/flags.md` from the table of flags.
 
-use crate::flags::{self, Flag, Group, Kind, Status};
+use crate::flags::{self, Agreement, Flag, Group, Kind, Status};
 use crate::gates::GATES;
 use crate::{file, help};
 
@@ -10,6 +10,7 @@ const INTRODUCTION: &str = "\
 This page lists every flag of the server. oxetcd accepts all flags of etcd 3.7.1, and they work as in
 etcd unless the description says otherwise. Flags marked **oxetcd only** must be removed before you
 roll back to etcd. For `etcdctl`, `etcdutl` and the proxies, see [Commands](commands.md).
+[`etcdctl doctor`](../operate/doctor.md) reports if a flag marked **Same on all members** differs.
 
 <!-- Generated from crates/server/config/src/flags. To update: UPDATE=1 cargo test -p config reference -->
 
@@ -77,7 +78,10 @@ pub fn flags_page() -> String {
 }
 
 fn description(flag: &Flag) -> String {
-    let help = markdown(flag.help);
+    let mut help = markdown(flag.help);
+    if !matches!(flag.agreement, Agreement::Own) {
+        help += " **Same on all members.**";
+    }
     match flag.status {
         Status::Built("") | Status::Alias => help,
         Status::Built(note) => format!("{help} **Differs from etcd:** {note}"),

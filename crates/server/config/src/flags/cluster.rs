@@ -1,7 +1,12 @@
 //! Flags for bootstrapping a cluster and managing its membership.
 
 use super::kind::Kind;
-use super::row::{AS_IN_ETCD, Flag, Group, Status, rows};
+use super::row::{
+    AS_IN_ETCD,
+    Agreement::{Same, SameBy},
+    Flag, Group, Status, rows,
+};
+use super::shared;
 
 pub(super) const CLUSTERING: &[Flag] = rows! { Group::Clustering;
     "initial-advertise-peer-urls", Kind::Urls(|c| &mut c.initial_advertise_peer_urls, ""),
@@ -32,12 +37,14 @@ pub(super) const CLUSTERING: &[Flag] = rows! { Group::Clustering;
     "auto-compaction-retention", Kind::Text(|c| &mut c.auto_compaction_retention), AS_IN_ETCD,
     "Amount of key history that automatic compaction retains: a duration such as 30m or a number \
      of hours in periodic mode, or a number of revisions in revision mode. 0 disables automatic \
-     compaction.";
+     compaction.",
+    SameBy(shared::retention);
     "auto-compaction-mode", Kind::Text(|c| &mut c.auto_compaction_mode), AS_IN_ETCD,
     "How --auto-compaction-retention is interpreted: periodic (as a time) or revision (as a \
      number of revisions).";
     "max-learners", Kind::Int("int", |c| &mut c.max_learners), AS_IN_ETCD,
-    "Maximum number of learners (non-voting members) in the cluster.";
+    "Maximum number of learners (non-voting members) in the cluster.",
+    Same;
     "reversible-to", Kind::Text(|c| &mut c.reversible_to), Status::Extension,
     "Release of etcd (3.5, 3.6 or 3.7) that must be able to start on the data directory of a new \
      or restored member, until etcdctl finalize-migration. A member that takes over from etcd \
@@ -49,16 +56,20 @@ pub(super) const CLUSTERING: &[Flag] = rows! { Group::Clustering;
     "autopilot", Kind::Bool(|c| &mut c.autopilot), Status::Extension,
     "While this member is the leader, automatically promote learners that have caught up, \
      replace dead voting members with them, and remove members that never started. Set it on \
-     every member. Settings made with etcdctl autopilot take precedence.";
+     every member. Settings made with etcdctl autopilot take precedence.",
+    Same;
     "autopilot-dead-after", Kind::Duration(|c| &mut c.autopilot_dead_after), Status::Extension,
     "Time without a response after which the autopilot removes a voting member, provided that a \
-     learner is ready to replace it. At least 5s.";
+     learner is ready to replace it. At least 5s.",
+    Same;
     "autopilot-start-within", Kind::Duration(|c| &mut c.autopilot_start_within), Status::Extension,
     "Time after which the autopilot removes a member that was added but never started. At least \
-     5s.";
+     5s.",
+    Same;
     "autopilot-permanent-learners", Kind::Words(|c| &mut c.autopilot_permanent_learners),
     Status::Extension,
-    "Comma-separated names of learners that the autopilot never promotes.";
+    "Comma-separated names of learners that the autopilot never promotes.",
+    Same;
     "v2-deprecation",
     Kind::Choices(
         |c| &mut c.v2_deprecation,

@@ -1,7 +1,12 @@
 //! Flags for the member, its listeners and its backend.
 
 use super::kind::Kind;
-use super::row::{AS_IN_ETCD, Flag, Group, Status, rows};
+use super::row::{
+    AS_IN_ETCD,
+    Agreement::{Same, SameBy},
+    Flag, Group, Status, rows,
+};
+use super::shared;
 
 pub(super) const MEMBER: &[Flag] = rows! { Group::Member;
     "name", Kind::Text(|c| &mut c.name), AS_IN_ETCD,
@@ -17,10 +22,12 @@ pub(super) const MEMBER: &[Flag] = rows! { Group::Member;
     "Number of applied Raft entries after which the member takes a Raft snapshot, so that older \
      entries can be discarded.";
     "heartbeat-interval", Kind::Uint("uint", |c| &mut c.heartbeat_interval_ms), AS_IN_ETCD,
-    "Time in milliseconds between the leader's heartbeats. Use the same value on all members.";
+    "Time in milliseconds between the leader's heartbeats. Use the same value on all members.",
+    Same;
     "election-timeout", Kind::Uint("uint", |c| &mut c.election_timeout_ms), AS_IN_ETCD,
     "Time in milliseconds that a follower waits without hearing from the leader before it starts \
-     an election. It must be at least 5 times --heartbeat-interval and at most 50000.";
+     an election. It must be at least 5 times --heartbeat-interval and at most 50000.",
+    Same;
     "initial-election-tick-advance", Kind::Bool(|c| &mut c.initial_election_tick_advance),
     AS_IN_ETCD,
     "Shorten the first election timeout after startup, so that a cluster without a leader elects \
@@ -45,12 +52,14 @@ pub(super) const MEMBER: &[Flag] = rows! { Group::Member;
      if the limit on locked memory is too low.";
     "quota-backend-bytes", Kind::Int("int64", |c| &mut c.quota_backend_bytes), AS_IN_ETCD,
     "Backend size in bytes above which the member raises the NOSPACE alarm and the cluster \
-     rejects writes that add data. 0 means 2 GiB; a negative value disables the quota.";
+     rejects writes that add data. 0 means 2 GiB; a negative value disables the quota.",
+    SameBy(shared::quota);
     "quota-prefixes", Kind::Words(|c| &mut c.quota_prefixes), Status::Extension,
     "Comma-separated size limits for key prefixes, including history, such as \
      /registry/events/=512MiB. A path segment that is an asterisk gives each matching prefix its \
      own limit. Puts under a full prefix are rejected, and no alarm is raised. Set it on every \
-     member. Quotas set with etcdctl quota take precedence.";
+     member. Quotas set with etcdctl quota take precedence.",
+    Same;
     "backend-bbolt-freelist-type", Kind::Text(|c| &mut c.backend_freelist_type),
     Status::Harmless("The backend is not bbolt."),
     "Type of bbolt's freelist: array or map.";
@@ -61,9 +70,11 @@ pub(super) const MEMBER: &[Flag] = rows! { Group::Member;
     "Number of pending operations that triggers a backend commit; 0 means 10000.";
     "max-txn-ops", Kind::Uint("uint", |c| &mut c.max_txn_ops), AS_IN_ETCD,
     "Maximum number of operations in each of the compare, success and failure lists of a \
-     transaction.";
+     transaction.",
+    Same;
     "max-request-bytes", Kind::Uint("uint", |c| &mut c.max_request_bytes), AS_IN_ETCD,
-    "Maximum size in bytes of a client request.";
+    "Maximum size in bytes of a client request.",
+    Same;
     "fair-queuing", Kind::Bool(|c| &mut c.fair_queuing), Status::Extension,
     "Under load, serve writes and long reads in turn by cost: between clients, and then between \
      the connections of each client. If false, requests are served in arrival order.";

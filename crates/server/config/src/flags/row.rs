@@ -1,6 +1,7 @@
 //! A row of the table of flags.
 
 use super::kind::Kind;
+use crate::settings::Config;
 
 /// The headings of `--help`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +71,18 @@ pub(crate) enum Status {
 /// The status of a flag that works exactly as in etcd.
 pub(super) const AS_IN_ETCD: Status = Status::Built("");
 
+/// Whether the members of a cluster must have the same value for a flag.
+#[derive(Clone, Copy)]
+pub(crate) enum Agreement {
+    /// Each member may have its own value.
+    Own,
+    /// They must have the same value.
+    Same,
+    /// This function must return the same text for all. It is for flags that have several spellings of one
+    /// value, or that may contain a secret.
+    SameBy(fn(&Config) -> String),
+}
+
 /// One flag.
 pub(crate) struct Flag {
     pub(crate) name: &'static str,
@@ -77,17 +90,21 @@ pub(crate) struct Flag {
     pub(crate) group: Group,
     pub(crate) help: &'static str,
     pub(crate) status: Status,
+    pub(crate) agreement: Agreement,
 }
 
-/// Makes the rows of one group: `"name", kind, status, "help";`.
+/// Makes the rows of one group: `"name", kind, status, "help";`. An [`Agreement`] may follow the help.
 macro_rules! rows {
-    ($group:expr; $($name:literal, $kind:expr, $status:expr, $help:literal;)*) => {
+    (@agreement) => { $crate::flags::row::Agreement::Own };
+    (@agreement $agreement:expr) => { $agreement };
+    ($group:expr; $($name:literal, $kind:expr, $status:expr, $help:literal $(, $agreement:expr)?;)*) => {
         &[$($crate::flags::row::Flag {
             name: $name,
             kind: $kind,
             group: $group,
             help: $help,
             status: $status,
+            agreement: $crate::flags::row::rows!(@agreement $($agreement)?),
         }),*]
     };
 }

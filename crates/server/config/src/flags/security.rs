@@ -1,7 +1,7 @@
 //! Flags for TLS, access control and authentication.
 
 use super::kind::Kind;
-use super::row::{AS_IN_ETCD, Flag, Group, Status, rows};
+use super::row::{AS_IN_ETCD, Agreement::Same, Flag, Group, Status, rows};
 
 const SELF_SIGNED: Status = Status::Built(
     "Generated keys use P-256 instead of P-521. A key pair that etcd generated is used as it is.",
@@ -117,5 +117,6 @@ pub(super) const AUTH: &[Flag] = rows! { Group::Auth;
     "Time in seconds after which an unused simple token expires.";
     "watch-requires-permission", Kind::Bool(|c| &mut c.watch_needs_right), Status::Extension,
     "Cancel a watch when its user loses read permission for the watched keys. By default, as in \
-     etcd, permissions are checked only when a watch is created.";
+     etcd, permissions are checked only when a watch is created.",
+    Same;
 };

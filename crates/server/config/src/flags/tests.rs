@@ -126,3 +126,28 @@ fn zero_means_the_usual_value() {
     assert_eq!(config.quota_bytes(), None);
     assert_eq!(config.progress_notify_interval().to_string(), "100ms");
 }
+
+#[test]
+fn shared_settings_differ_only_in_meaning_and_hold_no_secret() {
+    let shared = |flags: &[(&str, &str)]| {
+        let mut config = Config::default();
+        config.set("backup-url", "s3://b/p").unwrap();
+        flags.iter().for_each(|(flag, value)| config.set(flag, value).unwrap());
+        config.shared_settings()
+    };
+    for (flag, one, same, other) in [
+        ("backup-url", "s3://b/p", "s3://b/p/?profile=x", "s3://b/q"),
+        ("backup-encryption-key", "/a", "/b", ""),
+        ("quota-backend-bytes", "0", "2147483648", "-1"),
+        ("quota-prefixes", "/a=1,/b=2", "/b=2,/a=1", "/a=1"),
+        ("auto-compaction-retention", "1", "60m", "2"),
+        ("max-request-bytes", "16", "0x10", "17"),
+    ] {
+        assert_eq!(shared(&[(flag, one)]), shared(&[(flag, same)]), "{flag}");
+        assert_ne!(shared(&[(flag, one)]), shared(&[(flag, other)]), "{flag}");
+    }
+    assert_eq!(shared(&[("name", "other")]), shared(&[]));
+    for url in ["s3://b/p?token=hunter2", "s3://id:hunter2?x@b/p"] {
+        assert!(!format!("{:?}", shared(&[("backup-url", url)])).contains("hunter2"), "{url}");
+    }
+}

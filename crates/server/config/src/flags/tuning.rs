@@ -1,7 +1,7 @@
 //! Tuning flags, unsafe flags, and flags that select how the program runs.
 
 use super::kind::Kind;
-use super::row::{AS_IN_ETCD, Flag, Group, Status, rows};
+use super::row::{AS_IN_ETCD, Agreement::Same, Flag, Group, Status, rows};
 
 pub(super) const FEATURES: &[Flag] = rows! { Group::Features;
     "corrupt-check-time", Kind::Duration(|c| &mut c.corrupt_check_time), AS_IN_ETCD,
@@ -16,7 +16,8 @@ pub(super) const FEATURES: &[Flag] = rows! { Group::Features;
     "self-heal", Kind::Bool(|c| &mut c.self_heal), Status::Extension,
     "When this member's backend or WAL is corrupt, automatically replace the member with a copy \
      from healthy peers. After `etcdutl recover`, automatically rejoin the recovered cluster. The \
-     member gets a new ID. Set it on every member.";
+     member gets a new ID. Set it on every member.",
+    Same;
     "compaction-batch-limit", Kind::Int("int", |c| &mut c.compaction_batch_limit), AS_IN_ETCD,
     "Maximum number of revisions deleted in one compaction batch; 0 means 1000.";
     "compaction-sleep-interval", Kind::Duration(|c| &mut c.compaction_sleep_interval), AS_IN_ETCD,

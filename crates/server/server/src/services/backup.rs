@@ -110,6 +110,7 @@ fn status(place: &str, status: shipper::Status) -> BackupStatusResponse {
     BackupStatusResponse {
         header: None,
         leader: 0,
+        other_timelines: Vec::new(),
         problems: problems(&status),
         healthy: Some(status.problems.is_empty()),
         doing: doing.into(),

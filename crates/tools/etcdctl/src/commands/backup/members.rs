@@ -116,7 +116,9 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
     let call = || leader.with_timeout(session.timeout());
     let accept = session.flags().bool("accept-timeline");
     let ask = |accept_timeline| {
-        let response = session.run(call().backup_make_base(MakeBaseRequest { accept_timeline }));
+        let response = session.run(
+            call().backup_make_base(MakeBaseRequest { accept_timeline, allow_unencrypted: false }),
+        );
         response.map_err(|error| failure(&error))
     };
     let look = || {

@@ -1,0 +1,33 @@
+//! The forms in which members compare the flags that have several spellings of one value.
+
+use crate::bootstrap::Retention;
+use crate::settings::{Config, DEFAULT_QUOTA_BYTES};
+
+/// The parameters of the URL are left out, because they name files and routes of one machine.
+pub(super) fn location(config: &Config) -> String {
+    let url = config.backup_url.as_str();
+    // A password can contain a question mark. A URL with one stays whole, so that it is redacted.
+    let cut = url.split_once('?').filter(|_| !url.contains('@'));
+    cut.map_or(url, |(location, _)| location).trim_end_matches('/').to_owned()
+}
+
+/// The path of the key file may differ. A running member reports the keys in it instead.
+pub(super) fn encryption(config: &Config) -> String {
+    if config.backup_encryption_key.is_empty() { "" } else { "set" }.to_owned()
+}
+
+pub(super) fn quota(config: &Config) -> String {
+    match config.quota_backend_bytes {
+        0 => DEFAULT_QUOTA_BYTES.to_string(),
+        bytes => bytes.max(-1).to_string(),
+    }
+}
+
+/// This includes `--auto-compaction-mode`, which gives the retention its unit.
+pub(super) fn retention(config: &Config) -> String {
+    match config.auto_compaction_retention().ok().filter(|retention| !retention.is_off()) {
+        Some(Retention::Periodic(time)) => time.to_string(),
+        Some(Retention::Revisions(count)) => format!("{count} revisions"),
+        None => "0".to_owned(),
+    }
+}
