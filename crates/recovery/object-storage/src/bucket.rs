@@ -11,10 +11,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{StreamExt as _, stream};
 use object_store::{
-    ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, PutMultipartOptions,
-    local::LocalFileSystem, path::Path,
+    Attribute, GetOptions, GetResult, ObjectStore, ObjectStoreExt as _, PutMode,
+    PutMultipartOptions, local::LocalFileSystem, path::Path,
 };
 
 use crate::{
@@ -22,6 +22,7 @@ use crate::{
     error::{Attempt, Error, Kind, refusal},
     options::Options,
     place::{Place, Provider},
+    progress::unless_stalled,
     reader::Reader,
     requests::Refusal,
     store::{self, Store},
@@ -30,7 +31,7 @@ use crate::{
 
 /// The largest object that is read into memory. Larger ones need [`Bucket::read`].
 const GET_MAX_BYTES: u64 = 512 << 20;
-/// The lowest transfer rate that time limits allow for.
+/// The lowest rate at which buffers and proxies are expected to pass on an upload.
 const SLOWEST_BYTES_PER_S: u64 = 256 << 10;
 /// The number of concurrent deletions.
 const DELETES_AT_ONCE: usize = 8;
@@ -38,17 +39,6 @@ const DELETES_AT_ONCE: usize = 8;
 const TURNS: u32 = 4;
 /// The largest object that is written twice to test for conditional writes.
 const PROBE_MAX_BYTES: usize = 1 << 20;
-
-/// An object in a listing.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Object {
-    /// Its name, without the URL's prefix.
-    pub name: String,
-    /// Its size.
-    pub bytes: u64,
-    /// When it was written, in milliseconds since 1970, by the provider's clock.
-    pub modified_ms: u64,
-}
 
 /// The result of writing an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,54 +114,6 @@ impl Bucket {
         Some(self.inner.store.client.as_ref()?.clock()?.now_ms())
     }
 
-    /// All objects whose names begin with `prefix`, sorted by name. The server is asked for everything
-    /// up to the last slash of the prefix. The time limit applies to each page.
-    pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, Error> {
-        self.list_after(prefix, "").await
-    }
-
-    /// Like [`Bucket::list`], but only the names that sort after the complete name `after`. On S3 and
-    /// Google Cloud Storage, the earlier names cost no requests.
-    pub async fn list_after(&self, prefix: &str, after: &str) -> Result<Vec<Object>, Error> {
-        let attempt = self.attempt("list", prefix);
-        let folder = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
-        let folder = self.path(&attempt, folder)?;
-        let limit = self.limit(0);
-        let mut listing = match self.inner.place.provider {
-            Provider::S3 | Provider::Google if after > prefix => {
-                self.objects().list_with_offset(Some(&folder), &self.path(&attempt, after)?)
-            }
-            _ => self.objects().list(Some(&folder)),
-        };
-        let is_wanted = |object: &Object| object.name.starts_with(prefix) && *object.name > *after;
-        let mut found = Vec::new();
-        while let Some(object) = within(&attempt, limit, listing.try_next()).await? {
-            found.extend(self.object(&object).filter(is_wanted));
-        }
-        found.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-        Ok(found)
-    }
-
-    /// The sorted names of the directories directly below one, such as `["2024", "2025"]` below `years`.
-    /// It takes one request for a thousand of them, regardless of their contents.
-    pub async fn folders(&self, folder: &str) -> Result<Vec<String>, Error> {
-        let attempt = self.attempt("list", folder);
-        let path = self.path(&attempt, folder.trim_end_matches('/'))?;
-        let limit = self.limit(0);
-        let listing =
-            within(&attempt, limit, self.objects().list_with_delimiter(Some(&path))).await;
-        let listing = match listing {
-            Err(error) if self.is_folder() && error.kind() == Kind::NotFound => {
-                return Ok(Vec::new());
-            }
-            listing => listing?,
-        };
-        let names = listing.common_prefixes.iter().filter_map(|path| path.filename());
-        let mut names: Vec<String> = names.map(str::to_owned).collect();
-        names.sort_unstable();
-        Ok(names)
-    }
-
     /// Reads an object of at most 512 MiB.
     pub async fn get(&self, name: &str) -> Result<Bytes, Error> {
         let mut reader = self.read(name).await?;
@@ -193,13 +135,35 @@ impl Bucket {
         Ok(Bytes::from(all))
     }
 
-    /// Streams an object. An interrupted download is resumed.
+    /// Streams an object. A download that is interrupted or stalls is resumed.
     pub async fn read(&self, name: &str) -> Result<Reader, Error> {
         let attempt = self.attempt("read", name);
-        let path = self.path(&attempt, name)?;
-        let limit = self.limit(0);
-        let result = within(&attempt, limit, self.objects().get(&path)).await?;
-        Ok(Reader::new(self.clone(), name.to_owned(), limit, result))
+        let request = || self.request(&attempt, GetOptions::default());
+        let result = match request().await {
+            // Another connection may work.
+            Err(error) if error.kind() == Kind::Timeout && !self.is_folder() => request().await,
+            result => result,
+        };
+        Ok(Reader::new(self.clone(), name.to_owned(), result?))
+    }
+
+    /// Requests an object, a range of it, or its metadata.
+    pub(crate) async fn request(
+        &self,
+        attempt: &Attempt<'_>,
+        options: GetOptions,
+    ) -> Result<GetResult, Error> {
+        let path = self.path(attempt, attempt.name)?;
+        let result =
+            within(attempt, self.limit(0), self.objects().get_opts(&path, options)).await?;
+        let content_type = result.attributes.get(&Attribute::ContentType);
+        if result.meta.e_tag.is_none() && content_type.is_some_and(|it| it.starts_with("text/html"))
+        {
+            let why = "the response is a web page and not an object; check endpoint= and any proxy \
+                       in front of the server";
+            return Err(attempt.failed(Kind::Other, why));
+        }
+        Ok(result)
     }
 
     /// Writes an object unless its name exists. An object with the same contents counts as
@@ -220,7 +184,7 @@ impl Bucket {
                 }
             }
             let written = self.put_once(&path, &body, mode);
-            let Ok(written) = tokio::time::timeout(limit, written).await else {
+            let Some(written) = unless_stalled(limit, written).await else {
                 return Err(attempt.timed_out(limit));
             };
             let Err(error) = written else {
@@ -282,8 +246,8 @@ impl Bucket {
     }
 
     async fn start_file(&self, path: &Path) -> object_store::Result<directory::Upload> {
-        let root = std::path::Path::new("/").join(&self.inner.place.prefix);
-        directory::Upload::start(root, LocalFileSystem::new().path_to_filesystem(path)?).await
+        directory::Upload::start(self.directory(), LocalFileSystem::new().path_to_filesystem(path)?)
+            .await
     }
 
     /// Runs an upload, with checksums if the server needs them. Amazon S3 demands them where Object
@@ -324,9 +288,9 @@ impl Bucket {
             return;
         }
         let again = self.put_once(path, &body, PutMode::Create);
-        let learned = match tokio::time::timeout(self.limit(0), again).await {
-            Ok(Ok(())) => false,
-            Ok(Err(error)) if is_taken(&error) => true,
+        let learned = match unless_stalled(self.limit(0), again).await {
+            Some(Ok(())) => false,
+            Some(Err(error)) if is_taken(&error) => true,
             // The next object will tell.
             _ => return,
         };
@@ -394,7 +358,13 @@ impl Bucket {
         self.inner.place.provider == Provider::Folder
     }
 
-    /// How long an operation that moves so many bytes may take.
+    /// The directory of a `file://` URL.
+    pub(crate) fn directory(&self) -> std::path::PathBuf {
+        std::path::Path::new("/").join(&self.inner.place.prefix)
+    }
+
+    /// How long an operation that uploads so many bytes may go without progress. The size matters
+    /// because progress cannot be seen once the data is in a buffer or a proxy.
     pub(crate) fn limit(&self, bytes: u64) -> Duration {
         self.inner.place.timeout + Duration::from_secs(bytes / SLOWEST_BYTES_PER_S)
     }
@@ -411,25 +381,16 @@ impl Bucket {
         })?;
         Ok(self.inner.store.root.parts().chain(name.parts()).collect())
     }
-
-    fn object(&self, object: &ObjectMeta) -> Option<Object> {
-        let parts = object.location.prefix_match(&self.inner.store.root)?;
-        let name: Path = parts.collect();
-        let modified_ms = u64::try_from(object.last_modified.timestamp_millis()).unwrap_or(0);
-        Some(Object { name: name.into(), bytes: object.size, modified_ms })
-    }
 }
 
-/// Runs an operation with a time limit.
+/// Runs an operation that fails if it makes no progress for `limit`.
 pub(crate) async fn within<T>(
     attempt: &Attempt<'_>,
     limit: Duration,
     operation: impl Future<Output = object_store::Result<T>>,
 ) -> Result<T, Error> {
-    match tokio::time::timeout(limit, operation).await {
-        Err(_) => Err(attempt.timed_out(limit)),
-        Ok(result) => result.map_err(|error| attempt.of(&error)),
-    }
+    let result = unless_stalled(limit, operation).await.ok_or_else(|| attempt.timed_out(limit))?;
+    result.map_err(|error| attempt.of(&error))
 }
 
 /// Whether an error says that the name is taken, or is being taken at this moment.

@@ -80,6 +80,11 @@ impl MultipartUpload for Upload {
     }
 }
 
+/// Whether a file is an incomplete object. Its name then ends with `#` and a number.
+pub(crate) fn is_temporary(name: &str) -> bool {
+    name.rsplit_once('#').is_some_and(|(_, number)| number.parse::<u64>().is_ok())
+}
+
 fn closed() -> io::Error {
     io::Error::other("the upload is already closed")
 }
@@ -88,8 +93,7 @@ impl Staged {
     fn create(root: &Path, target: PathBuf) -> io::Result<Staged> {
         let access = Access::of(root);
         create_directories(target.parent().unwrap_or(root), access)?;
-        // The library does not list names that end with `#` and digits. The number is random because
-        // other machines may share the directory.
+        // The number is random because other machines may share the directory.
         let mut number = [0; 8];
         aws_lc_rs::rand::fill(&mut number)
             .map_err(|_| io::Error::other("the system's random number generator failed"))?;
@@ -151,7 +155,7 @@ fn sync_parent(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> object_store::Result<T> {
     let result = tokio::task::spawn_blocking(work).await.map_err(io::Error::other).flatten();

@@ -103,6 +103,10 @@ impl Attempt<'_> {
         match failure {
             Failure::Refused(refusal) => self.explain_refusal(refusal),
             Failure::Keys(text) => (Kind::Keys, text.clone()),
+            Failure::Invalid(text) => (
+                Kind::Other,
+                format!("{text}; check endpoint= and any proxy in front of the server"),
+            ),
             Failure::Cut(text) => {
                 let endpoint = self.place.endpoint.as_deref().unwrap_or_default();
                 let hint = match endpoint.starts_with("http:") {

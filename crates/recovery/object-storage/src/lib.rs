@@ -3,8 +3,9 @@
 //! docs/operate/object-storage.md describes the URLs and the sources of credentials.
 //!
 //! [`Bucket`] lists, reads, writes and deletes objects. An object is never overwritten, and appears
-//! completely or not at all. Every operation has a time limit. An [`Error`] tells the operator what
-//! failed, why, and what to do. [`envelope`] compresses and encrypts the contents of objects.
+//! completely or not at all. A listing is complete or fails. An operation may take any time, but fails
+//! if it stalls. An [`Error`] tells the operator what failed, why, and what to do. [`envelope`]
+//! compresses and encrypts the contents of objects.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), object_storage::Error> {
@@ -21,8 +22,10 @@ mod credentials;
 mod directory;
 pub mod envelope;
 mod error;
+mod listing;
 mod options;
 mod place;
+mod progress;
 mod reader;
 mod requests;
 mod store;
@@ -31,8 +34,9 @@ mod tests;
 mod writer;
 
 pub use blocking::Blocking;
-pub use bucket::{Bucket, Deleted, Object, Put};
+pub use bucket::{Bucket, Deleted, Put};
 pub use error::{Error, Kind};
+pub use listing::Object;
 pub use options::Options;
 pub use reader::Reader;
 pub use writer::Writer;

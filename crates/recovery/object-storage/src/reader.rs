@@ -1,4 +1,4 @@
-//! An object as it comes.
+//! Downloads, which are resumed for as long as they make progress.
 
 use std::{
     fs::File,
@@ -6,17 +6,20 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
 use bytes::{Buf as _, Bytes};
-use futures_util::{Future, StreamExt as _, stream, stream::BoxStream};
-use object_store::{GetResult, GetResultPayload};
-use tokio::io::{AsyncRead, ReadBuf};
+use futures_util::{Future, StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
+use object_store::{GetOptions, GetRange, GetResult, GetResultPayload, ObjectMeta};
+use tokio::{
+    io::{AsyncRead, ReadBuf},
+    time::Instant,
+};
 
 use crate::{
-    bucket::Bucket,
+    bucket::{Bucket, within},
     error::{Error, Kind},
+    store::PAUSES,
 };
 
 /// What is read of a file at once.
@@ -25,7 +28,7 @@ const FILE_CHUNK_BYTES: usize = 256 << 10;
 type Chunk = Result<Option<Bytes>, Error>;
 type Waiting = Pin<Box<dyn Future<Output = (Chunks, Chunk)> + Send>>;
 
-/// An object on its way: in chunks, or through [`AsyncRead`].
+/// An object that is being downloaded. It is read in chunks, or through [`AsyncRead`].
 pub struct Reader {
     /// Gone while [`AsyncRead`] waits for a chunk.
     chunks: Option<Chunks>,
@@ -38,20 +41,17 @@ pub struct Reader {
 struct Chunks {
     bucket: Bucket,
     name: String,
-    /// How long each chunk may take.
-    limit: Duration,
-    stream: BoxStream<'static, object_store::Result<Bytes>>,
+    /// The object as the first response described it.
+    meta: ObjectMeta,
+    /// The body of the current response, unless it has failed.
+    stream: Option<BoxStream<'static, object_store::Result<Bytes>>>,
     left: u64,
 }
 
 impl Reader {
-    pub(crate) fn new(bucket: Bucket, name: String, limit: Duration, result: GetResult) -> Reader {
-        let left = result.range.end.saturating_sub(result.range.start);
-        let stream = match result.payload {
-            GetResultPayload::File(file, _) => of_file(file),
-            payload @ GetResultPayload::Stream(_) => GetResult { payload, ..result }.into_stream(),
-        };
-        let chunks = Some(Chunks { bucket, name, limit, stream, left });
+    pub(crate) fn new(bucket: Bucket, name: String, result: GetResult) -> Reader {
+        let (meta, left) = (result.meta.clone(), result.meta.size);
+        let chunks = Some(Chunks { bucket, name, meta, stream: Some(body(result)), left });
         Reader { chunks, waiting: None, rest: Bytes::new(), bytes: left }
     }
 
@@ -70,12 +70,47 @@ impl Reader {
 }
 
 impl Chunks {
+    /// Returns the next bytes. After a transient failure, it tries to resume until the time limit has
+    /// passed. The library resumes too, but only a few times for each request, and not after a stall.
     async fn next(&mut self) -> Chunk {
+        let mut first_failure = None;
+        loop {
+            let error = match self.receive().await {
+                Ok(chunk) => return Ok(chunk),
+                Err(error) => error,
+            };
+            self.stream = None;
+            let waited = first_failure.get_or_insert_with(Instant::now).elapsed();
+            let is_transient =
+                matches!(error.kind(), Kind::Unreachable | Kind::Timeout | Kind::Busy);
+            // Without an ETag, nothing shows that the rest belongs to the same version.
+            let can_resume = self.meta.e_tag.is_some() && !self.bucket.is_folder();
+            if !is_transient || !can_resume || waited >= self.bucket.limit(0) {
+                return Err(error);
+            }
+            tokio::time::sleep(waited.clamp(PAUSES[0], PAUSES[1])).await;
+        }
+    }
+
+    async fn receive(&mut self) -> Chunk {
         let attempt = self.bucket.attempt("read", &self.name);
-        let chunk = match tokio::time::timeout(self.limit, self.stream.next()).await {
-            Err(_) => return Err(attempt.timed_out(self.limit)),
-            Ok(chunk) => chunk.transpose().map_err(|error| attempt.of(&error))?,
+        let stream = match &mut self.stream {
+            Some(stream) => stream,
+            None if self.left == 0 => return Ok(None),
+            None => {
+                let range = Some(GetRange::Offset(self.meta.size - self.left));
+                let options = GetOptions { range, ..GetOptions::default() };
+                let rest = self.bucket.request(&attempt, options).await?;
+                let is_same =
+                    rest.meta.e_tag == self.meta.e_tag && rest.meta.size == self.meta.size;
+                if !is_same || self.meta.e_tag.is_none() {
+                    let why = "the object was replaced during the download; try again";
+                    return Err(attempt.failed(Kind::Other, why));
+                }
+                self.stream.insert(body(rest))
+            }
         };
+        let chunk = within(&attempt, self.bucket.limit(0), stream.try_next()).await?;
         let bytes = chunk.as_ref().map_or(0, Bytes::len) as u64;
         match self.left.checked_sub(bytes) {
             Some(0) if chunk.is_none() => Ok(None),
@@ -85,6 +120,13 @@ impl Chunks {
             }
             _ => Err(attempt.failed(Kind::Other, "the response does not have the expected size")),
         }
+    }
+}
+
+fn body(result: GetResult) -> BoxStream<'static, object_store::Result<Bytes>> {
+    match result.payload {
+        GetResultPayload::File(file, _) => of_file(file),
+        GetResultPayload::Stream(stream) => stream,
     }
 }
 
@@ -107,7 +149,11 @@ impl AsyncRead for Reader {
             let (chunks, chunk) = ready!(waiting.as_mut().poll(cx));
             this.waiting = None;
             match chunk {
-                Err(error) => return Poll::Ready(Err(io::Error::other(error))),
+                Err(error) => {
+                    // A further read must not look like the end of the object.
+                    this.chunks = Some(chunks);
+                    return Poll::Ready(Err(io::Error::other(error)));
+                }
                 Ok(None) => return Poll::Ready(Ok(())),
                 Ok(Some(chunk)) => (this.chunks, this.rest) = (Some(chunks), chunk),
             }

@@ -20,9 +20,12 @@ use crate::{
 };
 
 /// The shortest and the longest pause before a retry.
-const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
+pub(crate) const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
 /// The number of retries of a request. Callers retry whole operations as well.
 const RETRIES: usize = 4;
+/// The age up to which a request is retried, for example a slow upload that was interrupted. A retry
+/// has the original signature, which servers accept for 15 minutes.
+const RETRY_AGE_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// The library's handles for one bucket.
 pub(crate) struct Store {
@@ -58,12 +61,12 @@ impl Store {
     }
 }
 
-fn retry(place: &Place) -> RetryConfig {
+fn retry() -> RetryConfig {
     let [init_backoff, max_backoff] = PAUSES;
     RetryConfig {
         backoff: BackoffConfig { init_backoff, max_backoff, base: 2. },
         max_retries: RETRIES,
-        retry_timeout: place.timeout / 2,
+        retry_timeout: RETRY_AGE_MAX,
     }
 }
 
@@ -105,7 +108,7 @@ fn amazon(place: &Place, options: &Options, root: Path) -> Result<Store, String>
         .with_endpoint(endpoint)
         .with_virtual_hosted_style_request(!path_style)
         .with_client_options(http_allowed())
-        .with_retry(retry(place))
+        .with_retry(retry())
         .with_disable_tagging(true)
         // The library panics if the response to a bulk deletion names an unknown object.
         .with_disable_bulk_delete(true)
@@ -140,7 +143,7 @@ fn google(place: &Place, options: &Options, root: Path) -> Result<Store, String>
         .with_bucket_name(&place.bucket)
         .with_base_url(endpoint)
         .with_client_options(http_allowed())
-        .with_retry(retry(place))
+        .with_retry(retry())
         .with_http_connector(client.clone());
     builder = match place.credentials {
         Some(Given::Anonymous) => {
@@ -181,7 +184,7 @@ fn azure(place: &Place, options: &Options, root: Path) -> Result<Store, String> 
         .with_container_name(&place.bucket)
         .with_endpoint(endpoint)
         .with_client_options(http_allowed())
-        .with_retry(retry(place))
+        .with_retry(retry())
         .with_disable_tagging(true)
         .with_http_connector(client.clone());
     builder = match keys {

@@ -209,10 +209,7 @@ impl Bucket {
     /// Returns the [`MARK`] of an object, or `None` if the object does not exist.
     async fn mark(&self, name: &str) -> Result<Option<String>, Error> {
         let attempt = self.attempt("look up", name);
-        let path = self.path(&attempt, name)?;
-        let options = GetOptions { head: true, ..GetOptions::default() };
-        let found = self.objects().get_opts(&path, options);
-        match within(&attempt, self.limit(0), found).await {
+        match self.request(&attempt, GetOptions { head: true, ..GetOptions::default() }).await {
             Err(error) if error.kind() == Kind::NotFound => Ok(None),
             Err(error) => Err(error),
             Ok(found) => {

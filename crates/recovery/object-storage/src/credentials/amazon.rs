@@ -9,7 +9,7 @@ use std::{path::PathBuf, sync::Arc};
 use async_trait::async_trait;
 use http::{HeaderValue, header::AUTHORIZATION};
 use object_store::{
-    ClientOptions, CredentialProvider, RetryConfig,
+    ClientOptions, CredentialProvider,
     aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, AwsCredentialProvider},
     client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService},
 };
@@ -173,7 +173,7 @@ impl Service {
             Service::Instance { .. } => (builder, Issuer::local()?),
         };
         let store = builder
-            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+            .with_retry(super::no_retries())
             .with_http_connector(Transport { issuer, options: options.clone() })
             .build();
         Ok(store.map_err(|error| self.failed(&reason(&error)))?.credentials().clone())

@@ -187,7 +187,9 @@ fn directory(place: &Place, options: &Options) -> Result<Option<Source>, String>
     };
     let host = options.variable("AZURE_AUTHORITY_HOST");
     let client = Client::of(place, host.unwrap_or("https://"), options)?;
-    let builder = builder.with_http_connector(client);
+    let builder = builder
+        .with_retry(super::no_retries())
+        .with_http_connector(Issuer { client, limit: super::FETCH_LIMIT });
     let builder = match host {
         Some(host) => builder.with_authority_host(host.trim_end_matches('/')),
         None => builder,
@@ -220,7 +222,8 @@ fn credential(text: &str, what: &str) -> Result<AzureCredential, Failure> {
             "{what} is not a valid storage account key, SAS token or connection string"
         ))
     };
-    if text.contains("sig=") {
+    // A key can end with `sig==`, but only a SAS token has a parameter of that name.
+    if text.split(['?', '&']).any(|parameter| parameter.starts_with("sig=")) {
         let pairs = split_sas(&text).map_err(|_| bad())?;
         return Ok(AzureCredential::SASToken(pairs));
     }

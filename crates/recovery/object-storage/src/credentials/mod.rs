@@ -18,8 +18,13 @@ use std::{
     time::Duration,
 };
 
+use async_trait::async_trait;
 use bytes::Bytes;
-use object_store::client::HttpRequest;
+use http::StatusCode;
+use object_store::{
+    ClientOptions, RetryConfig,
+    client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService},
+};
 use serde_json::Value;
 use tokio::{sync::Mutex, time::Instant};
 
@@ -37,6 +42,12 @@ pub(crate) use google::GoogleKeys;
 const METADATA_LIMIT: Duration = Duration::from_secs(2);
 /// The time limit for other services that issue credentials.
 const FETCH_LIMIT: Duration = Duration::from_secs(10);
+/// The pauses before the retries of a request for credentials.
+const RETRY_PAUSES: [Duration; 3] =
+    [Duration::from_millis(200), Duration::from_millis(500), Duration::from_secs(1)];
+/// The time after which no retry starts, so that the failure is reported before the operation that
+/// needs the credentials reaches its default time limit.
+const RETRY_FOR: Duration = Duration::from_secs(15);
 /// How often credentials files are read again.
 const FILE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long before their expiry credentials are renewed. The library uses the same value.
@@ -171,7 +182,12 @@ fn reason(error: &object_store::Error) -> String {
     }
 }
 
-/// A client of a service that issues credentials.
+/// The setting for the library's providers, whose requests an [`Issuer`] retries.
+fn no_retries() -> RetryConfig {
+    RetryConfig { max_retries: 0, ..RetryConfig::default() }
+}
+
+/// A client of a service that issues credentials. Every request for credentials goes through one.
 #[derive(Clone, Debug)]
 struct Issuer {
     client: Client,
@@ -202,6 +218,19 @@ impl Issuer {
     }
 
     async fn send(&self, request: HttpRequest) -> Result<Bytes, Failure> {
+        let start = Instant::now();
+        for pause in RETRY_PAUSES {
+            match self.send_once(request.clone()).await {
+                Err(failure) if may_pass(&failure) && start.elapsed() < RETRY_FOR => {
+                    tokio::time::sleep(pause).await;
+                }
+                result => return result,
+            }
+        }
+        self.send_once(request).await
+    }
+
+    async fn send_once(&self, request: HttpRequest) -> Result<Bytes, Failure> {
         let response =
             async { collect(self.client.send(request).await?.into_body(), KEYS_MAX_BYTES).await };
         tokio::time::timeout(self.limit, response).await.unwrap_or_else(|_| {
@@ -209,6 +238,28 @@ impl Issuer {
             Err(Failure::Cut(format!("no response within {limit}")))
         })
     }
+}
+
+#[async_trait]
+impl HttpService for Issuer {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        Ok(HttpResponse::new(self.send(request).await?.into()))
+    }
+}
+
+impl HttpConnector for Issuer {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+/// Whether a request for credentials is worth a retry. Azure's metadata service responds with 404 or
+/// 410 while it is being updated, and Amazon's STS reports transient failures with status 400.
+fn may_pass(failure: &Failure) -> bool {
+    failure.is_transient()
+        || matches!(failure, Failure::Refused(refusal)
+            if matches!(refusal.status, StatusCode::NOT_FOUND | StatusCode::GONE)
+                || matches!(refusal.code.as_str(), "Throttling" | "IDPCommunicationError"))
 }
 
 fn json(text: &[u8]) -> Result<Value, Failure> {

@@ -5,7 +5,14 @@ use std::path::PathBuf;
 use object_store::CredentialProvider;
 
 use super::*;
-use crate::{Options, place::Place, tests::server::Server};
+use crate::{
+    Options,
+    place::Place,
+    tests::{
+        server::{Fault, Server},
+        skip,
+    },
+};
 
 fn amazon(settings: &str, options: &Options) -> Result<AmazonKeys, String> {
     let place = Place::parse(&format!("s3://b{settings}")).expect("the URL does");
@@ -110,13 +117,6 @@ async fn a_profile_with_a_byte_order_mark_can_name_a_web_identity() {
     assert_eq!(server.seen().0.len(), 1);
 }
 
-/// Advances the clock, which otherwise has to run while requests are in flight.
-async fn skip(time: Duration) {
-    tokio::time::pause();
-    tokio::time::advance(time).await;
-    tokio::time::resume();
-}
-
 #[tokio::test]
 async fn temporary_credentials_are_renewed_and_outlast_a_failed_renewal() {
     let server = Server::start().await;
@@ -174,7 +174,7 @@ async fn metadata_are_asked_when_an_operation_runs_and_there_is_nothing_else() {
     let roles = "GET /latest/meta-data/iam/security-credentials/";
     server.page("PUT /latest/api/token", "session");
     server.page(&format!("{roles}role"), OF_MACHINE);
-    server.fail(roles, crate::tests::server::Fault::Text("role\n"));
+    server.fail(roles, Fault::Text("role\n"));
     assert_eq!(keys("", &options).await, Ok(three("id", "secret", Some("t"))));
 }
 
@@ -286,6 +286,84 @@ async fn a_google_external_account_is_exchanged_for_a_token() {
     assert_eq!(server.last_header("authorization").unwrap(), "Bearer federated");
     account["credential_source"] = serde_json::json!({"executable": {"command": "true"}});
     assert!(bearer(&account).await.unwrap_err().ends_with("sources are not supported"));
+}
+
+#[tokio::test]
+async fn an_azure_key_that_ends_with_sig_is_not_a_sas_token() {
+    use object_store::azure::AzureCredential;
+    let parse = async |text: &str| {
+        let options = Options::default().with("AZURE_STORAGE_KEY", text);
+        let keys = AzureKeys::find(&Place::parse("az://b").unwrap(), &options).unwrap();
+        keys.get_credential().await.unwrap()
+    };
+    let key = format!("{}sig==", "A".repeat(83));
+    for text in [format!("AccountName=a;AccountKey={key}"), key] {
+        assert!(matches!(*parse(&text).await, AzureCredential::AccessKey(_)), "{text}");
+    }
+    for text in ["sig=x&sv=1", "?sig=x&sv=1", "sv=1&sig=x"] {
+        assert!(matches!(*parse(text).await, AzureCredential::SASToken(_)), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn every_source_retries_transient_failures_only() {
+    const TOKEN: &str = r#"{"access_token":"t","expires_in":3599}"#;
+    const ROLES: &str = "GET /latest/meta-data/iam/security-credentials/";
+    let check = async |url: &str, variables: &[(&str, &str)], request: &'static str, response| {
+        let (server, folder) = (Server::start().await, tempfile::tempdir().unwrap());
+        let host = server.address().to_string();
+        let token = file(&folder, "token", "a.b-c");
+        let account = serde_json::json!({
+            "type": "external_account",
+            "audience": "//pool",
+            "subject_token_type": "jwt",
+            "token_url": format!("http://{host}/token"),
+            "credential_source": {"file": token},
+        });
+        let account = file(&folder, "account.json", &account.to_string());
+        let options = variables.iter().fold(Options::default(), |options, (name, value)| {
+            let value = value.replace("HOST", &host).replace("TOKEN", &token);
+            options.with(name, &value.replace("ACCOUNT", &account))
+        });
+        let bucket =
+            crate::Bucket::open(&format!("{url}endpoint=http://{host}"), &options).unwrap();
+        server.page(request, response);
+        server.page("GET /b?restype", "<EnumerationResults><Blobs/></EnumerationResults>");
+        server.page("GET /b?list-type", "<ListBucketResult/>");
+        server.page(&format!("{ROLES}role"), OF_MACHINE);
+        server.fail(ROLES, Fault::Text("role"));
+
+        server.fail(request, Fault::Answer(403, "AccessDenied", "no"));
+        assert_eq!(bucket.list("").await.unwrap_err().kind(), crate::Kind::Keys, "{request}");
+        server.fail(request, Fault::Answer(503, "Unavailable", "later"));
+        server.fail(request, Fault::CutBefore);
+        assert_eq!(bucket.list("").await.expect(request), []);
+    };
+    let container = [("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://HOST/keys")];
+    let sts = [
+        ("AWS_ENDPOINT_URL_STS", "http://HOST"),
+        ("AWS_WEB_IDENTITY_TOKEN_FILE", "TOKEN"),
+        ("AWS_ROLE_ARN", "r"),
+    ];
+    let ec2 = [("AWS_EC2_METADATA_SERVICE_ENDPOINT", "http://HOST")];
+    let gce = [("GCE_METADATA_HOST", "HOST")];
+    let external = [("GOOGLE_APPLICATION_CREDENTIALS", "ACCOUNT")];
+    let azure = [("AZURE_POD_IDENTITY_AUTHORITY_HOST", "http://HOST")];
+    let entra = [
+        ("AZURE_AUTHORITY_HOST", "http://HOST"),
+        ("AZURE_CLIENT_ID", "c"),
+        ("AZURE_TENANT_ID", "tenant"),
+        ("AZURE_FEDERATED_TOKEN_FILE", "TOKEN"),
+    ];
+    tokio::join!(
+        check("s3://b?", &container, "GET /keys", OF_MACHINE),
+        check("s3://b?", &sts, "POST /?Action", OF_STS),
+        check("s3://b?", &ec2, "PUT /latest/api/token", "session"),
+        check("gs://b?", &gce, "GET /computeMetadata", TOKEN),
+        check("gs://b?", &external, "POST /token", TOKEN),
+        check("az://b?account=a&", &azure, "GET /metadata", TOKEN),
+        check("az://b?account=a&", &entra, "POST /tenant", TOKEN),
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The body of an answer: gives its connection back at the end, and never promises more than comes.
+//! The body of a response. It reports progress, and returns its connection to the pool at its end.
 
 use std::{
     pin::Pin,
@@ -10,23 +10,17 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use object_store::client::{HttpError, HttpErrorKind};
 
 use super::{Failure, pool::Busy};
+use crate::progress::Progress;
 
-/// The largest page of names that is read: a thousand names of a thousand bytes, and what else stands
-/// there, have a tenth of it.
-const PAGE_MAX_BYTES: u64 = 16 << 20;
-
-/// A body on its way.
+/// A body that is being received.
 pub(super) struct Answer {
     body: Incoming,
     connection: Option<Busy>,
-    /// What may still come, if there is a limit.
-    left: Option<u64>,
 }
 
 impl Answer {
-    pub(super) fn new(body: Incoming, connection: Busy, is_list: bool) -> Answer {
-        let left = is_list.then_some(PAGE_MAX_BYTES);
-        let mut answer = Answer { body, connection: Some(connection), left };
+    pub(super) fn new(body: Incoming, connection: Busy) -> Answer {
+        let mut answer = Answer { body, connection: Some(connection) };
         answer.rest_at_end(false);
         answer
     }
@@ -55,17 +49,7 @@ impl Body for Answer {
             Some(Err(error)) => return Poll::Ready(Some(Err(failed(Failure::cut(&error))))),
             Some(Ok(frame)) => Some(frame),
         };
-        let bytes = frame.as_ref().and_then(Frame::data_ref).map_or(0, Bytes::len) as u64;
-        if let Some(left) = &mut self.left {
-            match left.checked_sub(bytes) {
-                Some(rest) => *left = rest,
-                None => {
-                    let text =
-                        format!("a page of the object listing exceeds {PAGE_MAX_BYTES} bytes");
-                    return Poll::Ready(Some(Err(failed(Failure::Cut(text)))));
-                }
-            }
-        }
+        Progress::current().report();
         self.rest_at_end(frame.is_none());
         Poll::Ready(frame.map(Ok))
     }

@@ -27,6 +27,9 @@ pub(crate) enum Failure {
     /// The connection ended too early.
     #[error("{0}")]
     Cut(String),
+    /// The server reported success, but its response cannot be used.
+    #[error("{0}")]
+    Invalid(String),
     /// There are no credentials. The text says what to do.
     #[error("{0}")]
     Keys(String),
@@ -40,19 +43,23 @@ impl Failure {
         };
         Failure::Cut(format!("the connection was interrupted: {reason}"))
     }
+
+    /// Whether the request may succeed if it is sent again.
+    pub(crate) fn is_transient(&self) -> bool {
+        match self {
+            Failure::Refused(refusal) => is_transient(refusal.status),
+            Failure::Cut(_) | Failure::Unreached(_) => true,
+            Failure::Certificate(_) | Failure::Invalid(_) | Failure::Keys(_) => false,
+        }
+    }
 }
 
 /// The kind decides whether the library retries. Every request of this crate may be sent twice,
 /// because a writer checks afterwards whose object is there.
 impl From<Failure> for HttpError {
     fn from(failure: Failure) -> HttpError {
-        let kind = match &failure {
-            Failure::Refused(refusal) if is_transient(refusal.status) => HttpErrorKind::Request,
-            Failure::Cut(_) | Failure::Unreached(_) => HttpErrorKind::Request,
-            Failure::Refused(_) | Failure::Certificate(_) | Failure::Keys(_) => {
-                HttpErrorKind::Unknown
-            }
-        };
+        let kind =
+            if failure.is_transient() { HttpErrorKind::Request } else { HttpErrorKind::Unknown };
         HttpError::new(kind, failure)
     }
 }

@@ -7,6 +7,7 @@
 mod answer;
 mod clock;
 mod failure;
+mod page;
 mod pool;
 #[cfg(test)]
 mod proxy_tests;
@@ -143,19 +144,21 @@ impl Client {
 
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
         let (origin, request) = address(request)?;
-        let is_list = is_list(request.uri());
+        let listing = page::Listing::of(request.uri());
         let is_batch = request.uri().query().is_some_and(|query| query.contains("comp=batch"));
         let (response, connection) = self.inner.pool.send(&origin, request).await?;
         let (head, body) = response.into_parts();
         if let Some(clock) = ServerClock::of(&head.headers) {
             *self.inner.clock.lock() = Some(clock);
         }
-        let body = answer::Answer::new(body, connection, is_list);
+        let body = answer::Answer::new(body, connection);
         if !head.status.is_success() {
             return Err(Failure::Refused(Refusal::read(&head, body).await));
         }
         let mut body = HttpResponseBody::new(body);
-        if is_batch {
+        if let Some(listing) = listing {
+            body = listing.check(&collect(body, page::MAX_BYTES).await?)?.into();
+        } else if is_batch {
             // The library sends each Azure deletion as a batch, and drops the error code inside.
             let batch = collect(body, BATCH_MAX_BYTES).await?;
             if let Some(refusal) = Refusal::in_batch(&String::from_utf8_lossy(&batch)) {
@@ -197,12 +200,6 @@ fn address(mut request: HttpRequest) -> Result<(Origin, http::Request<HttpReques
     headers.insert(HOST, host);
     headers.insert(USER_AGENT, HeaderValue::from_static("oxetcd"));
     Ok((origin, request))
-}
-
-/// Whether the response is a page of a listing.
-fn is_list(uri: &Uri) -> bool {
-    let query = uri.query().unwrap_or_default();
-    query.contains("list-type=") || query.contains("comp=list")
 }
 
 /// Whether this is S3's `CompleteMultipartUpload`.

@@ -1,14 +1,22 @@
 //! Connects to the servers of buckets, directly or through a proxy.
 
-use std::io;
+use std::{
+    io,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
 
+use bytes::Bytes;
 use http::{HeaderValue, Response, Uri, uri::Scheme};
 use http_base::{Connection, Sender};
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
 use object_store::client::HttpRequestBody;
 
-use crate::requests::Failure;
+use crate::{progress::Progress, requests::Failure};
+
+/// The number of bytes of an upload that a connection is given at once.
+const PIECE_BYTES: usize = 64 << 10;
 
 /// The other end of connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +69,9 @@ impl Pool {
         origin: &Origin,
         request: http::Request<HttpRequestBody>,
     ) -> Result<(Response<Incoming>, Busy), Failure> {
-        let request = request.map(|body| body.map_err(io::Error::other).boxed_unsync());
+        let progress = Progress::current();
+        let request =
+            request.map(|body| Pieces { body, rest: Bytes::new(), progress }.boxed_unsync());
         self.idle.send(origin, request, self.open(origin)).await
     }
 
@@ -74,5 +84,44 @@ impl Pool {
             error => Failure::Unreached(error.to_string()),
         })?;
         Ok(Connection::over(Box::new(stream)).await?.spawn())
+    }
+}
+
+/// The body of a request. A connection takes its next piece only when it has sent earlier ones, so
+/// each piece counts as progress.
+struct Pieces {
+    body: HttpRequestBody,
+    rest: Bytes,
+    progress: Progress,
+}
+
+impl Body for Pieces {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        while self.rest.is_empty() {
+            let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(cx)) else {
+                return Poll::Ready(None);
+            };
+            self.rest = frame.map_err(io::Error::other)?.into_data().unwrap_or_default();
+        }
+        self.progress.report();
+        let bytes = self.rest.len().min(PIECE_BYTES);
+        Poll::Ready(Some(Ok(Frame::data(self.rest.split_to(bytes)))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.rest.is_empty() && self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let unread = self.body.size_hint().exact();
+        unread.map_or_else(SizeHint::new, |bytes| {
+            SizeHint::with_exact(bytes + self.rest.len() as u64)
+        })
     }
 }

@@ -2,9 +2,13 @@
 
 mod folders;
 mod google;
+mod listings;
 mod refusals;
 mod s3;
 pub(crate) mod server;
+mod transfers;
+
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -29,4 +33,11 @@ fn names(objects: &[crate::Object]) -> Vec<&str> {
 /// Bytes that differ from one place to the next.
 fn pattern(bytes: usize) -> Bytes {
     (0..bytes).map(|at| (at / 251 + at) as u8).collect()
+}
+
+/// Advances the clock, which otherwise has to run while requests are in flight.
+pub(crate) async fn skip(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
 }

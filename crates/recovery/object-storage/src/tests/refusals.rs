@@ -60,7 +60,7 @@ async fn a_busy_server_is_tried_again_and_then_named() {
 async fn a_server_that_hangs_is_given_up() {
     let server = Server::start().await;
     let bucket = bucket(&server, "&timeout=300ms");
-    for verb in ["GET", "PUT", "DELETE"] {
+    for verb in ["GET", "GET", "PUT", "DELETE"] {
         server.fail(verb, Fault::Hang);
     }
     let read = bucket.get("a").await.unwrap_err();
@@ -109,7 +109,7 @@ async fn a_connection_that_is_always_cut_is_named() {
 async fn answers_that_make_no_sense_are_errors() {
     let server = Server::start().await;
     let bucket = bucket(&server, "");
-    for page in ["", "<html>", "<ListBucketResult><Contents>", "\u{0}"] {
+    for page in ["", "<html>", "<html></html>", "\u{0}"] {
         server.page("GET /b", page);
         assert!(bucket.list("").await.is_err(), "{page}");
     }

@@ -6,17 +6,25 @@ use std::{
     io,
     net::SocketAddr,
     sync::Arc,
+    time::Duration,
 };
 
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
 use http::{Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt as _, Full, combinators::BoxBody};
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
+use http_body_util::{BodyExt as _, Full, StreamBody, combinators::BoxBody};
+use hyper::{
+    body::{Frame, Incoming},
+    server::conn::http1,
+    service::service_fn,
+};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::{net::TcpListener, task::JoinSet};
+
+use super::skip;
 
 /// What happens to a request.
 #[derive(Clone, Debug)]
@@ -35,6 +43,16 @@ pub(crate) enum Fault {
     CutAfter,
     /// The body ends after so many bytes.
     CutBody(usize),
+    /// The body stalls after so many bytes.
+    StallBody(usize),
+    /// The connection is cut after this much real time, before anything is done.
+    CutLate(Duration),
+    /// The clock advances by this much, and then the response is this text.
+    SlowText(Duration, String),
+    /// The clock advances by this much for each MiB of the request that is read.
+    SlowUpload(Duration),
+    /// The response is a web page with status 200.
+    WebPage,
 }
 
 #[derive(Default)]
@@ -45,6 +63,7 @@ struct State {
     requests: Vec<String>,
     knows_no_conditions: bool,
     ignores_conditions: bool,
+    omits_etags: bool,
     checksums: Checksums,
     /// The last request with its body.
     last: Option<(http::request::Parts, Bytes)>,
@@ -123,6 +142,11 @@ impl Server {
         self.state.lock().ignores_conditions = true;
     }
 
+    /// From now on, downloads have no ETag.
+    pub(crate) fn omit_etags(&self) {
+        self.state.lock().omits_etags = true;
+    }
+
     /// From now on, the bucket has a default Object Lock retention.
     pub(crate) fn require_checksums(&self) {
         self.state.lock().checksums = Checksums::Required;
@@ -158,16 +182,24 @@ impl Server {
 type Answer = Result<Response<BoxBody<Bytes, Infallible>>, io::Error>;
 
 async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Answer {
-    let (head, body) = request.into_parts();
+    let (head, mut incoming) = request.into_parts();
     let line = format!("{} {}", head.method, head.uri);
-    let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
     let fault = {
         let mut state = state.lock();
-        state.requests.push(line.clone());
-        state.last = Some((head.clone(), body.clone()));
         let at = state.faults.iter().position(|(begin, _)| line.starts_with(begin));
         at.and_then(|at| state.faults.remove(at)).map(|(_, fault)| fault)
     };
+    let mut body = Vec::new();
+    while let Some(frame) = incoming.frame().await {
+        let data = frame.map_err(io::Error::other)?.into_data().unwrap_or_default();
+        body.extend_from_slice(&data);
+        if let Some(Fault::SlowUpload(time)) = fault {
+            skip(time * data.len() as u32 / (1 << 20)).await;
+        }
+    }
+    let body = Bytes::from(body);
+    state.lock().requests.push(line.clone());
+    state.lock().last = Some((head.clone(), body.clone()));
     let cut = || io::Error::other("cut");
     match fault {
         Some(Fault::Answer(status, code, message)) => {
@@ -176,6 +208,19 @@ async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Answer 
         Some(Fault::Text(text)) => return Ok(reply(200, text).map(BoxBody::new)),
         Some(Fault::Hang) => std::future::pending().await,
         Some(Fault::CutBefore) => return Err(cut()),
+        Some(Fault::CutLate(time)) => {
+            tokio::time::sleep(time).await;
+            return Err(cut());
+        }
+        Some(Fault::SlowText(time, text)) => {
+            skip(time).await;
+            return Ok(reply(200, text).map(BoxBody::new));
+        }
+        Some(Fault::WebPage) => {
+            let mut page = reply(200, "<html><body>Sign in</body></html>");
+            page.headers_mut().insert("content-type", http::HeaderValue::from_static("text/html"));
+            return Ok(page.map(BoxBody::new));
+        }
         _ => {}
     }
     let answer = state.lock().serve(&line, &head, body);
@@ -193,6 +238,14 @@ async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Answer 
             // The mapping hides the body's length, which hyper would otherwise compare with the header.
             let short = Full::new(body.slice(..bytes)).map_frame(|frame| frame);
             Ok(Response::from_parts(head, short.boxed()))
+        }
+        Some(Fault::StallBody(bytes)) => {
+            let (mut head, body) = answer.into_parts();
+            let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
+            head.headers.insert("content-length", body.len().into());
+            let frames =
+                stream::iter([Ok(Frame::data(body.slice(..bytes)))]).chain(stream::pending());
+            Ok(Response::from_parts(head, BoxBody::new(StreamBody::new(frames))))
         }
         _ => Ok(answer.map(BoxBody::new)),
     }
@@ -258,7 +311,7 @@ impl State {
             (&Method::GET, _) if query.contains_key("list-type") => self.list(&query),
             (&Method::GET | &Method::HEAD, _) => match self.objects.get(name) {
                 None => refuse(404, "NoSuchKey", "The specified key does not exist."),
-                Some(stored) => serve_object(stored, header("range")),
+                Some(stored) => serve_object(stored, header("range"), !self.omits_etags),
             },
             (&Method::POST, None) => {
                 let id = self.requests.len().to_string();
@@ -337,7 +390,7 @@ fn etag(mut response: Response<Full<Bytes>>) -> Response<Full<Bytes>> {
     response
 }
 
-fn serve_object(stored: &Stored, range: Option<&str>) -> Response<Full<Bytes>> {
+fn serve_object(stored: &Stored, range: Option<&str>, has_etag: bool) -> Response<Full<Bytes>> {
     let all = stored.data.len();
     let from: Option<usize> =
         range.and_then(|range| range.strip_prefix("bytes=")?.split('-').next()?.parse().ok());
@@ -356,5 +409,9 @@ fn serve_object(stored: &Stored, range: Option<&str>) -> Response<Full<Bytes>> {
     response.headers_mut().insert("x-goog-meta-oxetcdupload", mark);
     let modified = http::HeaderValue::from_static("Wed, 23 Dec 2026 10:00:00 GMT");
     response.headers_mut().insert("last-modified", modified);
-    etag(response)
+    if has_etag {
+        let etag = format!("\"{}\"", BASE64.encode(digest(&SHA256, &stored.data)));
+        response.headers_mut().insert("etag", etag.parse().expect("a value of a header"));
+    }
+    response
 }

@@ -1,0 +1,137 @@
+//! Listings, which are complete or fail. Foreign objects whose names this crate could not have
+//! written are left out. `requests/page.rs` checks the pages that a server sends.
+
+use std::{fs, io, path::Path as File, time::UNIX_EPOCH};
+
+use futures_util::TryStreamExt as _;
+use object_store::{
+    ObjectMeta,
+    path::{Path, PathPart},
+};
+
+use crate::{
+    bucket::{Bucket, within},
+    directory::{self, blocking},
+    error::Error,
+    place::Provider,
+    progress::Progress,
+};
+
+/// An object in a listing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Object {
+    /// Its name, without the URL's prefix.
+    pub name: String,
+    /// Its size.
+    pub bytes: u64,
+    /// When it was written, in milliseconds since 1970, by the provider's clock.
+    pub modified_ms: u64,
+}
+
+impl Bucket {
+    /// All objects whose names begin with `prefix`, sorted by name. The server is asked for everything
+    /// up to the last slash of the prefix.
+    pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, Error> {
+        self.list_after(prefix, "").await
+    }
+
+    /// Like [`Bucket::list`], but only the names that sort after the complete name `after`. On S3 and
+    /// Google Cloud Storage, the earlier names cost no requests.
+    pub async fn list_after(&self, prefix: &str, after: &str) -> Result<Vec<Object>, Error> {
+        let attempt = self.attempt("list", prefix);
+        let folder = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
+        let (root, path) = (self.path(&attempt, "")?, self.path(&attempt, folder)?);
+        let offset = match attempt.place.provider {
+            Provider::S3 | Provider::Google if after > prefix => Some(self.path(&attempt, after)?),
+            _ => None,
+        };
+        let listing = async {
+            if self.is_folder() {
+                let (root, folder) = (self.directory(), folder.to_owned());
+                let progress = Progress::current();
+                return blocking(move || files(&root, folder, &progress)).await;
+            }
+            let listing = match &offset {
+                Some(offset) => self.objects().list_with_offset(Some(&path), offset),
+                None => self.objects().list(Some(&path)),
+            };
+            let object = |meta| std::future::ready(Ok(object(&root, &meta)));
+            listing.try_filter_map(object).try_collect().await
+        };
+        let mut found: Vec<Object> = within(&attempt, self.limit(0), listing).await?;
+        found.retain(|object| object.name.starts_with(prefix) && *object.name > *after);
+        found.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        Ok(found)
+    }
+
+    /// The sorted names of the directories directly below one, such as `["2024", "2025"]` below `years`.
+    /// It takes one request for a thousand of them, regardless of their contents.
+    pub async fn folders(&self, folder: &str) -> Result<Vec<String>, Error> {
+        let attempt = self.attempt("list", folder);
+        let path = self.path(&attempt, folder.trim_end_matches('/'))?;
+        let listing = async {
+            if self.is_folder() {
+                let directory = self.directory().join(folder.trim_matches('/'));
+                let progress = Progress::current();
+                let mut entries = blocking(move || entries(&directory, &progress)).await?;
+                entries.retain(|(_, metadata)| metadata.is_dir());
+                return Ok(entries.into_iter().map(|(name, _)| name).collect());
+            }
+            let folders = self.objects().list_with_delimiter(Some(&path)).await?.common_prefixes;
+            Ok(folders.iter().filter_map(Path::filename).map(str::to_owned).collect())
+        };
+        let mut names: Vec<String> = within(&attempt, self.limit(0), listing).await?;
+        names.sort_unstable();
+        Ok(names)
+    }
+}
+
+fn object(root: &Path, meta: &ObjectMeta) -> Option<Object> {
+    let name: Path = meta.location.prefix_match(root)?.collect();
+    let modified_ms = u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or(0);
+    Some(Object { name: name.into(), bytes: meta.size, modified_ms })
+}
+
+/// Lists the files below a directory. The library's own listing is not used, because it skips the
+/// files that it cannot examine, and fails on foreign names.
+fn files(root: &File, folder: String, progress: &Progress) -> io::Result<Vec<Object>> {
+    let mut found = Vec::new();
+    let mut folders = vec![folder.trim_matches('/').to_owned()];
+    while let Some(folder) = folders.pop() {
+        for (name, metadata) in entries(&root.join(&folder), progress)? {
+            let is_object = metadata.is_file() && !directory::is_temporary(&name);
+            let name = if folder.is_empty() { name } else { format!("{folder}/{name}") };
+            if metadata.is_dir() {
+                folders.push(name);
+            } else if is_object {
+                let modified = metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+                let modified_ms = u64::try_from(modified.as_millis()).unwrap_or(u64::MAX);
+                found.push(Object { name, bytes: metadata.len(), modified_ms });
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Lists one directory, following symbolic links. Whatever is deleted meanwhile is left out.
+fn entries(directory: &File, progress: &Progress) -> io::Result<Vec<(String, fs::Metadata)>> {
+    let mut found = Vec::new();
+    for entry in if_found(fs::read_dir(directory))?.into_iter().flatten() {
+        progress.report();
+        let entry = entry?;
+        if let Ok(name) = entry.file_name().into_string()
+            && PathPart::parse(&name).is_ok()
+            && let Some(metadata) = if_found(fs::metadata(entry.path()))?
+        {
+            found.push((name, metadata));
+        }
+    }
+    Ok(found)
+}
+
+fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}

@@ -1,0 +1,120 @@
+//! Checks each page of a listing before the library reads it.
+//!
+//! The library takes any XML or HTML document without a continuation token for the last page, and
+//! fails on a name that is not a valid path. Here the former becomes an error, and the latter is removed.
+
+use http::Uri;
+use object_store::path::Path;
+use quick_xml::{Reader, escape::unescape, events::Event};
+
+use super::Failure;
+
+/// The size limit of a page. A thousand names of a thousand bytes take a tenth of it.
+pub(super) const MAX_BYTES: usize = 16 << 20;
+
+/// A request for a page.
+pub(super) struct Listing {
+    is_azure: bool,
+    /// The continuation token that it carries.
+    token: Option<String>,
+}
+
+impl Listing {
+    /// Recognizes a request for a page. Google uses the protocol of S3.
+    pub(super) fn of(uri: &Uri) -> Option<Listing> {
+        let value = |name: &str| {
+            let mut pairs = url::form_urlencoded::parse(uri.query()?.as_bytes());
+            pairs.find(|pair| pair.0 == name).map(|pair| pair.1.into_owned())
+        };
+        let is_azure = value("comp").is_some_and(|value| value == "list");
+        let token = value(if is_azure { "marker" } else { "continuation-token" });
+        (is_azure || value("list-type").is_some()).then_some(Listing { is_azure, token })
+    }
+
+    /// Returns the page without its foreign entries, provided that it is whole, and that it is the
+    /// last page or leads to the next.
+    pub(super) fn check(&self, page: &[u8]) -> Result<Vec<u8>, Failure> {
+        let page = page.strip_prefix("\u{feff}".as_bytes()).unwrap_or(page);
+        let mut reader = Reader::from_reader(page);
+        reader.config_mut().expand_empty_elements = true;
+        // For each open element, the offsets of its start tag and of its contents.
+        let mut open = Vec::new();
+        let (mut kept, mut copied) = (Vec::with_capacity(page.len()), 0);
+        let (mut truncated, mut token, mut marker, mut name) = (None, None, None, None);
+        loop {
+            let before = reader.buffer_position() as usize;
+            let event = reader.read_event();
+            let after = reader.buffer_position() as usize;
+            let tag = match event {
+                Ok(Event::Start(tag))
+                    if !open.is_empty() || self.is_root(tag.local_name().as_ref()) =>
+                {
+                    open.push((before, after));
+                    continue;
+                }
+                Ok(Event::End(tag)) => tag,
+                Ok(Event::Start(_) | Event::Eof) | Err(_) if open.is_empty() => {
+                    return Err(invalid("the response is not a listing of objects"));
+                }
+                Ok(Event::Eof) | Err(_) => {
+                    return Err(Failure::Cut("a page of the listing is incomplete".to_owned()));
+                }
+                Ok(_) => continue,
+            };
+            let Some((start, contents)) = open.pop() else { continue };
+            let contents = &page[contents..before];
+            let filled = || text(contents).filter(|text| !text.trim().is_empty());
+            match (open.len(), tag.local_name().as_ref()) {
+                (0, _) => break,
+                (1, b"IsTruncated") => {
+                    truncated = filled().map(|text| !text.trim().eq_ignore_ascii_case("false"));
+                }
+                (1, b"NextContinuationToken") => token = filled(),
+                (1, b"NextMarker") => marker = filled(),
+                (2.., b"Key" | b"Prefix" | b"Name") => name = Some(contents),
+                (_, entry @ (b"Contents" | b"Blob" | b"CommonPrefixes" | b"BlobPrefix")) => {
+                    let is_object = matches!(entry, b"Contents" | b"Blob");
+                    if name.take().is_some_and(|name| is_foreign(name, is_object)) {
+                        kept.extend_from_slice(&page[copied..start]);
+                        copied = after;
+                    }
+                }
+                _ => {}
+            }
+        }
+        let has_more = truncated.unwrap_or(marker.is_some());
+        let next = if self.is_azure { marker } else { token };
+        if has_more && next.is_none() {
+            return Err(invalid(
+                "the listing is incomplete, because the server truncated it without a continuation \
+                 token, which ListObjectsV2 requires",
+            ));
+        }
+        if next.is_some() && next == self.token {
+            return Err(invalid("the listing is incomplete, because the server repeats a page"));
+        }
+        kept.extend_from_slice(&page[copied..]);
+        Ok(kept)
+    }
+
+    fn is_root(&self, name: &[u8]) -> bool {
+        match self.is_azure {
+            true => name == b"EnumerationResults",
+            // Amazon's is `ListBucketResult`. Clients ignore the name, so other servers may vary it.
+            false => name.starts_with(b"ListBucket") || name.starts_with(b"ListObjects"),
+        }
+    }
+}
+
+/// Whether the library would reject a name, or take a directory marker such as `a/` for the object `a`.
+fn is_foreign(name: &[u8], is_object: bool) -> bool {
+    text(name).is_none_or(|name| is_object && name.ends_with('/') || Path::parse(name).is_err())
+}
+
+fn text(contents: &[u8]) -> Option<String> {
+    Some(unescape(str::from_utf8(contents).ok()?).ok()?.into_owned())
+}
+
+fn invalid(why: &str) -> Failure {
+    Failure::Invalid(why.to_owned())
+}
