@@ -240,7 +240,8 @@ impl Aspect {
             Aspect::Verify => (
                 "verify",
                 "the last verification failed",
-                "fix the cause, then run `etcdctl backup verify`",
+                "fix the cause, set URL to the value of --backup-url, and run `etcdctl backup \
+                 verify --from=\"$URL\"`, with --encryption-key if the backup is encrypted",
             ),
             Aspect::Combine => ("merge", "failed to merge the newest segments", WRITE),
             Aspect::Merge => (
