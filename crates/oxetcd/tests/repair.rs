@@ -3,6 +3,8 @@
 
 #[path = "repair/interrupt.rs"]
 mod interrupt;
+#[path = "repair/recovery.rs"]
+mod recovery;
 #[path = "repair/safeguards.rs"]
 mod safeguards;
 
@@ -273,7 +275,7 @@ fn a_fenced_member_lists_its_newer_writes_and_keeps_them_until_they_are_discarde
     let declined = format!("{RECOVER} --dry-run --bump-revision=0");
     check(&survivor, &declined, true, "You have declined");
     let output = check(&survivor, RECOVER, true, "The revision must be bumped");
-    assert!(output.contains("at revision 100000000"), "{output}");
+    assert!(output.contains("The revision will increase to"), "{output}");
     survivor.restart();
 
     let refusal = check(&old, REPLACE, false, "holds 2 committed writes");
@@ -283,9 +285,10 @@ fn a_fenced_member_lists_its_newer_writes_and_keeps_them_until_they_are_discarde
     check(&old, "etcdutl lost-writes --data-dir data -w json", true, "\"key\":\"bGF0ZQ==\"");
     // Even with --force, a cluster that responds is not overruled.
     let marked = check(&old, &format!("{RECOVER} --force"), true, "Marked");
+    assert_eq!(check(&old, remedy(&marked, "lost-writes"), true, ""), listed);
     check(&old, &format!("{} --dry-run", remedy(&marked, "--overrule")), true, "Plan: m1");
 
-    let output = check(&old, remedy(&refusal, "--discard-writes"), true, "may be their only copy");
+    let output = check(&old, remedy(&marked, "--discard-writes"), true, "may be their only copy");
     old.restart();
     eventually(&old, remedy(&output, "promote"), "promoted");
     eventually(&old, "etcdctl get a", "kept");

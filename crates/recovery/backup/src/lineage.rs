@@ -16,7 +16,7 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use api::ids::RaftIndex;
+use api::ids::{RaftIndex, Term};
 
 use crate::{
     catalog::{Catalog, Contents},
@@ -32,6 +32,8 @@ pub enum Kind {
     Continued,
     /// The cluster was recovered from the predecessor's cluster by `etcdutl recover`.
     Recovered,
+    /// The same, but the recovered cluster lacks the predecessor's last writes, or has overruled its cluster.
+    Behind,
     /// An operator has confirmed that this timeline replaces the predecessor.
     Accepted,
     /// The same cluster ID at a lower revision: a member restarted empty or from an older snapshot.
@@ -43,10 +45,11 @@ pub enum Kind {
 }
 
 /// The kinds as they appear in object names.
-const KINDS: [(Kind, &str); 7] = [
+const KINDS: [(Kind, &str); 8] = [
     (Kind::First, "first"),
     (Kind::Continued, "continued"),
     (Kind::Recovered, "recovered"),
+    (Kind::Behind, "behind"),
     (Kind::Accepted, "accepted"),
     (Kind::Reset, "reset"),
     (Kind::Diverged, "diverged"),
@@ -70,6 +73,9 @@ impl Kind {
             Kind::First => "it is the first timeline of its cluster",
             Kind::Continued => "it continues the previous timeline",
             Kind::Recovered => "the cluster was recovered with etcdutl recover",
+            Kind::Behind => {
+                "the cluster was recovered without the last writes of the previous timeline"
+            }
             Kind::Accepted => "an operator accepted it in place of the previous timeline",
             Kind::Reset => {
                 "the cluster started at a lower revision, with an empty data directory or from a \
@@ -98,6 +104,19 @@ impl Origin {
     pub fn of(kind: Kind, predecessor: History) -> Origin {
         Origin { kind, predecessor: Some(predecessor) }
     }
+}
+
+/// The end of the Raft log that a recovery keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RecoveryPoint {
+    /// The last entry.
+    pub index: RaftIndex,
+    /// Its term.
+    pub term: Term,
+    /// The last entry that the survivor knew to be committed.
+    pub committed: RaftIndex,
+    /// The survivor's revision.
+    pub revision: i64,
 }
 
 /// What a marker states.
@@ -210,6 +229,21 @@ impl Catalog {
         positions.map(|(_, revision)| revision).max().unwrap_or(0)
     }
 
+    /// Returns the last entry of a timeline if the timeline may have writes beyond a recovery point.
+    pub fn end_beyond(&self, timeline: History, point: &RecoveryPoint) -> Option<RaftIndex> {
+        let contents = self.histories.get(&timeline)?;
+        let bases = contents.bases.keys().map(|base| (base.term, base.index));
+        let ends = bases.chain(contents.segments.keys().map(|it| (it.term, it.last)));
+        let (term, end) = ends.max().filter(|end| *end > (point.term, point.index))?;
+        // Each new leader adds one empty entry, and may have replaced the entries that were not committed.
+        let elections = term.0 - point.term.0;
+        let shared = if elections == 0 { point.index } else { point.committed };
+        // Users, roles and leases change without a new revision.
+        let has_writes = end.0.saturating_sub(shared.0) > elections
+            || self.last_revision(timeline) > point.revision;
+        has_writes.then_some(end)
+    }
+
     fn not_superseded(&self, counts: impl Fn(&Contents) -> bool) -> Vec<History> {
         let counted = self.histories.iter().filter(|(_, contents)| counts(contents));
         let mut timelines: Vec<History> = counted.map(|(timeline, _)| *timeline).collect();
@@ -243,7 +277,7 @@ fn positions(contents: &Contents) -> impl Iterator<Item = (RaftIndex, i64)> {
 
 #[cfg(test)]
 mod tests {
-    use api::ids::{ClusterId, Term};
+    use api::ids::ClusterId;
 
     use super::*;
     use crate::names::{Base, Object};
@@ -305,6 +339,20 @@ mod tests {
         assert_eq!(catalog(&names).heads(), [a]);
         names.push(base(c, 9));
         assert_eq!(catalog(&names).heads(), [c]);
+    }
+
+    #[test]
+    fn a_timeline_is_beyond_a_recovery_point_unless_it_has_only_the_entries_of_elections() {
+        let old = timeline(1, 7);
+        // The timeline ends with entry 9 of term 2, at revision 9.
+        let catalog = catalog(&[base(old, 9)]);
+        let is_beyond = |term, index, committed, revision| {
+            let (index, committed) = (RaftIndex(index), RaftIndex(committed));
+            let point = RecoveryPoint { index, term: Term(term), committed, revision };
+            catalog.end_beyond(old, &point).is_some()
+        };
+        assert!(!is_beyond(2, 9, 5, 5) && !is_beyond(2, 12, 12, 12) && !is_beyond(1, 8, 8, 9));
+        assert!(is_beyond(2, 8, 8, 9) && is_beyond(1, 8, 8, 8) && is_beyond(1, 12, 5, 12));
     }
 
     #[test]

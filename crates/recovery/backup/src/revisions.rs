@@ -1,8 +1,8 @@
-//! Decides where the revisions of a restored cluster start.
+//! Decides where the revisions of a restored or recovered cluster start.
 //!
-//! Clients remember revisions, so a restored cluster must start above every revision that was ever served:
-//! by the cluster that wrote the backup, and by clusters that were restored from it earlier. Those may have
-//! left no trace in the backup. The start therefore follows the wall clock, which advances faster than any
+//! Clients remember revisions, so such a cluster must start above every revision that was ever served: by
+//! the cluster that it replaces, and by clusters that were restored or recovered from that one earlier. Those
+//! may have left no trace. The start therefore follows the wall clock, which advances faster than any
 //! cluster can write.
 
 use mutants::{Mutant, is_on};
@@ -17,7 +17,7 @@ const REVISIONS_PER_MS: i64 = 1_000;
 /// The margin above a revision that the clock has not passed, for writes that never reached the backup.
 const MARGIN: i64 = 1_000_000_000;
 
-/// An earlier restore of which the backup has a record.
+/// An earlier restore or recovery of which there is a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Earlier {
     /// The revision at which it started.
@@ -38,24 +38,29 @@ fn after(elapsed_ms: u64) -> i64 {
 
 /// Returns the revision at which a restore that is made now starts.
 pub fn start(catalog: &Catalog, earlier: Option<Earlier>, now_ms: u64) -> i64 {
-    let backed_up = catalog.histories.values().flat_map(|contents| {
-        let bases = contents.bases.keys().map(|base| base.revision);
-        bases.chain(contents.segments.keys().map(|segment| segment.revision))
-    });
-    let backed_up = backed_up.max().unwrap_or(0);
-    let above_backup = (backed_up / MARGIN + 2).saturating_mul(MARGIN);
+    above(highest(catalog), earlier, now_ms)
+}
+
+/// Returns the highest revision that a backup shows.
+pub fn highest(catalog: &Catalog) -> i64 {
+    catalog.histories.keys().map(|timeline| catalog.last_revision(*timeline)).max().unwrap_or(0)
+}
+
+/// Returns a revision above all that can have been served, if `known` is the highest that was seen.
+pub fn above(known: i64, earlier: impl IntoIterator<Item = Earlier>, now_ms: u64) -> i64 {
+    let above_known = (known / MARGIN + 2).saturating_mul(MARGIN);
     if is_on(Mutant::RestoreRepeatsRevisions) {
-        return above_backup;
+        return above_known;
     }
     // A cluster that is behind the clock stays behind it. A margin on top would put the restored cluster
     // ahead of the clock, where the next restore could not find it without a record.
     let clock = of_clock(now_ms);
-    let start = if backed_up < clock - after(1_000) { clock } else { above_backup };
-    let above_earlier = earlier.map_or(0, |earlier| {
+    let start = if known < clock - after(1_000) { clock } else { above_known };
+    let above_earlier = earlier.into_iter().map(|earlier| {
         let elapsed_ms = now_ms.checked_sub(earlier.time_ms).filter(|ms| *ms > 0);
         earlier.revision.saturating_add(elapsed_ms.map_or(MARGIN, after))
     });
-    start.max(above_earlier)
+    above_earlier.fold(start, i64::max)
 }
 
 #[cfg(test)]

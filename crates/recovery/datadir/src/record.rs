@@ -39,6 +39,15 @@ impl TlsFiles {
     }
 }
 
+/// Where a member's continuous backup is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupLocation {
+    /// `--backup-url`. A valid one contains no credentials.
+    pub url: String,
+    /// `--backup-encryption-key`.
+    pub key_file: Option<PathBuf>,
+}
+
 /// A directory's device and inode numbers, which survive a rename or a bind mount but not a copy.
 pub(crate) fn inode(dir: &Path) -> Option<(u64, u64)> {
     dir.metadata().ok().map(|dir| (dir.dev(), dir.ino()))
@@ -59,6 +68,9 @@ pub struct Record {
     pub peer_tls: TlsFiles,
     /// The files for client URLs.
     pub client_tls: TlsFiles,
+    /// The backup. Earlier releases did not record it.
+    #[serde(default)]
+    pub backup: Option<BackupLocation>,
 }
 
 impl Note for Record {
@@ -77,7 +89,12 @@ impl DataDir {
     }
 
     /// Records the settings of the member that this process runs, unless they are unchanged.
-    pub fn write_record(&self, peer_tls: TlsFiles, client_tls: TlsFiles) -> Result<()> {
+    pub fn write_record(
+        &self,
+        peer_tls: TlsFiles,
+        client_tls: TlsFiles,
+        backup: Option<BackupLocation>,
+    ) -> Result<()> {
         let Owner { uid, gid } = caller();
         let record = Record {
             data_dir: self.root().to_path_buf(),
@@ -88,6 +105,8 @@ impl DataDir {
             gid,
             peer_tls: peer_tls.map(absolute),
             client_tls: client_tls.map(absolute),
+            backup: backup
+                .map(|it| BackupLocation { key_file: it.key_file.as_deref().map(absolute), ..it }),
         };
         if self.record().as_ref() == Some(&record) { Ok(()) } else { self.write(&record) }
     }
@@ -144,7 +163,7 @@ mod tests {
         fs::create_dir_all(root.join("member")).unwrap();
         fs::create_dir_all(wal).unwrap();
         let dir = DataDir::new(root, Some(wal));
-        dir.write_record(TlsFiles::default(), TlsFiles::default()).unwrap();
+        dir.write_record(TlsFiles::default(), TlsFiles::default(), None).unwrap();
         dir
     }
 

@@ -9,6 +9,7 @@ use backend::{
     engine::{DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
 };
 use repair::{
+    fence::Fence,
     log::Log,
     plan::Order,
     refound::{NewLog, refound},
@@ -19,9 +20,10 @@ use vfs::os::OsFs;
 
 use crate::{
     examine::{examine, open_checked},
-    notes::{Note, Roster},
+    notes::{Note, Roster, write_json},
     place::{At, Held},
     preflight::Repair,
+    record::inode,
     swap::{Staged, wal_options},
 };
 
@@ -47,11 +49,38 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     target.sync_all()
 }
 
+/// The verified directories of a recovered member, which have not replaced the old ones yet. The data dir must
+/// stay held for as long as this lives.
+pub struct Recovered {
+    staged: Staged,
+    standing: Standing,
+    _stopped: Option<fs::File>,
+}
+
+impl Recovered {
+    /// Replaces the old directories. Returns the Raft state of the new member, and where the old data is.
+    pub fn commit(self) -> Result<(Standing, String)> {
+        let dir = self.staged.0.clone();
+        let old = inode(&dir.member());
+        let aside = self.staged.swap("before-recovery")?;
+        // Old data that is put back must not serve its lower revisions. The recovery is complete without the mark.
+        let mut entries = fs::read_dir(dir.root()).into_iter().flatten().flatten();
+        let moved = entries.find(|entry| inode(&entry.path()) == old);
+        if let Some((moved, name)) = moved.zip(Path::new(Fence::PATH).file_name()) {
+            let _ = write_json(&moved.path().join(name), &Fence::of(&self.standing));
+        }
+        Ok((self.standing, aside))
+    }
+}
+
 impl Held {
-    /// Performs a recovery on a copy of the backend, which is read in full before and after. Returns the
-    /// Raft state of the new member, and where the old data is.
-    pub fn recover(&self, order: &Order) -> Result<(Standing, String)> {
-        let _stopped = self.lock_store()?;
+    /// Performs a recovery on a copy of the backend, which is read in full before and after.
+    pub fn recover(&self, order: &Order) -> Result<Recovered> {
+        let stopped = self.lock_store()?;
+        ensure!(
+            order.overrule.is_some() || !self.dir.path_of::<Fence>().exists(),
+            "the recovery was cancelled, because another member has recovered the cluster"
+        );
         let staged = self.prepare(Repair::Recover)?;
         let (snap, wal) = (staged.snap(), staged.wal());
         let store = snap.join(STORE_NAME);
@@ -89,7 +118,7 @@ impl Held {
         refound(order, &log, backend, new)?;
         drop(wal_parent);
         let standing = intact(examine(&wal, &snap)?)?;
-        Ok((standing, staged.swap("before-recovery")?))
+        Ok(Recovered { staged, standing, _stopped: stopped })
     }
 }
 

@@ -47,6 +47,10 @@ pub struct Order {
     pub new_member: u64,
     /// See [`Wishes::bump_revision`].
     pub bump_revision: u32,
+    /// The revision at which the new cluster starts. It takes precedence over `bump_revision`, which is all
+    /// that a running survivor of an earlier release reads.
+    #[serde(default)]
+    pub start_revision: Option<i64>,
     /// Whether corrupt rows may be dropped, including any that the survivor has not found yet.
     #[serde(default)]
     pub drop_corrupt_rows: bool,
@@ -56,6 +60,15 @@ pub struct Order {
     /// See [`Wishes::overrule`].
     #[serde(default)]
     pub overrule: Option<u64>,
+    /// See [`Wishes::force`].
+    #[serde(default)]
+    pub force: bool,
+    /// Members whose logs nobody has read. Writes that they acknowledged without the survivor are lost.
+    #[serde(default)]
+    pub unheard: Vec<u64>,
+    /// Members that were started without their data and have formed another cluster under the same ID.
+    #[serde(default)]
+    pub impostors: Vec<u64>,
 }
 
 /// A recovery, and what it costs.
@@ -67,18 +80,14 @@ pub struct Plan {
     pub certain: u64,
     /// Members that have entries which the survivor lacks, each with the last of them. These are lost.
     pub ahead: Vec<(u64, u64)>,
-    /// Members whose logs nobody has read. Writes that they acknowledged without the survivor are lost.
-    pub unheard: Vec<u64>,
     /// Whether the survivor has corrupt rows, which are lost.
     pub salvages: bool,
-    /// Members that were started without their data and have formed another cluster under the same ID.
-    pub impostors: Vec<u64>,
 }
 
 impl Plan {
     /// Returns whether every acknowledged write is known to be kept.
     pub fn loses_nothing(&self) -> bool {
-        self.ahead.is_empty() && self.unheard.is_empty() && !self.salvages
+        self.ahead.is_empty() && self.order.unheard.is_empty() && !self.salvages
     }
 }
 
@@ -223,16 +232,51 @@ pub fn plan(found: &[Standing], wishes: Wishes, salt: u64) -> Result<Plan, Refus
         new_cluster,
         new_member: new_member.0,
         bump_revision: wishes.bump_revision,
+        start_revision: None,
         drop_corrupt_rows: wishes.salvage || wishes.force,
         decided_ms: wishes.now_ms,
         overrule: wishes.overrule,
-    };
-    Ok(Plan {
-        order,
-        certain: survivor.commit,
-        ahead: ahead.collect(),
+        force: wishes.force,
         unheard: unheard.collect(),
-        salvages,
         impostors,
-    })
+    };
+    Ok(Plan { order, certain: survivor.commit, ahead: ahead.collect(), salvages })
+}
+
+/// The reason why an order is no longer carried out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Outdated {
+    /// The cluster works, or will as soon as the survivor takes part again.
+    #[error("the recovery was cancelled, because enough members have returned to form a quorum")]
+    Quorum,
+    /// A member that was missing has entries that the survivor lacks.
+    #[error("the recovery was cancelled, because member {0} has returned with newer data")]
+    Ahead(MemberId),
+}
+
+/// Checks an order against the latest reports of the other members, just before the survivor's data is
+/// replaced. The order may have waited for a restart and for a copy of the backend.
+pub fn recheck(order: &Order, others: &[Standing]) -> Result<(), Outdated> {
+    let own = &order.survivor;
+    let mut others = others.to_vec();
+    others.retain(|one| {
+        one.cluster == order.cluster
+            && one.member != own.id
+            && !order.impostors.contains(&one.member)
+    });
+    // A member with several peer URLs reports once for each.
+    let is_present = |peer: &&Peer| {
+        let is_intact = |one: &Standing| one.state != State::Stopped && one.fault.is_none();
+        peer.id == own.id || others.iter().any(|one| one.member == peer.id && is_intact(one))
+    };
+    let mut voters = members(&others);
+    voters.retain(|peer| !peer.is_learner);
+    let mut returned = others.iter().filter(|one| order.unheard.contains(&one.member));
+    let could_elect = returned.clone().any(|one| one.last.is_some())
+        && voters.iter().filter(is_present).count() > voters.len() / 2;
+    if others.iter().any(|one| one.state == State::Serving) || could_elect && !order.force {
+        return Err(Outdated::Quorum);
+    }
+    let ahead = returned.find(|one| one.last > Some(order.last));
+    ahead.map_or(Ok(()), |one| Err(Outdated::Ahead(MemberId(one.member))))
 }

@@ -35,6 +35,8 @@ pub struct Recovery {
     pub term_ends: Vec<Position>,
     /// The revision at the recovery point, before any bump.
     pub revision: i64,
+    /// The revision at which the new cluster started. Earlier releases did not record it.
+    pub start_revision: Option<i64>,
     /// The members that may rejoin.
     pub expected: Vec<Expected>,
     /// The number of removed IDs immediately after the recovery.

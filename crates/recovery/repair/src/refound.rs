@@ -76,15 +76,13 @@ pub fn refound(order: &Order, old: &Log, copy: Arc<dyn Backend>, new: NewLog) ->
     let at = (RaftIndex(old.last.index + 1), Term(old.term + 1));
     let mut recoveries = record::load(&*copy.read()?, order.cluster)?;
     let recovery = describe(order, old, old.commit.max(applied.0), &shared, &recoveries);
+    let start = recovery.start_revision.filter(|start| *start > recovery.revision);
     let mut ops = replace_members(order, &shared);
     recoveries.push(Recovery { removed: shared.membership().removed().count(), ..recovery });
     ops.push(record::store(&recoveries));
     // Alarms name members, and none of those is left. A backend that is still full raises its alarm again.
     ops.extend(schema::alarm::all(&*copy.read()?)?.iter().map(schema::alarm::delete));
-    if order.bump_revision > 0 {
-        let revision = shared.store().revision().saturating_add(order.bump_revision.into());
-        ops.push(schema::meta::put_scheduled_compact(revision));
-    }
+    ops.extend(start.map(schema::meta::put_scheduled_compact));
     ops.extend(schema::meta::put_consistent(at.0, at.1));
     copy.commit(&ops)?;
 
@@ -126,6 +124,8 @@ fn describe(
     let survivor = members.member(MemberId(order.survivor.id));
     let ends = (committed + 1..=old.last.index).filter_map(|index| old.position(index));
     let ends = ends.filter(|at| old.position(at.index + 1).is_none_or(|next| next.term != at.term));
+    let revision = shared.store().revision();
+    let bumped = revision.saturating_add(order.bump_revision.into());
     Recovery {
         from: order.cluster,
         to: order.new_cluster,
@@ -135,7 +135,8 @@ fn describe(
         point: old.last,
         committed,
         term_ends: ends.collect(),
-        revision: shared.store().revision(),
+        revision,
+        start_revision: Some(order.start_revision.map_or(bumped, |start| start.max(revision + 1))),
         expected: rejoin::reserve(&members, &order.survivor, earlier),
         removed: 0,
     }

@@ -8,7 +8,7 @@ use membership::{Change, Member, Membership};
 
 use crate::{
     healing::{self, Answer, Request, Step, View},
-    plan::{Refusal, Wishes, plan},
+    plan::{Outdated, Refusal, Wishes, plan, recheck},
     standing::{Activity, Fault, Peer, Position, Standing, State},
 };
 
@@ -25,7 +25,28 @@ fn at(member: u64, term: u64, index: u64) -> Standing {
 #[test]
 fn the_later_term_wins_over_the_longer_log_and_a_learner_may_win() {
     let made = plan(&[at(1, 2, 90), at(2, 3, 40), at(6, 3, 41)], Wishes::default(), 1).unwrap();
-    assert_eq!((made.order.survivor.id, made.ahead, made.unheard), (6, vec![], vec![3, 4, 5]));
+    assert_eq!(
+        (made.order.survivor.id, made.ahead, made.order.unheard),
+        (6, vec![], vec![3, 4, 5])
+    );
+}
+
+#[test]
+fn an_order_is_dropped_if_members_return_with_a_quorum_or_with_newer_data() {
+    let running = |id, index| Standing { state: State::Running, ..at(id, 2, index) };
+    let order = |force| {
+        let found = [at(1, 2, 9), running(2, 9)];
+        plan(&found, Wishes { force, ..Wishes::default() }, 1).unwrap().order
+    };
+    let check = |force, others: &[Standing]| recheck(&order(force), others);
+    assert_eq!(check(false, &[]), Ok(()));
+    assert_eq!(check(false, &[running(3, 9), running(3, 9), running(6, 9)]), Ok(()));
+    assert_eq!(check(false, &[running(2, 9), running(3, 9)]), Err(Outdated::Quorum));
+    assert_eq!(check(true, &[running(2, 9), running(3, 9)]), Ok(()));
+    assert_eq!(check(true, &[running(3, 10)]), Err(Outdated::Ahead(MemberId(3))));
+    let serving = Standing { state: State::Serving, ..at(2, 2, 9) };
+    assert_eq!(check(true, &[Standing { cluster: 8, ..serving.clone() }]), Ok(()));
+    assert_eq!(check(true, &[serving]), Err(Outdated::Quorum));
 }
 
 #[test]
@@ -169,7 +190,7 @@ fn a_quorum_of_members_that_were_started_empty_does_not_hide_the_survivor() {
     let empty = |id| Standing { state: State::Serving, ..knows(at(id, 7, 9), &[2, 3, 4]) };
     let mut found = [knows(at(1, 2, 90), &[1, 2, 3, 4, 5]), empty(2), empty(3), empty(4)];
     let made = plan(&found, Wishes::default(), 1).unwrap();
-    assert_eq!((made.order.survivor.id, made.impostors), (1, vec![2, 3, 4]));
+    assert_eq!((made.order.survivor.id, made.order.impostors), (1, vec![2, 3, 4]));
     found[1].revision = 2;
     assert_eq!(plan(&found, Wishes::default(), 1), Err(Refusal::OtherHistory(MemberId(2))));
 }

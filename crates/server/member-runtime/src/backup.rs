@@ -21,7 +21,7 @@ pub mod view;
 mod warnings;
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     path::PathBuf,
     sync::{Arc, mpsc},
     time::{Duration, Instant},
@@ -30,10 +30,11 @@ use std::{
 pub use ::backup::retention::Keep;
 use ::backup::{
     info::Info,
+    lineage::RecoveryPoint,
     shipper::{Answer, Doing, Event, Request, Settings, Shipper, Status, Work},
 };
 use anyhow::{Context, Result};
-use api::ids::ClusterId;
+use api::ids::{ClusterId, RaftIndex, Term};
 use parking_lot::Mutex;
 
 use self::{
@@ -79,6 +80,13 @@ pub struct Options {
     pub store_checkpoints: bool,
 }
 
+impl Options {
+    /// Returns whether the URL is valid. It makes no request.
+    pub fn has_valid_url(&self) -> bool {
+        object_storage::Bucket::open(&self.url, &object_storage::Options::of_process()).is_ok()
+    }
+}
+
 /// Starts the thread. Invalid settings fail here; whether the storage responds, the thread finds out.
 pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
     let key_file = KeyFile::new(options.key_file.clone());
@@ -96,8 +104,9 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
     let timeline_file = TimelineFile::open(handle);
     // A recovery records the ID of the old cluster among the removed members.
     let ancestors = handle.shared().membership().removed().map(|id| ClusterId(id.0)).collect();
-    let mut shipper =
-        Shipper::new(settings, handle.cluster()).with_past(timeline_file.timeline, ancestors);
+    let mut shipper = Shipper::new(settings, handle.cluster())
+        .with_past(timeline_file.timeline, ancestors)
+        .with_recovery_points(recovery_points(handle));
     shipper.handle(Event::Key(Ok(fingerprint(&objects.keys))), 0, &mut Vec::new());
     let (messages, inbox) = mpsc::channel();
     let status = Arc::new(Mutex::new(shipper.status()));
@@ -119,6 +128,22 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
     let thread = thread.context("failed to start a thread")?;
     tracing::info!(to = place, "starting continuous backup");
     Ok(Backup::new(messages, status, place, thread))
+}
+
+/// Returns what the recoveries that led to this cluster have kept. The scrub reports a corrupt record.
+fn recovery_points(handle: &Handle) -> BTreeMap<ClusterId, RecoveryPoint> {
+    let read = handle.store().backend().read();
+    let recoveries = read.and_then(|read| datadir::load_recoveries(&*read, handle.cluster().0));
+    let points = recoveries.unwrap_or_default().into_iter().map(|recovery| {
+        let point = RecoveryPoint {
+            index: RaftIndex(recovery.point.index),
+            term: Term(recovery.point.term),
+            committed: RaftIndex(recovery.committed),
+            revision: recovery.revision,
+        };
+        (ClusterId(recovery.from), point)
+    });
+    points.collect()
 }
 
 /// Returns the description that all bases of this member share.

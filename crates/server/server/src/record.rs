@@ -1,9 +1,9 @@
-//! Records the member's WAL directory and certificate paths in its data dir, where `etcdutl` finds them.
+//! Records the member's WAL directory, certificate paths and backup in its data dir, where `etcdutl` finds them.
 
 use std::path::PathBuf;
 
 use config::TlsConfig;
-use datadir::{DataDir, TlsFiles};
+use datadir::{BackupLocation, DataDir, TlsFiles};
 
 use crate::settings::Settings;
 
@@ -11,7 +11,10 @@ use crate::settings::Settings;
 pub(crate) fn write(settings: &Settings) {
     let dir = DataDir::new(&settings.data_dir, Some(&settings.wal_dir));
     let (peer, client) = (settings.config.peer_tls(), settings.config.client_tls());
-    if let Err(error) = dir.write_record(files(peer), files(client)) {
+    // An invalid URL may contain credentials.
+    let backup = settings.backup.clone().filter(|backup| backup.has_valid_url());
+    let backup = backup.map(|it| BackupLocation { url: it.url, key_file: it.key_file });
+    if let Err(error) = dir.write_record(files(peer), files(client), backup) {
         tracing::warn!(
             error = %format!("{error:#}"),
             "failed to record the member's settings; etcdutl will need --wal-dir and certificate flags"

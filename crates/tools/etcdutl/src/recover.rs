@@ -4,23 +4,26 @@
 //! changed here, and a running member finds a recovery request in it.
 
 mod collect;
+mod compare;
+mod proposal;
 mod report;
+mod start;
 
 use std::{
     collections::BTreeSet,
     io::Write,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::ids::{ClusterId, MemberId};
 use datadir::{DataDir, DroppedRows, Failure, Repair, Superseded};
 use repair::{
-    plan::{self, Order, Plan, Refusal, Wishes},
-    standing::{Fault, Standing, State},
+    plan::{self, Order, Refusal, Wishes},
+    standing::{Standing, State},
 };
 
-use self::collect::Found;
+use self::{collect::Found, proposal::Proposal};
 use crate::{
     certificates::Certificates,
     member_dir::MemberDir,
@@ -34,8 +37,6 @@ pub(crate) use collect::Sources;
 const VERIFY_LIMIT: Duration = Duration::from_secs(120);
 /// The pause between two checks of a running survivor.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The revision bump that Kubernetes documents for restores.
-const KUBERNETES_BUMP: u32 = 1_000_000_000;
 
 /// The flags of the command.
 pub(crate) struct Recover {
@@ -52,37 +53,30 @@ pub(crate) struct Recover {
     pub(crate) yes: bool,
 }
 
+impl Recover {
+    /// Returns the command line that runs `words` on a member, with the certificates that were specified.
+    fn command(&self, dir: &DataDir, words: &str) -> String {
+        dir.command(words) + &self.certificates.flags()
+    }
+}
+
 /// Runs the command, and returns the end of its output.
 pub(crate) fn recover(config: &Recover) -> Result<String> {
     let sources = &config.members;
     let peers = PeerQuery::new(&config.certificates, sources.dirs.first())?;
-    let found = collect::collect(sources, &peers)?;
+    let found = collect::collect(config, &peers)?;
     print!("{}", report::table(&found));
-    if let Some(done) = nothing_to_do(&found) {
+    if let Some(done) = nothing_to_do(&found, config) {
         let current = found.standings.iter().max_by_key(|one| one.applied);
         let fence = Superseded::of(current.expect("a member was found"));
         return Ok(done + &fence_all(&found.superseded, &fence, config)?);
     }
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let mut wishes = Wishes {
-        from: found.named(&config.from)?,
-        force: sources.force || sources.overrule.is_some(),
-        bump_revision: config.bump_revision.unwrap_or(0),
-        salvage: config.drop_corrupt_rows,
-        now_ms: now.as_millis() as u64,
-        overrule: sources.overrule.or(found.fenced_by),
-    };
     let salt = crate::backup::random_id().map_err(|failure| anyhow!(failure.to_string()))?;
-    let mut plan =
-        plan::plan(&found.standings, wishes, salt).map_err(|why| explain(&found, why))?;
-    let survivor = found.standing(plan.order.survivor.id).expect("the survivor was found");
-    let needs_bump = survivor.kubernetes && (plan.salvages || !plan.loses_nothing());
-    if needs_bump && config.bump_revision.is_none() {
-        (wishes.bump_revision, plan.order.bump_revision) = (KUBERNETES_BUMP, KUBERNETES_BUMP);
-    }
-    print!("{}", report::plan(&found, &plan, needs_bump));
-    let (order, name) = (&plan.order, plan.order.survivor.label());
-    let dir = found.dirs.get(&order.survivor.id);
+    let mut proposal = Proposal::new(&found, config, salt)?;
+    print!("{}", report::plan(&found, &proposal));
+    let (id, name) = (proposal.plan.order.survivor.id, proposal.plan.order.survivor.label());
+    let survivor = found.standing(id).expect("the survivor was found");
+    let dir = found.dirs.get(&id);
     if let Some(dir) = dir {
         // A running member does the work itself, without root's permissions.
         let checked = if survivor.state == State::Stopped {
@@ -106,20 +100,28 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
     if !config.yes {
         confirm()?;
         // The prompt may have been open for a long time.
-        let again = collect::collect(sources, &peers)?;
+        let again = collect::collect(config, &peers)?;
         check_responses(&again, config)?;
+        let current = Proposal::new(&again, config, salt)?;
         ensure!(
-            plan::plan(&again.standings, wishes, salt)? == plan,
+            current.is_covered_by(&proposal),
             "the state of {} has changed since the plan was shown, and nothing was changed: run \
              this command again (if a supervisor keeps restarting a member, stop it first)",
             changed_members(&found, &again)
         );
+        proposal = current;
     }
-    let (new, aside) = apply(dir, &plan, &peers, sources)?;
+    let (new, aside) = apply(dir, &proposal.order(), &found, &peers, config)?;
     let dropped = dir.read::<DroppedRows>().ok().flatten().unwrap_or_default();
-    let others = found.dirs.iter().filter(|(id, _)| **id != order.survivor.id);
+    let others = found.dirs.iter().filter(|(other, _)| **other != id);
     let others = others.filter_map(|(id, dir)| Some((dir.clone(), found.standing(*id)?.clone())));
-    print!("{}", report::done(&name, &new, &aside, &dropped.0));
+    print!("{}", report::done(&name, dir, &new, &aside, &dropped.0));
+    if proposal.backup.has_more() {
+        println!(
+            "The backup has writes that the recovered cluster lacks. It keeps them, and reports a \
+             conflict until you give them up with `etcdctl backup now --accept-timeline`."
+        );
+    }
     fence_all(&others.collect::<Vec<_>>(), &Superseded::of(&new), config)
 }
 
@@ -130,54 +132,23 @@ fn changed_members(before: &Found, after: &Found) -> String {
         before.standings.iter().chain(&after.standings).map(|one| one.member).collect();
     let changed = ids.into_iter().filter(|id| state(before, *id) != state(after, *id));
     let names: Vec<String> = changed.map(|id| before.label(id)).collect();
-    if names.is_empty() { "the members".to_owned() } else { names.join(", ") }
+    if names.is_empty() { "the members or the backup".to_owned() } else { names.join(", ") }
 }
 
 /// Says so if the cluster serves, or is one intact member that only has to be started.
-fn nothing_to_do(found: &Found) -> Option<String> {
+fn nothing_to_do(found: &Found, config: &Recover) -> Option<String> {
     let cluster = ClusterId(found.cluster());
     match plan::plan(&found.standings, Wishes::default(), 0) {
         Err(Refusal::HasQuorum) => {
             Some(format!("Cluster {cluster} has quorum: nothing to recover.\n"))
         }
-        Err(Refusal::QuorumFound { voters: 1, .. }) if found.overruled.is_none() => Some(format!(
-            "The only voter of cluster {cluster} has intact data: nothing to recover. Start it \
+        Err(Refusal::QuorumFound { voters: 1, .. }) if config.members.overrule.is_none() => {
+            Some(format!(
+                "The only voter of cluster {cluster} has intact data: nothing to recover. Start it \
              if it is stopped.\n"
-        )),
-        _ => None,
-    }
-}
-
-/// Adds the next step to a refusal.
-fn explain(found: &Found, why: Refusal) -> anyhow::Error {
-    let unconverted = found.standings.iter().find(|one| one.fault == Some(Fault::Unopened));
-    let id = match &why {
-        Refusal::CorruptRows(id) => Some(id.0),
-        Refusal::NoSurvivor | Refusal::Unfit(_) => unconverted.map(|one| one.member),
-        _ => None,
-    };
-    match (id.and_then(|id| found.dirs.get(&id)), why) {
-        (Some(dir), Refusal::CorruptRows(id)) => anyhow!(
-            "{} has corrupt rows, and no intact member was found: to recover all other data, run `{}`",
-            found.label(id.0),
-            dir.command("recover --drop-corrupt-rows")
-        ),
-        (Some(dir), _) => anyhow!(
-            "the data in {} is still in etcd's format: start oxetcd on it once with the member's \
-             usual flags, which does not require quorum, and then run `{}`",
-            dir.root().display(),
-            dir.command("recover")
-        ),
-        (None, why @ (Refusal::NoSurvivor | Refusal::Unfit(_))) => {
-            let without_wal = found.standings.iter().filter(|one| one.last.is_none());
-            let dirs =
-                without_wal.filter_map(|one| Some((one.applied, found.dirs.get(&one.member)?)));
-            match dirs.max_by_key(|(applied, _)| *applied) {
-                Some((_, dir)) => anyhow!(dir.without_wal(why)),
-                None => why.into(),
-            }
+            ))
         }
-        (None, why) => why.into(),
+        _ => None,
     }
 }
 
@@ -200,14 +171,18 @@ fn check_responses(found: &Found, config: &Recover) -> Result<()> {
 fn fence_all(old: &[(DataDir, Standing)], fence: &Superseded, config: &Recover) -> Result<String> {
     let mut text = String::new();
     for (dir, own) in old {
-        let (_owner, root) = (dir.act_as_owner()?, dir.root().display());
+        let (member, root) = (MemberDir::hold(dir, config.members.timeout)?, dir.root().display());
+        // A member with --self-heal may have rejoined since its data dir was read.
+        if member.ids()?.cluster_id != own.cluster {
+            continue;
+        }
         if !config.dry_run {
             dir.write(fence).and_then(|()| dir.drop_outdated_database()).with_context(|| {
                 format!("the cluster was recovered, but {root} could not be marked as superseded")
             })?;
             text += &format!("Marked {root} as superseded by cluster {}.\n", ClusterId(fence.by));
         }
-        text += &report::rejoining(dir, own, fence);
+        text += &report::rejoining(config, dir, own, fence);
     }
     Ok(text)
 }
@@ -227,21 +202,27 @@ fn confirm() -> Result<()> {
 /// Returns the Raft state of the new member, and where the old data is.
 fn apply(
     dir: &DataDir,
-    plan: &Plan,
+    order: &Order,
+    found: &Found,
     peers: &PeerQuery,
-    sources: &Sources,
+    config: &Recover,
 ) -> Result<(Standing, String)> {
-    let (member, order) = (MemberDir::hold(dir, sources.timeout)?, &plan.order);
+    let member = MemberDir::hold(dir, config.members.timeout)?;
     if !matches!(member.held.lock_store(), Err(backend::Error::Locked(_))) {
         dir.remove::<Order>()?;
-        let _step = Step::begin("Copying and verifying the backend");
-        return member.held.recover(order);
+        let step = Step::begin("Copying and verifying the backend");
+        let recovered = member.held.recover(order)?;
+        drop(step);
+        let replies = peers.ask(&found.urls_of_others(&order.survivor));
+        let reports: Vec<Standing> = replies.into_iter().filter_map(Reply::standing).collect();
+        plan::recheck(order, &reports).context("nothing was changed")?;
+        return recovered.commit();
     }
     dir.remove::<Failure>()?;
     dir.write(order)?;
     drop(member);
     println!("Waiting for member {} to restart and copy its backend.", MemberId(order.survivor.id));
-    let new = verify(dir, order, peers);
+    let new = verify(dir, order, peers, config);
     // A request that was not picked up must not surprise a later start.
     let _owner = dir.act_as_owner()?;
     dir.remove::<Order>()?;
@@ -253,14 +234,14 @@ fn apply(
 }
 
 /// Waits until the survivor has committed an entry as the new cluster.
-fn verify(dir: &DataDir, order: &Order, peers: &PeerQuery) -> Result<Standing> {
+fn verify(dir: &DataDir, order: &Order, peers: &PeerQuery, config: &Recover) -> Result<Standing> {
     let step = Step::begin("The member is copying and verifying its backend");
     let began = Instant::now();
     while dir.path_of::<Order>().exists() {
         ensure!(
             began.elapsed() < plan::ORDER_VALID,
             "the running member did not pick up the recovery request: stop it, and run `{}` again",
-            dir.command("recover")
+            config.command(dir, "recover")
         );
         std::thread::sleep(PAUSE);
     }
@@ -286,7 +267,8 @@ fn verify(dir: &DataDir, order: &Order, peers: &PeerQuery) -> Result<Standing> {
         }
         if let Some(Superseded { by, .. }) = dir.read()? {
             bail!(
-                "another member has recovered the cluster first, as cluster {}: to join it, run `{}`",
+                "another member has recovered the cluster first, as cluster {}: to join it, stop \
+                 this member and run `{}`",
                 ClusterId(by),
                 dir.command("rebuild --replace")
             );

@@ -78,6 +78,8 @@ impl Run<'_> {
         while start.is_none() {
             let output = self.tool(&words, &flags).await?;
             start = recovered_at(&output)?;
+            // The backup keeps the writes that the survivor lacks.
+            self.may_conflict = true;
             // A member that is still starting does not report its Raft state.
             let may_retry = is_running && !output.succeeded && Instant::now() < deadline;
             ensure!(start.is_some() || may_retry, "{}", output.transcript);

@@ -19,7 +19,7 @@ use super::{
     line::{Line, joint_of},
 };
 use crate::{
-    lineage::{Fact, Kind, Marker, Origin},
+    lineage::{Fact, Kind, Marker, Origin, RecoveryPoint},
     names::{History, Segment},
     segment::Joint,
 };
@@ -42,6 +42,8 @@ pub(super) struct Identity {
     pub(super) doubts: BTreeMap<History, (RaftIndex, u64)>,
     /// The clusters that this one was recovered from.
     pub(super) ancestors: Vec<ClusterId>,
+    /// What it has kept of each. Recoveries by earlier releases have no record.
+    points: BTreeMap<ClusterId, RecoveryPoint>,
     /// The fingerprint of the encryption keys.
     pub(super) key: u64,
     /// The operator wants the next timeline to supersede all others.
@@ -78,6 +80,12 @@ enum Verdict {
 }
 
 impl Shipper {
+    /// Sets how much of each ancestor's Raft log the recoveries that led to this cluster have kept.
+    pub fn with_recovery_points(mut self, points: BTreeMap<ClusterId, RecoveryPoint>) -> Shipper {
+        self.identity.points = points;
+        self
+    }
+
     /// Continues the review of a listing. It starts over after each entry that it had to read.
     pub(super) fn review(&mut self, now_ms: u64, out: &mut Vec<Request>) {
         let Some(Review { began_ms, is_complete, .. }) = self.review else { return };
@@ -358,10 +366,12 @@ impl Shipper {
             let is_same_id = timeline.cluster == self.cluster;
             if is_same_id && (self.is_own(timeline) || is_on(Mutant::AnyTimelineSuperseded)) {
                 Kind::Continued
-            } else if recovered.contains(&timeline) {
+            } else if recovered.contains(&timeline) && !self.lacks_writes_of(timeline) {
                 Kind::Recovered
             } else if self.identity.accepts {
                 Kind::Accepted
+            } else if recovered.contains(&timeline) {
+                Kind::Behind
             } else if !is_same_id {
                 Kind::Unrelated
             } else if self.state.revision < catalog.last_revision(timeline) {
@@ -372,6 +382,15 @@ impl Shipper {
         };
         let origins: Vec<Origin> = older.into_iter().map(|it| Origin::of(kind(it), it)).collect();
         if origins.is_empty() { vec![Origin::FIRST] } else { origins }
+    }
+
+    /// Whether an ancestor's timeline has writes that the recovery has dropped. It may be their only copy, so it
+    /// is not superseded until an operator agrees. An ancestor without a recovery point was overruled.
+    fn lacks_writes_of(&self, timeline: History) -> bool {
+        let points = &self.identity.points;
+        points.get(&timeline.cluster).map_or(!points.is_empty(), |point| {
+            self.listing.catalog.end_beyond(timeline, point).is_some()
+        })
     }
 
     pub(super) fn begun(

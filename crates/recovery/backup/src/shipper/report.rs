@@ -88,6 +88,9 @@ impl Shipper {
         let own = self.status.history.map(|own| catalog.lineage(own)).unwrap_or_default();
         let mut origins = own.into_iter().flat_map(|timeline| catalog.origins(timeline));
         let why = match origins.find(|origin| origin.predecessor == Some(rival)) {
+            Some(origin) if origin.kind == Kind::Behind => {
+                "has writes that this cluster lost when it was recovered"
+            }
             _ if rival.cluster != self.cluster => "belongs to a cluster with another ID",
             Some(origin) if origin.kind == Kind::Reset => {
                 "was ahead of this cluster when it started, so this cluster has lost its data, \

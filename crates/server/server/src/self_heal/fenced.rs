@@ -36,7 +36,8 @@ pub(super) async fn find(
 pub(super) fn twins(loser: u64, winner: u64) -> String {
     format!(
         "split brain: clusters {0} and {1} were recovered from the same cluster independently; {0} \
-         stops and keeps its data, and {1} continues",
+         stops and keeps its data, and {1} continues; restart the clients of {0}, which may have \
+         seen higher revisions",
         ClusterId(loser),
         ClusterId(winner)
     )

@@ -50,8 +50,9 @@ pub(super) static RECOVER: Command = Command::new(
     Flag::new(
         "bump-revision",
         Kind::Uint32,
-        "Increase the revision by this amount and compact all earlier revisions (default: \
-         1000000000 if there are Kubernetes keys and writes may be lost, and otherwise 0)",
+        "Increase the revision by at least this amount and compact all earlier revisions; 0 keeps \
+         the revision (default: start above all earlier revisions if later ones are known to \
+         exist, or if there are Kubernetes keys and writes may be lost)",
     ),
     CACERT,
     CERT,

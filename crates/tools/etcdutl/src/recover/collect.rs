@@ -11,6 +11,7 @@ use repair::{
     standing::{Fault, Peer, Standing, State},
 };
 
+use super::Recover;
 use crate::{
     member_dir::MemberDir,
     open::Timeout,
@@ -41,10 +42,10 @@ pub(super) struct Found {
     pub(super) dirs: BTreeMap<u64, DataDir>,
     /// Data dirs of a cluster that this one has replaced.
     pub(super) superseded: Vec<(DataDir, Standing)>,
-    /// The cluster that has fenced one of `dirs`.
-    pub(super) fenced_by: Option<u64>,
-    /// The cluster that was left out because it is to be overruled.
-    pub(super) overruled: Option<u64>,
+    /// The markers of those of `dirs` that are superseded.
+    pub(super) marks: Vec<Superseded>,
+    /// The members that were left out because their cluster is to be overruled.
+    pub(super) overruled: Vec<Standing>,
     /// The corrupt rows of stopped members, with what a recovery would do about each.
     pub(super) corrupt_rows: BTreeMap<u64, Vec<String>>,
     /// URLs at which something listens that has not reported its Raft state, each with the reason.
@@ -73,6 +74,12 @@ impl Found {
         let id = ids.find(|id| self.label(*id) == text || MemberId(*id).to_string() == text);
         ensure!(id.is_some() || text.is_empty(), "--from: member {text:?} was not found");
         Ok(id)
+    }
+
+    /// Returns the peer URLs of all members that were mentioned, except those of `own`.
+    pub(super) fn urls_of_others(&self, own: &Peer) -> Vec<String> {
+        let urls: BTreeSet<&String> = self.known.iter().flat_map(|peer| &peer.urls).collect();
+        urls.into_iter().filter(|url| !own.urls.contains(url)).cloned().collect()
     }
 
     /// Queries these URLs and those of all known members, until no response names a new one.
@@ -135,7 +142,8 @@ impl Found {
     }
 }
 
-pub(super) fn collect(sources: &Sources, peers: &PeerQuery) -> Result<Found> {
+pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
+    let sources = &config.members;
     let (mut found, mut local, mut urls) = (Found::default(), Vec::new(), sources.peers.clone());
     for dir in &sources.dirs {
         let member = MemberDir::hold(dir, sources.timeout)?;
@@ -145,7 +153,7 @@ pub(super) fn collect(sources: &Sources, peers: &PeerQuery) -> Result<Found> {
             "etcd is running on {}: stop it, start oxetcd with the same flags, which does not \
              require quorum, and then run `{}`",
             dir.root().display(),
-            dir.command("recover")
+            config.command(dir, "recover")
         );
         found.known.extend(dir.roster());
         urls.extend(mark.iter().flat_map(|mark| mark.peer_urls.clone()));
@@ -165,8 +173,8 @@ pub(super) fn collect(sources: &Sources, peers: &PeerQuery) -> Result<Found> {
             "--overrule: cluster {} is not known to have replaced this member's cluster",
             ClusterId(overruled)
         );
-        found.standings.retain(|one| one.cluster != overruled);
-        found.overruled = Some(overruled);
+        (found.overruled, found.standings) =
+            found.standings.into_iter().partition(|one| one.cluster == overruled);
     }
 
     let all = std::mem::take(&mut found.standings);
@@ -191,7 +199,7 @@ pub(super) fn collect(sources: &Sources, peers: &PeerQuery) -> Result<Found> {
         }
         let (actual, wanted) = (ClusterId(ids.cluster_id), ClusterId(cluster));
         ensure!(actual == wanted, "{path} belongs to cluster {actual}, not to {wanted}");
-        if let Some(Superseded { by, .. }) = mark {
+        if let Some(mark @ Superseded { by, .. }) = mark {
             ensure!(
                 sources.force || sources.overrule.is_some(),
                 "the cluster of {path} has already been recovered as cluster {0}, which did not \
@@ -199,9 +207,9 @@ pub(super) fn collect(sources: &Sources, peers: &PeerQuery) -> Result<Found> {
                  member's data and stop that cluster for good, run `{2}`",
                 ClusterId(by),
                 dir.command("rebuild --replace"),
-                dir.command(&format!("recover --overrule {}", ClusterId(by)))
+                config.command(dir, &format!("recover --overrule {}", ClusterId(by)))
             );
-            found.fenced_by = Some(by);
+            found.marks.push(mark);
         }
         let Some(standing) = found.standing(id.0) else {
             bail!(

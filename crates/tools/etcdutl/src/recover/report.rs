@@ -3,11 +3,15 @@
 use api::ids::{ClusterId, MemberId};
 use datadir::{DataDir, Superseded};
 use repair::{
-    plan::{self, Plan},
+    plan,
     standing::{Activity, Fault, Standing, State},
 };
 
-use super::collect::Found;
+use super::{
+    Proposal, Recover,
+    collect::Found,
+    start::{Need, Start},
+};
 use crate::lost_writes;
 
 /// The number of corrupt rows that are shown one by one.
@@ -86,8 +90,9 @@ fn listed(rows: &[String]) -> String {
     text
 }
 
-/// Describes what would be done, kept and lost. `needs_bump` says that Kubernetes would see revisions reused.
-pub(super) fn plan(found: &Found, plan: &Plan, needs_bump: bool) -> String {
+/// Describes what would be done, kept and lost.
+pub(super) fn plan(found: &Found, proposal: &Proposal) -> String {
+    let Proposal { plan, backup, start, .. } = proposal;
     let (name, last) = (plan.order.survivor.label(), plan.order.last.index);
     let mut text = format!(
         "Plan: {name} becomes the only member of a new cluster, which rejects all other \
@@ -107,8 +112,8 @@ pub(super) fn plan(found: &Found, plan: &Plan, needs_bump: bool) -> String {
             found.label(*id)
         );
     }
-    if !plan.unheard.is_empty() {
-        let names: Vec<String> = plan.unheard.iter().map(|id| found.label(*id)).collect();
+    if !plan.order.unheard.is_empty() {
+        let names: Vec<String> = plan.order.unheard.iter().map(|id| found.label(*id)).collect();
         text += &format!(
             "At risk: writes after entry {} that did not reach {name}; the Raft logs of {} \
              could not be read.\n  Make sure that those members are down, and not just \
@@ -121,7 +126,7 @@ pub(super) fn plan(found: &Found, plan: &Plan, needs_bump: bool) -> String {
         text += &format!(
             "Lost: the corrupt rows of {name}. A key whose current value is corrupt is deleted.\n"
         );
-    } else if plan.loses_nothing() {
+    } else if plan.loses_nothing() && !backup.is_ahead() && plan.order.overrule.is_none() {
         text += "Lost: no acknowledged write.\n";
     }
     if let Some(cluster) = plan.order.overrule {
@@ -131,29 +136,61 @@ pub(super) fn plan(found: &Found, plan: &Plan, needs_bump: bool) -> String {
             ClusterId(cluster)
         );
     }
-    for id in &plan.impostors {
+    for id in &plan.order.impostors {
         text += &format!("Ignored: {}, which was started without its data.\n", found.label(*id));
     }
-    if needs_bump {
-        text += "Kubernetes: the backend has keys below /registry/, and writes may be lost. The \
-                 revision must be bumped, or its caches will keep objects that no longer exist.\n";
+    text += &backup.describe(&name);
+    text + &revisions(start, plan.loses_nothing() && !backup.has_more())
+}
+
+/// Describes where the revisions of the new cluster start, and why.
+fn revisions(start: &Start, loses_nothing: bool) -> String {
+    let mut text = match start.need {
+        Some(Need::Kubernetes) => {
+            "Kubernetes: the backend has keys below /registry/, and writes may be lost. The \
+             revision must be bumped, or its caches will keep objects that no longer exist.\n"
+        }
+        Some(Need::Served) => {
+            "Clients may have seen later revisions than this member has. The revision must be \
+             bumped, or they will miss changes.\n"
+        }
+        None => "",
     }
-    text += &match plan.order.bump_revision {
-        0 if needs_bump => "  You have declined that with --bump-revision=0.\n".to_owned(),
-        0 if plan.loses_nothing() => String::new(),
-        0 => "The revisions of lost writes will be reused; if clients cache data or watch by \
-              revision, add --bump-revision=1000000000.\n"
+    .to_owned();
+    text += &match (start.revision, start.bump) {
+        (Some(revision), _) => format!(
+            "The revision will increase to {revision}, and all earlier revisions will be \
+             compacted (to decline, add --bump-revision=0).\n"
+        ),
+        (None, 0) if start.need.is_some() => {
+            "  You have declined that with --bump-revision=0.\n".to_owned()
+        }
+        (None, 0) if loses_nothing => String::new(),
+        (None, 0) => "The revisions of lost writes will be reused; if clients cache data or watch \
+                      by revision, add --bump-revision=1000000000.\n"
             .to_owned(),
-        bump => format!(
-            "The revision will increase by {bump}, and all earlier revisions will be compacted{}.\n",
-            if needs_bump { " (to decline, add --bump-revision=0)" } else { "" }
+        (None, bump) => format!(
+            "The revision will increase by {bump}, and all earlier revisions will be compacted.\n"
         ),
     };
+    if start.lead > 0 {
+        text += &format!(
+            "  That is ahead of this machine's clock. To keep revisions from repeating, give a \
+             later restore of an older backup --bump-revision={}.\n",
+            start.lead.saturating_add(1_000_000_000)
+        );
+    }
     text
 }
 
 /// Describes what was done, and what comes next.
-pub(super) fn done(name: &str, new: &Standing, aside: &str, dropped: &[String]) -> String {
+pub(super) fn done(
+    name: &str,
+    dir: &DataDir,
+    new: &Standing,
+    aside: &str,
+    dropped: &[String],
+) -> String {
     let state = match new.state {
         State::Serving => "It accepts writes.",
         _ => "Its new data directory was verified. Start it with the same flags as before.",
@@ -168,21 +205,28 @@ pub(super) fn done(name: &str, new: &Standing, aside: &str, dropped: &[String]) 
         text += "Corrupt rows, which are also listed in member/oxetcd.dropped-rows:\n";
         text += &listed(dropped);
     }
-    text + match new.self_heal {
+    text + &match new.self_heal {
         true => {
             "The other members rejoin automatically when they start with --self-heal, with their \
              old data directories or empty ones.\n"
+                .to_owned()
         }
-        false => {
+        false => format!(
             "If all members run with --self-heal, the others rejoin automatically. Otherwise add \
-             them one at a time: run `etcdutl rebuild --replace` on a member that still has its \
-             data directory, or `etcdctl member add --learner` for a new one.\n"
-        }
+             them one at a time. On the machine of each, run `{}` with that member's paths, or add \
+             a new machine as a learner.\n",
+            dir.command("rebuild --replace")
+        ),
     }
 }
 
 /// Describes what a fenced member would lose, and how it rejoins the recovered cluster.
-pub(super) fn rejoining(dir: &DataDir, own: &Standing, fence: &Superseded) -> String {
+pub(super) fn rejoining(
+    config: &Recover,
+    dir: &DataDir,
+    own: &Standing,
+    fence: &Superseded,
+) -> String {
     let (loss, root) = (lost_writes::assess(dir, own, fence), dir.root().display());
     if loss.is_none() {
         return format!(
@@ -195,6 +239,6 @@ pub(super) fn rejoining(dir: &DataDir, own: &Standing, fence: &Superseded) -> St
          without them: {}\n  To keep them, and give up the recovered cluster's writes instead: {}\n",
         dir.command("lost-writes"),
         dir.command("rebuild --replace --discard-writes"),
-        dir.command(&format!("recover --overrule {}", ClusterId(fence.by)))
+        config.command(dir, &format!("recover --overrule {}", ClusterId(fence.by)))
     )
 }

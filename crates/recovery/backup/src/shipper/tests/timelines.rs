@@ -131,6 +131,36 @@ fn a_gap_continues_the_timeline_only_if_the_member_remembers_it() {
 }
 
 #[test]
+fn a_recovered_cluster_reports_and_keeps_the_writes_that_it_has_dropped() {
+    let old = running();
+    let point = |index| crate::lineage::RecoveryPoint {
+        index: RaftIndex(index),
+        term: Term(if index == 1 { 1 } else { 1000 }),
+        committed: RaftIndex(index),
+        revision: 1,
+    };
+    // In the last case, the recovery was from another cluster and has overruled the old one.
+    for (from, index, kind) in [
+        (CLUSTER, 1 << 40, Kind::Recovered),
+        (CLUSTER, 1, Kind::Behind),
+        (ClusterId(99), 1 << 40, Kind::Behind),
+    ] {
+        let mut new = old.another(Settings::default());
+        new.shipper = Shipper::new(Settings::default(), ClusterId(8))
+            .with_past(None, vec![CLUSTER])
+            .with_recovery_points([(from, point(index))].into());
+        new.load(2000);
+        assert_eq!(new.catalog().origins(timeline(&new)), [Origin::of(kind, timeline(&old))]);
+        let problems = new.shipper.status().problems;
+        let is_reported =
+            problems.iter().any(|it| it.message.contains("lost when it was recovered"));
+        assert_eq!(is_reported, kind == Kind::Behind, "{problems:?}");
+        age(&mut new, 40);
+        assert_eq!(objects_of(&new, timeline(&old)) > 0, kind == Kind::Behind);
+    }
+}
+
+#[test]
 fn a_recovered_cluster_continues_the_backup_and_lets_it_expire() {
     let old = running();
     for (ancestors, kind) in [(vec![CLUSTER], Kind::Recovered), (vec![], Kind::Unrelated)] {

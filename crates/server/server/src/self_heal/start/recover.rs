@@ -7,13 +7,16 @@ use api::ids::{ClusterId, MemberId};
 use datadir::Failure;
 use repair::{
     fence::{self, Claim},
-    plan::{ORDER_VALID, Order},
+    plan::{self, ORDER_VALID, Order},
     standing::{Activity, Standing},
 };
 use tokio::time::{Instant, sleep};
 
 use super::{Starter, outline};
-use crate::self_heal::{peers, replace::PAUSE};
+use crate::self_heal::{
+    peers::{self, Reply},
+    replace::PAUSE,
+};
 
 /// The time for another survivor with a recovery request to withdraw it.
 const CLAIM_LIMIT: Duration = Duration::from_secs(10);
@@ -34,7 +37,10 @@ impl Starter<'_> {
             let (order, held) = (order?, held.clone());
             self.claim(&old, &order).await?;
             self.standby.report(&old, Activity::Recovering);
-            executor::blocking(move || held.recover(&order)).await?
+            let planned = order.clone();
+            let recovered = executor::blocking(move || held.recover(&planned)).await??;
+            self.recheck(&old, &order).await?;
+            executor::blocking(move || recovered.commit()).await?
         };
         match recovered.await {
             Ok((new, aside)) => {
@@ -58,6 +64,15 @@ impl Starter<'_> {
                 Ok(false)
             }
         }
+    }
+
+    /// Makes sure that the cluster still needs the recovery.
+    async fn recheck(&self, own: &Standing, order: &Order) -> Result<()> {
+        let (_, others) = self.local.addresses(own, &[]);
+        let patience = 3 * self.settings.limits.election_timeout;
+        let replies = peers::ask(self.client, &others, Some(patience)).await;
+        let reports: Vec<Standing> = replies.into_iter().filter_map(Reply::report).collect();
+        Ok(plan::recheck(order, &reports)?)
     }
 
     /// Makes sure that no member within reach is recovering the same cluster.

@@ -174,6 +174,12 @@ impl Aftermath {
             }
             return Ok(());
         }
+        if plan::recheck(&order, &self.reports(host)).is_err() {
+            self.hosts[host].process = Process::Ordered(disk, order);
+            self.hosts[host].lose_power(self.rng.random());
+            self.counts.push("outdated recoveries withdrawn");
+            return Ok(());
+        }
         let (log, new) = refound_copy(&order, &disk, &self.hosts[host].identity.tuning)?;
         let before = self.logs[&order.cluster].iter().take(log.first as usize).cloned();
         let kept = before.chain(entries_of(&log)?.into_iter().map(|entry| entry.data));

@@ -1,0 +1,188 @@
+//! What `etcdutl recover` knows of the backup and of earlier revisions, and the commands that it suggests.
+
+use std::os::fd::AsRawFd;
+
+use serde_json::{Value, json};
+
+use super::*;
+use crate::process::ask;
+
+/// Stops the member, and keeps a copy of its files for [`reset`], without changing their owner.
+fn keep(member: &mut Process) {
+    member.terminate();
+    fs::create_dir(member.path("saved")).unwrap();
+    copy(member, &["data", "wal", "saved"]);
+}
+
+/// Puts a key, and returns its revision.
+fn put(member: &Process, key: &str) -> i64 {
+    let output = eventually(member, &format!("etcdctl put {key} x -w json"), "revision");
+    serde_json::from_str::<Value>(&output).unwrap()["header"]["revision"].as_i64().unwrap()
+}
+
+/// Runs the suggested command that contains `words`, and confirms it.
+#[track_caller]
+fn confirm(member: &Process, output: &str, words: &str) -> String {
+    eventually(member, &format!("{} --yes", remedy(output, words)), "Recovered")
+}
+
+#[test]
+fn writes_that_only_the_backup_has_are_offered_reported_and_kept() {
+    let storage = tempfile::tempdir().unwrap();
+    let (backup, hidden) = (storage.path().join("backup"), storage.path().join("hidden"));
+    fs::create_dir(&backup).unwrap();
+    let url = format!("file://{}", backup.display());
+    let [mut survivor, mut gone] = pair(&[&format!("--backup-url={url}")]);
+    keep(&mut survivor);
+    survivor.restart();
+    let late = put(&gone, "late");
+    let restore = format!("etcdutl restore --from {url} --name m0 --data-dir unused --dry-run");
+    eventually(&survivor, &format!("{restore} --revision {late}"), "");
+    eventually(&survivor, "etcdctl get late", "x");
+    kill(&mut gone);
+    kill(&mut survivor);
+    let plan = format!("{RECOVER} --dry-run");
+    check(&survivor, &plan, true, "m0 has all of this cluster's writes");
+
+    reset(&mut survivor);
+    fs::rename(&backup, &hidden).unwrap();
+    check(&survivor, &plan, true, "could not be compared");
+    fs::rename(&hidden, &backup).unwrap();
+    let offer = check(&survivor, &plan, true, "Lost: entries that the backup has");
+    check(&survivor, remedy(&offer, "restore"), true, &format!("restored revision {late}"));
+
+    survivor.respawn(&[]);
+    survivor.wait_for("restarting local member");
+    let output = eventually(&survivor, RECOVER, "It accepts writes");
+    assert!(output.contains("Lost: entries that the backup has"), "{output}");
+    assert!(put(&survivor, "new") > late);
+    let report = "has writes that this cluster lost when it was recovered";
+    survivor.wait_for(report);
+    for line in ["etcdctl backup status --check", "etcdctl doctor"] {
+        check(&survivor, line, false, report);
+    }
+    check(&survivor, remedy(&output, "--accept-timeline"), true, "");
+    eventually(&survivor, "etcdctl backup status --check", "");
+}
+
+#[test]
+fn neither_an_overrule_nor_an_undo_lowers_the_revision() {
+    let [mut first, mut second] = pair(&[]);
+    put(&first, "/registry/pods/one");
+    eventually(&second, "etcdctl get /registry/pods/one", "x");
+    kill(&mut first);
+    kill(&mut second);
+    check(&first, RECOVER, true, "Recovered");
+    first.restart();
+    let recovered = put(&first, "b");
+    check(&second, RECOVER, true, "Marked");
+    kill(&mut first);
+    confirm(&second, &check(&second, RECOVER, false, "already been recovered"), "--overrule");
+    second.restart();
+    let overruled = put(&second, "c");
+    assert!(overruled > recovered, "{overruled} after {recovered}");
+
+    kill(&mut second);
+    for dir in ["data/member", "wal"] {
+        fs::remove_dir_all(second.path(dir)).unwrap();
+        fs::rename(second.path(&format!("{dir}.before-recovery")), second.path(dir)).unwrap();
+    }
+    second.respawn(&[]);
+    second.wait_for("was recovered without it");
+    kill(&mut second);
+    confirm(&second, &check(&second, RECOVER, false, "already been recovered"), "--overrule");
+    second.restart();
+    let undone = put(&second, "d");
+    assert!(undone > overruled, "{undone} after {overruled}");
+    assert_eq!(eventually(&second, "etcdctl get c", ""), "");
+}
+
+#[test]
+fn a_request_is_dropped_if_a_quorum_has_returned_before_it_is_carried_out() {
+    let [mut survivor, mut other] = pair(&FAST_ELECTIONS);
+    let roster = fs::read(survivor.path("data/member/oxetcd.members")).unwrap();
+    let roster: Vec<Value> = serde_json::from_slice(&roster).unwrap();
+    let peer = |name: &str| roster.iter().find(|peer| peer["name"] == name).unwrap();
+    let report = |name: &str| -> Value {
+        let port = peer(name)["urls"][0].as_str().unwrap().rsplit(':').next().unwrap();
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            if let Ok(response) = ask(port.parse().unwrap(), "GET", "/oxetcd/standing?quorum") {
+                return serde_json::from_str(&response.body).unwrap();
+            }
+            assert!(Instant::now() < deadline, "{name} does not respond");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    };
+    kill(&mut other);
+    let own = report("m0");
+    kill(&mut survivor);
+    other.respawn(&[]);
+    report("m1");
+    // This is what a command leaves that is killed together with the survivor.
+    let order = json!({
+        "cluster": own["cluster"], "survivor": peer("m0"), "last": own["last"], "new_cluster": 7,
+        "new_member": 8, "bump_revision": 0, "unheard": [peer("m1")["id"]],
+    });
+
+    fs::write(survivor.path("data/member/oxetcd.recover"), order.to_string()).unwrap();
+    // The member waits three election timeouts for a report, which must be enough on a busy machine.
+    survivor.respawn(&["--election-timeout=5000"]);
+    survivor.wait_for("ready to serve client requests");
+    assert!(survivor.log().contains("enough members have returned"), "{}", survivor.log());
+    assert!(!survivor.path("data/member.before-recovery").exists());
+    put(&other, "b");
+}
+
+#[test]
+fn each_command_that_is_suggested_to_an_old_member_rejoins_it() {
+    let [mut survivor, mut old] = pair(&FAST_ELECTIONS);
+    kill(&mut survivor);
+    keep(&mut old);
+    let done = check(&survivor, RECOVER, true, "Recovered");
+    let [theirs, ours] = [&survivor, &old].map(|member| member.dir.path().display().to_string());
+    for source in ["summary", "mark", "refusal", "start"] {
+        survivor.restart();
+        let message = match source {
+            "summary" => done.replace(&theirs, &ours),
+            "start" => {
+                old.respawn(&[]);
+                old.wait_for("to rejoin, run");
+                kill(&mut old);
+                old.log()
+            }
+            _ => check(&old, RECOVER, true, "To rejoin, stop it"),
+        };
+        let message = if source == "refusal" {
+            survivor.terminate();
+            let refusal = check(&old, RECOVER, false, "which did not respond");
+            survivor.restart();
+            refusal
+        } else {
+            message
+        };
+        let output = check(&old, remedy(&message, "rebuild --replace"), true, "was replaced");
+        reset(&mut old);
+        check(&survivor, &remedy(&output, "promote").replace("promote", "remove"), true, "removed");
+    }
+}
+
+#[test]
+fn the_recovery_that_is_suggested_for_etcds_data_works_and_keeps_the_certificate_flags() {
+    let [mut survivor, gone] = pair(&FAST_ELECTIONS);
+    drop(gone);
+    survivor.terminate();
+    check(&survivor, "etcdutl export --data-dir data", true, "Exported");
+    let recover = format!("{RECOVER} --insecure-skip-tls-verify");
+    let stopped = check(&survivor, &recover, false, "still in etcd's format");
+    let db = fs::File::open(survivor.path("data/member/snap/db")).unwrap();
+    // SAFETY: the descriptor is open for the whole call. A running etcd holds the same lock.
+    assert_eq!(unsafe { libc::flock(db.as_raw_fd(), libc::LOCK_EX) }, 0);
+    let running = check(&survivor, &recover, false, "etcd is running");
+    drop(db);
+    assert_eq!(remedy(&running, "recover"), remedy(&stopped, "recover"));
+    survivor.respawn(&[]);
+    survivor.wait_for("restarting local member");
+    confirm(&survivor, &stopped, "--insecure-skip-tls-verify");
+    eventually(&survivor, "etcdctl get a", "kept");
+}

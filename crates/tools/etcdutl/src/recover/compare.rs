@@ -1,0 +1,156 @@
+//! Compares the survivor with the cluster's continuous backup, which may have writes that it lacks.
+
+use std::path::{Path, PathBuf};
+
+use api::ids::{ClusterId, RaftIndex, Term};
+use backup::{catalog::Catalog, lineage::RecoveryPoint, names::History, revisions};
+use datadir::{BackupLocation, DataDir, shell_word};
+use object_storage::envelope::Keys;
+use repair::plan::Plan;
+use restore::{Fetch, flags::REPORTER};
+
+use super::collect::Found;
+use crate::progress::Step;
+
+/// The result of the comparison.
+#[derive(Debug, Default)]
+pub(super) struct Comparison {
+    verdict: Verdict,
+    /// The highest revision in the backup.
+    pub(super) highest: i64,
+    /// The highest revision among the writes in the backup that the survivor lacks, or 0.
+    pub(super) lost: i64,
+    /// The newest timeline, if another cluster has started it since.
+    later: Option<History>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Verdict {
+    /// The member runs without a backup.
+    #[default]
+    NoBackup,
+    /// The backup could not be compared, for this reason.
+    Unknown(String),
+    /// The survivor has every write in the backup.
+    Covered,
+    /// The backup has more, up to this entry and revision, and this advice restores it.
+    Ahead { end: RaftIndex, revision: i64, advice: String },
+}
+
+impl Comparison {
+    /// Lists the backup that the survivor, or else another member whose data dir was specified, has recorded.
+    pub(super) fn of(found: &Found, plan: &Plan, survivor_revision: i64) -> Comparison {
+        let unknown = |why| Comparison { verdict: Verdict::Unknown(why), ..Comparison::default() };
+        let own = found.dirs.get_key_value(&plan.order.survivor.id);
+        let mut dirs = own.into_iter().chain(&found.dirs);
+        let recorded = dirs.find_map(|(id, dir)| Some((*id, dir, dir.record()?.backup?)));
+        let Some((id, dir, location)) = recorded else {
+            let had_backup = |dir: &DataDir| dir.root().join("member/backup-timeline").exists();
+            return match found.dirs.is_empty() || found.dirs.values().any(had_backup) {
+                true => unknown(
+                    "no data directory with a recorded --backup-url was specified".to_owned(),
+                ),
+                false => Comparison::default(),
+            };
+        };
+        let catalog = match list(dir, &location.url) {
+            Ok(catalog) => catalog,
+            Err(why) => return unknown(why),
+        };
+        let (highest, cluster) = (revisions::highest(&catalog), ClusterId(plan.order.cluster));
+        let restorable = catalog.histories.iter().filter(|(_, it)| !it.bases.is_empty());
+        let timelines: Vec<History> = restorable.map(|(timeline, _)| *timeline).collect();
+        let Some(timeline) = timelines.iter().copied().rfind(|it| it.cluster == cluster) else {
+            let why = format!("{} has no full backup of cluster {cluster}", location.url);
+            return Comparison { highest, ..unknown(why) };
+        };
+        let point = RecoveryPoint {
+            index: RaftIndex(plan.order.last.index),
+            term: Term(plan.order.last.term),
+            committed: RaftIndex(plan.certain),
+            revision: survivor_revision,
+        };
+        let end = catalog.end_beyond(timeline, &point);
+        let later = timelines.last().copied().filter(|newest| *newest != timeline);
+        let lacking = end.map(|_| timeline).into_iter().chain(later);
+        let verdict = end.map_or(Verdict::Covered, |end| Verdict::Ahead {
+            end,
+            revision: catalog.last_revision(timeline),
+            advice: restore_advice(dir, &found.label(id), &location, timeline),
+        });
+        let lost = lacking.map(|it| catalog.last_revision(it)).max().unwrap_or(0);
+        Comparison { verdict, highest, lost, later }
+    }
+
+    /// Returns whether the backup has writes that the survivor lacks.
+    pub(super) fn has_more(&self) -> bool {
+        self.is_ahead() || self.later.is_some()
+    }
+
+    /// Returns whether those include writes of the survivor's own cluster.
+    pub(super) fn is_ahead(&self) -> bool {
+        matches!(self.verdict, Verdict::Ahead { .. })
+    }
+
+    /// Returns whether this shows a loss that an earlier comparison did not.
+    pub(super) fn is_worse_than(&self, earlier: &Comparison) -> bool {
+        self.is_ahead() && self.verdict != earlier.verdict || self.later > earlier.later
+    }
+
+    /// Returns the lines of the plan, for the survivor with this name.
+    pub(super) fn describe(&self, name: &str) -> String {
+        let mut text = match &self.verdict {
+            Verdict::NoBackup => String::new(),
+            Verdict::Unknown(why) => format!(
+                "At risk: the backup may have writes that {name} lacks, but could not be \
+                 compared: {why}\n"
+            ),
+            Verdict::Covered => format!("Backup: {name} has all of this cluster's writes in it.\n"),
+            Verdict::Ahead { end, revision, advice } => format!(
+                "Lost: entries that the backup has and {name} does not, up to entry {end} and \
+                 revision {revision}.\n  To keep them, stop all members and restore the backup \
+                 instead: {advice}.\n"
+            ),
+        };
+        text.extend(self.later.map(|timeline| {
+            let cluster = timeline.cluster;
+            format!("Backup: {name} lacks the writes of cluster {cluster} in the newer timeline {timeline}.\n")
+        }));
+        text
+    }
+}
+
+/// Lists a backup with the file permissions of the member's user, who can edit the recorded URL.
+fn list(dir: &DataDir, url: &str) -> Result<Catalog, String> {
+    let _step = Step::begin("Listing the backup");
+    let _owner = dir.act_strictly_as_owner().map_err(|error| format!("{error:#}"))?;
+    let listed = Fetch::open(url, None, REPORTER).and_then(|fetch| fetch.catalog());
+    listed.map_err(|failure| failure.to_string())
+}
+
+/// Returns the command that restores a member alongside its data dir, followed by what remains to be done.
+fn restore_advice(dir: &DataDir, name: &str, backup: &BackupLocation, timeline: History) -> String {
+    let quoted = |path: &Path| shell_word(&path.to_string_lossy());
+    let restored = |path: &Path| PathBuf::from(format!("{}.restored", path.display()));
+    let root = restored(dir.root());
+    let mut dirs = format!("--data-dir {}", quoted(&root));
+    if dir.wal() != dir.root().join("member/wal") {
+        let inside = dir.wal().strip_prefix(dir.root()).map(|inside| root.join(inside));
+        dirs += &format!(" --wal-dir {}", quoted(&inside.unwrap_or_else(|_| restored(dir.wal()))));
+    }
+    let decrypts = |file: &Path| {
+        dir.act_strictly_as_owner()
+            .is_ok_and(|_owner| Keys::read(file).is_ok_and(|it| it.decrypt()))
+    };
+    let (key, missing) = match backup.key_file.as_deref() {
+        Some(file) if decrypts(file) => (format!(" --encryption-key {}", quoted(file)), ""),
+        Some(_) => (String::new(), "add --encryption-key with the file of the secret key, and "),
+        None => (String::new(), ""),
+    };
+    format!(
+        "`etcdutl restore --from {} --timeline {timeline} --name {}{key} {dirs}` ({missing}then \
+         start the member with {dirs})",
+        shell_word(&backup.url),
+        shell_word(name),
+    )
+}

@@ -1,0 +1,105 @@
+//! Combines the plan of a recovery with the comparison of the backup and the start revision.
+
+use anyhow::{Result, anyhow};
+use repair::{
+    plan::{self, Order, Plan, Refusal, Wishes},
+    standing::Fault,
+};
+
+use super::{
+    Recover,
+    collect::Found,
+    compare::Comparison,
+    start::{self, Seen, Start},
+};
+
+/// Everything that the operator confirms.
+pub(super) struct Proposal {
+    /// The plan, without the parts that depend on the time.
+    pub(super) plan: Plan,
+    pub(super) backup: Comparison,
+    pub(super) start: Start,
+    now_ms: u64,
+}
+
+impl Proposal {
+    pub(super) fn new(found: &Found, config: &Recover, salt: u64) -> Result<Proposal> {
+        let sources = &config.members;
+        let wishes = Wishes {
+            from: found.named(&config.from)?,
+            force: sources.force || sources.overrule.is_some(),
+            salvage: config.drop_corrupt_rows,
+            overrule: sources.overrule.or(found.marks.last().map(|mark| mark.by)),
+            ..Wishes::default()
+        };
+        let plan = plan::plan(&found.standings, wishes, salt)
+            .map_err(|why| explain(found, config, why))?;
+        let survivor = found.standing(plan.order.survivor.id).expect("the survivor was found");
+        let backup = Comparison::of(found, &plan, survivor.revision);
+        let ahead = plan.ahead.iter().map(|(id, _)| id).chain(&plan.order.impostors);
+        let lost = ahead.filter_map(|id| found.standing(*id)).map(|one| one.revision);
+        let all = found.standings.iter().chain(&found.overruled).map(|one| one.revision);
+        let marked = found.marks.iter().flat_map(|mark| &mark.recoveries);
+        let seen = Seen {
+            survivor,
+            lost: lost.fold(backup.lost, i64::max),
+            highest: all.fold(backup.highest, i64::max),
+            rivals: found.overruled.iter().flat_map(|one| &one.recoveries).chain(marked).collect(),
+            overrules: wishes.overrule.is_some(),
+            may_lose: !plan.loses_nothing() || backup.has_more(),
+        };
+        let now_ms = restore::now_ms();
+        let start = start::decide(&seen, config.bump_revision, now_ms);
+        Ok(Proposal { plan, backup, start, now_ms })
+    }
+
+    /// Returns whether the operator's consent to an earlier proposal applies to this one.
+    pub(super) fn is_covered_by(&self, confirmed: &Proposal) -> bool {
+        self.plan == confirmed.plan
+            && self.start.bump == confirmed.start.bump
+            && !self.backup.is_worse_than(&confirmed.backup)
+    }
+
+    /// Returns the complete order.
+    pub(super) fn order(&self) -> Order {
+        Order {
+            bump_revision: self.start.bump,
+            start_revision: self.start.revision,
+            decided_ms: self.now_ms,
+            ..self.plan.order.clone()
+        }
+    }
+}
+
+/// Adds the next step to a refusal.
+fn explain(found: &Found, config: &Recover, why: Refusal) -> anyhow::Error {
+    let unconverted = found.standings.iter().find(|one| one.fault == Some(Fault::Unopened));
+    let id = match &why {
+        Refusal::CorruptRows(id) => Some(id.0),
+        Refusal::NoSurvivor | Refusal::Unfit(_) => unconverted.map(|one| one.member),
+        _ => None,
+    };
+    match (id.and_then(|id| found.dirs.get(&id)), why) {
+        (Some(dir), Refusal::CorruptRows(id)) => anyhow!(
+            "{} has corrupt rows, and no intact member was found: to recover all other data, run `{}`",
+            found.label(id.0),
+            config.command(dir, "recover --drop-corrupt-rows")
+        ),
+        (Some(dir), _) => anyhow!(
+            "the data in {} is still in etcd's format: start oxetcd on it once with the member's \
+             usual flags, which does not require quorum, and then run `{}`",
+            dir.root().display(),
+            config.command(dir, "recover")
+        ),
+        (None, why @ (Refusal::NoSurvivor | Refusal::Unfit(_))) => {
+            let without_wal = found.standings.iter().filter(|one| one.last.is_none());
+            let dirs =
+                without_wal.filter_map(|one| Some((one.applied, found.dirs.get(&one.member)?)));
+            match dirs.max_by_key(|(applied, _)| *applied) {
+                Some((_, dir)) => anyhow!(dir.without_wal(why)),
+                None => why.into(),
+            }
+        }
+        (None, why) => why.into(),
+    }
+}
