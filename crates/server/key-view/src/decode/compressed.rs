@@ -1,7 +1,8 @@
-//! Values that kube-apiserver compressed, in the format of Kubernetes enhancement proposal 6264.
+//! Values that kube-apiserver compressed, in the format of Kubernetes 1.38.
 //!
-//! A frame is `\0k8s`, an algorithm byte and a body. With algorithm 0 the body is the value itself. With
-//! algorithm 1 it is the length of the value in LEB128, followed by a raw DEFLATE stream.
+//! A frame is `\0k8s`, an algorithm byte, the little-endian CRC-32C of all its other bytes, and a body. With
+//! algorithm 0 the body is the value itself. With algorithm 1 it is the length of the value in LEB128,
+//! followed by a raw DEFLATE stream.
 
 use std::{borrow::Cow, io::Read};
 
@@ -14,11 +15,16 @@ const LENGTH_BYTES_MAX: usize = 3;
 /// Returns the value inside a frame, or any other value unchanged. An error says why a frame cannot be
 /// decoded. Its body must not be shown then, because it may contain a Secret.
 pub(super) fn unframed(value: &[u8]) -> Result<Cow<'_, [u8]>, String> {
-    let inner = match value.strip_prefix(MAGIC) {
-        None | Some([]) => return Ok(value.into()),
-        Some([0, body @ ..]) => Cow::from(body),
-        Some([1, body @ ..]) => inflate(body)?.into(),
-        Some([other, ..]) => return Err(format!("unknown algorithm {other}")),
+    let Some([algorithm, rest @ ..]) = value.strip_prefix(MAGIC) else { return Ok(value.into()) };
+    let (checksum, body) = rest.split_first_chunk().ok_or("the header is incomplete")?;
+    let expected = crc32c::crc32c_append(crc32c::crc32c(&value[..=MAGIC.len()]), body);
+    if u32::from_le_bytes(*checksum) != expected {
+        return Err("the checksum does not match".into());
+    }
+    let inner = match algorithm {
+        0 => Cow::from(body),
+        1 => inflate(body)?.into(),
+        other => return Err(format!("unknown algorithm {other}")),
     };
     if inner.starts_with(MAGIC) { Err("nested frames".into()) } else { Ok(inner) }
 }

@@ -6,7 +6,7 @@
 use super::{
     dump, json,
     node::{Node, sorted},
-    object::{members, part, text},
+    object::{members, nested, part, text},
     schema::Schema,
     wire::is_message,
 };
@@ -15,6 +15,8 @@ use super::{
 const MAGIC: &[u8] = b"k8s\0";
 /// What encrypted values begin with: then provider, version and key name, each followed by `:`.
 const ENCRYPTED: &[u8] = b"k8s:enc:";
+/// The message that holds the metadata of an object.
+const METADATA: &str = "meta/v1.ObjectMeta";
 /// An annotation that repeats a whole object.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
@@ -42,8 +44,13 @@ pub(super) fn enveloped(value: &[u8], depth: usize) -> Option<Enveloped> {
         }
     }
     let plain = encoding.is_empty() && (content.is_empty() || content.ends_with(".protobuf"));
+    // A Secret keeps its type, so that its contents are hidden.
+    let undecoded = || match dump::message(message, depth) {
+        Node::Map(fields) if kind == "Secret" => Node::Map([all.clone(), fields].concat()),
+        node => node,
+    };
     if !is_message(message) {
-        let node = dump::message(message, depth);
+        let node = undecoded();
         return Some(Enveloped { node, note: Some("malformed Kubernetes envelope".to_owned()) });
     }
     if !plain {
@@ -52,12 +59,18 @@ pub(super) fn enveloped(value: &[u8], depth: usize) -> Option<Enveloped> {
         {
             return Some(Enveloped { node, note: None });
         }
-        let node = dump::message(message, depth);
+        let node = undecoded();
         let note = format!("content type {content:?}, encoding {encoding:?}: not decoded");
         return Some(Enveloped { node, note: Some(note) });
     }
     let Some(message) = Schema::built_in().object(&api_version, &kind) else {
-        if let Node::Map(fields) = dump::message(raw, depth) {
+        if let Node::Map(mut fields) = dump::message(raw, depth) {
+            // The first field of every stored kind is its metadata.
+            let metadata = part(raw, 1).and_then(|bytes| nested(METADATA, bytes, depth));
+            if let Some(metadata) = metadata.filter(|node| node.get("name").is_some()) {
+                fields.retain(|(name, _)| *name != dump::name(1));
+                all.push(("metadata".to_owned(), metadata));
+            }
             all.extend(fields);
         }
         let note = format!("unknown type {api_version} {kind}: fields are shown by number");
@@ -98,6 +111,11 @@ pub(super) fn is_object(node: &Node) -> bool {
 pub(super) fn hide_secret(node: &mut Node) {
     if node.get("kind").and_then(Node::as_text) != Some("Secret") {
         return;
+    }
+    if let Node::Map(members) = node {
+        // A field that is shown by number may hold the values.
+        let numbered = members.iter_mut().filter(|(name, _)| name.starts_with("field"));
+        numbered.for_each(|(_, value)| *value = Node::text("(hidden)"));
     }
     for (name, encoded) in [("data", true), ("stringData", false)] {
         let Some(Node::Map(entries)) = node.get_mut(name) else { continue };

@@ -5,6 +5,7 @@
 //! **Architecture invariant:** any bytes decode to something, in time and memory that grow with
 //! their number; nesting and the size of decompressed values are bounded.
 
+mod cbor;
 mod compressed;
 mod dump;
 pub mod json;
@@ -98,18 +99,30 @@ pub fn decode(value: &[u8], show: Show) -> Decoded {
     match compressed::unframed(value) {
         Ok(value) => decode_plain(&value, show),
         Err(why) => {
-            let note =
-                format!("cannot decompress Kubernetes value of {} bytes: {why}", value.len());
-            Decoded { note: Some(note), body: Body::Text(String::new()) }
+            opaque(format!("cannot decompress Kubernetes value of {} bytes: {why}", value.len()))
         }
     }
+}
+
+/// Describes a value without showing it.
+fn opaque(note: String) -> Decoded {
+    Decoded { note: Some(note), body: Body::Text(String::new()) }
 }
 
 fn decode_plain(value: &[u8], show: Show) -> Decoded {
     let (mut node, mut note) = if let Some(object) = kubernetes::enveloped(value, 0) {
         (object.node, object.note)
     } else if let Some(note) = kubernetes::encrypted(value) {
-        return Decoded { note: Some(note), body: Body::Text(String::new()) };
+        return opaque(note);
+    } else if value.starts_with(cbor::MAGIC) {
+        match cbor::read(value) {
+            Some(node) => (node, None),
+            // It may contain a Secret.
+            None if !show.secrets => {
+                return opaque(format!("cannot decode CBOR value of {} bytes", value.len()));
+            }
+            None => return Decoded { note: None, body: Body::Bytes(value.to_vec()) },
+        }
     } else if let Some(node) = object_of_json(value) {
         (node, None)
     } else if text::is_text(value) {

@@ -156,7 +156,7 @@ fn single(kind: &Kind, wire: Wire<'_>, depth: usize) -> Option<Node> {
     }
 }
 
-fn nested(name: &str, bytes: &[u8], depth: usize) -> Option<Node> {
+pub(super) fn nested(name: &str, bytes: &[u8], depth: usize) -> Option<Node> {
     if depth >= MAX_DEPTH {
         return Some(too_deep(bytes));
     }

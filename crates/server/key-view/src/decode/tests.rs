@@ -193,13 +193,19 @@ fn secrets_are_hidden_unless_asked_for() {
     assert!(!yaml(json).contains("hunter2"));
 }
 
+/// A compression frame.
+fn framed(algorithm: u8, body: &[u8]) -> Vec<u8> {
+    let head = [0, b'k', b'8', b's', algorithm];
+    [&head[..], &crc32c::crc32c(&[&head, body].concat()).to_le_bytes(), body].concat()
+}
+
 /// A compression frame that declares `length` as the size of `value`.
 fn deflated(value: &[u8], length: usize) -> Vec<u8> {
-    let mut frame = b"\0k8s\x01".to_vec();
-    prost::encoding::encode_varint(length as u64, &mut frame);
-    let mut encoder = flate2::write::DeflateEncoder::new(frame, flate2::Compression::fast());
+    let mut body = Vec::new();
+    prost::encoding::encode_varint(length as u64, &mut body);
+    let mut encoder = flate2::write::DeflateEncoder::new(body, flate2::Compression::fast());
     std::io::Write::write_all(&mut encoder, value).unwrap();
-    encoder.finish().unwrap()
+    framed(1, &encoder.finish().unwrap())
 }
 
 #[test]
@@ -207,7 +213,7 @@ fn compressed_values_decode_like_plain_ones_and_hide_secrets() {
     let raw = [bytes(1, metadata(&"n".repeat(20_000), "")), bytes(2, entry("p", "hunter2"))];
     let json = br#"{"apiVersion":"v1","kind":"Secret","stringData":{"p":"hunter2"}}"#;
     for value in [object("v1", "Secret", &raw.concat()), json.to_vec()] {
-        for frame in [[b"\0k8s\0", &value[..]].concat(), deflated(&value, value.len())] {
+        for frame in [framed(0, &value), deflated(&value, value.len())] {
             assert!(yaml(&frame).contains("p: (hidden, 7 bytes)"));
             for secrets in [false, true] {
                 let show = Show { secrets, ..Show::default() };
@@ -226,8 +232,9 @@ fn invalid_compression_frames_are_reported_without_their_contents() {
         (deflated(&large, 10), "declared length of 10 bytes"),
         (deflated(secret, 1000), "declared length of 1000 bytes"),
         (deflated(&whole, whole.len()), "nested frames"),
-        ([b"\0k8s\x02", &secret[..]].concat(), "unknown algorithm 2"),
-        (b"\0k8s\x01\x05\xff\xff".to_vec(), "corrupt"),
+        (framed(2, secret), "unknown algorithm 2"),
+        (framed(1, b"\x05\xff\xff"), "corrupt"),
+        ([&framed(0, secret)[..], b" "].concat(), "checksum does not match"),
     ] {
         let text = yaml(&frame);
         assert!(text.contains(why) && text.lines().count() == 1, "{text}");
@@ -236,6 +243,40 @@ fn invalid_compression_frames_are_reported_without_their_contents() {
         assert!(yaml(&whole[..length]).starts_with("# cannot decompress"), "{length}");
     }
     assert_eq!(yaml(&deflated(&large[1..], large.len() - 1)).len(), large.len());
+}
+
+#[test]
+fn a_secret_that_is_not_fully_understood_is_hidden() {
+    let raw = [bytes(1, metadata("db", "shop")), bytes(2, entry("p", "hunter2"))].concat();
+    let secret = object("v1", "Secret", &raw);
+    for value in [
+        object("v2", "Secret", &raw),
+        [&secret[..], b"\xff"].concat(),
+        [secret, bytes(4, "application/other")].concat(),
+    ] {
+        assert!(!yaml(&value).contains("hunter2"), "{}", yaml(&value));
+        let shown = decode(&value, Show { secrets: true, ..Show::default() });
+        assert!(shown.render(Style::Yaml, Paint::OFF).contains("hunter2"));
+    }
+}
+
+#[test]
+fn cbor_decodes_like_json_and_hides_secrets() {
+    let secret =
+        b"\xd9\xd9\xf7\xa4\x44kind\x46Secret\x4aapiVersion\x62v1\x44data\xa1\x41p\xd6\x47hunter2\
+                   \x41x\x86\x01\x20\xf9\x51\x50\xf4\xf5\xf6";
+    let json = br#"{"apiVersion":"v1","data":{"p":"aHVudGVyMg=="},"kind":"Secret",
+                    "x":[1,-1,42.5,false,true,null]}"#;
+    for secrets in [false, true] {
+        let show = Show { secrets, ..Show::default() };
+        assert_eq!(decode(secret, show), decode(json, show));
+    }
+    let deep = [cbor::MAGIC, &[0x81; 5000], b"\x01"].concat();
+    let long = [cbor::MAGIC, b"\x9b", &[0x7f; 8]].concat();
+    let truncated = (cbor::MAGIC.len()..secret.len()).map(|length| &secret[..length]);
+    for value in truncated.chain([&deep[..], &long]) {
+        assert_eq!(yaml(value), format!("# cannot decode CBOR value of {} bytes\n", value.len()));
+    }
 }
 
 #[test]
@@ -248,15 +289,15 @@ fn managed_fields_only_when_asked_for() {
 }
 
 #[test]
-fn objects_of_unknown_types_by_number() {
+fn objects_of_unknown_types_show_their_metadata_and_other_fields_by_number() {
     let raw =
         [bytes(1, bytes(1, "thing")), varint(2, 7), varint(2, u64::MAX), bytes(3, b"\xff\xfe")]
             .concat();
     let expected = "# unknown type example.com/v1 Widget: fields are shown by number
 apiVersion: example.com/v1
 kind: Widget
-field1:
-  field1: thing
+metadata:
+  name: thing
 field2:
 - 7
 - -1
@@ -393,9 +434,10 @@ proptest! {
     #[test]
     fn any_bytes_decode_to_something_harmless(
         value in prop::collection::vec(any::<u8>(), 0..200),
-        envelope in any::<bool>(),
+        encoding in 0_usize..3,
     ) {
-        let value = if envelope { object("v1", "Pod", &value) } else { value };
+        let (pod, cbor) = (object("v1", "Pod", &value), [cbor::MAGIC, &value].concat());
+        let value = [value, pod, cbor][encoding].clone();
         for style in [Style::Yaml, Style::Json] {
             let text = decode(&value, Show::default()).render(style, Paint::OFF);
             prop_assert!(text::is_text(text.as_bytes()), "{text:?}");
