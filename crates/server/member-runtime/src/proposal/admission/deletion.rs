@@ -12,8 +12,9 @@ use api::etcdserverpb::{
 use bytes::Bytes;
 use prost::Message;
 
-/// The beginnings of an encrypted value, and of a value in Kubernetes' protobuf encoding.
+/// The beginnings of an encrypted value, of a compressed one, and of one in Kubernetes' protobuf encoding.
 const ENCRYPTED: &[u8] = b"k8s:enc:";
+const COMPRESSED: &[u8] = b"\0k8s";
 const PROTOBUF: &[u8] = b"k8s\0";
 
 /// What an update's value shows.
@@ -21,7 +22,7 @@ const PROTOBUF: &[u8] = b"k8s\0";
 pub(super) enum Deletion {
     /// The object is being deleted or evicted.
     Marked,
-    /// The object is encrypted, so any update may belong to its deletion.
+    /// The object is encrypted or compressed, so any update may belong to its deletion.
     Possible,
 }
 
@@ -58,7 +59,7 @@ pub(super) fn update(txn: &TxnRequest) -> Option<(&PutRequest, Deletion)> {
 }
 
 fn shown_by(value: &[u8]) -> Option<Deletion> {
-    if value.starts_with(ENCRYPTED) {
+    if value.starts_with(ENCRYPTED) || value.starts_with(COMPRESSED) {
         return Some(Deletion::Possible);
     }
     let contains = |text: &[u8]| value.windows(text.len()).any(|window| window == text);
@@ -82,13 +83,14 @@ mod tests {
 
     #[test]
     fn the_mark_is_found_in_every_encoding() {
-        let cases: [(&[u8], _); 7] = [
+        let cases: [(&[u8], _); 8] = [
             (b"k8s\0\x0a\x00\x12\x09\x0a\x07\x0a\x01p\x4a\x02\x08\x01", Some(Deletion::Marked)),
             (b"k8s\0\x0a\x00\x12\x09\x0a\x07\x0a\x01p\x42\x02\x08\x01", None),
             (b"k8s\0\x12\x14\x1a\x12\x0a\x10DisruptionTarget", Some(Deletion::Marked)),
             (br#"{"metadata":{"deletionTimestamp":"2026"}}"#, Some(Deletion::Marked)),
             (br#"{"metadata":{"creationTimestamp":"2026"}}"#, None),
             (b"k8s:enc:aescbc:v1:key1:...", Some(Deletion::Possible)),
+            (b"\0k8s\x01...", Some(Deletion::Possible)),
             (b"k8s\0\x12\xff", None),
         ];
         for (value, expected) in cases {
