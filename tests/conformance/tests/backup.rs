@@ -5,6 +5,8 @@
 mod health;
 #[path = "backup/keys.rs"]
 mod keys;
+#[path = "backup/kubernetes.rs"]
+mod kubernetes;
 #[path = "backup/restore.rs"]
 mod restore;
 

@@ -24,7 +24,7 @@ pub struct Commands {
 
 impl Commands {
     /// Returns an etcdctl command for these endpoints, in backticks. `extra` are further global flags.
-    pub(super) fn etcdctl(
+    pub fn etcdctl(
         &self,
         arguments: &str,
         endpoints: &[String],

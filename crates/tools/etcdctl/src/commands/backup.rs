@@ -4,10 +4,12 @@
 mod apply;
 mod bucket;
 mod changes;
+mod deletions;
 mod history;
 mod members;
 mod object;
 mod pattern;
+mod quotas;
 mod restore_keys;
 mod restore_namespace;
 mod source;

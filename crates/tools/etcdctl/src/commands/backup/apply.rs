@@ -1,16 +1,22 @@
-//! The steps that `restore-keys` and `restore-namespace` share: asking for confirmation, writing the changes,
-//! and reporting what was not written.
+//! The steps that `restore-keys` and `restore-namespace` share: checking that the cluster will accept the
+//! changes, asking for confirmation, writing them, and reporting what was not written.
 
 use std::io::{IsTerminal, stdin};
 
+use api::error::Error;
 use etcdctl_shell::decode::text;
 use go_flags::{
+    Invocation,
     exit::{Failure, Outcome},
     flag::{Flag, Flags, Kind},
     format::Format,
 };
 
-use super::changes::{self, Change, Written};
+use super::{
+    super::doctor::commands,
+    changes::{self, Change, Written},
+    quotas,
+};
 use crate::session::Session;
 
 /// `--dry-run`.
@@ -62,13 +68,41 @@ pub(super) fn is_confirmed() -> Result<bool, Failure> {
     Ok(is_yes)
 }
 
-/// Writes the changes in order. Fails unless all of them were written.
-pub(super) fn write(session: &Session, changes: &[Change]) -> Outcome {
+/// Fails if the changes do not fit into the quotas, and prints what could not be checked.
+pub(super) fn check(invocation: &Invocation, session: &Session, changes: &[Change]) -> Outcome {
+    for warning in check_quotas(invocation, session, changes)? {
+        eprintln!("Warning: {warning}");
+    }
+    Ok(())
+}
+
+fn check_quotas(
+    invocation: &Invocation,
+    session: &Session,
+    changes: &[Change],
+) -> Result<Vec<String>, Failure> {
+    let puts: Vec<_> = changes.iter().filter_map(|change| change.then.as_ref()).collect();
+    quotas::check(session, &commands(invocation.flags(), session), &puts)
+}
+
+/// Checks the quotas again, and the permissions, and then writes the changes in order. Fails unless all of
+/// them were written.
+pub(super) fn write(invocation: &Invocation, session: &Session, changes: &[Change]) -> Outcome {
+    check_quotas(invocation, session, changes)?;
     let ops_max = usize::try_from(session.flags().uint(MAX_TXN_OPS.name())).unwrap_or(usize::MAX);
     let client = session.client()?;
     let mut commit = |request| -> Result<bool, Failure> {
-        Ok(session.run(client.with_timeout(session.timeout()).txn(request))?.succeeded)
+        match session.run(client.with_timeout(session.timeout()).txn(request)) {
+            Err(error) if error.is(Error::NoSpace) => Err(Failure::error(format!(
+                "{error} (a prefix quota, the backend quota or a disk is full)"
+            ))),
+            response => Ok(response?.succeeded),
+        }
     };
+    for batch in changes.chunks(ops_max.max(1)) {
+        commit(changes::probe(batch))
+            .map_err(|error| Failure::error(format!("{error}; nothing was written")))?;
+    }
     let mut written = Written::default();
     let outcome = changes::write(changes, ops_max, &mut commit, &mut written);
     let (count, all) = (written.count, changes.len());

@@ -1,7 +1,10 @@
 //! Compares the keys of two states, and writes the differences in transactions that never overwrite a
 //! concurrent write.
+//!
+//! A transaction has at most one object of each Kubernetes resource. The clients of kube-apiserver resume a
+//! watch after the last revision that they saw, so they would miss the other objects with that revision.
 
-use std::cmp::Ordering;
+use std::{cmp::Ordering, collections::HashSet};
 
 use api::{
     etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest},
@@ -11,7 +14,7 @@ use bytes::Bytes;
 use client::kv::{delete_op, put_op, txn, written_at};
 use go_flags::exit::{Failure, Outcome};
 
-use super::source::Keys;
+use super::{object::is_kubernetes, source::Keys};
 
 /// The maximum size of the keys and values in one transaction. It is well below etcd's request limit.
 const BYTES_MAX: usize = 1 << 20;
@@ -35,6 +38,14 @@ impl Change {
     /// Returns the current value and the value at the restore point.
     pub(super) fn values(&self) -> (Option<&[u8]>, Option<&[u8]>) {
         (self.now.as_ref().map(|kv| &kv.value[..]), self.then.as_ref().map(|kv| &kv.value[..]))
+    }
+
+    /// Returns the part of the key that all objects of its resource share, if it holds a Kubernetes object.
+    /// That is the key without the namespace and the name. All cluster-scoped resources of a group count as
+    /// one, because an encrypted value does not show whether it has a namespace.
+    fn resource(&self) -> Option<&[u8]> {
+        let kv = self.then.iter().chain(&self.now).find(|kv| is_kubernetes(kv))?;
+        Some(kv.key.rsplitn(3, |byte| *byte == b'/').nth(2).unwrap_or_default())
     }
 
     fn bytes(&self) -> usize {
@@ -79,12 +90,12 @@ pub(super) fn write(
 ) -> Outcome {
     let mut rest = changes;
     while !rest.is_empty() {
-        let mut bytes = 0;
-        let fits = |change: &&Change| {
+        let (mut bytes, mut resources) = (0, HashSet::new());
+        let fitting = rest.iter().take(ops_max).take_while(|&change| {
             bytes += change.bytes();
-            bytes <= BYTES_MAX
-        };
-        let count = rest.iter().take(ops_max).take_while(fits).count().max(1);
+            bytes <= BYTES_MAX && change.resource().is_none_or(|of| resources.insert(of))
+        });
+        let count = fitting.count().max(1);
         let (batch, others) = rest.split_at(count);
         rest = others;
         match (commit(transaction(batch))?, batch) {
@@ -94,6 +105,16 @@ pub(super) fn write(
         }
     }
     Ok(())
+}
+
+/// Returns a transaction that needs the same permissions as the changes, but whose comparison never holds.
+pub(super) fn probe(batch: &[Change]) -> TxnRequest {
+    let put = |change: &Change| put_op(PutRequest { key: change.key(), ..PutRequest::default() });
+    let delete =
+        |change: &Change| delete_op(DeleteRangeRequest { key: change.key(), ..Default::default() });
+    let writes = batch.iter().map(|of| if of.then.is_some() { put(of) } else { delete(of) });
+    let never = batch.iter().take(1).map(|change| written_at(change.key(), -1));
+    txn(never.collect(), writes.collect(), Vec::new())
 }
 
 fn transaction(batch: &[Change]) -> TxnRequest {
@@ -157,6 +178,28 @@ mod tests {
         write(&missing("a b c d e f g", "1"), 5, &mut commit, &mut written).unwrap();
         assert_eq!(stored, ["a", "b", "d", "e", "f"]);
         assert_eq!(written, Written { count: 5, conflicts: vec!["c".into(), "g".into()] });
+    }
+
+    #[test]
+    fn only_objects_of_one_kubernetes_resource_need_separate_transactions() {
+        let object = r#"{"apiVersion":"v1","kind":"Any"}"#;
+        let deleted = |key| Change { now: kv(key, object, 1), then: None };
+        for (changes, expected) in [
+            (missing("/r/pods/a/1 /r/pods/a/2 /r/pods/b/1", object), &[1, 1, 1][..]),
+            (missing("/r/secrets/a/1 /r/secrets/b/1", "k8s:enc:aescbc:v1:key1:..."), &[1, 1]),
+            (missing("/r/minions/1 /r/minions/2", object), &[1, 1]),
+            (vec![deleted("/r/pods/a/1"), deleted("/r/pods/a/2")], &[1, 1]),
+            (missing("/r/pods/a/1 /r/roles/a/1 /r/x.io/pods/a/1 /r/pods/a/2", object), &[3, 1]),
+            (missing("/shop/prices/1 /shop/prices/2 /shop/prices/3", r#"{"kind":"tea"}"#), &[3]),
+        ] {
+            let mut sizes = Vec::new();
+            let mut commit = |request: TxnRequest| {
+                sizes.push(request.success.len());
+                Ok(true)
+            };
+            write(&changes, 128, &mut commit, &mut Written::default()).unwrap();
+            assert_eq!(sizes, expected, "{changes:?}");
+        }
     }
 
     #[test]

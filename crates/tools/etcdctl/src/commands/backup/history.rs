@@ -66,21 +66,21 @@ pub(super) static COMMAND: Command = Command::new(
 
 /// A version of a key, or its deletion.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Version {
+struct Version {
     /// The Raft entry that wrote it, or that of the full backup in which it was found.
-    pub(super) index: RaftIndex,
-    pub(super) revision: i64,
-    pub(super) time_ms: u64,
-    pub(super) is_time_exact: bool,
+    index: RaftIndex,
+    revision: i64,
+    time_ms: u64,
+    is_time_exact: bool,
     /// Whether it was found in a full backup, so that the time is only an upper bound.
-    pub(super) is_from_full_backup: bool,
+    is_from_full_backup: bool,
     /// The key, unless it was deleted.
-    pub(super) kv: Option<KeyValue>,
+    kv: Option<KeyValue>,
 }
 
 impl Version {
     /// Returns the version of a key that a change leaves, if it affects the key.
-    pub(super) fn of(change: &Change<'_>, key: &[u8]) -> Option<Version> {
+    fn of(change: &Change<'_>, key: &[u8]) -> Option<Version> {
         let event = change.events.iter().rfind(|event| event.key == key)?;
         let kv = match event.kind {
             EventKind::Put => Some(event.kv.decode().ok()?),

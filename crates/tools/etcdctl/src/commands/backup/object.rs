@@ -1,26 +1,40 @@
 //! The fields of a stored Kubernetes object that the backup commands use.
 
 use api::kv::KeyValue;
-use etcdctl_shell::decode::{Show, Style, paint::Screen, print::Printer};
+use etcdctl_shell::decode::{self, Decoded, Form, Show, Style, paint::Paint};
 use serde_json::Value;
 
 /// Decodes a value as `etcdctl get --decode=json` does.
 pub(super) fn decode(kv: &KeyValue, show: Show) -> Value {
-    let mut printer =
-        Printer { style: Style::Json, show, value_only: true, screen: Screen::PIPE, some: false };
-    let mut json = Vec::new();
-    let printed = printer.print(kv, "", &mut json).ok();
-    printed.and_then(|()| serde_json::from_slice(&json).ok()).unwrap_or_default()
+    json(&decode::decode(&kv.value, show))
+}
+
+fn json(decoded: &Decoded) -> Value {
+    serde_json::from_str(&decoded.render(Style::Json, Paint::OFF)).unwrap_or_default()
+}
+
+/// Returns whether a value is a Kubernetes object in any encoding, including an encrypted one.
+pub(super) fn is_kubernetes(kv: &KeyValue) -> bool {
+    matches!(decode::decode(&kv.value, Show::default()).form(), Form::Kubernetes | Form::Opaque)
 }
 
 /// A decoded object. An unreadable value, such as an encrypted one, has no fields.
 #[derive(Clone, Debug)]
-pub(super) struct Object(Value);
+pub(super) struct Object {
+    fields: Value,
+    is_known_kind: bool,
+}
 
 impl Object {
     /// Decodes the value of a key.
     pub(super) fn of(kv: &KeyValue) -> Object {
-        Object(decode(kv, Show::default()))
+        let decoded = decode::decode(&kv.value, Show::default());
+        Object { fields: json(&decoded), is_known_kind: decoded.note().is_none() }
+    }
+
+    /// Returns whether the other fields could be decoded as well as the metadata.
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_known_kind && self.is_readable()
     }
 
     /// Returns whether the metadata could be decoded.
@@ -40,18 +54,23 @@ impl Object {
 
     /// Returns the string at a JSON pointer.
     pub(super) fn text(&self, pointer: &str) -> Option<&str> {
-        self.0.pointer(pointer)?.as_str()
+        self.fields.pointer(pointer)?.as_str()
+    }
+
+    /// Returns whether the value at a JSON pointer is `true`.
+    pub(super) fn is_true(&self, pointer: &str) -> bool {
+        self.fields.pointer(pointer) == Some(&Value::Bool(true))
     }
 
     /// Returns the elements of the list at a JSON pointer.
     pub(super) fn list(&self, pointer: &str) -> &[Value] {
-        self.0.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+        self.fields.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the node ports of a Service.
     pub(super) fn node_ports(&self) -> Vec<i64> {
         let ports = self.list("/spec/ports").iter().map(|port| &port["nodePort"]);
-        let ports = ports.chain(self.0.pointer("/spec/healthCheckNodePort"));
+        let ports = ports.chain(self.fields.pointer("/spec/healthCheckNodePort"));
         ports.filter_map(Value::as_i64).filter(|port| *port != 0).collect()
     }
 
@@ -59,5 +78,19 @@ impl Object {
     pub(super) fn cluster_ips(&self) -> Vec<&str> {
         let ips = self.list("/spec/clusterIPs").iter().filter_map(Value::as_str);
         ips.chain(self.text("/spec/clusterIP")).filter(|ip| !["", "None"].contains(ip)).collect()
+    }
+
+    /// Returns the addresses of an EndpointSlice or Endpoints that belong to pods, each with the pod's UID.
+    pub(super) fn endpoints(&self) -> Vec<(&str, &str)> {
+        let subsets = self.list("/subsets").iter();
+        let lists = subsets.flat_map(|subset| [&subset["addresses"], &subset["notReadyAddresses"]]);
+        let mut found = Vec::new();
+        for endpoint in lists.filter_map(Value::as_array).flatten().chain(self.list("/endpoints")) {
+            let ips =
+                endpoint["addresses"].as_array().into_iter().flatten().chain([&endpoint["ip"]]);
+            let uid = endpoint["targetRef"]["uid"].as_str();
+            found.extend(ips.filter_map(|ip| ip.as_str().zip(uid)));
+        }
+        found
     }
 }

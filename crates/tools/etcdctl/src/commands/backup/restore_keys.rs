@@ -7,6 +7,7 @@ use std::{
     io::{BufWriter, Write, stdout},
 };
 
+use api::kv::KeyValue;
 use backup::plan::{Moment, Target};
 use bytes::Bytes;
 use etcdctl_shell::{
@@ -28,6 +29,8 @@ use restore::flags::{AT, FROM, INDEX, KEY_FILE, REVISION, TIMELINE};
 use super::{
     apply::{self, DRY_RUN, MAX_TXN_OPS, YES},
     changes::{Change, next_pair},
+    deletions::Search,
+    object::{Object, is_kubernetes},
     pattern::{EXCLUDE, Exclusions, Pattern},
     source::{Source, restored},
 };
@@ -44,7 +47,8 @@ pub(super) static COMMAND: Command = Command::new(
      in time. The command shows the changes and asks for confirmation before it writes them to the\n\
      running cluster. Keys created after the restore point are kept unless --delete-newer is given.\n\
      Concurrent writes by other clients are never overwritten. Deleted keys that had a lease are left\n\
-     out unless --include-leased is given.",
+     out unless --include-leased is given. Kubernetes objects that were already marked for deletion\n\
+     are refused, because Kubernetes would delete them again.",
 )
 .example(
     "  etcdctl backup restore-keys /shop/prices --at 15m --from s3://backups/prod\n  \
@@ -105,6 +109,12 @@ struct Comparison {
     modified: usize,
     /// The deleted keys that had a lease, whether or not they are among the changes.
     leased: Vec<Bytes>,
+    /// The pods that a prefix or wildcard matches, but that are left out because they were terminating.
+    terminating_pods: Vec<Bytes>,
+    /// The other Kubernetes objects that were marked for deletion.
+    marked: Vec<KeyValue>,
+    /// The number of Kubernetes objects among the changes whose metadata cannot be read.
+    unreadable: usize,
 }
 
 fn run(invocation: &Invocation) -> Outcome {
@@ -135,7 +145,8 @@ fn run(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let json = apply::is_json(&session)?;
 
-    let state = restored(&session, &restore::flags::open(session.flags())?, selection, &first)?;
+    let fetch = restore::flags::open(session.flags())?;
+    let state = restored(&session, &fetch, selection, &first)?;
     let (now, revision) = Source::cluster(&session, &first)?;
     let comparison = compare(&now, &Source::backup(&state)?, &patterns, &rules)?;
     let point =
@@ -147,6 +158,16 @@ fn run(invocation: &Invocation) -> Outcome {
             comparison.unmatched.join("\n  ")
         )));
     }
+    if !comparison.marked.is_empty() {
+        let keys = comparison.marked.iter().map(|kv| kv.key.clone()).collect();
+        let mut search = Search::new(&fetch, &selection, keys, &|_| false)?;
+        return Err(Failure::error(format!(
+            "some objects were already marked for deletion at {point}, so Kubernetes would delete \
+             them again. Nothing was written. Select an earlier state, or leave them out with \
+             --exclude.{}",
+            search.before_marks(&Vec::from_iter(&comparison.marked))
+        )));
+    }
     let changes = &comparison.changes;
     show(&session, changes, json)?;
     eprintln!(
@@ -156,10 +177,11 @@ fn run(invocation: &Invocation) -> Outcome {
     for note in notes(&comparison, &rules) {
         eprintln!("{note}");
     }
+    apply::check(invocation, &session, changes)?;
     if changes.is_empty() || flags.bool(DRY_RUN.name()) || asks && !apply::is_confirmed()? {
         return Ok(());
     }
-    apply::write(&session, changes)?;
+    apply::write(invocation, &session, changes)?;
     eprintln!("Keys restored: {}", changes.len());
     Ok(())
 }
@@ -195,7 +217,14 @@ fn compare(
             comparison.unmatched.push(unmatched(pattern, has_excluded));
         }
     }
+    let is_exact = patterns.iter().all(|pattern| !pattern.is_prefix && !pattern.is_glob);
     for (key, change) in differences {
+        let object = change.then.as_ref().filter(|kv| is_kubernetes(kv)).map(Object::of);
+        // An object that is still being deleted may return to an earlier step of its deletion.
+        let marked = object.as_ref().filter(|object| {
+            object.is_terminating() && !change.now.iter().any(|kv| Object::of(kv).is_terminating())
+        });
+        let count = comparison.changes.len();
         match (&change.now, &change.then) {
             (Some(_), None) if !rules.delete_newer => comparison.newer += 1,
             (Some(_), Some(_)) if rules.missing_only => comparison.modified += 1,
@@ -203,7 +232,17 @@ fn compare(
                 comparison.leased.push(key);
                 comparison.changes.extend(rules.include_leased.then_some(change));
             }
+            (_, Some(then)) if marked.is_some() => {
+                // At any time, some pods of a busy cluster are terminating.
+                match marked.and_then(|object| object.text("/kind")) {
+                    Some("Pod") if !is_exact => comparison.terminating_pods.push(key),
+                    _ => comparison.marked.push(then.clone()),
+                }
+            }
             _ => comparison.changes.push(change),
+        }
+        if comparison.changes.len() > count && object.is_some_and(|of| !of.is_readable()) {
+            comparison.unreadable += 1;
         }
     }
     Ok(comparison)
@@ -224,7 +263,8 @@ fn unmatched(pattern: &Pattern<'_>, has_excluded: bool) -> String {
 
 /// Describes what is left out, and what needs attention.
 fn notes(comparison: &Comparison, rules: &Rules) -> Vec<String> {
-    let Comparison { unmatched, newer, modified, leased, .. } = comparison;
+    let Comparison { unmatched, newer, modified, leased, terminating_pods, unreadable, .. } =
+        comparison;
     let mut notes: Vec<_> = unmatched.iter().map(|text| format!("Warning: {text}")).collect();
     if *newer > 0 {
         notes.push(format!(
@@ -243,6 +283,17 @@ fn notes(comparison: &Comparison, rules: &Rules) -> Vec<String> {
         };
         let (count, list) = (leased.len(), apply::list(leased));
         notes.push(format!("Warning: deleted keys that had a lease ({count}) {fate}:{list}"));
+    }
+    if !terminating_pods.is_empty() {
+        let list = apply::list(terminating_pods);
+        notes.push(format!("Warning: pods that were already being deleted are left out:{list}"));
+    }
+    if *unreadable > 0 {
+        notes.push(format!(
+            "Warning: {} encrypted or in an unknown format, and could not be checked for a \
+             deletion mark",
+            keys(*unreadable)
+        ));
     }
     notes
 }
@@ -277,8 +328,6 @@ fn show(session: &Session, changes: &[Change], json: bool) -> Outcome {
 
 #[cfg(test)]
 mod tests {
-    use api::kv::KeyValue;
-
     use super::*;
 
     fn compared(prefixes: &[&str], rules: &Rules) -> (Vec<Bytes>, Comparison) {
@@ -326,6 +375,38 @@ mod tests {
             assert_eq!(keys.len(), usize::from(include_leased));
             assert!(notes(&comparison, &rules)[0].ends_with("never expire:\n  a/leased"));
         }
+    }
+
+    #[test]
+    fn objects_that_kubernetes_would_delete_again_are_not_written() {
+        let kv = |key: &'static str, value: String| KeyValue {
+            key: key.into(),
+            value: value.into(),
+            ..KeyValue::default()
+        };
+        let marked = |key, kind: &str| {
+            let metadata =
+                serde_json::json!({"name": "a", "deletionTimestamp": "2026-01-31T14:02:11Z"});
+            kv(
+                key,
+                serde_json::json!({"apiVersion": "v1", "kind": kind, "metadata": metadata})
+                    .to_string(),
+            )
+        };
+        let encrypted = kv("secret", "k8s:enc:aescbc:v1:key1:...".to_owned());
+        let then = [marked("job", "Job"), marked("pod", "Pod"), marked("stuck", "Job"), encrypted];
+        let (now, then) = (Source::of(vec![marked("stuck", "Other")]), Source::of(then.to_vec()));
+        let compared = |text, is_prefix| {
+            let pattern = Pattern { text, is_prefix, is_glob: false };
+            compare(&now, &then, &[pattern], &Rules::default()).unwrap()
+        };
+        let all = compared(b"", true);
+        assert_eq!(Vec::from_iter(all.changes.iter().map(Change::key)), ["secret", "stuck"]);
+        assert_eq!(all.marked, [marked("job", "Job")]);
+        let notes = notes(&all, &Rules::default());
+        assert!(notes[0].ends_with("left out:\n  pod"), "{notes:?}");
+        assert!(notes[1].contains("1 key is encrypted"), "{notes:?}");
+        assert_eq!(compared(b"pod", false).marked, [marked("pod", "Pod")]);
     }
 
     #[test]

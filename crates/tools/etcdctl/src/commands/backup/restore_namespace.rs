@@ -2,6 +2,7 @@
 //!
 //! The command only creates keys that are missing, so it can be run again after an interruption.
 
+mod conflicts;
 mod deletion;
 mod layout;
 mod outside;
@@ -29,6 +30,7 @@ use self::{
 use super::{
     apply::{self, DRY_RUN, MAX_TXN_OPS, YES},
     changes::Change,
+    deletions::Search,
     pattern::{EXCLUDE, Exclusions},
     source::{Source, restored},
 };
@@ -88,17 +90,24 @@ fn run(invocation: &Invocation) -> Outcome {
     let key = layout.namespace_key();
     let cluster = || Source::cluster(&session, key.as_bytes()).map(|(source, _)| source);
     let exists = plan::check_cluster(&layout, &cluster()?)?;
-    let (state, deleted_ms, warning) = if selection.target == Target::Latest {
-        let found = deletion::find(&fetch, &selection, &layout, !exists)?;
-        (found.state, Some(found.time_ms), found.warning)
-    } else {
-        (restored(&session, &fetch, selection, key.as_bytes())?, None, None)
+    let selected = match selection.target {
+        Target::Latest => None,
+        _ => Some(restored(&session, &fetch, selection, key.as_bytes())?),
     };
+    let is_reported = |key: &[u8]| deletion::is_reported(&layout, key);
+    let mut search = Search::new(&fetch, &selection, vec![key.clone().into()], &is_reported)?;
+    let (found, state) = match selected {
+        Some(state) => (None, state),
+        None => deletion::find(&mut search, &selection, session.flags(), &layout, !exists)
+            .map(|(found, state)| (Some(found), state))?,
+    };
+    let deleted_ms = found.as_ref().map(|of| of.at.time_ms);
     let (now, then) = (cluster()?, Source::backup(&state)?);
     let mut plan = Plan::new(&layout, &now, &then, &exclusions)?;
     let count = plan.restored().count();
     let outside = outside::warnings(&layout, &plan, &now, &then)?;
-    plan.warnings.extend(warning.into_iter().chain(outside));
+    let deletions = deletion::warnings(&mut search, &layout, found.as_ref(), &plan);
+    plan.warnings.extend(deletions.into_iter().chain(outside));
     plan.warnings.extend((count > 0).then(|| CONTROLLERS.to_owned()));
     if json {
         say(json_report(&layout, &plan, &state, deleted_ms))?;
@@ -112,6 +121,7 @@ fn run(invocation: &Invocation) -> Outcome {
 
     let skips_conflicts = flags.bool("skip-conflicts");
     check_conflicts(&plan, skips_conflicts)?;
+    apply::check(invocation, &session, &changes(&plan))?;
     eprintln!("Objects to restore: {count}");
     if count == 0 || flags.bool(DRY_RUN.name()) || asks && !apply::is_confirmed()? {
         return Ok(());
@@ -130,10 +140,13 @@ fn run(invocation: &Invocation) -> Outcome {
             ));
         }
     }
-    let changes = plan.restored().map(|item| Change { now: None, then: Some(item.kv.clone()) });
-    apply::write(&session, &changes.collect::<Vec<_>>())?;
+    apply::write(invocation, &session, &changes(&plan))?;
     eprintln!("Objects restored: {count}. Start the controllers that you stopped.");
     Ok(())
+}
+
+fn changes(plan: &Plan) -> Vec<Change> {
+    plan.restored().map(|item| Change { now: None, then: Some(item.kv.clone()) }).collect()
 }
 
 /// Fails if objects conflict with the cluster, unless they may be skipped.

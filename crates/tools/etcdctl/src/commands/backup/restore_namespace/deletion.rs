@@ -1,110 +1,77 @@
-//! Finds the last state of a backup before a namespace was deleted or marked for deletion.
-//!
-//! The backup is replayed from one full backup to the next, newest first, so a recent deletion is found
-//! without reading older objects.
+//! Finds the last state of a backup before a namespace was deleted or marked for deletion, and reports the
+//! reasons why an earlier state may be the right one.
 
-use api::{event::EventKind, ids::RaftIndex, kv::KeyValue};
-use backup::{
-    names::{Base, History},
-    plan::{Moment, Point, Selection, Span, Target},
-    replay::Change,
+use backup::plan::{Moment, Point, Selection};
+use doctor::shell_word;
+use etcdctl_shell::decode::text;
+use go_flags::{exit::Failure, flag::Flags};
+use restore::{
+    State,
+    flags::{FROM, KEY_FILE, TIMELINE},
 };
-use bytes::Bytes;
-use go_flags::exit::Failure;
-use restore::{Fetch, State};
 
 use super::{
     super::{
-        apply,
-        history::{Version, missing_end},
-        object::Object,
-        source::Source,
+        deletions::{Deletion, Search, advice},
+        history::missing_end,
     },
     layout::Layout,
+    plan::{Action, Plan, TERMINATING},
 };
 
-/// Objects that were deleted at most this long before the namespace are reported.
+/// Objects whose deletion began at most this long before that of the namespace are reported.
 const RECENT_MS: u64 = 60_000;
 /// Resources whose objects are deleted all the time in a healthy namespace.
 const SHORT_LIVED: [&str; 4] = ["events", "pods", "endpointslices", "leases"];
+/// The number of earlier deletions of the namespace that are reported.
+const EARLIER_MAX: usize = 5;
 
-/// The state before the deletion.
-pub(super) struct Found {
-    pub(super) state: State,
-    /// The time of the deletion, in Unix milliseconds.
-    pub(super) time_ms: u64,
-    /// A warning about objects that were deleted shortly before.
-    pub(super) warning: Option<String>,
+/// Returns whether the deletion of a key is worth reporting.
+pub(super) fn is_reported(layout: &Layout, key: &[u8]) -> bool {
+    layout.resource(key).is_some_and(|resource| !SHORT_LIVED.contains(&&*resource))
 }
 
-/// Searches the backup. `is_gone` is whether the running cluster lacks the namespace.
+/// Returns the last deletion of the namespace, and the state before it. `is_gone` is whether the running
+/// cluster lacks the namespace.
 pub(super) fn find(
-    fetch: &Fetch,
+    search: &mut Search<'_>,
     selection: &Selection,
+    flags: &Flags,
     layout: &Layout,
     mut is_gone: bool,
-) -> Result<Found, Failure> {
+) -> Result<(Deletion, State), Failure> {
     let (key, name) = (layout.namespace_key(), &layout.namespace);
-    let catalog = fetch.catalog()?;
-    let spans = catalog.spans_of(&catalog.timelines(selection).map_err(Failure::error)?);
-    let missing = missing_end(&catalog, selection);
-    for (timeline, base, end) in periods(&spans).into_iter().rev() {
-        let plan =
-            |index| catalog.histories[&timeline].plan_from(timeline, base, Target::Index(index));
-        let (mut versions, mut deleted) = (Vec::new(), Vec::new());
-        let mut observe = |change: &Change<'_>| {
-            versions.extend(Version::of(change, key.as_bytes()).filter(|of| of.index > base.index));
-            let events = change.events.iter().filter(|event| event.kind == EventKind::Delete);
-            for event in events {
-                if layout.resource(&event.key).is_some_and(|of| !SHORT_LIVED.contains(&&*of)) {
-                    deleted.push((change.revision, change.time_ms, event.key.clone()));
-                }
-            }
-        };
-        let last = State::observed(fetch, &plan(end), &mut observe)?;
-        let namespace = Source::backup(&last)?.get(&key)?;
-        let mut values = versions.iter().filter_map(|of| of.kv.as_ref()).chain(&namespace);
-        if values.any(|kv| !Object::of(kv).is_readable()) {
-            return Err(encrypted(&key));
-        }
-        if is_gone && is_active(namespace.as_ref()) {
-            let (revision, time_ms) = (last.progress.revision, last.progress.time_ms);
+    let missing = missing_end(&search.catalog, selection);
+    for number in 0..search.period_count() {
+        let period = search.period(number)?;
+        let [was_active, is_active] = period.is_active[key.as_bytes()];
+        if is_gone && is_active {
+            let Point { timeline, index, revision, time_ms } = period.end;
             return Err(Failure::error(format!(
                 "the backup does not contain the deletion of namespace {name}: it has not been \
                  uploaded yet, or it is in a gap. To restore the last earlier state that the \
-                 backup has, add:\n  {}",
-                Point { timeline, index: end, revision, time_ms }
+                 backup has (revision {revision}, {}), add --timeline {timeline} --index {index}",
+                Moment(time_ms)
             )));
         }
-        drop(last);
-        if let Some(deletion) = last_deletion(&versions) {
-            let state = State::temporary(fetch, &plan(RaftIndex(deletion.index.0 - 1)))?;
-            let before = Source::backup(&state)?.get(&key)?;
-            if before.as_ref().is_some_and(|kv| !Object::of(kv).is_readable()) {
-                return Err(encrypted(&key));
+        if let Some(deletion) = period.deletions.iter().rfind(|of| of.key == key).cloned() {
+            if !deletion.object.is_readable {
+                return Err(encrypted(&key, flags));
             }
-            // Otherwise the deletion began before this period.
-            if is_active(before.as_ref()) {
-                if let Some(why) = &missing {
-                    let replayed = &state.progress;
-                    let point = Point {
-                        timeline,
-                        index: replayed.index,
-                        revision: replayed.revision,
-                        time_ms: replayed.time_ms,
-                    };
-                    return Err(Failure::error(format!(
-                        "cannot tell whether the deletion of namespace {name} at {} was the last \
-                         one: {why}. To restore the state before that deletion, add:\n  {point}",
-                        Moment(deletion.time_ms)
-                    )));
-                }
-                let warning = deleted_before(deletion, &deleted);
-                return Ok(Found { state, time_ms: deletion.time_ms, warning });
+            if let Some(why) = &missing {
+                let Point { timeline, index, time_ms, .. } = deletion.at;
+                return Err(Failure::error(format!(
+                    "cannot tell whether the deletion of namespace {name} at {} was the last one: \
+                     {why}. To restore the state before that deletion, add --timeline {timeline} \
+                     --index {}",
+                    Moment(time_ms),
+                    index.0 - 1
+                )));
             }
+            let state = search.state_before(number, &deletion)?;
+            return Ok((deletion, state));
         }
-        let was_created = |of: &Version| of.kv.as_ref().is_none_or(|kv| kv.version == 1);
-        is_gone |= !is_active(namespace.as_ref()) || versions.iter().any(was_created);
+        is_gone |= !was_active;
     }
     if let Some(why) = missing {
         return Err(Failure::error(format!(
@@ -118,49 +85,92 @@ pub(super) fn find(
     )))
 }
 
-fn encrypted(key: &str) -> Failure {
+fn encrypted(key: &str, flags: &Flags) -> Failure {
+    let given = [FROM, KEY_FILE, TIMELINE].map(|flag| (flag.name(), flags.text(flag.name())));
+    let given = given.iter().filter(|(_, value)| !value.is_empty());
+    let given: String =
+        given.map(|(name, value)| format!(" --{name}={}", shell_word(value))).collect();
     Failure::error(format!(
         "cannot tell when the namespace was marked for deletion, because its value is encrypted \
-         or in an unknown format. Find the time with `etcdctl backup history {key} --brief`, and \
-         use --at or --revision"
+         or in an unknown format. Find the time with `etcdctl backup history {} --brief{given}`, \
+         and use --at or --revision",
+        shell_word(key)
     ))
 }
 
-/// Divides the spans at their full backups. Returns the timeline, full backup and last entry of each part.
-fn periods(spans: &[Span]) -> Vec<(History, Base, RaftIndex)> {
-    let mut periods = Vec::new();
-    for span in spans {
-        let ends = span.bases.iter().skip(1).map(|(base, _)| base.index).chain([span.plan.end()]);
-        let parts = span.bases.iter().zip(ends);
-        periods.extend(parts.map(|((base, _), end)| (span.plan.history, *base, end)));
+/// Warns about the objects that the plan lacks because their deletion had begun, and about earlier deletions
+/// of the namespace. `deletion` is the one that [`find`] returned, unless the user selected the state.
+pub(super) fn warnings(
+    search: &mut Search<'_>,
+    layout: &Layout,
+    deletion: Option<&Deletion>,
+    plan: &Plan,
+) -> Vec<String> {
+    let mut warnings = Vec::new();
+    // An unreadable part of the backup must not prevent the restore of a readable one.
+    let unread = |failure: Failure| format!("Earlier deletions could not be checked: {failure}");
+    let mut recent = Vec::new();
+    if let Some(deletion) = deletion {
+        warnings.extend(earlier(search, layout, deletion).unwrap_or_else(|of| Some(unread(of))));
+        match recent_objects(search, deletion) {
+            Ok(objects) => recent = objects,
+            Err(failure) => warnings.push(unread(failure)),
+        }
+        warnings.dedup();
     }
-    periods
+    let marked = plan.items.iter().filter(|item| item.action == Action::Skip(TERMINATING));
+    let marked = marked.map(|item| &item.kv).filter(|kv| is_reported(layout, &kv.key));
+    let marked: Vec<_> = marked.filter(|kv| recent.iter().all(|of| of.key != kv.key)).collect();
+    if !recent.is_empty() {
+        warnings.push(format!(
+            "Some objects were deleted or marked for deletion in the minute before the namespace.{}",
+            advice(recent, "add")
+        ));
+    }
+    if !marked.is_empty() {
+        warnings.push(format!(
+            "Some objects were already marked for deletion, and are left out.{}",
+            search.before_marks(&marked)
+        ));
+    }
+    warnings
 }
 
-fn is_active(namespace: Option<&KeyValue>) -> bool {
-    namespace.is_some_and(|kv| !Object::of(kv).is_terminating())
+/// Returns the objects whose deletion began just before that of their namespace, as with `kubectl delete -f`
+/// and `helm uninstall`. The objects of an earlier namespace with the same name do not count.
+fn recent_objects(search: &mut Search<'_>, namespace: &Deletion) -> Result<Vec<Deletion>, Failure> {
+    let Point { revision, time_ms, .. } = namespace.at;
+    let mut objects = search.since(time_ms.saturating_sub(RECENT_MS), revision - 1)?;
+    objects
+        .retain(|of| of.key != namespace.key && of.at.revision > namespace.object.create_revision);
+    Ok(objects)
 }
 
-/// Returns the write that began the last deletion. Later versions, such as that of an interrupted restore,
-/// are ignored.
-pub(super) fn last_deletion(versions: &[Version]) -> Option<&Version> {
-    let has_begun = |version: &&Version| !is_active(version.kv.as_ref());
-    versions.iter().rev().skip_while(|version| !has_begun(version)).take_while(has_begun).last()
-}
-
-/// Warns about objects that were deleted just before the namespace, as `kubectl delete -f` and `helm
-/// uninstall` do. `deleted` has the revision, time and key of each.
-pub(super) fn deleted_before(deletion: &Version, deleted: &[(i64, u64, Bytes)]) -> Option<String> {
-    let is_recent = |(revision, time_ms, _): &&(i64, u64, Bytes)| {
-        *revision < deletion.revision && time_ms.saturating_add(RECENT_MS) >= deletion.time_ms
+/// Lists the deletions that preceded the creation of the namespace. A GitOps tool creates a deleted namespace
+/// again, and an operator may delete that copy before the restore.
+fn earlier(
+    search: &mut Search<'_>,
+    layout: &Layout,
+    last: &Deletion,
+) -> Result<Option<String>, Failure> {
+    let uid = |of: &Deletion| {
+        text::key(of.object.uid.as_deref().unwrap_or("unknown").as_bytes()).into_owned()
     };
-    let (revision, time_ms, _) = deleted.iter().find(is_recent)?;
-    let keys: Vec<_> = deleted.iter().filter(is_recent).map(|(_, _, key)| key).collect();
-    Some(format!(
-        "These objects were deleted in the minute before the namespace, from {}. To restore the \
-         state before that, add --revision {}:{}",
-        Moment(*time_ms),
-        revision - 1,
-        apply::list(&keys)
-    ))
+    let (mut lines, mut created) = (String::new(), last.object.create_revision);
+    for _ in 0..EARLIER_MAX {
+        let Some(deletion) = search.last(&last.key, created)? else { break };
+        let objects = recent_objects(search, &deletion)?;
+        let revision = objects.first().unwrap_or(&deletion).at.revision - 1;
+        let time = Moment(deletion.at.time_ms);
+        lines += &format!("\n  UID {}, deleted at {time}: --revision {revision}", uid(&deletion));
+        created = deletion.object.create_revision;
+    }
+    Ok((!lines.is_empty()).then(|| {
+        format!(
+            "Namespace {} was deleted more than once. This is the last one, with UID {}, which may \
+             be only a copy of the original. To restore an earlier one instead, add its flag:{lines}",
+            layout.namespace,
+            uid(last)
+        )
+    }))
 }

@@ -1,6 +1,7 @@
-//! Warns about what a namespace depends on but does not contain. The restore changes none of it.
+//! Warns about what a namespace depends on but does not contain, which the restore does not change, and about
+//! objects that cannot be checked.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use etcdctl_shell::decode::text;
 use go_flags::exit::Failure;
@@ -45,7 +46,11 @@ pub(super) fn warnings(
         ));
     }
     let (mut ports, mut encryption_keys) = (BTreeSet::new(), BTreeSet::new());
+    let mut unreadable = BTreeMap::new();
     for item in plan.restored() {
+        if !item.object.is_readable() {
+            *unreadable.entry(text::key(item.resource.as_bytes())).or_insert(0) += 1;
+        }
         let name = text::key(layout::name(&item.kv.key));
         encryption_keys.extend(encryption_key(&item.kv.value));
         if item.resource == "services" {
@@ -59,6 +64,14 @@ pub(super) fn warnings(
             let problem = volume_problem(layout, &item.object, now)?;
             warnings.extend(problem.map(|of| format!("PersistentVolumeClaim {name}: {of}")));
         }
+    }
+    if !unreadable.is_empty() {
+        let counts = unreadable.iter().map(|(resource, count)| format!("{resource} ({count})"));
+        warnings.push(format!(
+            "Some objects are encrypted or in an unknown format, so their deletion marks, owners \
+             and versions could not be checked: {}.",
+            Vec::from_iter(counts).join(", ")
+        ));
     }
     if !ports.is_empty() {
         let ports: Vec<_> = ports.iter().map(i64::to_string).collect();

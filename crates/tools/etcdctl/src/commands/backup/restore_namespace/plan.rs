@@ -1,10 +1,9 @@
 //! Decides which objects of a namespace are written, and in which order.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use api::{etcdserverpb::RangeRequest, kv::KeyValue};
 use bytes::Bytes;
-use etcdctl_shell::decode::text;
 use go_flags::exit::{Failure, Outcome};
 
 use super::{
@@ -14,11 +13,14 @@ use super::{
         pattern::Exclusions,
         source::{Source, prefixed},
     },
+    conflicts,
     layout::{self, Layout},
 };
 
 /// The longest chain of owners that is followed. It also ends cycles.
 const DEPTH_MAX: usize = 32;
+/// The reason for skipping an object that is marked for deletion.
+pub(super) const TERMINATING: &str = "was already being deleted";
 
 /// What happens to an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,13 +108,12 @@ impl Plan {
             } else if exclusions.contain(key) {
                 Action::Skip("is excluded")
             } else if item.object.is_terminating() {
-                Action::Skip("was already being deleted")
+                Action::Skip(TERMINATING)
             } else {
                 Action::Restore
             };
         }
-        plan.check_definitions(layout, now, then)?;
-        plan.check_services(layout, now)?;
+        plan.warnings.extend(conflicts::check(&mut plan.items, layout, now, then)?);
         plan.follow_owners(now, &names)?;
         Ok(plan)
     }
@@ -152,90 +153,11 @@ impl Plan {
         let warning = (!unknown.is_empty()).then(|| {
             format!(
                 "These keys name the namespace, but are not where kube-apiserver stores objects, \
-                 and are left out. `etcdctl backup restore-keys` can restore them:{}",
+                 and are left out. The restore-keys command can restore them:{}",
                 apply::list(&unknown)
             )
         });
         Ok(Plan { items, warnings: Vec::from_iter(warning) })
-    }
-
-    /// Finds custom resources that the API server could not serve. One object in a version that its
-    /// definition lacks makes every list of that resource fail.
-    fn check_definitions(
-        &mut self,
-        layout: &Layout,
-        now: &Source<'_>,
-        then: &Source<'_>,
-    ) -> Outcome {
-        let mut definitions = BTreeMap::new();
-        for item in self.items.iter_mut().filter(|item| item.action == Action::Restore) {
-            let Some(key) = layout.definition_key(&item.resource) else { continue };
-            if !definitions.contains_key(&key) {
-                let current = now.get(&key)?.map(|kv| Object::of(&kv));
-                definitions.insert(key.clone(), (then.get(&key)?.is_some(), current));
-            }
-            let version = item.object.text("/apiVersion").and_then(|of| of.rsplit('/').next());
-            let lacks_version = |definition: &Object| {
-                let versions = definition.list("/spec/versions");
-                let is_missing = |name: &str| versions.iter().all(|of| of["name"] != name);
-                !versions.is_empty() && version.is_some_and(is_missing)
-            };
-            let problem = match &definitions[&key] {
-                // An aggregated API server has no definitions.
-                (false, None) => continue,
-                (true, None) => "no longer exists; install it again".to_owned(),
-                (_, Some(definition)) if definition.is_terminating() => {
-                    "is being deleted; install it again when it is gone".to_owned()
-                }
-                (_, Some(definition)) if lacks_version(definition) => {
-                    format!("no longer has version {}; add it again", version.unwrap_or_default())
-                }
-                _ => continue,
-            };
-            let name = &item.resource;
-            item.action = Action::Conflict(format!("CustomResourceDefinition {name} {problem}"));
-        }
-        Ok(())
-    }
-
-    /// Finds Services whose node ports or cluster IPs now belong to other Services.
-    fn check_services(&mut self, layout: &Layout, now: &Source<'_>) -> Outcome {
-        let is_service =
-            |item: &Item| item.resource == "services" && item.action == Action::Restore;
-        if !self.items.iter().any(is_service) {
-            return Ok(());
-        }
-        let allocations = |service: &Object| -> Vec<String> {
-            let ports = service.node_ports().into_iter().map(|port| format!("node port {port}"));
-            let ips = service.cluster_ips().into_iter().map(|ip| format!("cluster IP {ip}"));
-            ports.chain(ips).collect()
-        };
-        let prefix = layout.key("services/specs/");
-        let (mut services, mut holders) = (now.range(prefixed(&prefix)), HashMap::new());
-        let mut are_readable = true;
-        while let Some(kv) = services.pop()? {
-            let (service, name) = (Object::of(&kv), text::key(&kv.key[prefix.len()..]));
-            are_readable &= service.is_readable();
-            holders.extend(allocations(&service).into_iter().map(|of| (of, name.to_string())));
-        }
-        for item in self.items.iter_mut().filter(|item| is_service(item)) {
-            are_readable &= item.object.is_readable();
-            let taken = allocations(&item.object).into_iter().find_map(|allocation| {
-                let holder = holders.get(&allocation)?;
-                Some(format!("{allocation} now belongs to Service {holder}; change or delete it"))
-            });
-            if let Some(reason) = taken {
-                item.action = Action::Conflict(reason);
-            }
-        }
-        if !are_readable {
-            self.warnings.push(
-                "Some Services are encrypted, so their node ports and cluster IPs could not be \
-                 checked. After the restore, look for duplicates in `kubectl get services -A`."
-                    .to_owned(),
-            );
-        }
-        Ok(())
     }
 
     /// Leaves out the objects that the garbage collector would delete because none of their owners will
@@ -258,7 +180,7 @@ impl Plan {
                         }
                     }
                 }
-                if !has_owner && items[at].action == Action::Restore {
+                if !has_owner && matches!(items[at].action, Action::Restore | Action::Conflict(_)) {
                     items[at].action = Action::Skip("has no owner left");
                 }
             }

@@ -2,7 +2,7 @@
 
 use api::kv::KeyValue;
 
-use super::{super::history::Version, *};
+use super::*;
 
 const DEFINITION: &str = "apiextensions.k8s.io/customresourcedefinitions/orders.example.com";
 
@@ -182,10 +182,16 @@ fn node_ports_and_cluster_ips_of_other_services_are_conflicts() {
 #[test]
 fn a_custom_resource_needs_its_definition_and_version() {
     let definition = |name| object(DEFINITION, json!({"spec": {"versions": [{"name": name}]}}));
+    let stored = |names: &[&str]| {
+        let spec = json!({"versions": [{"name": "v1"}, {"name": "v2"}]});
+        object(DEFINITION, json!({"spec": spec, "status": {"storedVersions": names}}))
+    };
     let order = object("example.com/orders/shop/o-1", json!({"apiVersion": "example.com/v1"}));
     for (now, expected) in [
         (vec![definition("v1")], None),
         (vec![definition("v2")], Some("no longer has version v1")),
+        (vec![stored(&["v1", "v2"])], None),
+        (vec![stored(&["v2"])], Some("no longer lists v1 in status.storedVersions")),
         (vec![terminating(DEFINITION)], Some("is being deleted")),
         (Vec::new(), Some("no longer exists")),
     ] {
@@ -214,30 +220,103 @@ fn claims_that_will_not_get_their_volumes_are_reported() {
 }
 
 #[test]
-fn the_last_deletion_begins_with_its_mark() {
-    // Each letter is a version: active, terminating or deleted.
-    for (letters, expected) in
-        [("aa", None), ("aattd", Some(2)), ("attda", Some(1)), ("atdatd", Some(4)), ("ad", Some(1))]
-    {
-        let versions = letters.chars().zip(0..).map(|(letter, revision)| {
-            let kv = match letter {
-                'a' => Some(plain("namespaces/shop")),
-                't' => Some(terminating("namespaces/shop")),
-                _ => None,
-            };
-            Version { revision, kv, ..Version::default() }
-        });
-        let versions: Vec<_> = versions.collect();
-        assert_eq!(deletion::last_deletion(&versions).map(|of| of.revision), expected, "{letters}");
+fn devices_of_other_claims_are_conflicts_unless_both_may_share_them() {
+    let claim = |path: &str, mut result: Value| {
+        (result["driver"], result["pool"], result["device"]) =
+            ("d".into(), "p".into(), "gpu0".into());
+        let status = json!({"allocation": {"devices": {"results": [result]}}});
+        let owner = json!({"uid": "pods/shop/excluded", "name": "excluded"});
+        let owners = Vec::from_iter(path.ends_with("owned").then_some(owner));
+        let fields = json!({"metadata": {"ownerReferences": owners}, "status": status});
+        object(&format!("resourceclaims/{path}"), fields)
+    };
+    let (whole, admin, share) = (json!({}), json!({"adminAccess": true}), json!({"shareID": "1"}));
+    for (now, then, is_conflict, warnings) in [
+        (&whole, &whole, true, 0),
+        (&whole, &share, true, 0),
+        (&share, &whole, true, 0),
+        (&admin, &whole, false, 0),
+        (&whole, &admin, false, 0),
+        (&share, &share, false, 1),
+    ] {
+        let plan =
+            planned(vec![claim("other/c", now.clone())], vec![claim("shop/c", then.clone())]);
+        let plan = plan.unwrap();
+        let error =
+            check_conflicts(&plan, false).err().map(|of| of.to_string()).unwrap_or_default();
+        assert_eq!(
+            error.contains("device d/p/gpu0 now belongs to ResourceClaim other/c"),
+            is_conflict
+        );
+        assert_eq!(plan.warnings.len(), warnings, "{now} {then}");
     }
+
+    // Excluding a pod leaves out the claim that it owns.
+    let then = vec![claim("shop/owned", json!({})), plain("pods/shop/excluded")];
+    let plan = planned(vec![claim("other/c", json!({}))], then).unwrap();
+    assert!(check_conflicts(&plan, false).is_ok());
+    assert_eq!(written(&plan), ["namespaces/shop"]);
 }
 
 #[test]
-fn objects_deleted_just_before_the_namespace_are_reported() {
-    let mark = Version { revision: 50, time_ms: 100_000, ..Version::default() };
-    let deleted =
-        [(10, 1_000, "long-before".into()), (40, 99_000, "a".into()), (51, 100_001, "b".into())];
-    let warning = deletion::deleted_before(&mark, &deleted).unwrap();
-    assert!(warning.ends_with("add --revision 39:\n  a"), "{warning}");
-    assert_eq!(deletion::deleted_before(&mark, &deleted[2..]), None);
+fn endpoints_that_name_the_address_of_another_pod_are_left_out() {
+    let pod = |path: &str, ip: &str, phase: &str, is_on_host: bool| {
+        let status = json!({"phase": phase, "podIPs": [{"ip": ip}]});
+        object(path, json!({"spec": {"hostNetwork": is_on_host}, "status": status}))
+    };
+    let target = json!({"uid": "pods/shop/web"});
+    let slice = |name: &str, ip: &str| {
+        let endpoints = json!([{"addresses": [ip], "targetRef": target}]);
+        object(&format!("endpointslices/shop/{name}"), json!({"endpoints": endpoints}))
+    };
+    let now = vec![
+        pod("pods/other/running", "10.1.0.1", "Running", false),
+        pod("pods/other/finished", "10.1.0.2", "Succeeded", false),
+        pod("pods/other/host", "10.1.0.3", "Running", true),
+        pod("pods/shop/web", "10.1.0.4", "Running", false),
+    ];
+    let subsets = json!([{"notReadyAddresses": [{"ip": "10.1.0.1", "targetRef": target}]}]);
+    let mut then = vec![object("services/endpoints/shop/web", json!({"subsets": subsets}))];
+    then.extend(["1", "2", "3", "4"].map(|name| slice(name, &format!("10.1.0.{name}"))));
+    let plan = planned(now, then).unwrap();
+    assert_eq!(written(&plan)[1..], ["2", "3", "4"].map(|of| format!("endpointslices/shop/{of}")));
+    let list = "\n  /registry/endpointslices/shop/1\n  /registry/services/endpoints/shop/web";
+    assert!(plan.warnings[0].ends_with(list), "{:?}", plan.warnings);
+}
+
+/// An object of an unknown API version in protobuf, whose metadata has a name and then `more`.
+fn unknown(path: &str, more: &[u8]) -> KeyValue {
+    let field = |number: u8, bytes: &[u8]| [&[number << 3 | 2, bytes.len() as u8], bytes].concat();
+    let kind = [field(1, b"resource.k8s.io/v9"), field(2, b"ResourceClaim")].concat();
+    let metadata = field(1, &[&field(1, b"x"), more].concat());
+    let value = [b"k8s\0".to_vec(), field(1, &kind), field(2, &metadata)].concat();
+    KeyValue { value: value.into(), ..plain(path) }
+}
+
+#[test]
+fn the_metadata_of_every_encoding_is_checked() {
+    let cbor = b"\xd9\xd9\xf7\xa1\x48metadata\xa2\x44name\x41x\x51deletionTimestamp\x442026";
+    let then = vec![
+        unknown("podgroups/shop/marked", b"\x4a\x02\x08\x01"),
+        unknown("podgroups/shop/x", b""),
+        KeyValue { value: cbor[..].into(), ..plain("example.com/orders/shop/marked") },
+    ];
+    let plan = planned(Vec::new(), then).unwrap();
+    assert_eq!(written(&plan), ["namespaces/shop", "podgroups/shop/x"]);
+    assert!(plan.warnings.is_empty(), "{:?}", plan.warnings);
+}
+
+#[test]
+fn what_could_not_be_checked_is_reported() {
+    for (now, then, expected) in [
+        (None, encrypted("secrets/shop/db"), "could not be checked: secrets (1)."),
+        (None, raw("things/shop/x", "?".into()), "could not be checked: things (1)."),
+        (None, unknown("resourceclaims/shop/c", b""), "devices could not be checked"),
+        (Some("resourceclaims/other/c"), plain("resourceclaims/shop/c"), "devices could not be"),
+        (Some("pods/other/web"), plain("endpointslices/shop/web"), "IP addresses could not be"),
+        (Some(DEFINITION), plain("example.com/orders/shop/o-1"), "objects could not be checked"),
+    ] {
+        let plan = planned(Vec::from_iter(now.map(encrypted)), vec![then]).unwrap();
+        assert!(plan.warnings.concat().contains(expected), "{:?}", plan.warnings);
+    }
 }
