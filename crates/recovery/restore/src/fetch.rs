@@ -4,7 +4,11 @@ use std::{
     fs::File,
     io::{self, Read, Write},
     path::Path,
-    sync::mpsc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+        mpsc,
+    },
 };
 
 use api::ids::RaftIndex;
@@ -81,6 +85,8 @@ pub struct Fetch {
     bucket: Bucket,
     keys: Keys,
     pub(crate) reporter: Reporter,
+    /// The flag that cancels the work, if that runs in the background.
+    cancel: Option<Arc<AtomicBool>>,
 }
 
 impl Fetch {
@@ -90,7 +96,20 @@ impl Fetch {
         let keys = key_file.map(Keys::read).transpose().map_err(Failure::error)?;
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(2).enable_all().build().map_err(Failure::error)?;
-        Ok(Fetch { runtime, bucket, keys: keys.unwrap_or_default(), reporter })
+        Ok(Fetch { runtime, bucket, keys: keys.unwrap_or_default(), reporter, cancel: None })
+    }
+
+    /// Makes restores decode and apply on the calling thread alone, one part at a time, and fail soon after
+    /// `cancel` is set.
+    pub fn in_background(self, cancel: Arc<AtomicBool>) -> Fetch {
+        Fetch { cancel: Some(cancel), ..self }
+    }
+
+    pub(crate) fn check_cancelled(&self) -> Result<(), Failure> {
+        match self.cancel.as_ref().is_some_and(|cancel| cancel.load(Ordering::Relaxed)) {
+            true => Err(Failure::error("the restore was cancelled")),
+            false => Ok(()),
+        }
     }
 
     /// Returns the location, which displays as a URL without options.
@@ -126,6 +145,10 @@ impl Fetch {
         Ok(listing.into_iter().map(|object| (object.name, object.bytes)).collect())
     }
 
+    pub(crate) fn get(&self, name: &str) -> Result<Bytes, Failure> {
+        self.runtime.block_on(self.bucket.get(name)).map_err(Failure::error)
+    }
+
     pub(crate) fn put(&self, name: &str, body: Bytes) -> Result<Put, Failure> {
         self.runtime.block_on(self.bucket.put(name, body)).map_err(Failure::error)
     }
@@ -157,6 +180,7 @@ impl Fetch {
         let mut file = File::create(path).map_err(|error| files::io("create", path, &error))?;
         let mut buffer = vec![0; BUFFER_BYTES];
         loop {
+            self.check_cancelled()?;
             let read = opener.read(&mut buffer).map_err(|error| Fault::of_read(name, error))?;
             if read == 0 {
                 break;
@@ -199,6 +223,15 @@ impl Fetch {
             }
         };
         let mut parts = Parts::new(name, source);
+        if self.cancel.is_some() {
+            while let Some(part) = self.part(object, &mut parts, after)? {
+                self.check_cancelled()?;
+                if !take(&part)? {
+                    break;
+                }
+            }
+            return Ok(());
+        }
         std::thread::scope(|scope| {
             let (sender, opened) = mpsc::sync_channel(AHEAD);
             scope.spawn(move || {

@@ -3,10 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
 
 use api::{etcdserverpb::RangeRequest, kv::KeyValue};
-use backend::{
-    Backend,
-    engine::{LmdbBackend, LmdbOptions, open_db},
-};
+use backend::Backend;
 use backup::{
     plan::{Plan, Selection},
     replay::{self, Change, Replay},
@@ -16,10 +13,7 @@ use go_flags::exit::Failure;
 use mvcc::{RangeQuery, Store};
 use tempfile::TempDir;
 
-use crate::{fetch::Fetch, files::io, route::Route};
-
-/// The name of the backend in the working directory of a restore.
-pub(crate) const STORE: &str = "store";
+use crate::{fetch::Fetch, files::io, layered::Layered, route::Route};
 
 /// A restored state. It is exactly the state that was asked for.
 pub struct State {
@@ -64,17 +58,17 @@ impl State {
         directory: &Path,
         observe: &mut dyn FnMut(&Change<'_>),
     ) -> Result<State, Failure> {
-        let (db, store) = (directory.join("db"), directory.join(STORE));
+        let (db, store) = (directory.join("db"), directory.join("store"));
         let mut route = Route::new(fetch, plan);
         let info = route.snapshot(&db)?;
         fs::create_dir(&store).map_err(|error| io("mkdir", &store, &error))?;
-        let backend = LmdbBackend::open(&store, LmdbOptions::default());
-        let backend: Arc<dyn Backend> = Arc::new(backend.map_err(Failure::error)?);
+        let mut loading =
+            (fetch.reporter.begin)("loading the full backup", fs::metadata(&db)?.len());
         // Its checksum was verified during the download.
-        let image = open_db(&db).map_err(Failure::error)?;
-        replay::fill(&*backend, &image).map_err(Failure::error)?;
-        drop(image);
-        fs::remove_file(&db).map_err(|error| io("remove", &db, &error))?;
+        let backend: Arc<dyn Backend> = Arc::new(Layered::open(&db, &store, &mut |bytes| {
+            loading(bytes);
+            fetch.check_cancelled()
+        })?);
 
         let replay = Replay::open(backend.clone(), info.rules(), &route.plan);
         let mut replay = replay.map_err(Failure::error)?;
@@ -84,6 +78,7 @@ impl State {
             let message = format!("the full backup has hash {found:08x}, expected {expected:08x}");
             return Err(Failure::error(message));
         }
+        drop(loading);
         route.apply(&mut replay, observe)?;
         let progress = replay.finish().map_err(Failure::error)?;
         if let Some(before) = progress.coarse_after {

@@ -1,4 +1,4 @@
-//! A bbolt file written anew from another, with some entries changed on the way.
+//! Writes a new bbolt file from another one or from a backend, and changes some entries on the way.
 //!
 //! Both passes of the writer read the source, so a source that is damaged anywhere is found before
 //! the first byte is written.
@@ -7,11 +7,12 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{File, OpenOptions},
     io::Write,
+    ops::ControlFlow,
     os::unix::fs::OpenOptionsExt,
     path::Path,
 };
 
-use backend::engine::DbFile;
+use backend::{Backend, Bucket};
 use bbolt::{Db, Plan, Source, Writer};
 use go_flags::exit::Failure;
 
@@ -21,6 +22,80 @@ use crate::{exit::io, progress::Progress};
 const BUCKETS_MAX: usize = 1000;
 /// The file is written in pieces of about this.
 const BUFFER_BYTES: usize = 1 << 20;
+/// A scan of a backend releases its mapped pages after this many bytes.
+const FORGET_BYTES: usize = 64 << 20;
+
+/// Receives the key and the value of an entry.
+pub(crate) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), Failure> + 'a;
+
+/// The source of a copy.
+pub(crate) trait Rows {
+    /// Returns the names of its buckets.
+    fn buckets(&self) -> Result<BTreeSet<Vec<u8>>, Failure>;
+
+    /// Visits the entries of a bucket in order. A missing bucket has none.
+    fn scan(&self, bucket: &[u8], visit: &mut Visit<'_>) -> Result<(), Failure>;
+}
+
+impl<S: Source> Rows for Db<S> {
+    fn buckets(&self) -> Result<BTreeSet<Vec<u8>>, Failure> {
+        let (mut root, mut names) = (self.root().cursor(), BTreeSet::new());
+        while let Some(entry) = root.next()? {
+            if !entry.is_bucket {
+                return Err(Failure::error(
+                    "the database has a top-level entry that is not a bucket",
+                ));
+            }
+            names.insert(entry.key.to_vec());
+            if names.len() > BUCKETS_MAX {
+                return Err(Failure::error("the database has too many buckets"));
+            }
+        }
+        Ok(names)
+    }
+
+    fn scan(&self, bucket: &[u8], visit: &mut Visit<'_>) -> Result<(), Failure> {
+        let Some(bucket) = self.bucket(bucket)? else { return Ok(()) };
+        let mut cursor = bucket.cursor();
+        while let Some(entry) = cursor.next()? {
+            if entry.is_bucket {
+                return Err(Failure::error(
+                    "the database contains a nested bucket, which is not supported",
+                ));
+            }
+            visit(entry.key, entry.value)?;
+        }
+        Ok(())
+    }
+}
+
+/// Only the buckets that etcd has are copied from a backend.
+impl Rows for &dyn Backend {
+    fn buckets(&self) -> Result<BTreeSet<Vec<u8>>, Failure> {
+        Ok(etcd_buckets().map(|bucket| bucket.name().into()).collect())
+    }
+
+    fn scan(&self, name: &[u8], visit: &mut Visit<'_>) -> Result<(), Failure> {
+        let bucket = etcd_buckets().find(|bucket| bucket.name().as_bytes() == name);
+        let Some(bucket) = bucket else { return Ok(()) };
+        let (view, mut result, mut seen) = (self.read()?, Ok(()), 0);
+        view.scan(bucket, b"", &mut |key, value| {
+            result = visit(key, value);
+            seen += key.len() + value.len();
+            if seen >= FORGET_BYTES {
+                seen = 0;
+                view.forget();
+            }
+            if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        result
+    }
+}
+
+/// Returns the buckets of etcd's database.
+pub(crate) fn etcd_buckets() -> impl Iterator<Item = Bucket> {
+    Bucket::ALL.into_iter().filter(|bucket| bucket.is_of_etcd())
+}
 
 /// What becomes of one bucket. A bucket that the source does not have is created.
 #[derive(Clone, Debug, Default)]
@@ -44,33 +119,25 @@ impl Edit {
 }
 
 /// A copy that is planned: all of the source has been read.
-pub(crate) struct Copy<'d, S> {
+pub(crate) struct Copy<'d> {
     /// The source; none for a file that is all new.
-    db: Option<&'d Db<S>>,
+    db: Option<&'d dyn Rows>,
     edits: BTreeMap<Vec<u8>, Edit>,
     plan: Plan,
 }
 
-impl Copy<'static, DbFile> {
+impl<'d> Copy<'d> {
     /// A file that holds the entries of `edits` alone.
     pub(crate) fn of_nothing(edits: BTreeMap<Vec<u8>, Edit>) -> Result<Self, Failure> {
         Copy::plan_any(None, edits)
     }
-}
 
-impl<'d, S: Source> Copy<'d, S> {
     /// Reads the source.
-    pub(crate) fn plan(
-        db: &'d Db<S>,
-        edits: BTreeMap<Vec<u8>, Edit>,
-    ) -> Result<Copy<'d, S>, Failure> {
+    pub(crate) fn plan(db: &'d dyn Rows, edits: BTreeMap<Vec<u8>, Edit>) -> Result<Self, Failure> {
         Copy::plan_any(Some(db), edits)
     }
 
-    fn plan_any(
-        db: Option<&'d Db<S>>,
-        edits: BTreeMap<Vec<u8>, Edit>,
-    ) -> Result<Copy<'d, S>, Failure> {
+    fn plan_any(db: Option<&'d dyn Rows>, edits: BTreeMap<Vec<u8>, Edit>) -> Result<Self, Failure> {
         let mut writer = Writer::measure();
         feed(db, &edits, &mut writer)?;
         let plan = writer.finish().map_err(Failure::error)?;
@@ -110,59 +177,29 @@ fn drain(file: &mut File, buffer: &mut Vec<u8>) -> std::io::Result<()> {
 }
 
 /// One pass: the buckets of the source and of the edits, in the order of names.
-fn feed<S: Source>(
-    db: Option<&Db<S>>,
+fn feed(
+    db: Option<&dyn Rows>,
     edits: &BTreeMap<Vec<u8>, Edit>,
     writer: &mut Writer<'_>,
 ) -> Result<(), Failure> {
-    let mut names: BTreeSet<Vec<u8>> = edits.keys().cloned().collect();
-    if let Some(db) = db {
-        buckets(db, &mut names)?;
-    }
+    let mut names = db.map(Rows::buckets).transpose()?.unwrap_or_default();
+    names.extend(edits.keys().cloned());
     let nothing = Edit::default();
     for name in names {
         writer.begin(&name).map_err(Failure::error)?;
         let edit = edits.get(&name).unwrap_or(&nothing);
-        let bucket = match db.filter(|_| !edit.clear) {
-            None => None,
-            Some(db) => db.bucket(&name).map_err(Failure::error)?,
-        };
         let mut edited = edit.entries.iter().peekable();
-        if let Some(bucket) = bucket {
-            let mut cursor = bucket.cursor();
-            while let Some(entry) = cursor.next().map_err(Failure::error)? {
-                if entry.is_bucket {
-                    return Err(Failure::error(
-                        "the database contains a nested bucket, which is not supported",
-                    ));
-                }
-                while let Some((key, value)) = edited.next_if(|(key, _)| &key[..] < entry.key) {
+        if let Some(db) = db.filter(|_| !edit.clear) {
+            db.scan(&name, &mut |stored, value| {
+                while let Some((key, value)) = edited.next_if(|(key, _)| &key[..] < stored) {
                     put(writer, key, value.as_deref())?;
                 }
-                if let Some((key, value)) = edited.next_if(|(key, _)| &key[..] == entry.key) {
-                    put(writer, key, value.as_deref())?;
-                    continue;
-                }
-                put(writer, entry.key, Some(entry.value))?;
-            }
+                let edit = edited.next_if(|(key, _)| &key[..] == stored);
+                put(writer, stored, edit.map_or(Some(value), |(_, value)| value.as_deref()))
+            })?;
         }
         for (key, value) in edited {
             put(writer, key, value.as_deref())?;
-        }
-    }
-    Ok(())
-}
-
-/// Adds the names of the source's buckets.
-fn buckets<S: Source>(db: &Db<S>, names: &mut BTreeSet<Vec<u8>>) -> Result<(), Failure> {
-    let mut root = db.root().cursor();
-    while let Some(entry) = root.next().map_err(Failure::error)? {
-        if !entry.is_bucket {
-            return Err(Failure::error("the database has a top-level entry that is not a bucket"));
-        }
-        names.insert(entry.key.to_vec());
-        if names.len() > BUCKETS_MAX {
-            return Err(Failure::error("the database has too many buckets"));
         }
     }
     Ok(())

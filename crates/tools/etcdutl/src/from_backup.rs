@@ -1,11 +1,9 @@
 //! `etcdutl restore`: creates a data directory from a continuous backup, with the state at a point in time.
-//! The `etcdctl backup` commands use the same flags ([`flags`]) and the same restore ([`State`]).
 //!
 //! ```text
 //! DIR/.restoring/db       the snapshot of the full backup
-//! DIR/.restoring/store    a backend made from it, to which the later entries are applied
-//! DIR/.restoring/snapshot a snapshot of the result
-//! DIR/member              made from that by `snapshot restore`
+//! DIR/.restoring/store    the changes to it by the later entries
+//! DIR/member              made from these two
 //! ```
 //!
 //! The work is done inside the data directory, which may be the only writable volume. The working directory
@@ -13,26 +11,14 @@
 
 mod members;
 
-use std::{
-    fs::{self, File},
-    io::{BufWriter, Write},
-    path::Path,
-};
+use std::path::Path;
 
-use backend::{Backend, image::Image};
-use backup::{
-    catalog::Catalog,
-    info,
-    plan::{Moment, Plan, Selection},
-    revisions,
-};
+use backup::plan::{Moment, Plan, Selection};
 use go_flags::exit::Failure;
+use membership::Membership;
+use restore::{Fetch, NewMember, Start, State, flags::REPORTER};
 
-use restore::{Fetch, State, flags::REPORTER, now_ms};
-
-use crate::{console, exit::io, snapshot};
-
-const PLACE: &str = "utl/restore.rs";
+use crate::snapshot::{self, Creation};
 
 /// What to restore, and as which member.
 #[derive(Clone, Debug)]
@@ -49,43 +35,28 @@ pub(crate) struct FromBackup {
     pub(crate) bump_revision: u64,
     /// Whether only to describe the restore.
     pub(crate) dry_run: bool,
-    /// The member to create. Its `snapshot` and its revision settings are filled in here.
+    /// The member to create. Its revision settings are filled in here.
     pub(crate) member: snapshot::Restore,
     /// Whether `--name` was given.
     pub(crate) has_name: bool,
-    /// Whether `--initial-cluster` or the peer URLs were given. Otherwise they come from the backup.
+    /// Whether `--initial-cluster` or the peer URLs were given. Otherwise they come from the restored state.
     pub(crate) has_membership: bool,
 }
 
 /// Restores a member, and returns the report.
 pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
     if config.has_membership {
-        snapshot::check(&config.member)?;
+        snapshot::cluster(&config.member)?;
     }
+    Creation::check(&config.member)?;
     let fetch = Fetch::open(&config.url, config.key_file.as_deref().map(Path::new), REPORTER)?;
     let catalog = fetch.catalog()?;
     let plan = fetch.plan(&catalog, &config.selection)?;
-    let backed_up = fetch.metadata(&plan)?.members;
-    if !config.has_membership {
-        members::adopt(&mut config.member, config.has_name, &backed_up);
-        snapshot::check(&config.member)?;
-    }
-    let about = describe(&plan, &backed_up);
     if config.dry_run {
-        return match plan.is_reached {
-            true => {
-                Ok(about + "A dry run does not read the data, so the restore can still fail.\n")
-            }
-            false => Err(Failure::error(format!(
-                "the backup does not list {}: it ends at {}",
-                plan.target,
-                plan.end_point()
-            ))),
-        };
+        return dry_run(&fetch, &plan, config);
     }
-    console::info(PLACE, "restoring a backup", &[("what", about.replace('\n', "; ").into())]);
-    let scratch = snapshot::Scratch::create(&config.member.data_dir)?;
-    let restored = State::restore(&fetch, &plan, &scratch.path, &mut |_| {})?;
+    let creation = Creation::begin(&config.member)?;
+    let restored = State::restore(&fetch, &plan, creation.scratch(), &mut |_| {})?;
     let state = restored.progress;
     if let Some(revision) = config.start_revision.filter(|start| *start <= state.revision) {
         return Err(Failure::bad_args(format!(
@@ -93,70 +64,84 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
             state.revision
         )));
     }
-    let skipped: String = restored.corrupt.iter().map(|of| format!("skipped: {of}\n")).collect();
-    let v2 = write_snapshot(&*restored.backend, &scratch.path.join("snapshot"))?;
-    drop(restored);
-    let store = scratch.path.join("store");
-    fs::remove_dir_all(&store).map_err(|error| io("remove", &store, &error))?;
+    let view = restored.backend.read()?;
+    let membership = Membership::load(&*view, plan.history.cluster, 0)?;
+    let (members, v2) =
+        (Vec::from_iter(membership.members().cloned()), v2store::Store::load(&*view)?);
+    drop(view);
+    if !config.has_membership {
+        members::adopt(&mut config.member, config.has_name, &members)?;
+    }
 
     let point = format!("--timeline {} --index {}", plan.history, state.index);
-    let revision = config.start_revision.map_or_else(|| start_revision(&catalog, &config), Ok)?;
+    let cluster = members::cluster(&config.member);
+    let new = NewMember { name: &config.member.name, state: &point, cluster: &cluster };
+    let Start { revision, joined } = match config.start_revision {
+        Some(revision) => Start::given(&fetch, &new, revision),
+        None => Start::decide(&fetch, &catalog, &new, config.bump_revision)?,
+    };
     let member = snapshot::Restore {
-        snapshot: scratch.path.join("snapshot"),
-        skip_hash_check: true,
         bump_revision: u64::try_from(revision.saturating_sub(state.revision)).unwrap_or(0),
         mark_compacted: true,
         // Members that differ in state or start revision get different cluster IDs, and reject each other.
         token: format!("{}/{}/{}/{revision}", config.member.token, plan.history, state.index),
         ..config.member.clone()
     };
-    snapshot::restore_with_v2(&member, Some(&v2), &scratch)?;
-    scratch.finish()?;
+    let written = creation.write(&member, &&*restored.backend, Some(&v2))?;
+    let skipped: String = restored.corrupt.iter().map(|of| format!("skipped: {of}\n")).collect();
+    drop(restored);
+    creation.finish(0)?;
     Ok(format!(
-        "{about}{skipped}restored revision {} as of {}; entries replayed after the full backup: \
-         {}; hashes verified: {}\nrestored member {} of {}\nnew revisions start after {revision}\n{}",
+        "{}{skipped}restored revision {} as of {}; entries replayed after the full backup: \
+         {}; hashes verified: {}\nrestored member {} of {}\nnew cluster ID {}\n\
+         new revisions start after {revision}\n{}{}",
+        describe(&plan, &members::names(&members)),
         state.revision,
         Moment(state.time_ms),
         state.entries,
         state.hashes + 1,
         member.name,
         member.initial_cluster,
+        written.cluster.cluster_id(),
+        joined.map_or(String::new(), |restore| format!("this member belongs to {restore}\n")),
         next_steps(&config, &point, revision),
     ))
 }
 
-fn describe(plan: &Plan, members: &[info::Member]) -> String {
-    let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
+/// Describes a restore from the object names and the metadata of the full backup.
+fn dry_run(fetch: &Fetch, plan: &Plan, mut config: FromBackup) -> Result<String, Failure> {
+    let members = Vec::from_iter(fetch.metadata(plan)?.members.into_iter().map(members::from_info));
+    if !plan.is_reached {
+        return Err(Failure::error(format!(
+            "the backup does not list {}: it ends at {}",
+            plan.target,
+            plan.end_point()
+        )));
+    }
+    let mut names = members::names(&members);
+    let mut caveat =
+        "A dry run does not read the data, so the restore can still fail.\n".to_owned();
+    if !plan.segments.is_empty() {
+        names += " (at the full backup)";
+        caveat += "The restore uses the members of the restored state, which may differ.\n";
+    } else if !config.has_membership {
+        members::adopt(&mut config.member, config.has_name, &members)?;
+    }
+    Ok(describe(plan, &names) + &caveat)
+}
+
+fn describe(plan: &Plan, members: &str) -> String {
     format!(
-        "target: {}\ncluster {}, members {}, timeline {}\n\
+        "target: {}\ncluster {}, members {members}, timeline {}\n\
          full backup of {} at revision {}; segments to replay: {}; download size: {}\n",
         plan.target,
         plan.history.cluster,
-        names.join(", "),
         plan.history,
         Moment(plan.base.time_ms),
         plan.base.revision,
         plan.segments.len(),
         go_text::size::bytes(plan.bytes()),
     )
-}
-
-/// Returns a start revision above all that clients can have seen.
-fn start_revision(catalog: &Catalog, config: &FromBackup) -> Result<i64, Failure> {
-    let now_ms = now_ms();
-    let revision = revisions::start(catalog, None, now_ms)
-        .checked_add_unsigned(config.bump_revision)
-        .filter(|revision| *revision < i64::MAX / 2)
-        .ok_or_else(|| Failure::bad_args("--bump-revision is too large"))?;
-    let lead = revision - revisions::of_clock(now_ms);
-    if lead > 0 {
-        eprintln!(
-            "Warning: the start revision is ahead of this machine's clock. To keep revisions \
-             from repeating, give any later restore --bump-revision {}.",
-            lead.saturating_add(1_000_000_000)
-        );
-    }
-    Ok(revision)
 }
 
 fn next_steps(config: &FromBackup, point: &str, revision: i64) -> String {
@@ -169,15 +154,4 @@ fn next_steps(config: &FromBackup, point: &str, revision: i64) -> String {
     }
     text + "\nStart the restored cluster with a new prefix in --backup-url. Under Kubernetes, then \
             restart\nkube-apiserver, kube-controller-manager, kube-scheduler and the kubelets.\n"
-}
-
-/// Writes a backend as an etcd snapshot, and returns the v2 API keys, which that format cannot hold.
-fn write_snapshot(backend: &dyn Backend, path: &Path) -> Result<v2store::Store, Failure> {
-    let view = backend.read().map_err(Failure::error)?;
-    let image = Image::plan(&*view).map_err(Failure::error)?;
-    let file = File::create_new(path).map_err(|error| io("create", path, &error))?;
-    let mut file = BufWriter::new(file);
-    image.write(&mut |chunk| file.write_all(&chunk)).map_err(Failure::error)?;
-    file.flush().map_err(|error| io("write", path, &error))?;
-    v2store::Store::load(&*view).map_err(Failure::error)
 }

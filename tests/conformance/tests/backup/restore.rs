@@ -101,8 +101,8 @@ fn members_of_one_restore_agree_and_the_next_restore_starts_higher() -> Result<(
         restore(directory.path(), &format!("{from} {cluster} {own} {flags}"))
     };
     let identity = |output: &str| {
-        let (_, rest) = output.split_once("\"cluster-id\": ").with_context(|| output.to_owned())?;
-        let cluster = rest.split(',').next().unwrap_or_default().to_owned();
+        let (_, rest) = output.split_once("new cluster ID ").with_context(|| output.to_owned())?;
+        let cluster = rest.lines().next().unwrap_or_default().to_owned();
         anyhow::Ok((number(output, "new revisions start after ")?, cluster))
     };
     let printed_for = |output: &str, name: &str| {
@@ -113,11 +113,16 @@ fn members_of_one_restore_agree_and_the_next_restore_starts_higher() -> Result<(
 
     let first = member("a", "--revision 3 --bump-revision 5000000000000")?;
     assert_eq!(identity(&printed_for(&first, "b")?)?, identity(&first)?);
-    assert_eq!(identity(&member("c", "--revision 3")?)?, identity(&first)?);
+    let joined = member("c", "--revision 3")?;
+    assert_eq!(identity(&joined)?, identity(&first)?);
+    ensure!(joined.contains("revisions will repeat") && joined.contains("--name a "), "{joined}");
     let second = member("c", "--revision 3 --data-dir second")?;
     ensure!(identity(&second)?.0 > identity(&first)?.0, "{second}");
     let differs = member("b", "--revision 4 --data-dir differs")?;
-    ensure!(differs.contains("to a different state, and will reject this member"), "{differs}");
+    // The earlier restore of another state may have been a drill.
+    ensure!(!differs.contains("Warning") && !differs.contains("\tinfo\t"), "{differs}");
+    assert_eq!(number(&differs, "restored revision ")?, 4);
+    ensure!(identity(&differs)?.0 > identity(&second)?.0, "{differs}");
 
     // Records cannot be written where a file has the name of their directory.
     fs::remove_dir_all(directory.path().join("b/restores"))?;
@@ -127,5 +132,64 @@ fn members_of_one_restore_agree_and_the_next_restore_starts_higher() -> Result<(
     assert_eq!(identity(&printed_for(&third, "c")?)?, identity(&third)?);
     let fourth = member("a", "--data-dir fourth")?;
     ensure!(identity(&fourth)?.0 > identity(&third)?.0, "{fourth}");
+    Ok(())
+}
+
+#[test]
+fn a_drill_leaves_nothing_in_the_backup() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let from = old_backup(directory.path())?;
+    let drill = format!("{from} --start-revision 1000000000000000 --data-dir drill");
+    let drill = restore(directory.path(), &drill)?;
+    assert_eq!(number(&drill, "restored revision ")?, 5);
+    ensure!(!directory.path().join("b/restores").exists(), "{drill}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_restore_by_root_names_the_new_directories_for_chown() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let from = old_backup(directory.path())?;
+    let output = restore(directory.path(), &format!("{from} --data-dir new/data --wal-dir wal"))?;
+    let parent = directory.path().canonicalize()?;
+    let chown = format!("chown -R USER {0}/new {0}/wal\n", parent.display());
+    ensure!(output.contains(&chown), "{output}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_restore_has_the_members_of_the_restored_state_and_drops_old_alarms() -> Result<()> {
+    let shipped = Shipped::start().await?;
+    let list = shipped.run(&["member", "list"])?;
+    let (id, _) = list.split_once(',').context("a member")?;
+    // The member moves to another host after the full backup, and a learner is added.
+    shipped.run(&["member", "update", id, "--peer-urls", "http://127.0.0.1:1"])?;
+    let learner = ["member", "add", "new", "--learner", "--peer-urls", "http://127.0.0.1:2"];
+    shipped.run(&learner)?;
+    shipped.shipped().await?;
+    let client = super::client_of(&shipped.member).await?;
+    let alarm = api::etcdserverpb::AlarmRequest {
+        action: api::etcdserverpb::alarm_request::AlarmAction::Activate.into(),
+        member_id: u64::from_str_radix(id, 16)?,
+        alarm: api::etcdserverpb::AlarmType::Nospace.into(),
+    };
+    client.alarm(alarm).await?;
+
+    let directory = tempfile::tempdir()?;
+    let dry_run =
+        shipped.restore(&directory.path().join("dry"), &["--dry-run", "--name", "new"])?;
+    ensure!(dry_run.contains("(at the full backup)") && !dry_run.contains("exit "), "{dry_run}");
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let output = loop {
+        let output = shipped.restore(tempfile::tempdir()?.path(), &[])?;
+        if output.contains(&format!("dropped the NOSPACE alarm of member {id}")) {
+            break output;
+        }
+        ensure!(tokio::time::Instant::now() < deadline, "{output}");
+        tokio::time::sleep(Duration::from_millis(300)).await;
+    };
+    ensure!(output.contains("=http://127.0.0.1:1\n"), "{output}");
+    ensure!(output.contains("of the restored state: http://127.0.0.1:2."), "{output}");
     Ok(())
 }

@@ -22,8 +22,8 @@ use repair::{
 use vfs::os::OsFs;
 use wal::Wal;
 
-use super::{Restore, Scratch, restore_with_v2};
-use crate::{backup::write_image, exit::io, open, progress::Step};
+use super::create::Restore;
+use crate::{copy::Rows, exit::io, open, progress::Step};
 
 /// The writes that a backend lacks if nothing is known about its WAL.
 const USUAL_LOSS: &str = "A member that shut down gracefully has none, but one that crashed may lack \
@@ -46,8 +46,14 @@ pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
     open::is_backend(&file).then_some(file)
 }
 
-/// Creates the data dir from the backend in `file`, and reports which writes it may lack.
-pub(super) fn restore(config: &Restore, file: &Path, scratch: &Scratch) -> Result<(), Failure> {
+/// Passes the data of the backend in `file` to `write`, which returns its revision, and reports which writes
+/// it may lack.
+pub(super) fn restore(
+    config: &Restore,
+    file: &Path,
+    scratch: &Path,
+    write: impl FnOnce(&dyn Rows, Option<&v2store::Store>) -> Result<i64, Failure>,
+) -> Result<(), Failure> {
     if !config.skip_hash_check {
         return Err(Failure::error(format!(
             "{} is a member's backend, which has no snapshot hash and may lack the newest writes: \
@@ -66,8 +72,7 @@ pub(super) fn restore(config: &Restore, file: &Path, scratch: &Scratch) -> Resul
     }
     let _stopped = exclude_member(file)?;
     let step = Step::begin(format!("Reading {}", file.display()));
-    let (dir, snapshot) = (scratch.path.join("backend"), scratch.path.join("db"));
-    let copy = open_copy(file, &dir)?;
+    let copy = open_copy(file, &scratch.join("backend"))?;
     let tail = apply_tail(file, &copy)?;
 
     let view = copy.read()?;
@@ -78,11 +83,9 @@ pub(super) fn restore(config: &Restore, file: &Path, scratch: &Scratch) -> Resul
     }
     let v2 = v2store::Store::load(&*view)?;
     drop(view);
-    write_image(&*copy, &snapshot)?;
-    drop((copy, step));
-    fs::remove_dir_all(&dir).map_err(|error| io("remove", &dir, &error))?;
+    drop(step);
 
-    let revision = restore_with_v2(&Restore { snapshot, ..config.clone() }, Some(&v2), scratch)?;
+    let revision = write(&&*copy, Some(&v2))?;
     let reached = format!("all writes up to revision {revision} (Raft index {index})");
     match tail {
         Ok(tail) => {

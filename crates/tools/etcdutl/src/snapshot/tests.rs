@@ -387,6 +387,27 @@ fn a_log_with_newer_entries_forbids_going_down() {
     assert_eq!(status(&data.join("member/snap/db"), NOW).unwrap().version, "3.6.0");
 }
 
+fn restore_without_finishing(config: &Restore) {
+    let db = bbolt::Db::open(ETCD_3_7).unwrap();
+    Creation::begin(config).unwrap().write(config, &db, None).unwrap();
+}
+
+#[test]
+fn only_the_alarms_of_the_new_members_are_restored() {
+    use api::etcdserverpb::AlarmMember;
+    use backend::{mem::MemBackend, schema::alarm};
+
+    let [own, other] = [0x8e9e05c52164694d, 7].map(|member_id| AlarmMember { member_id, alarm: 1 });
+    let source: &dyn Backend = &MemBackend::new();
+    source.commit(&[alarm::put(&own), alarm::put(&other)]).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let config = config(dir.path());
+    Creation::begin(&config).unwrap().write(&config, &source, None).unwrap();
+    let db = engine::open_db(&config.data_dir.join("member/snap/db")).unwrap();
+    backend::image::restore(source, &db).unwrap();
+    assert_eq!(alarm::all(&*source.read().unwrap()).unwrap(), [own]);
+}
+
 #[test]
 fn an_interrupted_restore_blocks_a_start_and_can_be_repeated() {
     for wal in [None, Some("log"), Some("data/log")] {
@@ -399,7 +420,7 @@ fn an_interrupted_restore_blocks_a_start_and_can_be_repeated() {
         assert!(member.check_restore_finished().is_err());
 
         // This restore ends just before its last step.
-        restore_with_v2(&good, None, &Scratch::create(&good.data_dir).unwrap()).unwrap();
+        restore_without_finishing(&good);
         let told = member.check_restore_finished().unwrap_err().to_string();
         assert!(told.contains("run the same etcdutl command again"), "{told}");
         let foreign = good.data_dir.join("x");
@@ -419,7 +440,7 @@ fn an_interrupted_restore_blocks_a_start_and_can_be_repeated() {
 fn an_interrupted_restore_is_not_repeated_over_a_member_that_has_run() {
     let dir = given(ETCD_3_7);
     let config = config(dir.path());
-    restore_with_v2(&config, None, &Scratch::create(&config.data_dir).unwrap()).unwrap();
+    restore_without_finishing(&config);
     let (files, wal_dir) = (std::sync::Arc::new(vfs::os::OsFs), config.data_dir.join("member/wal"));
     let options = wal::Options { zero_fill: false, ..wal::Options::default() };
     let (mut log, found) = wal::Wal::open(files, &wal_dir, &Default::default(), options).unwrap();

@@ -1,0 +1,106 @@
+//! Records of restores, which `etcdutl restore` keeps alongside the backup when it may write there.
+//!
+//! ```text
+//! restores/<number>           JSON: what was restored, and where its revisions start
+//! restores/<number>-<member>  empty: another member of that cluster was restored
+//! ```
+//!
+//! They let the members of one restore agree on the start revision when each is given the same command, and
+//! keep a later restore above an earlier one whatever the clocks show. Without them, a restore relies on the
+//! clock and on `--start-revision`.
+
+use std::fmt;
+
+use backup::{plan::Moment, revisions::Earlier};
+use go_flags::exit::Failure;
+use object_storage::Put;
+use serde_json::{Value, json};
+
+use crate::Fetch;
+
+const PREFIX: &str = "restores/";
+/// Another member can join a restore for this long.
+const JOIN_MS: u64 = 24 * 3_600_000;
+
+/// The record of one restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Record {
+    pub(crate) number: u32,
+    /// Its start revision and its time.
+    pub(crate) start: Earlier,
+    /// The flags that select its state.
+    pub(crate) state: String,
+    /// Its initial cluster and token.
+    pub(crate) cluster: String,
+    /// The members that were restored, starting with the one that wrote the record.
+    pub(crate) members: Vec<String>,
+}
+
+impl Record {
+    /// Reads the newest record, if there is one.
+    pub(crate) fn newest(fetch: &Fetch) -> Result<Option<Record>, Failure> {
+        let names = fetch.list(PREFIX)?;
+        let names = || names.iter().filter_map(|(name, _)| name.strip_prefix(PREFIX));
+        let Some(number) = names().filter_map(|name| name.parse::<u32>().ok()).max() else {
+            return Ok(None);
+        };
+        let name = format!("{PREFIX}{number:08}");
+        let json: Value = serde_json::from_slice(&fetch.get(&name)?).unwrap_or_default();
+        let text = |field: &str| json[field].as_str().map(str::to_owned);
+        let joined = format!("{number:08}-");
+        let parse = || {
+            let revision = text("start_revision")?.parse().ok()?;
+            let mut members = vec![text("member")?];
+            members.extend(names().filter_map(|name| unhex(name.strip_prefix(&joined)?)));
+            let start = Earlier { revision, time_ms: json["time_ms"].as_u64()? };
+            Some(Record {
+                number,
+                start,
+                state: text("state")?,
+                cluster: text("cluster")?,
+                members,
+            })
+        };
+        parse().map(Some).ok_or_else(|| Failure::error(format!("{name} is not a valid record")))
+    }
+
+    /// Writes the record. Returns false if a concurrent restore has taken its number.
+    pub(crate) fn create(&self, fetch: &Fetch) -> Result<bool, Failure> {
+        let json = json!({
+            "start_revision": self.start.revision.to_string(),
+            "time_ms": self.start.time_ms,
+            "state": self.state,
+            "cluster": self.cluster,
+            "member": self.members.first(),
+        });
+        let put =
+            fetch.put(&format!("{PREFIX}{:08}", self.number), format!("{json:#}\n").into())?;
+        Ok(put == Put::Created)
+    }
+
+    /// Records that another member was restored.
+    pub(crate) fn add_member(&self, fetch: &Fetch, member: &str) -> Result<(), Failure> {
+        let member = go_text::hex::encode(member.as_bytes());
+        fetch.put(&format!("{PREFIX}{:08}-{member}", self.number), Default::default()).map(drop)
+    }
+
+    /// Returns whether a member can still join this restore.
+    pub(crate) fn awaits(&self, member: &str, now_ms: u64) -> bool {
+        !self.has(member) && self.start.time_ms.abs_diff(now_ms) < JOIN_MS
+    }
+
+    pub(crate) fn has(&self, member: &str) -> bool {
+        self.members.iter().any(|restored| restored == member)
+    }
+}
+
+impl fmt::Display for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the restore of {} at {}", self.members.join(", "), Moment(self.start.time_ms))
+    }
+}
+
+fn unhex(digits: &str) -> Option<String> {
+    let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
+    String::from_utf8((0..digits.len()).step_by(2).map(byte).collect::<Option<_>>()?).ok()
+}

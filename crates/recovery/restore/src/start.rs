@@ -1,0 +1,202 @@
+//! Determines the start revision of a restored member: that of the other members of its restore, or one above
+//! all earlier restores.
+//!
+//! The record of a restore of another state or cluster only raises the start revision. It causes no advice,
+//! because it may be that of a drill.
+
+use backup::{
+    catalog::Catalog,
+    revisions::{self, Earlier},
+};
+use go_flags::exit::Failure;
+
+use crate::{Fetch, now_ms, record::Record};
+
+/// How often a restore reads the records again after a concurrent restore has written one.
+const ATTEMPTS: usize = 3;
+
+/// The member that is being restored.
+pub struct NewMember<'a> {
+    /// Its name.
+    pub name: &'a str,
+    /// The flags that select its state.
+    pub state: &'a str,
+    /// A text that is the same for all members of its cluster, and for no others.
+    pub cluster: &'a str,
+}
+
+/// Where the revisions of a restored member start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Start {
+    /// The revision after which they start.
+    pub revision: i64,
+    /// A description of the recorded restore that the member belongs to, if another member began it.
+    pub joined: Option<String>,
+}
+
+impl NewMember<'_> {
+    fn is_like(&self, record: &Record) -> bool {
+        record.state == self.state && record.cluster == self.cluster
+    }
+}
+
+impl Start {
+    /// Takes the revision that the operator has given. This creates no record. If the revision is that of a
+    /// recorded restore, it counts the member as restored, so that a later restore does not join a cluster
+    /// that is complete.
+    pub fn given(fetch: &Fetch, member: &NewMember<'_>, revision: i64) -> Start {
+        let mut start = Start { revision, joined: None };
+        let record = Record::newest(fetch).ok().flatten();
+        let Some(record) = record.filter(|record| member.is_like(record)) else { return start };
+        let is_same = revision == record.start.revision;
+        if revision < record.start.revision || is_same && record.has(member.name) {
+            (fetch.reporter.warn)(&format!(
+                "{record} already uses this or a higher start revision. If clients have used that \
+                 cluster, revisions will repeat: restore all members again, the first one without \
+                 --start-revision."
+            ));
+        } else if is_same {
+            start.joined = Some(record.to_string());
+            if let Err(error) = record.add_member(fetch, member.name) {
+                warn_unrecorded(fetch, &error);
+            }
+        }
+        start
+    }
+
+    /// Joins the newest recorded restore if that has the same state and cluster, and lacks this member.
+    /// Otherwise it begins and records a new one, `bump` revisions above where that would start.
+    pub fn decide(
+        fetch: &Fetch,
+        catalog: &Catalog,
+        member: &NewMember<'_>,
+        bump: u64,
+    ) -> Result<Start, Failure> {
+        for _ in 0..ATTEMPTS {
+            let (newest, time_ms) = (Record::newest(fetch), now_ms());
+            let earlier = newest.as_ref().ok().and_then(Option::as_ref);
+            let next = revisions::start(catalog, earlier.map(|record| record.start), time_ms);
+            if let Some(record) = earlier
+                && member.is_like(record)
+                && record.awaits(member.name, time_ms)
+            {
+                return join(fetch, record, member.name, next);
+            }
+            let revision = (next.checked_add_unsigned(bump))
+                .filter(|revision| *revision < i64::MAX / 2)
+                .ok_or_else(|| Failure::bad_args("--bump-revision is too large"))?;
+            let record = Record {
+                number: earlier.map_or(1, |record| record.number.saturating_add(1)),
+                start: Earlier { revision, time_ms },
+                state: member.state.to_owned(),
+                cluster: member.cluster.to_owned(),
+                members: vec![member.name.to_owned()],
+            };
+            match newest.and_then(|_| record.create(fetch)) {
+                Ok(true) => {}
+                Ok(false) => continue,
+                Err(error) => {
+                    warn_unrecorded(fetch, &error);
+                    warn_if_ahead(fetch, record.start);
+                }
+            }
+            return Ok(Start { revision, joined: None });
+        }
+        Err(Failure::error(
+            "other restores of this backup are running at the same time; restore one member first, \
+             and use the commands that it prints for the others",
+        ))
+    }
+}
+
+/// Adds a member to a recorded restore. A member that cannot write to the record may have been restored
+/// before without a trace, and would repeat that cluster's revisions. A new restore would start at `next`.
+fn join(fetch: &Fetch, record: &Record, member: &str, next: i64) -> Result<Start, Failure> {
+    let revision = record.start.revision;
+    if let Err(error) = record.add_member(fetch, member) {
+        return Err(Failure::error(format!(
+            "cannot tell whether this member belongs to {record}, because its record cannot be \
+             updated: {error}. If that cluster has not been started yet, join it with \
+             --start-revision {revision}. Otherwise, restore all members with --start-revision {next}",
+        )));
+    }
+    (fetch.reporter.warn)(&format!(
+        "this member joins {record}. If clients have used that cluster and you are replacing it, \
+         revisions will repeat: remove this data directory and run the command again, which starts \
+         a new restore."
+    ));
+    Ok(Start { revision, joined: Some(record.to_string()) })
+}
+
+fn warn_unrecorded(fetch: &Fetch, error: &Failure) {
+    (fetch.reporter.warn)(&format!("could not record this restore in object storage: {error}"));
+}
+
+fn warn_if_ahead(fetch: &Fetch, start: Earlier) {
+    let lead = start.revision - revisions::of_clock(start.time_ms);
+    if lead > 0 {
+        (fetch.reporter.warn)(&format!(
+            "the start revision is ahead of this machine's clock. To keep revisions from repeating, \
+             give any later restore --bump-revision {}.",
+            lead.saturating_add(1_000_000_000)
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Reporter;
+
+    fn empty_backup() -> (tempfile::TempDir, Fetch) {
+        let directory = tempfile::tempdir().unwrap();
+        let url = format!("file://{}", directory.path().display());
+        (directory, Fetch::open(&url, None, Reporter::SILENT).unwrap())
+    }
+
+    fn member(name: &str) -> NewMember<'_> {
+        NewMember { name, state: "state", cluster: "cluster" }
+    }
+
+    fn decide(fetch: &Fetch, member: NewMember<'_>) -> Result<i64, Failure> {
+        Start::decide(fetch, &Catalog::default(), &member, 0).map(|start| start.revision)
+    }
+
+    #[test]
+    fn a_member_that_cannot_be_recorded_joins_only_with_the_start_revision() {
+        let (_directory, fetch) = empty_backup();
+        let first = decide(&fetch, member("a")).unwrap();
+        // The record of this member would have a longer name than a file can have.
+        let unrecorded = "b".repeat(200);
+        let error = decide(&fetch, member(&unrecorded)).unwrap_err().to_string();
+        assert!(error.contains(&format!("join it with --start-revision {first}.")), "{error}");
+        assert_eq!(Start::given(&fetch, &member(&unrecorded), first).revision, first);
+        assert_eq!(decide(&fetch, member("c")), Ok(first));
+        assert!(decide(&fetch, member("c")).unwrap() > first);
+    }
+
+    #[test]
+    fn only_a_missing_member_of_the_same_state_and_cluster_joins() {
+        let (_directory, fetch) = empty_backup();
+        Start::given(&fetch, &member("a"), 1 << 50);
+        assert_eq!(fetch.list(""), Ok(Vec::new()));
+        let first = decide(&fetch, member("a")).unwrap();
+        Start::given(&fetch, &member("b"), first);
+        let second = decide(&fetch, member("b")).unwrap();
+        let third = decide(&fetch, NewMember { state: "other", ..member("a") }).unwrap();
+        let fourth = decide(&fetch, NewMember { name: "c", state: "other", cluster: "other" });
+        assert!(first < second && second < third && third < fourth.unwrap());
+    }
+
+    #[test]
+    fn members_that_are_restored_in_parallel_agree() {
+        let (_directory, fetch) = empty_backup();
+        let fetch = &fetch;
+        let revisions = std::thread::scope(|scope| {
+            let threads =
+                ["a", "b", "c"].map(|name| scope.spawn(move || decide(fetch, member(name))));
+            threads.map(|thread| thread.join().unwrap().unwrap())
+        });
+        assert_eq!(revisions, [revisions[0]; 3]);
+    }
+}

@@ -1,0 +1,331 @@
+//! Creates the data dir for the first start of a new cluster, from a snapshot or from a backend. Every kind of
+//! restore ends in [`Creation::write`].
+//!
+//! Everything is read and checked before anything is written to `member`, and what a failure leaves half-made
+//! is removed again. After an interruption, the next restore removes it.
+//!
+//! ```text
+//! member/snap/db                  the data, with the members of the new cluster
+//! member/snap/<term>-<n>.snap     the same members for releases up to 3.6
+//! member/wal/0-0.wal              an entry per member, all committed, and a snapshot at the last
+//! ```
+//!
+//! A new cluster begins with its members as entries 1 to n of term 1, and the database records that it
+//! has applied them.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use api::{
+    etcdserverpb::AlarmMember,
+    ids::{MemberId, RaftIndex, Revision, Term},
+    raftpb::{
+        ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState, Snapshot,
+        SnapshotMetadata,
+    },
+    walpb,
+};
+use backend::{
+    Bucket, Op,
+    image::key_value,
+    schema::{self, key::RevisionKey, meta},
+};
+use bytes::Bytes;
+use datadir::DataDir;
+use go_flags::exit::Failure;
+use membership::{InitialCluster, Membership, member_to_json};
+use prost::Message;
+use vfs::os::OsFs;
+use wal::Wal;
+
+use super::{
+    places::{Places, TERM, nearest_existing},
+    scratch::Scratch,
+};
+use crate::{
+    copy::{Copy, Edit, Rows, etcd_buckets},
+    defrag::sync_dir,
+    exit::io,
+    progress::{self, Step},
+};
+
+/// What to restore, and as which member of which cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Restore {
+    /// The snapshot file, or a stopped member's backend.
+    pub snapshot: PathBuf,
+    /// The member's name.
+    pub name: String,
+    /// Where the data dir is to be made.
+    pub data_dir: PathBuf,
+    /// Where the log is to be made, if not in the data dir.
+    pub wal_dir: Option<PathBuf>,
+    /// The member's peer URLs, separated by commas.
+    pub peer_urls: String,
+    /// `name=url,...` of all members.
+    pub initial_cluster: String,
+    /// What tells clusters with the same URLs apart.
+    pub token: String,
+    /// Takes a file without a hash, or with a wrong one.
+    pub skip_hash_check: bool,
+    /// Told in the log; memory is mapped when a member starts.
+    pub initial_mmap_bytes: u64,
+    /// How far the newest revision is moved up, together with `mark_compacted`.
+    pub bump_revision: u64,
+    /// Marks all up to the newest revision as compacted.
+    pub mark_compacted: bool,
+}
+
+/// Makes root create files as the owner of the data dir or, if that is new, of its nearest existing parent.
+pub(crate) fn act_as_owner(config: &Restore) -> datadir::Acting {
+    let dir = DataDir::new(&config.data_dir, None);
+    datadir::create_files_like(nearest_existing(dir.root()))
+}
+
+/// Returns the members of the new cluster, with the checks of a first start.
+pub(crate) fn cluster(config: &Restore) -> Result<Membership, Failure> {
+    let advertised = membership::urls::parse(config.peer_urls.split(','));
+    let advertised = advertised.map_err(Failure::error)?;
+    let initial = InitialCluster::parse(&config.initial_cluster).map_err(Failure::error)?;
+    initial.verify_bootstrap(&config.name, &advertised).map_err(Failure::error)?;
+    let members = initial.members(&config.token).map_err(Failure::error)?;
+    let id = membership::cluster_id(members.iter().map(|member| member.id));
+    Ok(Membership::from_members(id, 0, members))
+}
+
+/// A data dir that is being created. A member refuses to start on it until [`Creation::finish`].
+pub(crate) struct Creation {
+    pub(super) places: Places,
+    scratch: Scratch,
+}
+
+/// What [`Creation::write`] has written.
+pub(crate) struct Written {
+    /// The revision of the source.
+    pub(crate) revision: i64,
+    /// The new cluster.
+    pub(crate) cluster: Membership,
+}
+
+impl Creation {
+    /// Checks the directories, without changing anything.
+    pub(crate) fn check(config: &Restore) -> Result<(), Failure> {
+        Places::of(&config.data_dir, config.wal_dir.as_deref()).map(drop)
+    }
+
+    /// Checks the directories, and marks the data dir as unfinished.
+    pub(crate) fn begin(config: &Restore) -> Result<Creation, Failure> {
+        let places = Places::of(&config.data_dir, config.wal_dir.as_deref())?;
+        Ok(Creation { places, scratch: Scratch::create(&config.data_dir)? })
+    }
+
+    /// Returns the directory for temporary files.
+    pub(crate) fn scratch(&self) -> &Path {
+        &self.scratch.path
+    }
+
+    /// Writes `member` and the WAL durably. `v2` has the keys of the v2 API, which a snapshot file lacks.
+    pub(crate) fn write(
+        &self,
+        config: &Restore,
+        source: &dyn Rows,
+        v2: Option<&v2store::Store>,
+    ) -> Result<Written, Failure> {
+        let cluster = cluster(config)?;
+        let step = Step::begin("Checking the data");
+        let revision = latest_revision(source)?;
+        let alarms = alarms_of_others(source, &cluster)?;
+        let copy = Copy::plan(source, edits(config, &cluster, revision, &alarms)?)?;
+        drop(step);
+
+        // The directories may have changed while the data was read.
+        let places = Places::of(&config.data_dir, config.wal_dir.as_deref())?;
+        if places.is_resumed {
+            places.remove()?;
+        }
+        let is_wal_dir_new = !places.wal_dir.exists();
+        self.scratch.mark(&places.wal_dir)?;
+        let made = make(config, &cluster, &places, &copy, v2);
+        if made.is_err() && places.remove().is_ok() {
+            if is_wal_dir_new {
+                let _ = fs::remove_dir(&places.wal_dir);
+            }
+            let _ = self.scratch.unmark();
+        }
+        made?;
+        for (_, alarm) in alarms {
+            progress::warn(&format!(
+                "dropped the {} alarm of member {}, which is not in the restored cluster",
+                alarm.alarm().as_str_name(),
+                MemberId(alarm.member_id)
+            ));
+        }
+        Ok(Written { revision, cluster })
+    }
+
+    /// Lets a member start on the data dir. `user` is the user that it runs as, or 0 if that is unknown.
+    pub(crate) fn finish(self, user: u32) -> Result<(), Failure> {
+        self.scratch.finish()?;
+        self.places.advise_chown(user);
+        Ok(())
+    }
+}
+
+/// Returns the changes that make the data that of the new cluster, without `alarms`.
+fn edits(
+    config: &Restore,
+    cluster: &Membership,
+    latest: i64,
+    alarms: &[(Bytes, AlarmMember)],
+) -> Result<BTreeMap<Vec<u8>, Edit>, Failure> {
+    let edit = |bucket: Bucket| {
+        let clear = matches!(bucket, Bucket::Members | Bucket::MembersRemoved);
+        (bucket.name().into(), Edit { clear, ..Edit::default() })
+    };
+    let mut edits: BTreeMap<Vec<u8>, Edit> = etcd_buckets().map(edit).collect();
+    let delete = |(key, _): &(Bytes, _)| Op::Delete { bucket: Bucket::Alarm, key: key.clone() };
+    let mut ops = Vec::from_iter(alarms.iter().map(delete));
+    ops.extend(cluster.members().map(|m| schema::members::put(m.id, member_to_json(m).into())));
+    ops.extend(meta::put_consistent(RaftIndex(cluster.members().count() as u64), Term(TERM)));
+    if config.bump_revision > 0 {
+        ops.extend(bump(latest, config.bump_revision)?);
+    }
+    for op in ops {
+        let edit = edits.entry(op.bucket().name().into()).or_default();
+        match op {
+            Op::Put { key, value, .. } => edit.put(key, value),
+            Op::Delete { key, .. } => edit.delete(key),
+        }
+    }
+    Ok(edits)
+}
+
+/// Returns the alarms that name no member of `cluster`, each with its stored key. They would block writes.
+fn alarms_of_others(
+    source: &dyn Rows,
+    cluster: &Membership,
+) -> Result<Vec<(Bytes, AlarmMember)>, Failure> {
+    let mut alarms = Vec::new();
+    source.scan(Bucket::Alarm.name().as_bytes(), &mut |key, _| {
+        let is_of_other = |alarm: &AlarmMember| cluster.member(MemberId(alarm.member_id)).is_none();
+        let alarm = AlarmMember::decode(key).ok().filter(is_of_other);
+        alarms.extend(alarm.map(|alarm| (Bytes::copy_from_slice(key), alarm)));
+        Ok(())
+    })?;
+    Ok(alarms)
+}
+
+/// Returns the revision that a member would have with this database, and validates every key on the way.
+/// The last row can be older: a recovery bumps the revision through the compaction mark alone.
+fn latest_revision(source: &dyn Rows) -> Result<i64, Failure> {
+    let mut latest = 1;
+    source.scan(Bucket::Meta.name().as_bytes(), &mut |key, value| {
+        if matches!(key, b"scheduledCompactRev" | b"finishedCompactRev") {
+            latest =
+                latest.max(schema::key::decode(value).map_or(0, |(revision, _)| revision.main));
+        }
+        Ok(())
+    })?;
+    source.scan(Bucket::Key.name().as_bytes(), &mut |key, value| {
+        latest = latest.max(key_value(key, &Bytes::copy_from_slice(value))?.0.main);
+        Ok(())
+    })?;
+    Ok(latest)
+}
+
+/// An empty revision above all others, and the mark that all up to there is compacted: clients that
+/// remember newer revisions than the snapshot has learn that theirs are gone.
+fn bump(latest: i64, amount: u64) -> Result<[Op; 2], Failure> {
+    let new = i64::try_from(amount).ok().and_then(|amount| latest.checked_add(amount));
+    // Leave room for the writes that follow.
+    let Some(main) = new.filter(|main| *main <= backend::schema::key::REVISION_MAX - (1 << 40))
+    else {
+        return Err(Failure::error("--bump-revision is too large: the revision would overflow"));
+    };
+    let key = RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes();
+    let put = Op::Put { bucket: Bucket::Key, key, value: Bytes::new() };
+    Ok([put, meta::put_scheduled_compact(main)])
+}
+
+/// One entry per member, by ascending id.
+fn entries_of(cluster: &Membership) -> Vec<Entry> {
+    let of_member = |(member, index): (&membership::Member, u64)| {
+        let change = ConfChange {
+            r#type: ConfChangeType::ConfChangeAddNode as i32,
+            node_id: member.id.0,
+            context: member_to_json(member).into(),
+            ..ConfChange::default()
+        };
+        Entry {
+            r#type: EntryType::EntryConfChange as i32,
+            term: TERM,
+            index,
+            data: change.encode_to_vec().into(),
+        }
+    };
+    cluster.members().zip(1..).map(of_member).collect()
+}
+
+fn make(
+    config: &Restore,
+    cluster: &Membership,
+    places: &Places,
+    copy: &Copy<'_>,
+    v2: Option<&v2store::Store>,
+) -> Result<(), Failure> {
+    make_dir(&places.snap_dir)?;
+    copy.write(&places.snap_dir.join("db"))?;
+    write_log(config, cluster, places, v2)?;
+    // Every name on the way, from the inside out.
+    let member_dir = places.data_dir.join("member");
+    let parent = places.data_dir.parent().unwrap_or(Path::new(""));
+    for dir in [&places.snap_dir, &member_dir, &places.data_dir, parent] {
+        sync_dir(dir)?;
+    }
+    Ok(())
+}
+
+fn make_dir(dir: &Path) -> Result<(), Failure> {
+    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+    made.map_err(|error| io("mkdir", dir, &error))
+}
+
+fn write_log(
+    config: &Restore,
+    cluster: &Membership,
+    places: &Places,
+    v2: Option<&v2store::Store>,
+) -> Result<(), Failure> {
+    let own = cluster.member_by_name(&config.name);
+    let own = own.expect("the initial cluster was checked to have this member");
+    let metadata = walpb::Metadata { node_id: own.id.0, cluster_id: cluster.cluster_id().0 };
+    let entries = entries_of(cluster);
+    let commit = entries.len() as u64;
+    let first = cluster.members().next().expect("a cluster has a member").id;
+    let hard_state = HardState { term: TERM, vote: first.0, commit };
+    let voters = cluster.members().map(|member| member.id.0).collect();
+    let conf_state = Some(ConfState { voters, ..ConfState::default() });
+
+    if let Some(parent) = places.wal_dir.parent() {
+        make_dir(parent)?;
+    }
+    // One short segment; nothing is to be won by filling it ahead.
+    let options = wal::Options { zero_fill: false, ..wal::Options::default() };
+    let mut log =
+        Wal::create(Arc::new(OsFs), &places.wal_dir, &metadata, options).map_err(Failure::error)?;
+    log.save(None, &entries).map_err(Failure::error)?;
+    let snapshot = Snapshot {
+        data: v2.map_or_else(
+            || cluster.to_v2_store().into(),
+            |v2| v2.save(&cluster.to_v2_node()).into(),
+        ),
+        metadata: Some(SnapshotMetadata { conf_state, index: commit, term: TERM }),
+    };
+    repair::refound::record(&mut log, &OsFs, &places.snap_dir, &snapshot, &hard_state)?;
+    log.close().map_err(Failure::error)
+}

@@ -1,0 +1,151 @@
+//! The directories that a restore writes: whether it may use them, and who will own them.
+
+use std::{
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
+
+use api::walpb;
+use datadir::{DataDir, RESTORE_DIR, shell_word};
+use go_flags::exit::Failure;
+use vfs::os::OsFs;
+use wal::{Keep, Wal};
+
+use super::scratch::Scratch;
+use crate::exit::io;
+
+/// The term of the first entries of a cluster.
+pub(super) const TERM: u64 = 1;
+/// The only segment of a restored WAL.
+const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
+
+pub(super) fn nearest_existing(path: &Path) -> &Path {
+    path.ancestors().find(|dir| dir.exists()).unwrap_or(path)
+}
+
+pub(super) fn owner(path: &Path) -> u32 {
+    fs::metadata(path).map_or(0, |file| file.uid())
+}
+
+/// Returns an entry that a directory already has. A new file system has `lost+found`, which does not count.
+fn first_of(entries: fs::ReadDir, is_own: impl Fn(&str) -> bool) -> Option<String> {
+    let mut names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
+    names.find(|name| name != "lost+found" && name != RESTORE_DIR && !is_own(name.as_str()))
+}
+
+/// Returns whether a restore creates a file of this name in the WAL directory.
+fn is_restored_wal_file(name: &str) -> bool {
+    [SEGMENT, "0.tmp", "1.tmp"].contains(&name)
+}
+
+/// Returns whether a member has run on this WAL. etcd and earlier releases ignore the marker of a restore.
+fn has_run(wal_dir: &Path) -> bool {
+    let log = Wal::read_keeping(&OsFs, wal_dir, &walpb::Snapshot::default(), Keep::NONE);
+    log.is_ok_and(|log| log.hard_state.term > TERM)
+}
+
+/// The directories of a restored member.
+pub(super) struct Places {
+    pub(super) data_dir: PathBuf,
+    pub(super) snap_dir: PathBuf,
+    pub(super) wal_dir: PathBuf,
+    /// Whether `member` and the WAL are what an interrupted restore has left.
+    pub(super) is_resumed: bool,
+    /// The outermost directories that the restore creates or, if they exist, the data dir and the WAL's.
+    outermost: [PathBuf; 2],
+    /// The owner of the WAL directory or of its nearest parent, before the restore.
+    wal_user: u32,
+}
+
+impl Places {
+    /// Fails if the directories contain anything that an interrupted restore has not left there.
+    pub(super) fn of(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Places, Failure> {
+        let data_dir = data_dir.to_owned();
+        let wal_dir = wal_dir.map_or_else(|| data_dir.join("member/wal"), Path::to_owned);
+        let is_resumed = Scratch::is_marked(&data_dir, &wal_dir) && !has_run(&wal_dir);
+        let dir = DataDir::new(&data_dir, Some(wal_dir.as_path()));
+        // The WAL may be inside the data dir, and is created under a temporary name.
+        let leads_to_wal =
+            |name: &str| dir.wal().starts_with(dir.root().join(name.trim_end_matches(".tmp")));
+        let remedy = match data_dir.join(RESTORE_DIR).exists() {
+            true => {
+                "; to repeat the unfinished restore, use the same --wal-dir and move aside what it \
+                 did not create"
+            }
+            false => "",
+        };
+        let entries = fs::read_dir(&data_dir);
+        let data_dir_is_new = match &entries {
+            Err(error) => error.kind() == std::io::ErrorKind::NotFound,
+            Ok(_) => false,
+        };
+        let told = |why: String| {
+            let dir = data_dir.display().to_string();
+            Failure::error(format!("data-dir {dir:?} {why}"))
+        };
+        match entries {
+            _ if data_dir_is_new => {}
+            Err(error) => {
+                return Err(told(format!("could not be read: {}", go_text::error::system(&error))));
+            }
+            Ok(entries) => {
+                let is_own = |name: &str| is_resumed && (name == "member" || leads_to_wal(name));
+                if let Some(name) = first_of(entries, is_own) {
+                    return Err(told(format!("not empty: it contains {name:?}{remedy}")));
+                }
+            }
+        }
+        if wal_dir.exists() {
+            let dir = wal_dir.display().to_string();
+            let entries = fs::read_dir(&wal_dir).map_err(|error| io("read", &wal_dir, &error))?;
+            if let Some(name) = first_of(entries, |name| is_resumed && is_restored_wal_file(name)) {
+                let message =
+                    format!("wal-dir {dir:?} exists and is not empty: it contains {name:?}");
+                return Err(Failure::error(message));
+            }
+        }
+        let snap_dir = data_dir.join("member/snap");
+        let outermost = [dir.root(), dir.wal()].map(|dir| {
+            dir.ancestors().take_while(|dir| !dir.exists()).last().unwrap_or(dir).to_owned()
+        });
+        let wal_user = owner(nearest_existing(dir.wal()));
+        Ok(Places { data_dir, snap_dir, wal_dir, is_resumed, outermost, wal_user })
+    }
+
+    /// Prints the command that gives the restored files to the member's user, if they belong to root.
+    /// `user` is that user, or 0 if it is unknown.
+    pub(super) fn advise_chown(&self, user: u32) {
+        if owner(&self.wal_dir.join(SEGMENT)) != 0 {
+            return;
+        }
+        let [data, wal] = &self.outermost;
+        let dirs = std::iter::once(data).chain((!wal.starts_with(data)).then_some(wal));
+        let dirs = dirs.map(|dir| shell_word(&dir.to_string_lossy())).collect::<Vec<_>>().join(" ");
+        match [user, self.wal_user].into_iter().find(|user| *user != 0) {
+            Some(user) => eprintln!(
+                "Warning: the restored files belong to root. If the member runs as user {user}, run: \
+                 chown -R {user} {dirs}"
+            ),
+            None => eprintln!(
+                "The restored files belong to root. If the member runs as another user, run: \
+                 chown -R USER {dirs}"
+            ),
+        }
+    }
+
+    /// Removes what a restore writes. A separate WAL directory stays, because it may have existed before.
+    pub(super) fn remove(&self) -> Result<(), Failure> {
+        let member = self.data_dir.join("member");
+        if member.exists() {
+            fs::remove_dir_all(&member).map_err(|error| io("remove", &member, &error))?;
+        }
+        for entry in fs::read_dir(&self.wal_dir).into_iter().flatten().flatten() {
+            if is_restored_wal_file(&entry.file_name().to_string_lossy()) {
+                let path = entry.path();
+                fs::remove_file(&path).map_err(|error| io("remove", &path, &error))?;
+            }
+        }
+        Ok(())
+    }
+}
