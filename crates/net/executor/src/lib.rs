@@ -6,6 +6,7 @@
 //! [`Workers`]. The threads of an embedded member belong to a [`FaultDomain`].
 
 mod fault_domain;
+mod isolated;
 mod migration;
 pub mod priority;
 mod queue;
@@ -18,6 +19,7 @@ pub use fault_domain::{
     Cause, FaultDomain, guard, guard_task, halt, inherit, is_embedded, must_halt, next_halt_check,
     spawn_thread,
 };
+pub use isolated::spawn_isolated;
 pub use migration::LongAnswer;
 pub use queue::{JobBatch, ThreadQueue};
 pub use tasks::{blocking, spawn};

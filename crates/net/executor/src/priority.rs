@@ -1,6 +1,6 @@
 //! Scheduling hints that let short requests overtake long-running work.
 //!
-//! All threads of a member keep the nice value of the process. A higher one would rank a thread below
+//! All threads that serve a member keep the nice value of the process. A higher one would rank a thread below
 //! every other process on the host, and one busy neighbour would then starve whoever waits for that
 //! thread or for a lock that it holds. Threads differ in their *time slice* instead, which changes when
 //! a thread runs but not its share of the CPU: since Linux 6.12, a waking thread preempts one that has
@@ -8,7 +8,7 @@
 //!
 //! A new thread inherits the slice of its parent. Kernels that do not know or allow a hint ignore it.
 
-use std::{io, mem::size_of, thread};
+use std::mem::size_of;
 
 /// Time slice of the threads that a short request passes through.
 const SHORT_NANOS: u64 = 200_000;
@@ -16,7 +16,7 @@ const SHORT_NANOS: u64 = 200_000;
 /// It stays below one timer tick at 250 Hz, because before Linux 6.17 a thread that could not preempt
 /// on waking has to wait until the slice is over.
 const LONG_NANOS: u64 = 3_000_000;
-/// Nice value of child processes that nobody waits for.
+/// Nice value of work that nobody waits for.
 const NICENESS: libc::c_int = 10;
 
 /// Marks this thread as doing long-running work: threads with a shorter slice preempt it, and it keeps
@@ -38,18 +38,12 @@ pub fn yield_now() {
     let _unused = unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
 }
 
-/// Runs `start` on a temporary thread with a raised nice value, which the processes that it starts
-/// inherit. Use it only for work that no client waits for.
-pub fn niced<T: Send>(start: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
-    thread::scope(|scope| {
-        let thread = thread::Builder::new().spawn_scoped(scope, || {
-            // SAFETY: on Linux this changes the calling thread only.
-            let _best_effort =
-                unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICENESS.max(niceness())) };
-            start()
-        })?;
-        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    })
+/// Raises the nice value of this thread, and of those that it starts. Use it only for work that no client
+/// waits for.
+pub(crate) fn set_nice() {
+    // SAFETY: on Linux this changes the calling thread only.
+    let _best_effort =
+        unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICENESS.max(niceness())) };
 }
 
 /// Returns the nice value of this thread.
@@ -120,6 +114,7 @@ fn attributes() -> Option<libc::sched_attr> {
 mod tests {
     use std::{
         sync::atomic::{AtomicBool, Ordering},
+        thread,
         time::Duration,
     };
 
@@ -157,7 +152,8 @@ mod tests {
     #[test]
     fn niced_work_leaves_its_caller_unchanged() {
         let before = niceness();
-        assert_eq!(niced(|| Ok(niceness())).unwrap(), NICENESS.max(before));
+        let niced = crate::spawn_isolated("niced", niceness).unwrap();
+        assert_eq!(niced.recv().unwrap(), Ok(NICENESS.max(before)));
         assert_eq!(niceness(), before);
     }
 

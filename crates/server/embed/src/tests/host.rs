@@ -68,9 +68,9 @@ async fn a_member_takes_nothing_from_its_process_and_leaves_nothing_behind() {
     assert_eq!(systemd.recv(&mut [0; 64]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
 }
 
-/// The binary verifies a backup by executing itself, which here would run the embedding program.
+/// A test restore would use the memory of the embedding program, and wrap its panic hook.
 #[tokio::test]
-async fn a_backup_is_verified_without_executing_the_program() {
+async fn a_backup_is_verified_by_checksums() {
     let dir = tempfile::tempdir().unwrap();
     let builder = Builder::new().flag("backup-url", format!("file://{}", dir.path().display()));
     let mut member = builder.flag("backup-verify-interval", "1s").start().await.unwrap();

@@ -1,161 +1,198 @@
-//! Proves the backup: by a restore into nowhere, or by checksums where the member cannot restore.
+//! Verifies the backup: by a test restore, or by checksums where the member cannot restore.
 //!
-//! The restore is `etcdctl backup verify` of this very binary, in a process of its own. So the proof takes
-//! the way that operators will take, its memory is given back, and nothing that it meets ends the member.
+//! The test restore uses the same engine as `etcdutl restore`. It runs on an isolated thread with low priority,
+//! and shares nothing with the member but the process. The calling thread watches memory and disk space, and
+//! cancels the restore before the member lacks either.
 
 use std::{
-    fs::{self, File},
-    os::unix::{fs::DirBuilderExt, process::CommandExt},
+    fs,
+    os::unix::fs::DirBuilderExt,
     path::PathBuf,
-    process::{Child, Command, ExitStatus, Stdio},
-    sync::Arc,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+        mpsc::{Receiver, RecvTimeoutError},
+    },
     time::Duration,
 };
 
 use ::backup::{
     info::Info,
-    names::{Object, Proof},
-    plan::Plan,
+    names::{History, Object, Proof},
+    plan::{Plan, Selection, Target},
     shipper::Answer,
 };
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use restore::{Fetch, Reporter, State};
 
 use super::{base, objects::Objects};
-use crate::{clock::unix_ms, handle::Handle};
+use crate::{available, clock::unix_ms, handle::Handle};
 
-/// The folder of a restore, beside `snap` in the data dir: the one place that a member is sure to have.
-const FOLDER: &str = "backup-verify";
-/// A restore begins if the disk has room for so many stores: the image, the store made of it, and what
-/// the member writes meanwhile.
-const STORES: u64 = 3;
-/// It is ended when less room than this is left: four files of the log.
-const ROOM_MIN_BYTES: u64 = 256 << 20;
-/// Memory that a restore takes beside an index like the member's.
+/// The directory of a test restore, next to `snap`: the data dir is the one place that a member is sure to have.
+const DIRECTORY: &str = "backup-verify";
+/// A test restore begins if the disk has free space for this many backends: the snapshot, the keys and
+/// replayed entries, and what the member writes meanwhile.
+const BACKENDS: u64 = 3;
+/// It is cancelled when less space than this is left: four WAL files.
+const DISK_BYTES_MIN: u64 = 256 << 20;
+/// The memory that it needs in addition to a key index like the member's. It is cancelled when less than
+/// half of this is left.
 const MEMORY_BYTES: u64 = 256 << 20;
-/// How often it is looked after.
-const LOOK: Duration = Duration::from_millis(100);
+/// How often these limits are checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The arguments of a trial restore.
+/// How an attempt at a test restore ended, unless it failed.
+enum Attempt {
+    Restored,
+    /// The member cannot restore, which says nothing about the backup. A text is logged as a warning.
+    Skipped(Option<&'static str>),
+}
+
+/// The arguments of a test restore.
 #[derive(Clone)]
 pub(super) struct Verifier {
     url: String,
     key_file: Option<PathBuf>,
-    folder: PathBuf,
-    /// Held during a proof: one of an earlier leadership may still use the folder.
-    turn: Arc<Mutex<()>>,
+    directory: PathBuf,
+    /// Locked during a verification, because one of an earlier leadership may still use the directory. It
+    /// refers to the cancellation flag of the last test restore, which exists until that has ended.
+    turn: Arc<Mutex<Weak<AtomicBool>>>,
 }
 
 impl Verifier {
-    /// Removes what a restore has left that ended with its member.
+    /// Removes what a test restore has left that ended with its member.
     pub(super) fn new(handle: &Handle, url: String, key_file: Option<PathBuf>) -> Verifier {
-        let folder = handle.snap_dir().with_file_name(FOLDER);
-        let _none = fs::remove_dir_all(&folder);
-        Verifier { url, key_file, folder, turn: Arc::default() }
+        let directory = handle.snap_dir().with_file_name(DIRECTORY);
+        let _none = fs::remove_dir_all(&directory);
+        Verifier { url, key_file, directory, turn: Arc::default() }
     }
 
-    /// Proves the newest state as well as this member can, and tells the log.
+    /// Verifies the newest state as well as this member can, and logs the result.
     pub(super) fn run(&self, handle: &Handle, objects: &Objects, plan: &Plan) -> Result<()> {
-        let _turn = self.turn.lock();
-        let size = handle.store().backend().size()?;
-        let room = size.counted().max(size.in_use) * STORES + ROOM_MIN_BYTES;
-        let (how, proven) = if objects.keys.encrypt() && !objects.keys.decrypt() {
-            ("checksums", check(objects, plan))
-        } else if executor::is_embedded() {
-            // The executable of this process has no `etcdctl` to run.
-            ("checksums", check(objects, plan))
-        } else if size.room < room {
-            tracing::warn!(
-                needed = room,
-                free = size.room,
-                "not enough free disk space for a test restore; verifying the backup by \
-                 checksums only"
-            );
-            ("checksums", check(objects, plan))
-        } else if lacks_memory(|name| fs::read_to_string(format!("/sys/fs/cgroup/{name}")).ok()) {
-            tracing::warn!(
-                "not enough memory in the container for a test restore; verifying the backup \
-                 by checksums only"
-            );
-            ("checksums", check(objects, plan))
-        } else {
-            let restored = self.restore(handle, objects, plan);
-            let _none = fs::remove_dir_all(&self.folder);
-            ("restore", restored)
+        let mut turn = self.turn.lock();
+        let (how, verified) = match self.attempt(handle, objects, plan.history, &mut turn) {
+            Ok(Attempt::Skipped(why)) => {
+                if let Some(why) = why {
+                    tracing::warn!("{why}; verifying the backup by checksums only");
+                }
+                ("checksums", check(objects, plan))
+            }
+            restored => ("restore", restored.map(drop)),
         };
-        match &proven {
+        match &verified {
             Ok(()) => tracing::info!(by = how, "verified the backup"),
             Err(error) => {
                 tracing::warn!(by = how, error = format!("{error:#}"), "backup verification failed")
             }
         }
-        proven
+        verified
     }
 
-    fn restore(&self, handle: &Handle, objects: &Objects, plan: &Plan) -> Result<()> {
-        let said = self.folder.join("errors");
-        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.folder);
-        let errors = made.and_then(|()| File::create(&said));
-        let errors = errors.with_context(|| format!("failed to create {}", said.display()))?;
-        let mut command = self.command(plan);
-        let child = executor::priority::niced(|| command.stderr(errors).spawn());
-        let mut child = child.context("failed to start the test restore")?;
-        // Where memory runs out, the system is to end the restore and not the member.
-        let _not_allowed = fs::write(format!("/proc/{}/oom_score_adj", child.id()), "1000");
-        let status = look_after(handle, objects, &mut child).inspect_err(|_| {
-            let _ended = child.kill().and_then(|()| child.wait());
-        })?;
-        let said = fs::read_to_string(said).unwrap_or_default();
-        let why = said.lines().find_map(|line| line.strip_prefix("Error: "));
-        let why = why.or(said.lines().last()).unwrap_or_default();
-        ensure!(status.success(), "the test restore failed ({status}): {why}");
+    fn attempt(
+        &self,
+        handle: &Handle,
+        objects: &Objects,
+        timeline: History,
+        last: &mut Weak<AtomicBool>,
+    ) -> Result<Attempt> {
+        // The memory and the panic hook of an embedded member belong to another program.
+        if objects.keys.encrypt() && !objects.keys.decrypt() || executor::is_embedded() {
+            return Ok(Attempt::Skipped(None));
+        }
+        if last.strong_count() > 0 {
+            return Ok(Attempt::Skipped(Some("an earlier test restore has stalled or panicked")));
+        }
+        let size = handle.store().backend().size()?;
+        let disk_bytes = size.counted().max(size.in_use) * BACKENDS + DISK_BYTES_MIN;
+        if let Some(why) = shortage(handle, disk_bytes, |used| used + MEMORY_BYTES)? {
+            return Ok(Attempt::Skipped(Some(why)));
+        }
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory);
+        created.with_context(|| format!("failed to create {}", self.directory.display()))?;
+        let cancel = Arc::new(AtomicBool::new(false));
+        *last = Arc::downgrade(&cancel);
+        let (verifier, flag) = (self.clone(), cancel.clone());
+        let work = move || verifier.restore(timeline, flag).context("the test restore failed");
+        let result = executor::spawn_isolated("backup-verify", work);
+        let result = result.context("failed to start the test restore");
+        let attempt = result.and_then(|result| supervise(handle, objects, &result));
+        // Nothing waits for a cancelled restore, which may be in a long step.
+        cancel.store(true, Ordering::Relaxed);
+        let _none = fs::remove_dir_all(&self.directory);
+        attempt
+    }
+
+    /// Restores the latest state of a timeline, and records the success in the backup.
+    fn restore(&self, timeline: History, cancel: Arc<AtomicBool>) -> Result<()> {
+        let failed = |failure| anyhow!("{failure}");
+        let fetch = Fetch::open(&self.url, self.key_file.as_deref(), Reporter::SILENT);
+        let (fetch, began_ms) = (fetch.map_err(failed)?.in_background(cancel), unix_ms());
+        let latest =
+            Selection { timeline: Some(timeline), ..Selection::new(Target::Latest, began_ms) };
+        let plan = fetch.plan(&fetch.catalog().map_err(failed)?, &latest).map_err(failed)?;
+        let state = State::restore(&fetch, &plan, &self.directory, &mut |_| {}).map_err(failed)?;
+        if let Some(corrupt) = state.corrupt.first() {
+            bail!(
+                "part of the backup is corrupt, and the restore had to use other objects instead: {corrupt}"
+            );
+        }
+        // The backup is intact even without the marker, and uploads report storage that refuses writes.
+        let _unrecorded = fetch.record_verification(&plan, began_ms);
         Ok(())
     }
-
-    /// The process inherits the bucket's credentials in the environment.
-    fn command(&self, plan: &Plan) -> Command {
-        let mut command = Command::new("/proc/self/exe");
-        command.arg0("etcdctl").args(["backup", "verify", "--from", &self.url]);
-        command.args(["--history", &plan.history.to_string()]);
-        if let Some(file) = &self.key_file {
-            command.arg("--encryption-key").arg(file);
-        }
-        for (name, _) in std::env::vars_os() {
-            if name.as_encoded_bytes().starts_with(b"ETCDCTL_") {
-                command.env_remove(name);
-            }
-        }
-        command.env("TMPDIR", &self.folder).stdin(Stdio::null()).stdout(Stdio::null());
-        // No `pre_exec`: it would take a fork, which stalls a member with much memory. The restore of a member
-        // that is killed runs to its end, and removes its files.
-        command
-    }
 }
 
-/// Whether a restore might pass the limit of the container, whose files `read` returns. Kubernetes then
-/// kills all its processes, the member too.
-fn lacks_memory(read: impl Fn(&str) -> Option<String>) -> bool {
-    let number = |name, label: &str| {
-        read(name)?.lines().find_map(|line| line.strip_prefix(label)?.parse::<u64>().ok())
-    };
-    let figures = number("memory.max", "").zip(number("memory.stat", "anon "));
-    figures.is_some_and(|(limit, used)| limit < 2 * used + MEMORY_BYTES)
-}
-
-/// Waits for the end of a restore; an error says why it is to be ended.
-fn look_after(handle: &Handle, objects: &Objects, child: &mut Child) -> Result<ExitStatus> {
+/// Waits until the test restore has ended or must be cancelled.
+fn supervise(
+    handle: &Handle,
+    objects: &Objects,
+    result: &Receiver<Result<Result<()>, String>>,
+) -> Result<Attempt> {
     loop {
-        if let Some(status) = child.try_wait()? {
-            return Ok(status);
+        match result.recv_timeout(CHECK_INTERVAL) {
+            Ok(Ok(restored)) => return restored.map(|()| Attempt::Restored),
+            Ok(Err(panic)) => bail!("the test restore {panic}"),
+            Err(RecvTimeoutError::Disconnected) => bail!("the test restore ended without a result"),
+            Err(RecvTimeoutError::Timeout) => {}
         }
         ensure!(!handle.progress().stopping(), "the member is shutting down");
         ensure!(!objects.is_late(), "the test restore timed out");
-        ensure!(
-            handle.store().backend().size()?.room >= ROOM_MIN_BYTES,
-            "the test restore was aborted because the disk is almost full"
-        );
-        std::thread::sleep(LOOK);
+        if let Some(why) = shortage(handle, DISK_BYTES_MIN, |_| MEMORY_BYTES / 2)? {
+            return Ok(Attempt::Skipped(Some(why)));
+        }
+    }
+}
+
+/// Returns what the member lacks, if anything. `memory_bytes` derives the free memory that is needed from
+/// the memory in use.
+fn shortage(
+    handle: &Handle,
+    disk_bytes: u64,
+    memory_bytes: fn(u64) -> u64,
+) -> Result<Option<&'static str>> {
+    if handle.store().backend().size()?.room < disk_bytes {
+        return Ok(Some("not enough free disk space for a test restore"));
+    }
+    let read = |name: &str| fs::read_to_string(name).ok();
+    let (used, free) = memory(available::memory_bytes() as u64, read);
+    Ok((free < memory_bytes(used)).then_some("not enough memory for a test restore"))
+}
+
+/// Returns the memory that the process uses, and how much more it can get under its `limit` and from the
+/// machine. With limited address space that is nothing, because the member's backend maps most of it.
+fn memory(limit: u64, read: impl Fn(&str) -> Option<String>) -> (u64, u64) {
+    let number = |name, label: &str| {
+        let text = read(name)?;
+        let line = text.lines().find_map(|line| line.strip_prefix(label))?;
+        line.split_whitespace().next()?.parse::<u64>().ok()
+    };
+    let used = number("/proc/self/status", "RssAnon:").unwrap_or(0) << 10;
+    let machine = number("/proc/meminfo", "MemAvailable:").map_or(u64::MAX, |kib| kib << 10);
+    match number("/proc/self/limits", "Max address space") {
+        Some(_) => (used, 0),
+        None => (used, limit.saturating_sub(used).min(machine)),
     }
 }
 
@@ -175,15 +212,14 @@ fn check(objects: &Objects, plan: &Plan) -> Result<()> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_restore_needs_memory_for_a_second_member() {
-        let lacks = |limit: &str| {
-            super::lacks_memory(|name| {
-                Some(
-                    if name == "memory.max" { limit } else { "anon 1000000000\nfile 9\n" }
-                        .to_owned(),
-                )
-            })
+    fn free_memory_is_bounded_by_the_limit_the_machine_and_the_address_space() {
+        let memory = |limit: u64, addresses: &str| {
+            let text =
+                format!("RssAnon:\t 1 kB\nMemAvailable: 8 kB\nMax address space {addresses} 9");
+            super::memory(limit, |_| Some(text.clone()))
         };
-        assert_eq!(["2000000000\n", "3000000000\n", "max\n"].map(lacks), [true, false, false]);
+        assert_eq!(memory(3072, "unlimited"), (1024, 2048));
+        assert_eq!(memory(1 << 20, "unlimited"), (1024, 8192));
+        assert_eq!(memory(1 << 20, "4000000000"), (1024, 0));
     }
 }

@@ -1,0 +1,72 @@
+//! Threads for optional work, whose panic does not stop the process.
+//!
+//! A release build aborts on a panic, so there is no unwinding to catch. The panic hook runs before the abort.
+//! On an isolated thread, it reports the panic and never returns.
+
+use std::{
+    cell::Cell,
+    io, panic,
+    sync::{Once, mpsc},
+    thread,
+};
+
+use crate::priority;
+
+type Report = Box<dyn FnOnce(String)>;
+
+thread_local! {
+    static ON_PANIC: Cell<Option<Report>> = const { Cell::new(None) };
+}
+
+/// Runs `work` on a new thread with low priority. The channel receives its result, or the text of its panic.
+///
+/// After a panic, the thread sleeps forever and keeps what it owns, so `work` must share no lock with other
+/// threads. Threads that it starts are not isolated. The first call wraps the panic hook of the process, so
+/// an embedded member must not use this.
+pub fn spawn_isolated<T: Send + 'static>(
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<mpsc::Receiver<Result<T, String>>> {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let others = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| {
+            let Ok(Some(report)) = ON_PANIC.try_with(Cell::take) else { return others(panic) };
+            report(panic.to_string());
+            loop {
+                thread::park();
+            }
+        }));
+    });
+    let (sender, result) = mpsc::channel();
+    thread::Builder::new().name(name.to_owned()).spawn(move || {
+        priority::set_background();
+        priority::set_nice();
+        let on_panic = sender.clone();
+        ON_PANIC.set(Some(Box::new(move |text| drop(on_panic.send(Err(text))))));
+        let _abandoned = sender.send(Ok(work()));
+    })?;
+    Ok(result)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_is_reported_without_unwinding_and_other_threads_panic_as_before() {
+        struct AbortsOnUnwind;
+        impl Drop for AbortsOnUnwind {
+            fn drop(&mut self) {
+                std::process::abort();
+            }
+        }
+        let failed = spawn_isolated::<()>("failing", || {
+            let _guard = AbortsOnUnwind;
+            panic!("broken");
+        });
+        assert!(failed.unwrap().recv().unwrap().unwrap_err().ends_with("broken"));
+        assert!(thread::spawn(|| panic!("expected")).join().is_err());
+        assert_eq!(spawn_isolated("next", || 7).unwrap().recv().unwrap(), Ok(7));
+    }
+}
