@@ -31,7 +31,11 @@ const VALUE_BYTES: usize = 100_000;
 const LEASE: i64 = 7;
 
 async fn filled() -> Result<(Member, Client)> {
-    let member = Member::under_test(&[FLAG]).await;
+    filled_with(&[]).await
+}
+
+async fn filled_with(flags: &[&str]) -> Result<(Member, Client)> {
+    let member = Member::under_test(&[&[FLAG], flags].concat()).await;
     let mut client = member.client().await;
     client.grant(LEASE, 3600).await?;
     for number in 0..KEYS {
@@ -118,8 +122,27 @@ async fn a_revision_above_the_budget_is_sent_whole_within_the_budget() -> Result
     let bytes = used(&member, 256 << 10).await?;
     assert!(bytes < BUDGET / 4, "a stalled watcher holds {bytes} bytes");
 
-    // The previous values are gone, so the message that has begun cannot be completed.
-    client.compact(NEXT).await?;
+    // A compaction does not affect a watcher that goes on reading.
+    let (response, mut requests) =
+        connect(&member, 100_000).await?.send_request(watch_call(), false)?;
+    requests.send_data(framed(with_previous()), false)?;
+    let (mut slow, mut received) = (response.await?.into_body(), 0);
+    let mut read_to = async |bytes: usize| {
+        while received < bytes {
+            let data = slow.data().await.context("the stream ended")??;
+            slow.flow_control().release_capacity(data.len())?;
+            received += data.len();
+        }
+        anyhow::Ok(())
+    };
+    read_to(VALUE_BYTES).await?;
+    client.kv.compact(pb::CompactionRequest { revision: NEXT + 1, physical: false }).await?;
+    read_to(KEYS * VALUE_BYTES).await?;
+
+    // The stalled watcher delays the compaction only for a short time, and its message is not completed.
+    client.put("k-last", "v").await?;
+    client.compact(NEXT + 2).await?;
+    member.log_with(r#""limit":"stalled""#).await;
     while let Ok(data) = stalled.data().await.context("the stream ended without a reset")? {
         stalled.flow_control().release_capacity(data.len())?;
     }
@@ -277,5 +300,33 @@ async fn a_request_that_never_fits_names_the_flag_and_reaches_the_operator() -> 
         let names_both = |line: &str| line.contains("addr:127.0.0.1") && line.contains("too-large");
         assert!(text.lines().any(names_both), "{text}");
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_is_audited_although_its_client_does_not_read_the_response() -> Result<()> {
+    let (member, _) = filled_with(&["--audit-log-path=/dev/stderr"]).await?;
+    let request = json!({"key": "aw==", "range_end": "bA==", "prev_kv": true}).to_string();
+    let _unread = plain::open(&member, "POST /v3/kv/deleterange", &[], Some(&request)).await?;
+    let log = member.log_with(&format!(r#""deleted":{KEYS}"#)).await;
+    assert!(!log.contains("uncertain"), "{log}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_backend_is_reported_for_both_apis_and_audited_as_the_refused_write() -> Result<()> {
+    let flags = ["--quota-backend-bytes=100000", "--enable-v2", "--audit-log-path=/dev/stderr"];
+    let member = Member::under_test(&flags).await;
+    member.client().await.put("refused", vec![b'v'; 200_000]).await.unwrap_err();
+    let log = member.log_with(r#""method":"KV/Put""#).await;
+    let record = log.lines().find(|line| line.contains(r#""method":"KV/Put""#)).unwrap();
+    assert!(record.contains("refused") && !record.contains("ACTIVATE"), "{record}");
+
+    let form = [("Content-Type", "application/x-www-form-urlencoded")];
+    let value = format!("value={}", "v".repeat(200_000));
+    assert!(plain::ask(&member, "PUT /v2/keys/k", &form, &value).await?.status >= 400);
+    let page = plain::ask(&member, "GET /metrics", &[], "").await?.body;
+    let series = r#"oxetcd_client_recent_refusals{client="addr:127.0.0.1",limit="quota"} 2"#;
+    assert!(page.contains(series), "{page}");
     Ok(())
 }

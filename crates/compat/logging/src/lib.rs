@@ -44,6 +44,22 @@ pub fn check_rotation(json: &str) -> Result<(), String> {
     rotate_options::Options::parse(json).map(drop)
 }
 
+/// Like [`check_rotation`], but also refuses the unknown names and negative numbers that etcd ignores.
+pub fn check_rotation_strictly(json: &str) -> Result<(), String> {
+    const NAMES: [&str; 5] = ["maxsize", "maxage", "maxbackups", "localtime", "compress"];
+    check_rotation(json)?;
+    let fields: serde_json::Map<_, _> = serde_json::from_str(json).unwrap_or_default();
+    for (name, value) in &fields {
+        if !NAMES.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+            return Err(format!("unknown setting {name:?}: expected {}", NAMES.join(", ")));
+        }
+        if value.as_i64().is_some_and(i64::is_negative) {
+            return Err(format!("{name} must not be negative"));
+        }
+    }
+    Ok(())
+}
+
 /// A time as the log writes it.
 pub fn timestamp(time: SystemTime) -> String {
     let mut text = String::new();

@@ -5,20 +5,26 @@ use api::{
     ids::Revision,
     kv::RawKeyValue,
 };
-use mvcc::{ReadError, Store};
+use mvcc::{Pin, ReadError, Store};
 use watch::history::{History, HistoryError};
 
 /// The history of a store.
 #[derive(Clone, Copy)]
 pub struct StoreHistory<'a> {
     store: &'a Store,
+    pin: Option<&'a Pin>,
     fail: fn(&ReadError) -> !,
 }
 
 impl<'a> StoreHistory<'a> {
     /// `fail` ends the member: the store cannot be read at all.
     pub fn new(store: &'a Store, fail: fn(&ReadError) -> !) -> StoreHistory<'a> {
-        StoreHistory { store, fail }
+        StoreHistory { store, pin: None, fail }
+    }
+
+    /// Lets [`History::events_of`] read what `pin` keeps, although it has been compacted.
+    pub fn with(self, pin: Option<&'a Pin>) -> StoreHistory<'a> {
+        StoreHistory { pin, ..self }
     }
 
     fn error(&self, error: ReadError) -> HistoryError {
@@ -37,7 +43,7 @@ impl History for StoreHistory<'_> {
     }
 
     fn compact_revision(&self) -> i64 {
-        self.store.compact_revision()
+        self.store.compact_revision_with(self.pin)
     }
 
     fn events(
@@ -50,7 +56,7 @@ impl History for StoreHistory<'_> {
     }
 
     fn events_of(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, HistoryError> {
-        self.store.events_of(from, max_bytes).map_err(|error| self.error(error))
+        self.store.events_of(from, max_bytes, self.pin).map_err(|error| self.error(error))
     }
 
     fn value(&self, at: Revision) -> Option<RawKeyValue> {

@@ -9,7 +9,7 @@ const CLIENT_MEMORY_MIN: u64 = 16 << 20;
 
 pub(crate) fn check(config: &Config) -> Result<(), String> {
     let audit = &config.audit;
-    logging::check_rotation(&audit.rotation_json)
+    logging::check_rotation_strictly(&audit.rotation_json)
         .map_err(|why| format!("invalid --audit-log-rotation-config-json: {why}"))?;
     if !["drop", "reject"].contains(&audit.on_failure.as_str()) {
         let given = quote(&audit.on_failure);
@@ -33,6 +33,8 @@ mod tests {
         for (flag, value, cause) in [
             ("audit-log-on-failure", "block", "drop or reject"),
             ("audit-log-rotation-config-json", "{", "--audit-log-rotation-config-json"),
+            ("audit-log-rotation-config-json", r#"{"max_size": 1}"#, "unknown setting"),
+            ("audit-log-rotation-config-json", r#"{"maxage": -1}"#, "must not be negative"),
             ("client-memory-bytes", "512", "at least"),
         ] {
             let mut config = Config::default();

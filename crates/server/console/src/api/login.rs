@@ -5,7 +5,10 @@ use std::{sync::Arc, time::Instant};
 use api::{error::Error as Etcd, etcdserverpb::AuthenticateRequest};
 use client::Code;
 use http::{StatusCode, header};
-use member_runtime::calls::Connection;
+use member_runtime::{
+    calls::{Connection, Limit},
+    failure::Failure,
+};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -74,6 +77,9 @@ pub(crate) async fn login(
     state.attempts.lock().begin(address, &user, Instant::now()).map_err(|wait| {
         let message =
             format!("Too many failed attempts. Try again in {} seconds.", wait.as_secs() + 1);
+        let text = "the console has delayed a login after too many failed attempts";
+        connection
+            .refuse(Limit::Other, Failure::new(api::error::Code::ResourceExhausted, text.into()));
         Refusal::new(StatusCode::TOO_MANY_REQUESTS, "too-many-attempts", message)
     })?;
     let client =

@@ -264,6 +264,12 @@ impl Record {
         }
     }
 
+    /// Reports a failure if a limit has caused it, for a call that does not end with that failure.
+    pub(crate) fn failed(&self, failure: &Failure) {
+        let status = Status::from(failure.clone());
+        self.connection.call_failed(self.client(), self.began, status.code(), status.message());
+    }
+
     /// Notes the outcome, which is a success if there is no `failure`.
     pub fn end(&mut self, failure: Option<&Status>) {
         self.ended = Some(Instant::now());

@@ -36,7 +36,7 @@ pub enum Limit {
     Memory,
     /// The request, its response or its events would never fit into the memory budget.
     TooLarge,
-    /// A connection was closed, because it held memory that others needed.
+    /// A connection or a response was ended, because it held memory or history that others needed.
     Stalled,
     /// A queue of the member is full.
     Overload,
@@ -88,7 +88,8 @@ impl Limit {
             ),
             Limit::Stalled => (
                 "stalled",
-                "find out why the client stopped reading or sending, or raise --client-memory-bytes",
+                "find out why the client reads or sends so slowly; if it held memory, raising \
+                 --client-memory-bytes also helps",
             ),
             Limit::Overload => {
                 ("overload", "reduce the load, or give the member a faster disk or more CPUs")

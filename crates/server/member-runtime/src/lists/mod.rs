@@ -11,6 +11,7 @@
 //! Invariant: the passes together return what one read would have returned, or they fail.
 
 mod measure;
+mod overdue;
 mod send;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -22,7 +23,7 @@ use executor::{Workers, priority};
 use member_core::fair::{self, memory::SMALL_BYTES};
 use mvcc::{Meter, Pin, RangeAnswer, RangeQuery, ReadError, SELECTED_KEY_BYTES, Store, Value};
 
-pub use self::send::Lists;
+pub use self::{overdue::TimedPin, send::Lists};
 use crate::{
     calls::{self, Client, Connection, Need, Queue, Reservation, Turn},
     failure::Failure,

@@ -10,7 +10,6 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::Duration,
 };
 
 use api::{error::Code, kv::RawKeyValue};
@@ -18,16 +17,15 @@ use member_core::fair;
 use mvcc::{Cursor, ListSize, Meter, Pin, RangeAnswer, SELECTED_KEY_BYTES, Store, Value};
 use tokio::sync::mpsc;
 
-use super::{PAGE_BYTES, Payer, RangeReaders, bytes_of, take_memory, take_turn};
+use super::{
+    PAGE_BYTES, Payer, RangeReaders, bytes_of,
+    overdue::{DELAY_MAX, overdue},
+    take_memory, take_turn,
+};
 use crate::{
     calls::{Reservation, Share},
     failure::Failure,
 };
-
-/// A response that delays a compaction is aborted if its client takes no page for this long.
-const STALL: Duration = Duration::from_secs(10);
-/// The longest time for which a response may delay a compaction, or wait for the memory of a page.
-const DELAY_MAX: Duration = Duration::from_secs(300);
 
 /// A page from the second pass, with its memory.
 type Page = Result<(Vec<Value>, Option<Reservation>), Failure>;
@@ -147,9 +145,10 @@ impl Rest {
         progress: Arc<AtomicBool>,
     ) {
         let cursors = std::mem::take(&mut self.cursors);
+        let connection = self.payer.as_ref().map(|payer| &*payer.connection);
         let failure = tokio::select! {
             read = self.read(cursors, page_bytes, &sender) => read.err(),
-            failure = self.overdue(&progress) => Some(failure),
+            failure = overdue(&self.store, &self.pin, &progress, connection) => Some(failure),
             () = sender.closed() => None,
         };
         let Some(failure) = failure else { return };
@@ -193,22 +192,5 @@ impl Rest {
             }
         }
         Ok(())
-    }
-
-    /// Resolves when the response must no longer keep a compaction from freeing its revision.
-    async fn overdue(&self, progress: &AtomicBool) -> Failure {
-        let mut delay = Duration::ZERO;
-        loop {
-            tokio::time::sleep(STALL).await;
-            let is_stalled = !progress.swap(false, Relaxed);
-            if self.store.compact_revision() > self.pin.revision() {
-                delay += STALL;
-                if is_stalled || delay >= DELAY_MAX {
-                    let text = "etcdserver: the response was read too slowly, and its revision has \
-                                been compacted";
-                    return Failure::new(Code::Internal, text.into());
-                }
-            }
-        }
     }
 }

@@ -14,7 +14,7 @@ use http_server::{grpc::PREFIX_BYTES, payload::keeping};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use member_core::fair::memory::SMALL_BYTES;
 use member_runtime::{
-    calls::{self, Connection, Need, Record, Reservation},
+    calls::{self, Asked, Connection, Need, Record, Reservation},
     failure::Failure,
     slow,
 };
@@ -123,7 +123,8 @@ pub(super) fn respond(
         finish(record, Some(&status), slow);
         return response;
     }
-    response.map(|body| Body::new(Responses { body, received, slow, record: Some(record) }))
+    let (connection, record) = (record.connection().clone(), Some(record));
+    response.map(|body| Body::new(Responses { body, received, slow, connection, record }))
 }
 
 /// Ends a call with its status, and logs it if it is unary and took longer than `slow`.
@@ -134,10 +135,17 @@ pub(super) fn finish(mut record: Record, status: Option<&Status>, slow: Duration
     }
 }
 
+/// Returns the size of the message that begins in `data`, including its prefix.
+fn message_bytes(data: &[u8]) -> Option<usize> {
+    let [_flag, length @ ..] = *data.first_chunk::<PREFIX_BYTES>()?;
+    Some(PREFIX_BYTES + u32::from_be_bytes(length) as usize)
+}
+
 struct Responses {
     body: Body,
     received: Received,
     slow: Duration,
+    connection: Arc<Connection>,
     record: Option<Record>,
 }
 
@@ -151,19 +159,26 @@ impl HttpBody for Responses {
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = &mut *self;
         let mut frame = ready!(Pin::new(&mut this.body).poll_frame(cx));
-        if let (Some(Ok(frame)), Some(record)) = (&mut frame, &this.record)
-            && let Some(data) = frame.data_mut()
-        {
-            let unsent = record.connection().hold_unsent(data.len());
+        if let Some(data) = frame.as_mut().and_then(|frame| frame.as_mut().ok()?.data_mut()) {
+            let unsent = this.connection.hold_unsent(data.len());
             *data = keeping(std::mem::take(data), unsent);
         }
-        if let (Some(Ok(frame)), Some(record)) = (&frame, &mut this.record) {
-            let sent = frame.data_ref().map_or(0, Bytes::len);
+        if let Some(Ok(frame)) = &frame
+            && let Some(mut record) = this.record.take()
+        {
+            // A write has taken effect when its response begins. Its record must not depend on whether
+            // the client reads the rest.
+            let is_write =
+                !record.is_stream() && matches!(record.asked(), Some(Asked::Proposal(_)));
+            let whole = frame.data_ref().filter(|_| is_write).and_then(|data| message_bytes(data));
+            let sent = whole.unwrap_or(frame.data_ref().map_or(0, Bytes::len));
             record.transferred(this.received.take(), sent as u64);
-            if let Some(trailers) = frame.trailers_ref()
-                && let Some(record) = this.record.take()
-            {
-                finish(record, Status::from_header_map(trailers).as_ref(), this.slow);
+            match frame.trailers_ref() {
+                Some(trailers) => {
+                    finish(record, Status::from_header_map(trailers).as_ref(), this.slow)
+                }
+                None if whole.is_some() => finish(record, None, this.slow),
+                None => this.record = Some(record),
             }
         }
         Poll::Ready(frame)

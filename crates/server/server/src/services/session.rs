@@ -320,7 +320,7 @@ impl LocalWatch {
         loop {
             if let Some((revision, pieces)) = self.large.take().filter(|(_, it)| !it.is_done()) {
                 let (events, pieces) =
-                    super::watch::large::read(&self.ports.status, pieces).await?;
+                    super::watch::large::read(&self.ports.status, pieces, None).await?;
                 self.large = Some((revision, pieces));
                 return Ok((revision, events.into()));
             }

@@ -115,9 +115,16 @@ impl Usage for UsageService {
         &self,
         request: Request<SetQuotaRequest>,
     ) -> Result<Response<QuotasResponse>, Status> {
-        let (caller, request) = self.of_admin(request).await?;
+        let pattern = request.get_ref().quota.as_ref().map(|quota| quota.pattern.clone());
+        // The audit record of a refused change names its prefix.
+        let note = |_: &Status| {
+            member_runtime::calls::note(|call| {
+                call.touches(&pattern.clone().unwrap_or_default().into())
+            });
+        };
+        let (caller, request) = self.of_admin(request).await.inspect_err(note)?;
         self.reader.linearizable().await?;
-        self.check(&request)?;
+        self.check(&request).inspect_err(note)?;
         let (quota, removed) = (request.quota.clone().unwrap_or_default(), request.remove);
         // etcd exits on an entry without a request that it knows. It takes this one for a listing of
         // alarms, which changes nothing.

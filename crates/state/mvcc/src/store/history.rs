@@ -13,7 +13,7 @@ use backend::{
 };
 use bytes::Bytes;
 
-use super::Store;
+use super::{Pin, Store};
 use crate::{
     ReadError,
     raw::{self, Parts},
@@ -82,13 +82,20 @@ impl Store {
     }
 
     /// Reads a part of one transaction: its events from the sub revision of `from` on, until they have
-    /// `max_bytes` and at least one if there is any. Fails when it is below the compact revision.
-    pub fn events_of(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, ReadError> {
+    /// `max_bytes` and at least one if there is any. Fails when it is below the compact revision,
+    /// unless `pin` keeps it.
+    pub fn events_of(
+        &self,
+        from: Revision,
+        max_bytes: usize,
+        pin: Option<&Pin>,
+    ) -> Result<Vec<Event>, ReadError> {
         loop {
             let generation = self.generations.now();
             let events = self.events_of_once(from, max_bytes);
+            let is_compacted = from.main < self.compact_revision_with(pin);
             if !self.generations.changed_since(generation) {
-                return self.still_readable(from.main).and(events);
+                return if is_compacted { Err(ReadError::Compacted) } else { events };
             }
         }
     }

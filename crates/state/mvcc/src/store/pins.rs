@@ -67,6 +67,13 @@ impl Store {
         Pin { pins: Pins(self.pins.0.clone()), revision, generation: self.generations.now() }
     }
 
+    /// Returns the compact revision as the holder of `pin` sees it.
+    pub fn compact_revision_with(&self, pin: Option<&Pin>) -> i64 {
+        let compacted = self.compact_revision();
+        let pin = pin.filter(|pin| pin.generation == self.generations.now());
+        pin.map_or(compacted, |pin| pin.revision.min(compacted))
+    }
+
     /// Pins a revision on any thread. Returns `None` if it is compacted, or if a snapshot was being
     /// installed, after which the caller may try again.
     pub fn try_pin(&self, revision: i64) -> Option<Pin> {

@@ -193,10 +193,15 @@ pub(crate) async fn propose_v2(
     through_raft: impl Future<Output = Outcome>,
 ) -> Outcome {
     let (proposer, demand) = (store.proposer(), Demand::of_bytes(bytes));
-    store.check_quota(bytes as u64).await?;
-    proposer.check_pressure()?;
-    demand.reserve_memory()?;
-    let mut turn = proposer.take_turn(&demand).await?;
+    let admitted = async {
+        store.check_quota(bytes as u64).await?;
+        proposer.check_pressure()?;
+        demand.reserve_memory()?;
+        proposer.take_turn(&demand).await
+    };
+    // The record of a v2 call ends with an HTTP status, which does not name the limit.
+    let report = |failure: &Failure| _ = crate::calls::note(|call| call.failed(failure));
+    let mut turn = admitted.await.inspect_err(report)?;
     proposer.begin_turn(&mut turn);
     let outcome = through_raft.await;
     proposer.end_turn(turn, outcome.is_ok());

@@ -4,6 +4,7 @@
 //! accepts them. A compressed stream needs whole messages, and reserves their memory in between. If that fails, the
 //! watcher is canceled as if the revision had been compacted. Every client handles that by reading the keys
 //! again and watching from a later revision, whereas it would resume at the same one after any other error.
+//! A pin keeps a compaction from removing the events while they are sent.
 
 use std::sync::Arc;
 
@@ -22,9 +23,10 @@ use member_runtime::{
     calls::{Connection, Limit, Need, Reservation},
     failure::Failure,
     fatal::fatal,
+    lists::TimedPin,
     member_status::MemberStatus,
 };
-use mvcc::ReadError;
+use mvcc::{Pin, ReadError};
 use prost::Message as _;
 use tokio::sync::Semaphore;
 use tonic::Status;
@@ -79,11 +81,12 @@ impl From<Obstacle> for Status {
 pub(in crate::services) async fn read(
     status: &Arc<MemberStatus>,
     mut pieces: Pieces,
+    pin: Option<Arc<Pin>>,
 ) -> Result<(Vec<Event>, Pieces), Obstacle> {
     let status = status.clone();
     let read = executor::blocking(move || {
         let fail = |error: &ReadError| fatal("failed to read a previous value for watchers", error);
-        let history = StoreHistory::new(status.shared().store(), fail);
+        let history = StoreHistory::new(status.shared().store(), fail).with(pin.as_deref());
         pieces.read(&history, PIECE_BYTES).map(|events| (events, pieces))
     });
     read.await.map_err(|_| Obstacle::Failed(Error::Stopped.into()))?.map_err(|error| match error {
@@ -115,6 +118,7 @@ struct Rest {
     length: usize,
     left: usize,
     memory: Reservation,
+    pin: Option<TimedPin>,
 }
 
 fn only(events: Vec<Event>) -> WatchResponse {
@@ -145,15 +149,25 @@ impl Sending {
         !self.takes_pieces && !self.large.spec.fragment
     }
 
+    /// Pins the events, with their previous values if those are wanted and still exist.
+    fn pin(&self) -> Option<TimedPin> {
+        let (store, revision) = (self.status.shared().store(), self.large.revision);
+        let previous = self.large.spec.prev_kv.then(|| store.try_pin(revision - 1)).flatten();
+        let pin = previous.or_else(|| store.try_pin(revision))?;
+        Some(TimedPin::new(store.clone(), pin, self.connection.clone()))
+    }
+
     /// Measures the events, and reserves the memory for sending them.
     async fn start(&self) -> Result<Rest, Obstacle> {
         let (mut pieces, mut length, mut largest) = (Pieces::new(&self.large), 0, PIECE_BYTES);
+        let pin = self.pin();
         while !pieces.is_done() {
+            let pin = pin.as_ref().and_then(TimedPin::get);
             let (status, measuring) = (self.status.clone(), self.measuring.clone());
             // Nothing polls this future while its client does not read, so a task holds the turn.
             let measured = executor::spawn(async move {
                 let _turn = measuring.acquire().await;
-                let (events, pieces) = read(&status, pieces).await?;
+                let (events, pieces) = read(&status, pieces, pin).await?;
                 Ok::<_, Obstacle>((only(events).encoded_len(), pieces))
             });
             let bytes;
@@ -192,7 +206,7 @@ impl Sending {
                 }
             },
         };
-        Ok(Rest { pieces: Pieces::new(&self.large), length, left: length, memory })
+        Ok(Rest { pieces: Pieces::new(&self.large), length, left: length, memory, pin })
     }
 
     /// Reads the events again. The memory stays reserved until the stream asks for more after the last part.
@@ -211,14 +225,16 @@ impl Sending {
         rest.memory.set_waits_for_client(false);
         let mut piece = only(Vec::new());
         while piece.events.is_empty() || self.is_whole() && !rest.pieces.is_done() {
+            let pin = rest.pin.as_ref().and_then(TimedPin::get);
             let events;
-            (events, rest.pieces) = read(&self.status, rest.pieces).await?;
+            (events, rest.pieces) = read(&self.status, rest.pieces, pin).await?;
             piece.events.extend(events);
         }
         rest.memory.set_waits_for_client(true);
         let (bytes, is_first, is_last) =
             (piece.encoded_len(), rest.left == rest.length, rest.pieces.is_done());
-        // A compaction at this revision has removed previous values since they were measured.
+        rest.pin.take_if(|_| is_last);
+        // The pin was given up, and a compaction has removed previous values since they were measured.
         let left = rest.left.checked_sub(bytes).filter(|left| (*left == 0) == is_last);
         rest.left = left.ok_or(Obstacle::Compacted(self.large.revision))?;
         if self.is_whole() {
