@@ -49,6 +49,14 @@ taken_node_port_is_refused() {
   show kubectl create service nodeport newcomer --tcp=80 --node-port="$NODE_PORT" &&
     refused "node port $NODE_PORT now belongs to Service default/newcomer" "${RESTORE[@]}" --yes && is_deleted && show kubectl delete service newcomer
 }
+migrated_version_is_refused() {
+  local crd=(kubectl patch crd orders.shop.example.com --type=json)
+  show "${crd[@]}" -p '[{"op": "copy", "from": "/spec/versions/0", "path": "/spec/versions/1"},
+    {"op": "replace", "path": "/spec/versions/0/storage", "value": false}, {"op": "replace", "path": "/spec/versions/1/name", "value": "v2"}]' &&
+    show "${crd[@]}" --subresource=status -p '[{"op": "replace", "path": "/status/storedVersions", "value": ["v2"]}]' &&
+    refused "no longer lists v1 in status.storedVersions" "${RESTORE[@]}" --yes && is_deleted &&
+    show sh -c "$(grep -o 'kubectl patch [^`]*' "$W/output")"
+}
 has_same_uids() { uids | diff "$W/uids" -; }
 namespace_is_restored() {
   stop manager KILL; show "${RESTORE[@]}" --yes && within 30 has_same_uids && uids &&
@@ -91,7 +99,7 @@ BACKUP=file://$W/backup
 RESTORE=(etcdctl backup restore-namespace shop --from "$BACKUP")
 passed=0
 for step in control_plane_starts application_runs terminating_namespace_is_refused history_shows_the_deletion taken_node_port_is_refused \
-  namespace_is_restored controllers_keep_the_objects states_are_backed_up first_restore_is_shown second_restore_is_shown; do
+  migrated_version_is_refused namespace_is_restored controllers_keep_the_objects states_are_backed_up first_restore_is_shown second_restore_is_shown; do
   if ! $step; then tail -20 "$W/output" 2>/dev/null; echo "FAIL: $step, after $passed steps; logs are in $W/log"; exit 1; fi
   passed=$((passed + 1)); echo "ok $step ($SECONDS s)"
 done
