@@ -18,10 +18,10 @@ OXETCD=$(readlink -f "$1") TOOLS=$(readlink -f "$2") HERE=$(dirname "$(readlink 
 MANUAL=$HERE/../../docs/operate/object-storage.md
 KEY=$HERE/../../crates/recovery/object-storage/src/envelope/testdata/key.txt
 WRONG_KEY=$(dirname "$KEY")/other.txt
-URL='s3://backups/prod?endpoint=http://127.0.0.1:9001'    # through require_checksums.py
+URL='s3://backups/prod?endpoint=http://127.0.0.1:9001'    # through proxy.py
 WORK=$(mktemp -d); cd "$WORK" || exit 2
 export MC_HOST_admin=http://admin:admin-secret@127.0.0.1:9000 MC_HOST_member=http://member:member-secret@127.0.0.1:9000
-export AWS_ACCESS_KEY_ID=member AWS_SECRET_ACCESS_KEY=member-secret
+export AWS_ACCESS_KEY_ID=member AWS_SECRET_ACCESS_KEY=member-secret AWS_EC2_METADATA_DISABLED=true
 export ETCDCTL_ENDPOINTS=127.0.0.1:2010,127.0.0.1:2020,127.0.0.1:2030 ETCDCTL_COMMAND_TIMEOUT=$((30 * TIME_SCALE))s
 export ETCDCTL_DIAL_TIMEOUT=$((30 * TIME_SCALE))s
 declare -A PIDS
@@ -39,6 +39,8 @@ within() { local end=$((SECONDS + $1 * TIME_SCALE)); shift; until "$@"; do [ "$S
 # fails_with TEXT COMMAND...
 fails_with() { local text=$1 output; shift; output=$("$@" 2>&1); local code=$?; echo "$output"; [ "$code" != 0 ] && grep -qF "$text" <<<"$output"; }
 as() { AWS_ACCESS_KEY_ID=$1 AWS_SECRET_ACCESS_KEY=$1-secret "${@:2}"; }
+# with_fault NAME COMMAND...: proxy.py describes the faults.
+with_fault() { echo "$1" >fault; "${@:2}"; local code=$?; : >fault; return "$code"; }
 mc() { "$TOOLS/mc" --config-dir mc --no-color "$@"; }
 etcdctl() { "$OXETCD" ctl "$@"; }
 restore() { "$OXETCD" utl restore --encryption-key "$KEY" "$@"; }
@@ -68,7 +70,7 @@ user() {
 minio_starts() {
   MINIO_ROOT_USER=admin MINIO_ROOT_PASSWORD=admin-secret MINIO_UPDATE=off MINIO_BROWSER=off MINIO_CALLHOME_ENABLE=off HOME=$WORK \
     start minio "$TOOLS/minio" server --quiet --address 127.0.0.1:9000 --certs-dir certs minio
-  start proxy python3 "$HERE/require_checksums.py" 9001 9000
+  : >fault; start proxy python3 "$HERE/proxy.py" 9001 9000
   # MinIO serves buckets before it has loaded its users.
   within 30 mc mb --ignore-existing --with-lock admin/backups && mc retention set --default compliance 1d admin/backups &&
     within 30 mc admin user list admin &&
@@ -107,6 +109,15 @@ every_member_is_lost() { local name; for name in m1 m2 m3; do [ -z "${PIDS[$name
 the_latest_state_is_restored() { restores_to latest.json --from "$URL"; }
 a_revision_is_restored() { restores_to before.json --from "$URL" --revision "$BEFORE_REVISION"; }
 a_point_in_time_is_restored() { restores_to before.json --from "$URL" --at "$BEFORE_TIME"; }
+a_restore_outlasts_an_unreliable_server() {
+  local -x AWS_CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1:9001/credentials
+  with_fault unreliable restores_to latest.json --from "$URL&credentials=container&timeout=$((4 * TIME_SCALE))s" &&
+    grep '/credentials .* 503 ' proxy.log && grep 'continuation-token=4' proxy.log && [ "$(grep -c '/db .* 206 ' proxy.log)" -ge 7 ]
+}
+an_incomplete_listing_fails_the_restore() {
+  with_fault truncated fails_with 'the listing is incomplete' restore --from "$URL" --data-dir incomplete.etcd &&
+    with_fault web-page fails_with 'is not a listing' restore --from "$URL" --data-dir incomplete.etcd
+}
 a_wrong_key_is_reported() { fails_with 'secret key' etcdctl backup verify --from "$URL" --encryption-key "$WRONG_KEY"; }
 a_restore_without_read_permission_fails() { fails_with 'access denied' as blind restore --from "$URL" --data-dir denied.etcd; }
 a_bucket_name_in_the_endpoint_is_reported() { fails_with 'endpoint= does not include it' as admin etcdctl backup ls --from "$URL/backups"; }
@@ -134,6 +145,8 @@ check every_member_is_lost
 check the_latest_state_is_restored
 check a_revision_is_restored
 check a_point_in_time_is_restored
+check a_restore_outlasts_an_unreliable_server
+check an_incomplete_listing_fails_the_restore
 check a_wrong_key_is_reported
 check a_restore_without_read_permission_fails
 check a_bucket_name_in_the_endpoint_is_reported
