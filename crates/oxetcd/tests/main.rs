@@ -1,5 +1,6 @@
 //! The binary as users, clients, scripts and supervisors meet it.
 
+mod advice;
 mod cli;
 mod ctl;
 mod http;

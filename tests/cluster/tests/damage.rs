@@ -1,6 +1,8 @@
 //! A member whose store is damaged says so, answers nothing that is damaged, and comes back with one
 //! command. One whose log is damaged does not start, and comes back as a new member with one command.
 
+#[path = "damage/advice.rs"]
+mod advice;
 mod patient;
 #[path = "damage/recovery.rs"]
 mod recovery;
@@ -8,18 +10,22 @@ mod recovery;
 mod self_healing;
 
 use std::{
-    path::{Path, PathBuf},
+    path::Path,
     process::Command,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
 use cluster::{
+    advice::command,
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT},
+    cluster::{Cluster, READY_LIMIT},
 };
 
-use crate::patient::Patient;
+use crate::{
+    advice::{as_root, enable_auth_without_passwords, operator, secured},
+    patient::Patient,
+};
 
 /// These tests write less; the rest of a segment is zeros, and takes a debug build seconds to search.
 const WRITTEN_BYTES_MAX: usize = 4 << 20;
@@ -55,10 +61,10 @@ fn etcdutl(binary: &Path, arguments: &[&str]) -> Result<(bool, String)> {
 
 #[test]
 fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
-    let binary = Binary::under_test()?;
-    let program: PathBuf = binary.path().to_owned();
-    let options = Options::of(binary, 3).steady().flag("--scrub-interval=1s");
-    Cluster::with(options, async |cluster| {
+    let program = Binary::under_test()?.path().to_owned();
+    let (options, _directory) = secured(3)?;
+    Cluster::with(options.steady().flag("--scrub-interval=1s"), async |cluster| {
+        enable_auth_without_passwords(cluster).await?;
         // These rows are compressed; the dictionary has no word of their marks.
         let bulk = "x".repeat(2000);
         for number in 0..40 {
@@ -78,6 +84,7 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
         damage(&data_dir, "<VALUE 030>")?;
         let (sound, told) = etcdutl(&program, &["check", "--data-dir", &dir])?;
         ensure!(!sound && told.contains("2 faults found"), "{told}");
+        let checked = command(&told, "rebuild")?;
 
         // It starts, says what is damaged without being asked, and serves all but that.
         cluster.member(victim).start()?;
@@ -102,14 +109,12 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
         }
         cluster.put_patiently(victim, "later", "while it was damaged").await?;
 
-        let peer = cluster.member(leader).client_url().to_owned();
         cluster.member(victim).terminate().await?;
         cluster.put_patiently(leader, "later", "while it was down").await?;
-        let own = cluster.member(victim).client_url().to_owned();
-        let endpoints = format!("{own},{peer}");
-        let rebuild = ["rebuild", "--data-dir", &dir, "--endpoints", &endpoints];
-        let (done, told) = etcdutl(&program, &rebuild)?;
-        ensure!(done, "{told}");
+        let logged = command(&cluster.member(victim).log(), "rebuild")?;
+        for rebuild in [checked, logged] {
+            as_root(&operator(cluster)?, &rebuild).await?.success()?;
+        }
         cluster.member(victim).start()?;
         cluster.wait_ready(READY_LIMIT).await?;
         let read = cluster.connection(victim).get("key007", true).await?;
@@ -128,9 +133,10 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
 
 #[test]
 fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
-    let binary = Binary::under_test()?;
-    let program: PathBuf = binary.path().to_owned();
-    Cluster::with(Options::of(binary, 3).steady(), async |cluster| {
+    let program = Binary::under_test()?.path().to_owned();
+    let (options, _directory) = secured(3)?;
+    Cluster::with(options.steady(), async |cluster| {
+        enable_auth_without_passwords(cluster).await?;
         for number in 0..20 {
             let value = format!("<VALUE {number:03}>");
             cluster.put_patiently(0, &format!("key{number:03}"), &value).await?;
@@ -143,7 +149,8 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
         member.terminate().await?;
         let data_dir = member.data_dir();
         let dir = data_dir.display().to_string();
-        let log = data_dir.join("member/wal/0000000000000000-0000000000000000.wal");
+        let log = member.wal_dir().context("no WAL directory")?;
+        let log = log.join("0000000000000000-0000000000000000.wal");
         flip(&log, "<VALUE 007>")?;
         let (sound, told) = etcdutl(&program, &["check", "--data-dir", &dir])?;
         ensure!(!sound && told.contains("FAULT: WAL: walpb: crc mismatch"), "{told}");
@@ -159,11 +166,11 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
         cluster.put_patiently(leader, "later", "while it was down").await?;
 
         let peer = cluster.member(leader).client_url().to_owned();
-        let rebuild = ["rebuild", "--data-dir", &dir, "--endpoints", &peer];
+        let endpoints = format!("{},{peer}", cluster.member(victim).client_url());
+        let rebuild = ["rebuild", "--data-dir", &dir, "--endpoints", &endpoints];
         let (done, told) = etcdutl(&program, &rebuild)?;
-        ensure!(!done && told.contains("crc mismatch") && told.contains("--replace"), "{told}");
-        let (done, told) = etcdutl(&program, &[&rebuild[..], &["--replace"]].concat())?;
-        ensure!(done, "{told}");
+        ensure!(!done && told.contains("crc mismatch"), "{told}");
+        as_root(&operator(cluster)?, &command(&told, "--replace")?).await?.success()?;
         let id = cluster.id_of(victim).await?;
         ensure!(id != old_id, "the id is the old one");
         cluster.member(victim).start()?;

@@ -96,9 +96,11 @@ fn a_recovery_needs_a_yes_to_a_plan_that_is_still_current() {
 fn the_snapshot_of_a_rebuilt_member_is_verified_and_must_be_loaded_before_a_recovery() {
     let [peer, mut member] = pair(&FAST_ELECTIONS);
     member.terminate();
-    let rebuild = format!("etcdutl rebuild --data-dir data --endpoints {}", peer.address());
-    check(&member, &rebuild, true, "was rebuilt");
+    // The peer has lost its quorum with this member, and is still found and used.
+    let rebuild = "etcdutl rebuild --data-dir data";
+    check(&member, rebuild, true, "was rebuilt");
     drop(peer);
+    check(&member, rebuild, false, "it is unreachable): start another member");
     check(&member, RECOVER, false, "start oxetcd on it once");
 
     let (verify, fault) = (format!("{CHECK} --wal-dir wal"), ".snap.db: ");
