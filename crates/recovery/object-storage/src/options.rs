@@ -6,8 +6,8 @@ use std::{collections::HashMap, fmt};
 /// gets an error, and never uses those of the machine that it runs on.
 #[derive(Clone, Default)]
 pub struct Options {
-    pub(crate) variables: HashMap<String, String>,
-    pub(crate) asks_machine: bool,
+    variables: HashMap<String, String>,
+    asks_machine: bool,
 }
 
 impl Options {
@@ -26,6 +26,17 @@ impl Options {
     pub fn with(mut self, name: &str, value: &str) -> Options {
         self.variables.insert(name.to_owned(), value.to_owned());
         self
+    }
+
+    /// Like the options of a process that has no variables.
+    #[cfg(test)]
+    pub(crate) fn of_empty_process() -> Options {
+        Options { variables: HashMap::new(), asks_machine: true }
+    }
+
+    /// Whether the clouds' well-known addresses may be used.
+    pub(crate) fn asks_machine(&self) -> bool {
+        self.asks_machine
     }
 
     /// A variable that is set to something.

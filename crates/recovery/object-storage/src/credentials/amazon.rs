@@ -307,7 +307,7 @@ fn web_identity(sts: &str, [token_file, role, session]: [Option<&str>; 3]) -> Op
 
 fn container(options: &Options) -> Option<Service> {
     let relative = options.variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
-    let url = match relative.filter(|_| options.asks_machine) {
+    let url = match relative.filter(|_| options.asks_machine()) {
         Some(path) => format!("{CONTAINERS}{path}"),
         None => options.variable("AWS_CONTAINER_CREDENTIALS_FULL_URI")?.to_owned(),
     };

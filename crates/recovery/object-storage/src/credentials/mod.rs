@@ -64,7 +64,7 @@ const OF_MACHINE: &str =
 /// Whether the cloud's usual metadata address may be queried. That is never the default, because
 /// outside a cloud anyone may have that address.
 fn asks_metadata(place: &Place, options: &Options) -> bool {
-    options.asks_machine && matches!(place.credentials, Some(Given::Instance))
+    options.asks_machine() && matches!(place.credentials, Some(Given::Instance))
 }
 
 /// Credentials with their lifetime.

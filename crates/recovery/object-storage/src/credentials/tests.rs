@@ -383,7 +383,7 @@ fn files_that_are_none_are_refused() {
 /// Opening sends nothing, whatever it finds.
 #[test]
 fn metadata_are_no_source_of_keys_by_default() {
-    let options = Options { asks_machine: true, ..Options::default() };
+    let options = Options::of_empty_process();
     for url in ["s3://b", "gs://b", "az://b?account=a"] {
         let refusal = crate::Bucket::open(url, &options).unwrap_err().to_string();
         assert!(refusal.ends_with("set credentials=instance in the URL"), "{refusal}");
