@@ -186,3 +186,29 @@ fn the_recovery_that_is_suggested_for_etcds_data_works_and_keeps_the_certificate
     confirm(&survivor, &stopped, "--insecure-skip-tls-verify");
     eventually(&survivor, "etcdctl get a", "kept");
 }
+
+#[test]
+fn a_running_survivor_that_finds_corrupt_rows_suggests_the_recovery_that_drops_them() {
+    let [mut survivor, gone] = pair(&FAST_ELECTIONS);
+    eventually(&survivor, "etcdctl put b <CORRUPT>", "OK");
+    survivor.terminate();
+    drop(gone);
+    let path = survivor.path("data/member/snap/oxetcd/data.mdb");
+    let mut bytes = fs::read(&path).unwrap();
+    while let Some(at) = bytes.windows(9).position(|found| found == b"<CORRUPT>") {
+        bytes[at] = b'?';
+    }
+    fs::write(path, bytes).unwrap();
+    survivor.respawn(&[]);
+    survivor.wait_for("restarting local member");
+    let deadline = Instant::now() + PATIENCE;
+    let refusal = loop {
+        let output = check(&survivor, RECOVER, false, "");
+        if output.contains("--drop-corrupt-rows") {
+            break output;
+        }
+        assert!(Instant::now() < deadline, "{output}");
+    };
+    confirm(&survivor, &refusal, "--drop-corrupt-rows");
+    eventually(&survivor, "etcdctl get a", "kept");
+}

@@ -36,6 +36,13 @@ pub(crate) struct Record {
     pub(crate) members: Vec<String>,
 }
 
+impl Fetch {
+    /// Returns the start of the newest restore that the backup has a record of.
+    pub fn last_restore(&self) -> Result<Option<Earlier>, Failure> {
+        Ok(Record::newest(self)?.map(|record| record.start))
+    }
+}
+
 impl Record {
     /// Reads the newest record, if there is one.
     pub(crate) fn newest(fetch: &Fetch) -> Result<Option<Record>, Failure> {

@@ -3,7 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use api::ids::{ClusterId, RaftIndex, Term};
-use backup::{catalog::Catalog, lineage::RecoveryPoint, names::History, revisions};
+use backup::{
+    catalog::Catalog,
+    lineage::RecoveryPoint,
+    names::History,
+    revisions::{self, Earlier},
+};
 use datadir::{BackupLocation, DataDir, shell_word};
 use object_storage::envelope::Keys;
 use repair::plan::Plan;
@@ -20,6 +25,8 @@ pub(super) struct Comparison {
     pub(super) highest: i64,
     /// The highest revision among the writes in the backup that the survivor lacks, or 0.
     pub(super) lost: i64,
+    /// The newest restore that the backup has a record of.
+    pub(super) restore: Option<Earlier>,
     /// The newest timeline, if another cluster has started it since.
     later: Option<History>,
 }
@@ -53,8 +60,8 @@ impl Comparison {
                 false => Comparison::default(),
             };
         };
-        let catalog = match list(dir, &location.url) {
-            Ok(catalog) => catalog,
+        let (catalog, restore) = match list(dir, &location.url) {
+            Ok(listed) => listed,
             Err(why) => return unknown(why),
         };
         let (highest, cluster) = (revisions::highest(&catalog), ClusterId(plan.order.cluster));
@@ -62,7 +69,7 @@ impl Comparison {
         let timelines: Vec<History> = restorable.map(|(timeline, _)| *timeline).collect();
         let Some(timeline) = timelines.iter().copied().rfind(|it| it.cluster == cluster) else {
             let why = format!("{} has no full backup of cluster {cluster}", location.url);
-            return Comparison { highest, ..unknown(why) };
+            return Comparison { highest, restore, ..unknown(why) };
         };
         let point = RecoveryPoint {
             index: RaftIndex(plan.order.last.index),
@@ -79,7 +86,7 @@ impl Comparison {
             advice: restore_advice(dir, &found.label(id), &location, timeline),
         });
         let lost = lacking.map(|it| catalog.last_revision(it)).max().unwrap_or(0);
-        Comparison { verdict, highest, lost, later }
+        Comparison { verdict, highest, lost, restore, later }
     }
 
     /// Returns whether the backup has writes that the survivor lacks.
@@ -121,10 +128,13 @@ impl Comparison {
 }
 
 /// Lists a backup with the file permissions of the member's user, who can edit the recorded URL.
-fn list(dir: &DataDir, url: &str) -> Result<Catalog, String> {
+fn list(dir: &DataDir, url: &str) -> Result<(Catalog, Option<Earlier>), String> {
     let _step = Step::begin("Listing the backup");
     let _owner = dir.act_strictly_as_owner().map_err(|error| format!("{error:#}"))?;
-    let listed = Fetch::open(url, None, REPORTER).and_then(|fetch| fetch.catalog());
+    let listed = Fetch::open(url, None, REPORTER).and_then(|fetch| {
+        // Without the record, the clock still leads above the restore.
+        Ok((fetch.catalog()?, fetch.last_restore().ok().flatten()))
+    });
     listed.map_err(|failure| failure.to_string())
 }
 

@@ -45,6 +45,7 @@ impl Proposal {
             lost: lost.fold(backup.lost, i64::max),
             highest: all.fold(backup.highest, i64::max),
             rivals: found.overruled.iter().flat_map(|one| &one.recoveries).chain(marked).collect(),
+            restore: backup.restore,
             overrules: wishes.overrule.is_some(),
             may_lose: !plan.loses_nothing() || backup.has_more(),
         };

@@ -16,6 +16,8 @@ pub(super) struct Seen<'a> {
     pub(super) highest: i64,
     /// The recoveries that led to a cluster that is overruled.
     pub(super) rivals: Vec<&'a Recovery>,
+    /// The newest restore that the backup has a record of.
+    pub(super) restore: Option<Earlier>,
     pub(super) overrules: bool,
     /// Whether acknowledged writes may be lost.
     pub(super) may_lose: bool,
@@ -53,7 +55,7 @@ pub(super) fn decide(seen: &Seen, bump: Option<u32>, now_ms: u64) -> Start {
         revision: it.start_revision.unwrap_or(it.revision.saturating_add(USUAL_BUMP.into())),
         time_ms: it.decided_ms,
     });
-    let above = revisions::above(own.max(seen.highest), earlier, now_ms);
+    let above = revisions::above(own.max(seen.highest), earlier.chain(seen.restore), now_ms);
     let bumped = own.saturating_add(bump.unwrap_or(0).into());
     let revision = match bump {
         None => need.map(|_| above),

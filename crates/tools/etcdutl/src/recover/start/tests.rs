@@ -45,7 +45,15 @@ fn kubernetes_at(revision: i64) -> Standing {
 }
 
 fn seen(survivor: &Standing) -> Seen<'_> {
-    Seen { survivor, lost: 0, highest: 0, rivals: Vec::new(), overrules: false, may_lose: true }
+    Seen {
+        survivor,
+        lost: 0,
+        highest: 0,
+        rivals: Vec::new(),
+        restore: None,
+        overrules: false,
+        may_lose: true,
+    }
 }
 
 fn backup_at(revision: i64) -> Catalog {
@@ -123,7 +131,7 @@ fn the_flag_adds_exactly_its_amount_unless_that_is_known_to_be_too_little() {
 }
 
 #[test]
-fn an_overrule_starts_above_a_cluster_that_is_ahead_of_the_clock() {
+fn a_recovery_starts_above_a_cluster_that_is_ahead_of_the_clock() {
     let survivor = kubernetes_at(revisions::of_clock(NOW_MS - 5_000));
     let ahead = survivor.revision + i64::from(USUAL_BUMP);
     // Earlier releases recorded only the revision before the bump.
@@ -134,4 +142,7 @@ fn an_overrule_starts_above_a_cluster_that_is_ahead_of_the_clock() {
         let seen = Seen { rivals: vec![&rival], overrules: true, ..seen(&survivor) };
         assert_eq!(decide(&seen, None, NOW_MS + 2_000).revision, Some(ahead + 2_000_000));
     }
+    let restore = Some(Earlier { revision: ahead, time_ms: NOW_MS });
+    let start = decide(&Seen { restore, ..seen(&survivor) }, None, NOW_MS + 2_000);
+    assert_eq!(start.revision, Some(ahead + 2_000_000));
 }
