@@ -20,6 +20,7 @@ pub(super) const VALUES: &[(&str, &str)] = &[
     ("backup::Base", "the numbers in an object's name"),
     ("backup::Catalog", "the parsed names of a listing"),
     ("backup::History", "an id of two numbers"),
+    ("backup::Moment", "a time to display"),
     ("backup::Segment", "the numbers in an object's name"),
     ("client::Endpoint", "public in the client library"),
     ("doctor::Finding", "a line of the report"),
