@@ -116,9 +116,8 @@ impl Rotating {
             tidying,
             rotation_error: None,
         };
-        if bytes >= bytes_max {
-            log.rotate()?;
-        } else {
+        // If the rotation fails, the first write tries again and reports why.
+        if bytes < bytes_max || log.rotate().is_err() {
             log.tidy();
         }
         Ok(log)
@@ -388,5 +387,16 @@ mod tests {
         assert_eq!(old, Path::new("./log-1970-01-01T00-00-00.000"));
         assert!(names.stamp("log-1970-01-01T00-00-00.000.gz").is_some_and(|(_, gz)| gz));
         assert!(names.stamp("log-1970-01-01T00-00-00,000").is_none());
+    }
+
+    #[test]
+    fn a_full_file_that_cannot_be_rotated_still_opens() {
+        let directory = tempfile::tempdir().unwrap();
+        // The name of a rotated file would be too long.
+        let path = directory.path().join("a".repeat(250));
+        fs::write(&path, vec![b'\n'; 2 << 20]).unwrap();
+        let mut log = Rotating::open(&path, Options::parse(r#"{"maxsize": 1}"#).unwrap()).unwrap();
+        log.write(b"line\n").1.unwrap();
+        assert!(log.rotation_error().is_some());
     }
 }

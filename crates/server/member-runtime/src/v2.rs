@@ -90,7 +90,13 @@ impl V2Keys {
             request.time = clock::unix_ns();
         }
         let data = Bytes::from(request.to_entry());
-        self.proposer.outcome(self.proposer.send_entry(id, data, None)?).await
+        let sent = self.proposer.send_entry(id, data, None)?;
+        // Until the store has responded, the audit log must assume that a write may take effect.
+        let is_write = &request.method[..] != b"QGET";
+        self.observers.audit().note(|details| details.is_proposed = is_write);
+        let response = self.proposer.outcome(sent).await?;
+        self.observers.audit().note(|details| details.is_proposed = false);
+        Ok(response)
     }
 }
 

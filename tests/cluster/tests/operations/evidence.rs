@@ -101,7 +101,7 @@ fn records_have_the_branches_that_were_taken_and_the_keys_of_leases() -> Result<
 fn a_write_whose_client_has_left_is_attributed_when_it_is_applied() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let path = dir.path().join("audit.log");
-    Cluster::with(audited(2, &path)?.steady(), async |cluster| {
+    Cluster::with(audited(2, &path)?.steady().flag("--enable-v2"), async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
         let (c, address) = (cluster.connection(leader), cluster.server(leader).address);
         cluster.member(1 - leader).pause()?;
@@ -111,6 +111,13 @@ fn a_write_whose_client_has_left_is_attributed_when_it_is_applied() -> Result<()
             pending = measured(&addresses, &["etcd_server_proposals_pending 1"]) => pending?,
         }
         recorded(&path, json!({"method": "KV/Put", "uncertain": true})).await?;
+        let abandon_v2 = async || {
+            let put = cluster::http::ask(&addresses[0], "PUT /v2/keys/hidden", &[], "");
+            let _abandoned = tokio::time::timeout(std::time::Duration::from_millis(300), put).await;
+            ensure!(count(&records(&path)?, &json!({"method": "v2/PUT", "uncertain": true})) > 0);
+            Ok(())
+        };
+        until(abandon_v2, READY_LIMIT).await?;
         cluster.member(1 - leader).resume()?;
         let keys = json!([{"op": "put", "key": "/hidden"}]);
         let applied = json!({"method": "Audit/Applied", "request": "KV/Put", "keys": keys});

@@ -139,6 +139,7 @@ impl Log {
         let has_changed = line.details.deleted > 0
             || line.details.revision != 0 && line.keys.iter().any(|used| used.op == "put");
         if has_changed
+            || line.details.is_proposed && line.method.starts_with("/v2/")
             || line.code == Code::Ok && ["Authenticate", "PUT", "POST", "DELETE"].contains(&name)
         {
             return false;

@@ -4,13 +4,7 @@
 //! sender. It holds no read transaction while it waits, only the pin of its revision. The task, unlike
 //! the sender, also runs while the client does not read, so it can give up the pin in time.
 
-use std::{
-    collections::VecDeque,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use api::{error::Code, kv::RawKeyValue};
 use member_core::fair;
@@ -19,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::{
     PAGE_BYTES, Payer, RangeReaders, bytes_of,
-    overdue::{DELAY_MAX, overdue},
+    overdue::{DELAY_MAX, Progress, overdue},
     take_memory, take_turn,
 };
 use crate::{
@@ -37,8 +31,8 @@ pub struct Lists {
     kept: VecDeque<Vec<Value>>,
     kept_bytes: usize,
     share: Option<Share>,
-    /// The other pages, and a flag that tells their reader that the client makes progress.
-    rest: Option<(mpsc::Receiver<Page>, Arc<AtomicBool>)>,
+    /// The other pages, and what their reader knows about the client.
+    rest: Option<(mpsc::Receiver<Page>, Arc<Progress>)>,
 }
 
 impl Lists {
@@ -76,7 +70,7 @@ impl Lists {
     pub(super) fn continue_with(&mut self, rest: Rest) {
         let longest = self.sizes.iter().map(|size| size.longest).max().unwrap_or(0);
         let total = self.sizes.iter().map(|size| size.bytes + size.keys * SELECTED_KEY_BYTES).sum();
-        let ((sender, pages), progress) = (mpsc::channel(1), Arc::new(AtomicBool::new(true)));
+        let ((sender, pages), progress) = (mpsc::channel(1), Arc::new(Progress::default()));
         executor::spawn(rest.run((PAGE_BYTES + longest).min(total), sender, progress.clone()));
         self.rest = Some((pages, progress));
     }
@@ -100,7 +94,7 @@ impl Lists {
     /// waits. It is an error to ask for more than the lists have.
     pub async fn next_page(&mut self) -> Result<Vec<Value>, Failure> {
         if let Some((_, progress)) = &self.rest {
-            progress.store(true, Relaxed);
+            progress.read();
         }
         if let Some(page) = self.kept.pop_front() {
             let bytes = bytes_of(&page);
@@ -111,7 +105,12 @@ impl Lists {
             return Ok(page);
         }
         let page = match &mut self.rest {
-            Some((pages, _)) => pages.recv().await,
+            Some((pages, progress)) => {
+                progress.waiting();
+                let page = pages.recv().await;
+                progress.read();
+                page
+            }
             None => None,
         };
         let text = "etcdserver: the response has fewer keys than were counted";
@@ -138,12 +137,7 @@ pub(super) struct Rest {
 
 impl Rest {
     /// Sends all pages, each of which needs at most `page_bytes`, or else the reason why it cannot.
-    async fn run(
-        mut self,
-        page_bytes: usize,
-        sender: mpsc::Sender<Page>,
-        progress: Arc<AtomicBool>,
-    ) {
+    async fn run(mut self, page_bytes: usize, sender: mpsc::Sender<Page>, progress: Arc<Progress>) {
         let cursors = std::mem::take(&mut self.cursors);
         let connection = self.payer.as_ref().map(|payer| &*payer.connection);
         let failure = tokio::select! {

@@ -66,8 +66,9 @@ async fn measure_aside(handle: &StoreHandle) {
 
 async fn look_again(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
     // With the alarm on, the write is refused in any case.
-    if !handle.status().shared().alarms().has(AlarmType::Nospace) {
-        count(handle, || space(handle).lacks(cost).is_none()).await;
+    let has_alarm = || handle.status().shared().alarms().has(AlarmType::Nospace);
+    if !has_alarm() {
+        count(handle, || has_alarm() || space(handle).lacks(cost).is_none()).await;
     }
     match space(handle).lacks(cost) {
         None => return Ok(()),
@@ -84,12 +85,14 @@ async fn look_again(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
 /// Measures the space that deletes and compactions have freed. Callers take turns, and one skips the work
 /// if `known` is true when its turn comes.
 pub async fn count(handle: &StoreHandle, known: impl Fn() -> bool) {
+    // The time in the queue counts, so that the callers do not wait for a compaction one after another.
+    let deadline = tokio::time::Instant::now() + PATIENCE;
     let _one_counts = handle.room().counting.lock().await;
     if known() {
         return;
     }
     if let Some(revision) = handle.status().shared().store().compacting() {
-        let _in_time = tokio::time::timeout(PATIENCE, handle.compactions().wait(revision)).await;
+        let _in_time = tokio::time::timeout_at(deadline, handle.compactions().wait(revision)).await;
     }
     let counting = handle.clone();
     let work = executor::blocking(move || match counting.room().is_disk_full() {

@@ -193,6 +193,7 @@ impl Sending {
             let what = format!("the watch response for revision {revision}");
             return Err(Obstacle::Refused(connection.never_fits(&what, bytes)));
         }
+        pin.iter().for_each(TimedPin::waiting);
         let patience = PATIENCE * self.status.limits().request_timeout;
         let memory = match connection.try_reserve(bytes, Need::Ordinary) {
             Some(memory) => memory,
