@@ -19,6 +19,7 @@ storage:
 # The continuous backup.
 backup:
   # For example s3://backups/prod?region=eu-central-1
+  # Use object storage. The pods share no directory, so a file:// backup is reported as unhealthy.
   url: ""
   # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   credentialsSecret: ""

@@ -11,6 +11,7 @@ groups:
           severity: critical
         annotations:
           summary: "No member of {{ $labels.job }} can be scraped."
+          runbook: "docs/operate/emergency.md"
 
       - alert: EtcdNoLeader
         expr: etcd_server_has_leader{job=~".*etcd.*"} == 0
@@ -19,6 +20,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} has no leader and cannot serve writes or linearizable reads."
+          runbook: "docs/operate/emergency.md#the-cluster-has-no-leader"
 
       - alert: EtcdMemberDown
         expr: up{job=~".*etcd.*"} == 0
@@ -85,6 +87,7 @@ groups:
           severity: warning
         annotations:
           summary: "The {{ $labels.name }} check of {{ $labels.instance }} is failing."
+          runbook: "docs/operate/emergency.md"
 
   - name: oxetcd-storage
     rules:
@@ -94,6 +97,7 @@ groups:
           severity: critical
         annotations:
           summary: "Member {{ $labels.server_id }} of {{ $labels.job }} has a {{ $labels.alarm_type }} alarm."
+          runbook: "docs/operate/emergency.md"
 
       - alert: EtcdQuotaNearlyFull
         expr: etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"} / (etcd_server_quota_backend_bytes > 0) > 0.8
@@ -167,6 +171,7 @@ groups:
           severity: warning
         annotations:
           summary: "The backup of {{ $labels.job }} has the problem {{ $labels.problem }}."
+          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupConflict
         expr: max by (job) (oxetcd_backup_problem{job=~".*etcd.*", problem="conflict"}) == 1
@@ -175,6 +180,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} has lost its data, or shares its backup URL with another cluster."
+          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupNotRunning
         expr: sum by (job) (oxetcd_backup_is_shipping{job=~".*etcd.*"}) == 0
@@ -183,6 +189,7 @@ groups:
           severity: warning
         annotations:
           summary: "No member of {{ $labels.job }} is uploading the backup."
+          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupMissing
         expr: max by (job) (oxetcd_backup_base_time_seconds{job=~".*etcd.*"}) == 0
@@ -191,6 +198,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} has no full backup, so nothing can be restored."
+          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupRequestsFailing
         expr: increase(oxetcd_backup_failures_total{job=~".*etcd.*"}[10m]) > 0
@@ -199,6 +207,7 @@ groups:
           severity: warning
         annotations:
           summary: "Requests from {{ $labels.instance }} to the backup storage keep failing."
+          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupLagging
         expr: oxetcd_backup_lag_seconds{job=~".*etcd.*"} > 300 and on (job, instance) etcd_server_is_leader == 1
@@ -207,6 +216,7 @@ groups:
           severity: critical
         annotations:
           summary: "The backup of {{ $labels.job }} is more than 5 minutes behind."
+          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupVerificationFailed
         expr: oxetcd_backup_verify_failed{job=~".*etcd.*"} == 1
@@ -215,6 +225,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} failed to verify the backup."
+          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupVerificationOverdue
         expr: min by (job) (oxetcd_backup_checked_age_seconds{job=~".*etcd.*"}) > 2 * 86400
@@ -223,6 +234,7 @@ groups:
           severity: warning
         annotations:
           summary: "The backup of {{ $labels.job }} has not been verified for 2 days."
+          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
 
       - alert: EtcdBackupObjectsLost
         expr: increase(oxetcd_backup_lost_total{job=~".*etcd.*"}[1h]) > 0
@@ -230,6 +242,7 @@ groups:
           severity: warning
         annotations:
           summary: "Objects that {{ $labels.instance }} uploaded are missing from the backup storage."
+          runbook: "docs/operate/emergency.md#the-backup-is-not-healthy"
 
   - name: oxetcd-resources
     rules:
