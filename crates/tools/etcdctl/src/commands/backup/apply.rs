@@ -3,13 +3,14 @@
 
 use std::io::{IsTerminal, stdin};
 
-use api::error::Error;
+use api::{error::Error, etcdserverpb::TxnRequest};
 use etcdctl_shell::decode::text;
 use go_flags::{
     Invocation,
     exit::{Failure, Outcome},
     flag::{Flag, Flags, Kind},
     format::Format,
+    progress,
 };
 
 use super::{
@@ -91,7 +92,7 @@ pub(super) fn write(invocation: &Invocation, session: &Session, changes: &[Chang
     check_quotas(invocation, session, changes)?;
     let ops_max = usize::try_from(session.flags().uint(MAX_TXN_OPS.name())).unwrap_or(usize::MAX);
     let client = session.client()?;
-    let mut commit = |request| -> Result<bool, Failure> {
+    let send = |request| -> Result<bool, Failure> {
         match session.run(client.with_timeout(session.timeout()).txn(request)) {
             Err(error) if error.is(Error::NoSpace) => Err(Failure::error(format!(
                 "{error} (a prefix quota, the backend quota or a disk is full)"
@@ -100,9 +101,14 @@ pub(super) fn write(invocation: &Invocation, session: &Session, changes: &[Chang
         }
     };
     for batch in changes.chunks(ops_max.max(1)) {
-        commit(changes::probe(batch))
+        send(changes::probe(batch))
             .map_err(|error| Failure::error(format!("{error}; nothing was written")))?;
     }
+    let mut advance = progress::begin("Writing the changes", changes.len() as u64);
+    let mut commit = |request: TxnRequest| {
+        let count = request.success.len() as u64;
+        send(request).inspect(|holds| advance(if *holds { count } else { 0 }))
+    };
     let mut written = Written::default();
     let outcome = changes::write(changes, ops_max, &mut commit, &mut written);
     let (count, all) = (written.count, changes.len());
