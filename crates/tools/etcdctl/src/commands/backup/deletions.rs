@@ -12,7 +12,7 @@ use api::{event::EventKind, ids::RaftIndex, kv::KeyValue};
 use backup::{
     catalog::Catalog,
     names::{Base, History},
-    plan::{Moment, Plan, Point, Selection, Target},
+    plan::{Moment, Point, Selection, Target},
     replay::Change,
 };
 use bytes::Bytes;
@@ -100,7 +100,7 @@ impl<'a> Search<'a> {
 
     /// Restores the state before a deletion in the period `number`.
     pub(super) fn state_before(&self, number: usize, of: &Deletion) -> Result<State, Failure> {
-        State::temporary(self.fetch, &self.plan(number, RaftIndex(of.at.index.0 - 1)))
+        self.replay(number, RaftIndex(of.at.index.0 - 1), &mut |_| {})
     }
 
     /// Returns the last deletion of a key up to a revision, if it is within reach.
@@ -168,9 +168,16 @@ impl<'a> Search<'a> {
         numbers.filter(|number| self.bounds[*number].1.revision < revision).collect()
     }
 
-    fn plan(&self, number: usize, index: RaftIndex) -> Plan {
+    fn replay(
+        &self,
+        number: usize,
+        index: RaftIndex,
+        observe: &mut dyn FnMut(&Change<'_>),
+    ) -> Result<State, Failure> {
         let (timeline, base, _) = self.bounds[number];
-        self.catalog.histories[&timeline].plan_from(timeline, base, Target::Index(index))
+        let plan =
+            self.catalog.histories[&timeline].plan_from(timeline, base, Target::Index(index));
+        State::observed(self.fetch, &plan, observe)
     }
 
     fn read(&self, number: usize) -> Result<Period, Failure> {
@@ -191,12 +198,12 @@ impl<'a> Search<'a> {
                 }
             }
         };
-        let mut state = State::observed(self.fetch, &self.plan(number, end), &mut observe)?;
+        let mut state = self.replay(number, end, &mut observe)?;
         let (revision, time_ms) = (state.progress.revision, state.progress.time_ms);
         // Without changes, the keys were the same at the start.
         if versions.values().any(|list| !list.is_empty()) {
             drop(state);
-            state = State::temporary(self.fetch, &self.plan(number, base.index))?;
+            state = self.replay(number, base.index, &mut |_| {})?;
         }
         let (start, mut deletions, mut is_active) =
             (Source::backup(&state)?, Vec::new(), HashMap::new());
