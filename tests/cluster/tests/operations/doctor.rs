@@ -216,9 +216,12 @@ fn compare_under_load(options: Options) -> Result<()> {
 }
 
 #[test]
-fn different_autopilot_flags_are_overridden_as_printed() -> Result<()> {
-    Cluster::with(options(2)?, async |cluster| {
+fn the_commands_for_a_migration_skipped_hashes_and_autopilot_flags_work_as_printed() -> Result<()> {
+    Cluster::with(options(2)?.flag("--reversible-to=3.5"), async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;
+        ctl.remedy("reversible").await?.follow("").await?;
+        let partial = Ctl::at(cluster, 0)?.with("--skip-hashes").remedy("unchecked").await?;
+        partial.follow("").await?;
         cluster.member(1).once = vec!["--autopilot".to_owned()];
         cluster.restart(1).await?;
         ctl.remedy("autopilot-differs").await?.follow("").await?;

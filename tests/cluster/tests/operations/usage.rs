@@ -127,6 +127,8 @@ fn a_quota_set_at_run_time_counts_existing_data_and_survives_restarts_and_snapsh
         ctl.says("doctor", 10, &["/events/"]).await?;
         Ctl::at(cluster, 1)?.says("get /other", 0, &[]).await?;
         rejects(cluster, 1, "/events/new").await?;
+        ctl.remedy("prefix-full").await?.follow("").await?;
+        ctl.says("put /events/new v", 0, &["OK"]).await?;
         cluster.member(1).kill();
         ctl.says(
             "top --command-timeout=3s",
