@@ -22,7 +22,7 @@ thread_local! {
 ///
 /// After a panic, the thread sleeps forever and keeps what it owns, so `work` must share no lock with other
 /// threads. Threads that it starts are not isolated. The first call wraps the panic hook of the process, so
-/// an embedded member must not use this.
+/// an embedded member must not use this. After a panic, any attempt to replace the hook blocks.
 pub fn spawn_isolated<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
@@ -51,22 +51,36 @@ pub fn spawn_isolated<T: Send + 'static>(
 
 #[cfg(test)]
 mod tests {
+    use std::process::{self, Command};
+
     use super::*;
 
+    const CHILD: &str = "OXETCD_TEST_OF_ISOLATION";
+    const PASSED: i32 = 42;
+
+    struct AbortsOnUnwind;
+
+    impl Drop for AbortsOnUnwind {
+        fn drop(&mut self) {
+            process::abort();
+        }
+    }
+
+    /// This needs a process of its own, because the test harness replaces the panic hook before it exits.
     #[test]
     fn a_panic_is_reported_without_unwinding_and_other_threads_panic_as_before() {
-        struct AbortsOnUnwind;
-        impl Drop for AbortsOnUnwind {
-            fn drop(&mut self) {
-                std::process::abort();
-            }
+        if std::env::var_os(CHILD).is_none() {
+            let mut child = Command::new(std::env::current_exe().unwrap());
+            let output = child.arg("isolated::tests::").env(CHILD, "1").output().unwrap();
+            return assert_eq!(output.status.code(), Some(PASSED), "{output:?}");
         }
         let failed = spawn_isolated::<()>("failing", || {
             let _guard = AbortsOnUnwind;
             panic!("broken");
         });
-        assert!(failed.unwrap().recv().unwrap().unwrap_err().ends_with("broken"));
-        assert!(thread::spawn(|| panic!("expected")).join().is_err());
-        assert_eq!(spawn_isolated("next", || 7).unwrap().recv().unwrap(), Ok(7));
+        let passed = failed.unwrap().recv().unwrap().is_err_and(|text| text.ends_with("broken"))
+            && thread::spawn(|| panic!("expected")).join().is_err()
+            && spawn_isolated("next", || 7).unwrap().recv() == Ok(Ok(7));
+        process::exit(if passed { PASSED } else { 1 });
     }
 }
