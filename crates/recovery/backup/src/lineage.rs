@@ -1,11 +1,13 @@
-//! How the timelines under one prefix are related, and which key each is encrypted for.
+//! How the timelines under one prefix are related, which key each is encrypted for, and what has gone wrong
+//! with them.
 //!
-//! Both are stored in the names of empty marker objects, so a listing shows them without any key:
+//! These facts are stored in the names of empty marker objects, so a listing shows them without any key:
 //!
 //! ```text
 //! v1/<timeline>/origin-first
 //! v1/<timeline>/origin-<kind>-<predecessor>
 //! v1/<timeline>/key-<fingerprint>
+//! v1/<timeline>/{vanished,vanished-acknowledged,verify-failed}-<time>
 //! ```
 //!
 //! A timeline *supersedes* a predecessor only if it is known to carry the same data forward. Timelines that
@@ -126,6 +128,12 @@ pub enum Fact {
     Key(u64),
     /// How the timeline began.
     Origin(Origin),
+    /// At this time, in Unix milliseconds, a member found that the earlier backup had vanished.
+    Vanished(u64),
+    /// An operator has acknowledged the [`Fact::Vanished`] with this time, and all earlier ones.
+    Acknowledged(u64),
+    /// A test restore failed at this time.
+    VerifyFailed(u64),
 }
 
 /// An empty object whose name states a fact about a timeline.
@@ -142,8 +150,12 @@ impl Marker {
     pub fn parse(name: &str) -> Option<Marker> {
         let (timeline, file) = name.strip_prefix(ROOT)?.split_once('/')?;
         let timeline = History::parse(timeline)?;
+        let number = || u64::from_str_radix(file.rsplit_once('-')?.1, 16).ok();
         let fact = match file.split_once('-')? {
-            ("key", digits) => Fact::Key(u64::from_str_radix(digits, 16).ok()?),
+            ("key", _) => Fact::Key(number()?),
+            ("vanished", rest) if rest.contains('-') => Fact::Acknowledged(number()?),
+            ("vanished", _) => Fact::Vanished(number()?),
+            ("verify", _) => Fact::VerifyFailed(number()?),
             ("origin", "first") => Fact::Origin(Origin::FIRST),
             ("origin", rest) => {
                 let (word, predecessor) = rest.split_once('-')?;
@@ -162,6 +174,9 @@ impl fmt::Display for Marker {
         f.write_str(&self.timeline.prefix())?;
         match self.fact {
             Fact::Key(fingerprint) => write!(f, "key-{fingerprint:016x}"),
+            Fact::Vanished(time_ms) => write!(f, "vanished-{time_ms:012x}"),
+            Fact::Acknowledged(time_ms) => write!(f, "vanished-acknowledged-{time_ms:012x}"),
+            Fact::VerifyFailed(time_ms) => write!(f, "verify-failed-{time_ms:012x}"),
             Fact::Origin(Origin { kind, predecessor }) => {
                 write!(f, "origin-{}", kind.name())?;
                 predecessor.map_or(Ok(()), |predecessor| write!(f, "-{predecessor}"))
@@ -177,11 +192,31 @@ impl Catalog {
         self.markers.range(from..).take_while(move |marker| marker.timeline == timeline).copied()
     }
 
+    /// The fingerprint in the key marker of a timeline, if it has one.
+    pub fn key(&self, timeline: History) -> Option<u64> {
+        self.markers_of(timeline).find_map(|marker| match marker.fact {
+            Fact::Key(fingerprint) => Some(fingerprint),
+            _ => None,
+        })
+    }
+
+    /// The time of the last test restore of a timeline, and whether it succeeded. Checksums do not count,
+    /// because they cannot find everything that makes a restore fail.
+    pub fn last_test_restore(&self, timeline: History) -> Option<(u64, bool)> {
+        let failed = self.markers_of(timeline).filter_map(|marker| match marker.fact {
+            Fact::VerifyFailed(time_ms) => Some((time_ms, false)),
+            _ => None,
+        });
+        let proofs = self.histories.get(&timeline).into_iter().flat_map(|it| &it.proofs);
+        let passed = proofs.filter(|proof| proof.is_restored).map(|proof| (proof.time_ms, true));
+        failed.chain(passed).max()
+    }
+
     /// How a timeline began. For one without markers, as earlier releases wrote them, it is inferred.
     pub fn origins(&self, timeline: History) -> Vec<Origin> {
         let stated = self.markers_of(timeline).filter_map(|marker| match marker.fact {
             Fact::Origin(origin) => Some(origin),
-            Fact::Key(_) => None,
+            _ => None,
         });
         let stated: Vec<Origin> = stated.collect();
         if stated.is_empty() { self.infer(timeline).into_iter().collect() } else { stated }
@@ -199,8 +234,7 @@ impl Catalog {
             return Some(Origin::FIRST);
         };
         let follows = positions(contents).all(|end| end.0 <= index && end.1 <= revision);
-        let has_key = |of| self.markers_of(of).any(|marker| matches!(marker.fact, Fact::Key(_)));
-        if follows && (has_key(timeline) || has_key(*predecessor)) {
+        if follows && self.key(timeline).or(self.key(*predecessor)).is_some() {
             return None;
         }
         Some(Origin::of(if follows { Kind::Continued } else { Kind::Reset }, *predecessor))
@@ -302,9 +336,14 @@ mod tests {
     #[test]
     fn marker_names_are_stable_and_invisible_to_earlier_releases() {
         let prefix = "v1/000000000002-0000000000000007/";
-        for file in
-            ["origin-first", "origin-reset-000000000001-0000000000000007", "key-00000000000000ab"]
-        {
+        for file in [
+            "origin-first",
+            "origin-reset-000000000001-0000000000000007",
+            "key-00000000000000ab",
+            "vanished-0000000000ab",
+            "vanished-acknowledged-0000000000ab",
+            "verify-failed-0000000000ab",
+        ] {
             let name = format!("{prefix}{file}");
             assert_eq!(Marker::parse(&name).unwrap().to_string(), name);
             assert_eq!(Object::parse(&name), None);
@@ -315,6 +354,7 @@ mod tests {
             "origin-first-000000000001-0000000000000007",
             "origin-other-000000000001-0000000000000007",
             "key-ab",
+            "verify-passed-0000000000ab",
         ] {
             assert_eq!(Marker::parse(&format!("{prefix}{file}")), None, "{file}");
         }

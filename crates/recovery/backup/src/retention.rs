@@ -16,7 +16,7 @@ use mutants::{Mutant, is_on};
 
 use crate::{
     catalog::Catalog,
-    lineage::{Marker, has_data},
+    lineage::{Fact, Marker, has_data},
     names::{Base, History, Object, Proof},
 };
 
@@ -162,7 +162,8 @@ pub fn expired(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> Vec
     objects
 }
 
-/// The markers of superseded timelines that are empty and no longer link to any data.
+/// The markers of superseded timelines that are empty and no longer link to any data, and those of failed
+/// verifications that a later failure has replaced.
 pub fn expired_markers(catalog: &Catalog, own: History) -> Vec<Marker> {
     let is_empty = |timeline: &History| {
         let contents = catalog.histories.get(timeline);
@@ -170,7 +171,10 @@ pub fn expired_markers(catalog: &Catalog, own: History) -> Vec<Marker> {
     };
     let unused = catalog.lineage(own).into_iter();
     let unused = unused.filter(|old| is_empty(old) && catalog.lineage(*old).iter().all(is_empty));
-    unused.flat_map(|timeline| catalog.markers_of(timeline)).collect()
+    let mut failures: Vec<Marker> = catalog.markers_of(own).collect();
+    failures.retain(|marker| matches!(marker.fact, Fact::VerifyFailed(_)));
+    failures.pop();
+    unused.flat_map(|timeline| catalog.markers_of(timeline)).chain(failures).collect()
 }
 
 /// The latest verification in a lineage, or the latest test restore. One that is dated in the future says

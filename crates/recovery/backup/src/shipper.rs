@@ -12,7 +12,8 @@
 //!
 //! Each listing is followed by the same steps: `join` decides which timeline is this cluster's, `line` finds
 //! missing segments, `confirm` reads new ones back and determines the restore point, `base` takes full backups,
-//! and `upkeep` merges, deletes and verifies.
+//! and `upkeep` merges, deletes and verifies. `safeguards` notices a backup that has vanished, has failed a
+//! verification or would lose its encryption.
 //!
 //! **Invariants**
 //! - The restore point, and with it the release of the WAL, advances only over objects that a listing has shown
@@ -35,6 +36,7 @@ mod line;
 mod listing;
 mod notes;
 mod report;
+mod safeguards;
 mod settings;
 mod status;
 mod upkeep;
@@ -53,6 +55,7 @@ use self::{
     line::{Line, Put, Stored},
     listing::Listing,
     notes::Notes,
+    safeguards::Safeguards,
     upkeep::Upkeep,
 };
 pub use self::{
@@ -109,6 +112,7 @@ pub struct Shipper {
     /// Until this time, the last full backup may not be listed yet.
     base_at_ms: u64,
     upkeep: Upkeep,
+    safeguards: Safeguards,
     idling: Option<Idling>,
     drain: Option<Drain>,
     is_stopping: bool,
@@ -164,7 +168,10 @@ impl Shipper {
                 }
             }
             Event::Key(Err(error)) => self.errors.failed(Aspect::Key, error, now_ms, (0, 0)),
+            Event::Location(risk) => self.safeguards.location_risk = risk,
+            Event::AllowUnencrypted => self.safeguards.allows_unencrypted = self.state.leads,
             Event::MakeBase { accept } => {
+                self.acknowledge_vanishing();
                 self.errors.hurry(Aspect::FullBackup);
                 (self.wants_base, self.list_at_ms) = (true, now_ms);
                 if accept && self.state.leads {
@@ -215,13 +222,18 @@ impl Shipper {
         self.notes.distrust_clock(self.clocks.ahead_ms() != 0);
         self.notes.note(&state);
         self.commits.note(state.committed, now_ms);
+        if before.term != state.term && self.status.base_time_ms == 0 {
+            // The new leader may be about to take the first full backup.
+            self.safeguards.steady_since_ms = now_ms;
+            self.list_at_ms = self.list_at_ms.min(now_ms + self.follow_ms());
+        }
         if state.leads && (!before.leads || before.term != state.term) {
             // What this member knew of the end of the timeline is out of date.
             (self.drain, self.led_ms) = (None, 0);
             self.identity.doubts.clear();
             self.leave(now_ms);
         } else if before.leads && !state.leads {
-            self.identity.accepts = false;
+            (self.identity.accepts, self.safeguards.allows_unencrypted) = (false, false);
             // A copy of a successor's entries would lack exact timestamps, and could displace the original.
             let to = self.notes.end_of(before.term).unwrap_or(state.committed);
             self.begin_drain(to.min(state.committed), true, now_ms);
@@ -289,19 +301,16 @@ impl Shipper {
         let limit_ms = if own.is_some() { self.settings.request_ms } else { self.settings.base_ms };
         let work = Work::List { after: after.clone() };
         self.calls.ask(Call::List { began_ms: now_ms, after }, work, now_ms + limit_ms, out);
-        self.list_at_ms = now_ms + self.settings.follow_ms;
-    }
-
-    /// Whether a follower has a problem that only another listing can clear.
-    fn is_suspect(&self) -> bool {
-        !self.identity.rivals.is_empty() || self.clocks.ahead_ms() != 0
+        self.list_at_ms = now_ms + self.follow_ms();
     }
 
     /// The name after which the next listing of a timeline starts.
     fn list_from(&mut self, timeline: History) -> String {
         let count = self.listing.catalog.histories.get(&timeline).map(|it| it.segments.len());
         let changed = self.upkeep.changed.take();
-        if count.unwrap_or(0) <= self.settings.listed_max || changed == Some(RaftIndex(0)) {
+        // The marker of a successful verification is stored with its full backup.
+        let needs_bases = changed == Some(RaftIndex(0)) || self.safeguards.failed_ms.is_some();
+        if count.unwrap_or(0) <= self.settings.listed_max || needs_bases {
             return timeline.prefix();
         }
         // Nothing is merged across a final segment.
@@ -327,6 +336,7 @@ impl Shipper {
             self.audit_at_ms = now_ms + self.settings.audit_ms;
             self.upkeep.is_audited = true;
         }
+        self.find_vanished();
         self.listed_ms = Some(began_ms);
         self.review = Some(Review::new(began_ms, after.is_empty()));
     }

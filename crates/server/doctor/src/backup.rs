@@ -5,9 +5,10 @@ use super::{
         Finding,
         Level::{Note, Warning},
     },
-    visits::Visits,
+    visits::{Visit, Visits},
 };
 
+const UNRESTORABLE: &str = "unrestorable";
 /// Members of an earlier release report only a count. Single requests fail at every provider.
 const FAILURES: u64 = 3;
 
@@ -16,26 +17,23 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let mut answered: Vec<_> = visits.of_members().collect();
     answered.sort_by_key(|visit| visit.id != visit.status.leader);
     let (mut findings, mut kinds) = (Vec::new(), Vec::new());
-    // Followers list the backup only now and then, so the leader knows better whether it is restorable.
-    let leader = visits.leader().filter(|leader| leader.serves && leader.told.setup.is_some());
+    let lacks_point =
+        |visit: &Visit| visit.told.backup_problems.iter().any(|it| it.kind == UNRESTORABLE);
+    let uploader = visits.leader().filter(|leader| {
+        let mut settings = leader.told.shared_settings.iter();
+        let has_no_backup = settings.any(|it| it.flag == "backup-url" && it.value.is_empty());
+        leader.serves && leader.told.setup.is_some() && !has_no_backup && !lacks_point(leader)
+    });
     for visit in answered {
         let (name, told) = (visits.name(visit.id), &visit.told);
         for problem in &told.backup_problems {
-            if !kinds.contains(&&problem.kind) {
+            if let Some(leader) = uploader.filter(|_| problem.kind == UNRESTORABLE) {
+                findings.push(unseen(visits, visit, leader).about(visit.id));
+            } else if !kinds.contains(&&problem.kind) {
                 kinds.push(&problem.kind);
                 let text = format!("{name} reports a backup problem: {}", problem.message);
-                let is_stale =
-                    problem.kind == "unrestorable" && leader.is_some_and(|it| it.id != visit.id);
-                let finding = if is_stale {
-                    let remedy = format!(
-                        "the leader does not report this, so it is probably out of date, but if \
-                         it persists, run {} and check that the leader has a restore point",
-                        visits.etcdctl("backup status --cluster")
-                    );
-                    Note.of("backup-view-differs", text, &remedy)
-                } else {
-                    Warning.of(code(&problem.kind), text, &visits.complete(&problem.remedy))
-                };
+                let finding =
+                    Warning.of(code(&problem.kind), text, &visits.complete(&problem.remedy));
                 findings.push(finding.about(visit.id));
             }
         }
@@ -50,9 +48,29 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     findings
 }
 
+/// Describes a follower that has no restore point although the leader has one.
+fn unseen(visits: &Visits, follower: &Visit, leader: &Visit) -> Finding {
+    let (name, uploader) = (visits.name(follower.id), visits.name(leader.id));
+    if !(follower.told.backup_is_settled && leader.told.backup_is_settled) {
+        let problem = format!("{name} has not yet seen the backup that {uploader} uploads");
+        let remedy = "this is normal just after a start, so run the doctor again in a minute";
+        return Note.of("backup-view-differs", problem, remedy);
+    }
+    let problem = format!(
+        "{name} does not see the backup that {uploader} uploads, so each leader would store only a \
+         part of the backup"
+    );
+    let remedy = "make --backup-url lead to the same storage on all members: a directory must be on \
+                  a share that all of them mount, and a bucket needs the same endpoint and account";
+    Warning.of("backup-not-shared", problem, remedy)
+}
+
 fn code(kind: &str) -> &'static str {
     match kind {
-        "unrestorable" | "corrupt" => "backup-unrestorable",
+        UNRESTORABLE | "corrupt" => "backup-unrestorable",
+        "vanished" => "backup-vanished",
+        "location" => "backup-location",
+        "unencrypted" => "backup-unencrypted",
         "conflict" => "backup-conflict",
         "lag" | "wal-limit" => "backup-behind",
         "clock" => "backup-clock",

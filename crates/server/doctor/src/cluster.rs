@@ -77,7 +77,7 @@ pub(super) fn several(visits: &Visits) -> Option<Finding> {
 
 /// Returns all other findings.
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
-    let checks = [quorum, twins, absent, expected, clocks, autopilot, strays, versions, even];
+    let checks = [quorum, twins, absent, expected, clocks, strays, versions, even];
     checks.iter().filter_map(|check| check(visits)).chain(removed(visits)).collect()
 }
 
@@ -193,29 +193,6 @@ fn clocks(visits: &Visits) -> Option<Finding> {
     let (fast, slow, apart) = (visits.name(fast), visits.name(slow), seconds(apart_ms as u64));
     let problem = format!("the clock of {fast} is {apart} ahead of the clock of {slow}");
     Some(Warning.of("clocks-differ", problem, "check time synchronization (NTP) on both hosts"))
-}
-
-fn autopilot(visits: &Visits) -> Option<Finding> {
-    let serving = visits.of_members().filter(|visit| visit.serves);
-    let mut all = serving.filter_map(|visit| Some((visit.id, visit.told.autopilot.as_ref()?)));
-    let (one, settings) = all.clone().find(|(_, settings)| settings.enabled())?;
-    let (other, _) = all.find(|(_, others)| *others != settings)?;
-    let (one, other) = (visits.name(one), visits.name(other));
-    let problem = format!(
-        "{one} and {other} have different autopilot settings, so the behavior depends on \
-         which member is the leader"
-    );
-    let enable = visits.etcdctl(&format!(
-        "autopilot enable --dead-after={}ms --start-within={}ms --permanent-learners={}",
-        settings.dead_after_ms(),
-        settings.start_within_ms(),
-        shell_word(settings.permanent_learners())
-    ));
-    let remedy = format!(
-        "start all members with the same autopilot flags, or run {enable} to use the settings of \
-         {one} everywhere"
-    );
-    Some(Warning.of("autopilot-differs", problem, &remedy))
 }
 
 /// Finds endpoints that failed although every member responded at another.

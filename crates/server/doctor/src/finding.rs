@@ -65,6 +65,15 @@ impl Finding {
         Finding { member: Some(member), ..self }
     }
 
+    /// Refers to the page for emergencies, if the finding is about quorum, corruption or the backup.
+    pub(super) fn refer_to_guide(&mut self) {
+        let codes = ["no-quorum", "no-leader", "data-differs", "damaged", "corrupt"];
+        let is_covered = codes.contains(&self.code) || self.code.starts_with("backup-");
+        if is_covered && self.level != Level::Note {
+            self.remedy += " (see docs/operate/emergency.md)";
+        }
+    }
+
     /// Formats the finding as one line.
     pub fn line(&self) -> String {
         let qualifier = if self.code == PARTLY_CHECKED { " as far as checked" } else { "" };

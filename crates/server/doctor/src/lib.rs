@@ -14,6 +14,7 @@ mod member;
 mod migration;
 mod query;
 mod remedy;
+mod settings;
 mod storage;
 mod usage;
 mod verdict;
@@ -51,8 +52,10 @@ pub fn diagnose(visits: &Visits) -> Vec<Finding> {
     findings.extend(usage::findings(visits));
     findings.extend(certificates::findings(visits));
     findings.extend(backup::findings(visits));
+    findings.extend(settings::findings(visits));
     findings.extend(migration::findings(visits));
     verdict::conclude(visits, &mut findings);
+    findings.iter_mut().for_each(Finding::refer_to_guide);
     findings.sort_by_key(|finding| finding.level);
     findings
 }

@@ -11,7 +11,7 @@ use super::{
 };
 
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
-    let mut findings: Vec<_> = different_settings(visits).into_iter().collect();
+    let mut findings = Vec::new();
     let states = visits.of_members().filter_map(|it| Some((it, it.told.reversibility.as_ref()?)));
     let (ready, blocked): (Vec<_>, Vec<_>) = states.partition(|(_, it)| it.obstacle.is_empty());
     let finalize = visits.etcdctl("finalize-migration");
@@ -60,19 +60,4 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
         findings.push(Note.of("reversible", problem, &remedy));
     }
     findings
-}
-
-/// Reports members whose run-time settings differ, which happens if those change while one runs etcd.
-fn different_settings(visits: &Visits) -> Option<Finding> {
-    let hashes = visits.of_members().filter_map(|it| Some((it.id, it.told.run_time_settings?)));
-    let (first, hash) = hashes.clone().next()?;
-    let others: Vec<u64> = hashes.filter(|(_, other)| *other != hash).map(|(id, _)| id).collect();
-    let problem = format!(
-        "the run-time quotas or autopilot settings of {} differ from those of {}",
-        visits.names(others.iter().copied()),
-        visits.name(first)
-    );
-    let remedy = "unless they are being changed now, compare `etcdctl quota list` on these members, \
-                  and repeat the `etcdctl quota` and `etcdctl autopilot` commands";
-    (!others.is_empty()).then(|| Warning.of("settings-differ", problem, remedy))
 }

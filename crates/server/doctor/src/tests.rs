@@ -3,7 +3,7 @@
 
 use api::{
     etcdserverpb::{DowngradeInfo, Member},
-    oxetcdpb::{AutopilotSettings, MemberSetup, Replication, replication::State},
+    oxetcdpb::{AutopilotSettings, MemberSetup, Replication, SharedSetting, replication::State},
 };
 
 use super::{
@@ -22,11 +22,16 @@ fn healthy() -> Visits {
         visit.told.members = (1..=3).map(member).collect();
         visit.told.autopilot = Some(AutopilotSettings::default());
         visit.told.setup = Some(MemberSetup { data_dir: "/my data".into(), ..Default::default() });
+        visit.told.shared_settings = vec![setting("backup-url", "file:///b")];
         visit.told.replication =
             (1..=3).map(|id| Replication { id, match_index: 9, ..Default::default() }).collect();
         visit
     };
     Visits { answered: (1..=3).map(visit).collect(), ..Visits::default() }
+}
+
+fn setting(flag: &str, value: &str) -> SharedSetting {
+    SharedSetting { flag: flag.to_owned(), value: value.to_owned() }
 }
 
 /// Checks the codes of the findings and the exit code, and returns the printed text.
@@ -150,7 +155,7 @@ fn the_verdict_is_qualified_or_withheld_if_something_was_not_checked() {
     let partly = ["partly-checked", "unchecked"];
     assert!(check_all(&partly, 0, skip(Skipped::Denied)).starts_with("healthy as far as checked"));
     check_all(&partly, 0, |visits| visits.answered[1].clock_ahead_ms = None);
-    check_all(&partly, 0, |visits| visits.answered[1].told.setup = None);
+    check_all(&partly, 0, |visits| visits.answered[1].told.shared_settings.clear());
     check_all(&["unchecked"], 10, skip(Skipped::Failed("the request timed out".into())));
 }
 
@@ -224,7 +229,36 @@ fn the_leader_decides_whether_the_backup_is_restorable() {
         }
     };
     check_all(&["backup-unrestorable"], 10, report(0));
-    check_all(&["healthy", "backup-view-differs"], 0, report(1));
+    for (settled, codes, exit) in [
+        ([true, false], &["healthy", "backup-view-differs"][..], 0),
+        ([false, true], &["healthy", "backup-view-differs"], 0),
+        ([true, true], &["backup-not-shared"], 10),
+    ] {
+        let text = check_all(codes, exit, |visits| {
+            report(1)(visits);
+            (0..2).for_each(|at| visits.answered[at].told.backup_is_settled = settled[at]);
+        });
+        assert_eq!(text.contains("docs/operate/emergency.md"), exit != 0, "{text}");
+    }
+}
+
+#[test]
+fn every_flag_that_differs_is_reported_with_its_values() {
+    let text = check_all(&["flags-differ"; 2], 10, |visits| {
+        visits.answered[2].told.shared_settings = vec![setting("backup-url", "")];
+        for (visit, limit) in visits.answered.iter_mut().zip(["128", "64", "128"]) {
+            let overridden = setting("autopilot-dead-after", limit);
+            visit.told.shared_settings.extend([setting("max-txn-ops", limit), overridden]);
+        }
+    });
+    assert!(text.contains(r#"not set on m3 (3), "file:///b" on m1 (1), m2 (2);"#), "{text}");
+    assert!(text.contains("--max-txn-ops differs"), "{text}");
+    check("healthy", 0, |all| all[0].told.shared_settings.push(setting("of-a-later-release", "1")));
+    check("settings-differ", 10, |all| {
+        all.iter_mut()
+            .for_each(|visit| visit.told.run_time_settings = Some(u32::from(visit.id == 2)));
+    });
+    check("audit-location", 10, |all| all[1].told.audit_log_risk = "/a is on an emptyDir".into());
 }
 
 #[test]

@@ -32,7 +32,8 @@ const NOTED_LIMITS: [&str; 4] = ["quota", "audit", "request-size", "txn-ops"];
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let mut findings = quotas(visits);
     for visit in visits.of_members() {
-        let found = [busy_client, audit].into_iter().filter_map(|it| it(visits, visit));
+        let found =
+            [busy_client, audit, audit_location].into_iter().filter_map(|it| it(visits, visit));
         let found = found.chain(refusals(visits, visit));
         findings.extend(found.map(|finding| finding.about(visit.id)));
     }
@@ -128,4 +129,12 @@ fn audit(visits: &Visits, visit: &Visit) -> Option<Finding> {
     let remedy = "free or repair the disk of --audit-log-path; until then the member drops records \
                   or rejects requests, as --audit-log-on-failure specifies";
     Some(Warning.of("audit-fails", problem, remedy))
+}
+
+fn audit_location(visits: &Visits, visit: &Visit) -> Option<Finding> {
+    let risk = Some(&visit.told.audit_log_risk).filter(|risk| !risk.is_empty())?;
+    let name = visits.name(visit.id);
+    let problem = format!("the audit log of {name} is not on durable storage: {risk}");
+    let remedy = "mount a volume at the directory of --audit-log-path, and restart the member";
+    Some(Warning.of("audit-location", problem, remedy))
 }

@@ -87,11 +87,14 @@ fn uninspected(visits: &Visits) -> Vec<Finding> {
         ),
         (
             "flags",
-            those(|visit| visit.is_inspected() && visit.told.setup.is_none()),
+            those(|visit| {
+                let is_root = visit.told.setup.as_ref().is_none_or(|it| !it.data_dir.is_empty());
+                visit.is_inspected() && is_root && visit.told.shared_settings.is_empty()
+            }),
             "earlier releases of oxetcd do not report them",
         ),
         (
-            "certificates",
+            "flags and certificates",
             those(|visit| visit.told.setup.as_ref().is_some_and(|it| it.data_dir.is_empty())),
             "run the doctor as a user with the root role",
         ),

@@ -22,7 +22,7 @@ mod warnings;
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, mpsc},
     time::{Duration, Instant},
 };
@@ -48,7 +48,7 @@ use self::{
     view::{Backup, Message},
     warnings::Warnings,
 };
-use crate::{clock::unix_ms, handle::Handle};
+use crate::{clock::unix_ms, handle::Handle, volumes};
 
 /// How often the shipper is told how the log is. Moments are marked so often, too.
 const TICK_MS: u64 = 100;
@@ -101,11 +101,12 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
     if place.starts_with("file:") {
         settings.list_ms = DIRECTORY_LIST_MS;
     }
-    let timeline_file = TimelineFile::open(handle);
+    let timeline_file = TimelineFile::open(handle, &place);
     // A recovery records the ID of the old cluster among the removed members.
     let ancestors = handle.shared().membership().removed().map(|id| ClusterId(id.0)).collect();
     let mut shipper = Shipper::new(settings, handle.cluster())
         .with_past(timeline_file.timeline, ancestors)
+        .with_backed_up(timeline_file.backed_up)
         .with_recovery_points(recovery_points(handle));
     shipper.handle(Event::Key(Ok(fingerprint(&objects.keys))), 0, &mut Vec::new());
     let (messages, inbox) = mpsc::channel();
@@ -203,7 +204,7 @@ impl Shipping {
             };
             let status = self.tell(event);
             self.warnings.log(&status, Instant::now());
-            self.timeline_file.record(status.history);
+            self.timeline_file.record(&status);
             self.reload_keys();
             if status.doing == Doing::Shipping
                 && self.hashes.is_due(status.revision, Instant::now())
@@ -278,7 +279,15 @@ impl Shipping {
         let (handle, about) = (self.handle.clone(), self.about.clone());
         let (objects, verifier) =
             (self.objects.until(Instant::now() + time), self.verifier.clone());
+        let messages = self.messages.clone();
         let begun = self.aside(move || {
+            // Shares are mounted and unmounted while the member runs, and a look at one may stall.
+            if matches!(work, Work::List { .. })
+                && let Some(directory) = objects.place().strip_prefix("file://")
+            {
+                let risk = volumes::risk(Path::new(directory), handle.snap_dir());
+                let _ended = messages.send(Message::Tell(Event::Location(risk)));
+            }
             let answer = match work {
                 Work::List { after } => objects.list(&after).map(Answer::Listing),
                 Work::Put { name, bytes } => objects.put(&name, bytes).map(Answer::Stored),

@@ -46,6 +46,7 @@ pub mod usage;
 pub mod v2;
 pub mod v2_stats;
 pub mod versions;
+mod volumes;
 pub mod waiters;
 
 #[cfg(test)]

@@ -1,11 +1,17 @@
-//! The flags that describe a member's place in its cluster. They matter only at the first start, so a
-//! later contradiction with the stored membership would otherwise go unnoticed.
+//! The flags whose mistakes would otherwise go unnoticed: those that describe a member's place in its
+//! cluster, which matter only at the first start, and those that must be the same on all members.
 
 use std::{collections::BTreeSet, path::Path};
 
-use api::{etcdserverpb::Member, ids::MemberId, oxetcdpb::MemberSetup};
+use api::{
+    etcdserverpb::Member,
+    ids::MemberId,
+    oxetcdpb::{MemberSetup, SharedSetting},
+};
 use config::Config;
 use membership::Membership;
+
+use crate::volumes;
 
 /// How this process was started.
 pub struct Setup {
@@ -17,6 +23,8 @@ pub struct Setup {
     data_dir: String,
     wal_dir: String,
     serves_v2: bool,
+    shared: Vec<(&'static str, String)>,
+    audit_log_risk: Option<String>,
 }
 
 impl Setup {
@@ -34,7 +42,18 @@ impl Setup {
             Ok(path) => path.display().to_string(),
             Err(_) => dir.to_owned(),
         };
+        let audit_log = Path::new(&config.audit().path);
+        // A path such as /dev/stdout is not a file.
+        let is_file = !audit_log.as_os_str().is_empty()
+            && std::fs::metadata(audit_log).ok().is_none_or(|it| it.is_file());
+        let audit_log_risk =
+            is_file.then(|| volumes::risk(audit_log, Path::new(config.data_dir()))).flatten();
+        if let Some(reason) = &audit_log_risk {
+            tracing::warn!(reason, "the audit log is not on durable storage");
+        }
         Setup {
+            shared: config.shared_settings(),
+            audit_log_risk,
             instance: rand::random(),
             peer_urls,
             listed: listed.collect(),
@@ -42,6 +61,26 @@ impl Setup {
             wal_dir: absolute(config.wal_dir()),
             serves_v2: config.enable_v2(),
         }
+    }
+
+    /// Returns the flags that must be the same on all members. `backup_key` is the fingerprint of the keys
+    /// that the backup uses now, or 0 if there are none.
+    pub fn shared_settings(&self, backup_key: u64) -> Vec<SharedSetting> {
+        let setting = |(flag, value): &(&str, String)| {
+            let value = match *flag {
+                "backup-encryption-key" if backup_key != 0 => {
+                    format!("keys with the fingerprint {backup_key:016x}")
+                }
+                _ => value.clone(),
+            };
+            SharedSetting { flag: (*flag).to_owned(), value }
+        };
+        self.shared.iter().map(setting).collect()
+    }
+
+    /// Returns why the audit log would not outlast the member's container or machine.
+    pub fn audit_log_risk(&self) -> Option<&str> {
+        self.audit_log_risk.as_deref()
     }
 
     /// Returns `--enable-v2`.

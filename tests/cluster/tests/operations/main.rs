@@ -4,6 +4,7 @@
 mod admission;
 mod audit;
 mod autopilot;
+mod backup;
 mod certificates;
 mod doctor;
 mod evidence;

@@ -1,5 +1,11 @@
 //! Key rotation and conflicts, as `docs/operate/backup.md` describes them.
 
+use std::{
+    io::{BufRead, BufReader, Write},
+    os::fd::{FromRawFd, OwnedFd},
+    ptr::null_mut,
+};
+
 use super::*;
 
 const TESTDATA: &str = concat!(
@@ -45,6 +51,7 @@ async fn an_empty_restart_is_a_conflict_until_it_is_accepted() -> Result<()> {
     let mut shipped = Shipped::start().await?;
     shipped.shipped().await?;
     shipped.run(&["backup", "status", "--check"])?;
+    let old = shipped.json(&["backup", "status"])?[0]["history"].take();
     shipped.member.kill();
     fs::remove_dir_all(shipped.member.data_dir())?;
     shipped.member.restart().await?;
@@ -58,8 +65,42 @@ async fn an_empty_restart_is_a_conflict_until_it_is_accepted() -> Result<()> {
     ensure!(metrics.contains("\noxetcd_backup_problem{problem=\"conflict\"} 1\n"));
     ensure!(shipped.from(&["backup", "verify"]).is_err());
 
-    shipped.run(&["backup", "now", "--accept-timeline"])?;
-    shipped.run(&["backup", "status", "--check"])?;
+    let accept = ["backup", "now", "--accept-timeline"];
+    let declined = at_terminal(&shipped, &accept, "n\n")?;
+    let old = old.as_str().context("a timeline")?;
+    ensure!(declined.contains(&format!("  {old}, at revision ")), "{declined}");
+    ensure!(declined.contains("[y/N]") && declined.ends_with("exit 1\n"), "{declined}");
+    let status = at_terminal(&shipped, &["backup", "status"], "")?;
+    ensure!(status.contains(": unhealthy") && status.contains("  restore point  "), "{status}");
+
+    // A script is not asked.
+    ensure!(findings.contains("`etcdctl backup now --accept-timeline --endpoints="), "{findings}");
+    let accepted = shipped.run(&accept)?;
+    ensure!(accepted.contains("will expire") && !accepted.contains("[y/N]"), "{accepted}");
+    let status = etcdctl(&shipped.member, &["backup", "status", "--check"], b"")?;
+    let [line, labels] = [&status.stdout, &status.stderr].map(|it| String::from_utf8_lossy(it));
+    ensure!(status.status.success() && line.lines().count() == 1, "{line}");
+    assert_eq!(line.split(", ").count(), labels.split(", ").count(), "{labels}{line}");
     shipped.from(&["backup", "verify"])?;
     Ok(())
+}
+
+/// Runs etcdctl with a terminal as its input and output, and returns what it printed.
+fn at_terminal(shipped: &Shipped, words: &[&str], typed: &str) -> Result<String> {
+    let (mut outer, mut inner) = (0, 0);
+    // SAFETY: `openpty` writes only the two descriptors, which nothing else owns.
+    let (mut outer, inner) = unsafe {
+        ensure!(libc::openpty(&mut outer, &mut inner, null_mut(), null_mut(), null_mut()) == 0);
+        (fs::File::from_raw_fd(outer), OwnedFd::from_raw_fd(inner))
+    };
+    outer.write_all(typed.as_bytes())?;
+    let mut command = Command::new(oxetcd()?);
+    command.args(["ctl", "--command-timeout=60s", "--endpoints", &shipped.member.client_url()]);
+    let output =
+        command.args(words).stdin(inner.try_clone()?).stdout(inner.try_clone()?).output()?;
+    // Other tests' processes may have inherited the terminal, so a null byte marks the end.
+    fs::File::from(inner).write_all(&[0])?;
+    let mut shown = Vec::new();
+    BufReader::new(outer).read_until(0, &mut shown)?;
+    Ok(String::from_utf8(shown)? + &printed(&output))
 }

@@ -233,6 +233,7 @@ impl Shipper {
             self.looked_ms = self.listed_ms.unwrap_or(0);
         }
         self.note_verifications(timeline);
+        self.note_restore_point(timeline);
         self.open_end(self.line.as_ref()?.history, &written?).map(|end| end.last)
     }
 }

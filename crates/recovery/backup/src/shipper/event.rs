@@ -42,7 +42,11 @@ pub enum Event {
     /// The fingerprint of the keys that later requests are encrypted for (0 for none), or why the key file
     /// cannot be read.
     Key(Result<u64, String>),
-    /// An operator requests a full backup.
+    /// Why the backup would not outlast the member's container or machine; `None` if it would.
+    Location(Option<String>),
+    /// An operator allows this leader to continue an encrypted backup without encryption.
+    AllowUnencrypted,
+    /// An operator requests a full backup. That also acknowledges that an earlier backup has vanished.
     MakeBase {
         /// Whether it starts a timeline that supersedes all others under the prefix.
         accept: bool,

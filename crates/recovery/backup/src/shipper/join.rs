@@ -96,6 +96,8 @@ impl Shipper {
         let Some(is_decided) = self.review_timelines(now_ms, out) else { return };
         self.review = None;
         self.find_rivals();
+        self.find_encrypted();
+        self.safeguards.is_behind = !is_decided;
         if !(is_clean && is_decided) && self.writes() {
             self.look_again(now_ms);
         }
@@ -106,7 +108,7 @@ impl Shipper {
                 self.errors.stop_writing();
             } else if !is_complete {
                 self.list_at_ms = now_ms;
-            } else if is_decided {
+            } else if is_decided && self.may_begin() {
                 self.begin(now_ms, out);
             }
         } else if is_clean && self.state.leads {
@@ -282,7 +284,7 @@ impl Shipper {
     }
 
     /// Whether a timeline holds this Raft log, or continues one that does.
-    fn is_own(&self, timeline: History) -> bool {
+    pub(super) fn is_own(&self, timeline: History) -> bool {
         let catalog = &self.listing.catalog;
         let lineage = catalog.lineage(timeline);
         let current = self.status.history.map(|own| catalog.lineage(own)).unwrap_or_default();
@@ -308,8 +310,10 @@ impl Shipper {
     }
 
     fn find_rivals(&mut self) {
-        let Some(own) = self.status.history else { return };
         let catalog = &self.listing.catalog;
+        let Some(own) = self.status.history else {
+            return self.note_other_timelines(&catalog.heads());
+        };
         let lineage = catalog.lineage(own);
         let is_successor = |head: &History| {
             head.cluster == self.cluster
@@ -321,6 +325,7 @@ impl Shipper {
         // Another cluster claims to supersede this one, which is still running. A new timeline makes sure that a
         // restore offers both.
         let is_claimed = rivals.iter().any(|rival| catalog.lineage(*rival).contains(&own));
+        self.note_other_timelines(&rivals);
         self.identity.rivals = rivals;
         if is_claimed && self.line.is_some() && self.state.leads {
             self.renew(self.tick_ms);

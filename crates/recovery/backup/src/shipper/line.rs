@@ -91,7 +91,10 @@ impl Line {
 
     /// An existing timeline, to be continued after the segment `end`.
     pub(super) fn resume(history: History, end: &names::Segment, catalog: &Catalog) -> Line {
-        let mut line = Line::new(history, end.last, catalog.markers_of(history).collect());
+        // Retention deletes the markers of failed verifications.
+        let markers = catalog.markers_of(history);
+        let markers = markers.filter(|marker| !matches!(marker.fact, Fact::VerifyFailed(_)));
+        let mut line = Line::new(history, end.last, markers.collect());
         (line.start, line.next) = (joint_of(end), joint_of(end));
         (line.time_ms, line.revision, line.is_open) = (end.time_ms, end.revision, true);
         let segments =
@@ -187,6 +190,7 @@ impl Shipper {
     /// Uploads the markers that the listing lacks, and returns whether it had all.
     pub(super) fn put_markers(&mut self, now_ms: u64, out: &mut Vec<Request>) -> bool {
         let Some(line) = &mut self.line else { return false };
+        line.markers.extend(self.safeguards.markers(line.history));
         let catalog = &self.listing.catalog;
         let mut missing: BTreeSet<Marker> =
             line.markers.difference(&catalog.markers).copied().collect();

@@ -13,7 +13,9 @@ impl Shipper {
             doing: self.doing(),
             entries_behind: self.state.committed.0.saturating_sub(self.status.index.0),
             behind_ms,
-            verify_error: self.errors.get(Aspect::Verify).unwrap_or_default().to_owned(),
+            verify_error: self.verify_error().unwrap_or_default(),
+            key: self.identity.key,
+            is_settled: self.is_settled(),
             clock_ahead_ms: self.clocks.ahead_ms(),
             problems: self.problems(behind_ms),
             failures_in_a_row: self.errors.in_a_row(),
@@ -80,7 +82,22 @@ impl Shipper {
             add(Aspect::Clock, &format!("the member's clock is {by} {side} the storage's clock"));
         }
         problems.extend(self.errors.problems(self.tick_ms));
+        problems.extend(self.safeguard_problems());
+        problems.sort_by_key(|problem| problem.aspect);
+        problems.dedup_by_key(|problem| problem.aspect);
         problems
+    }
+
+    /// Whether a follower has a problem that only another listing can clear.
+    pub(super) fn is_suspect(&self) -> bool {
+        !self.identity.rivals.is_empty()
+            || self.clocks.ahead_ms() != 0
+            || self.safeguard_problems().iter().any(|problem| problem.aspect != Aspect::Location)
+    }
+
+    pub(super) fn note_other_timelines(&mut self, timelines: &[History]) {
+        let describe = |it: &History| (*it, self.listing.catalog.last_revision(*it));
+        self.status.other_timelines = timelines.iter().map(describe).collect();
     }
 
     fn describe_rival(&self, rival: History) -> String {

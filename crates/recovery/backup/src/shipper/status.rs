@@ -16,6 +16,15 @@ pub struct Status {
     pub doing: Doing,
     /// The timeline of this cluster.
     pub history: Option<History>,
+    /// The last timeline in which this member has seen a full backup of this cluster.
+    pub backed_up: Option<History>,
+    /// The timelines that this cluster does not continue, each with the revision that it has reached.
+    pub other_timelines: Vec<(History, i64)>,
+    /// The fingerprint of this member's encryption keys; 0 if it has none.
+    pub key: u64,
+    /// Whether this member has had a restore point, or has lacked one, for longer than all members need to
+    /// notice a change in the backup.
+    pub is_settled: bool,
     /// The last entry of the restore point.
     pub index: RaftIndex,
     /// A revision that the restore point has reached.
@@ -36,7 +45,7 @@ pub struct Status {
     pub restored_ms: u64,
     /// When it was last verified by a test restore or by checksums.
     pub checked_ms: u64,
-    /// Why this member's last verification failed; empty once a later one has succeeded.
+    /// Why the last verification failed; empty once a later one has succeeded.
     pub verify_error: String,
     /// How far the member's clock is ahead of the storage's; 0 if they agree or cannot be compared.
     pub clock_ahead_ms: i64,
@@ -104,8 +113,14 @@ impl Problem {
 /// A condition of the backup or a kind of operation, each with its own error state. Most serious first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Aspect {
+    /// The directory of the backup will not outlast the member's container or machine.
+    Location,
+    /// The backup is encrypted, and this member has no key.
+    Unencrypted,
     /// There is no restore point.
     Unrestorable,
+    /// A backup that existed is gone.
+    Vanished,
     /// A corrupt segment keeps a restore from reaching the latest state.
     Corrupt,
     /// The prefix has a timeline that this cluster does not continue.
@@ -144,10 +159,13 @@ pub enum Aspect {
 
 impl Aspect {
     /// All aspects.
-    pub const ALL: [Aspect; 18] = {
+    pub const ALL: [Aspect; 21] = {
         use Aspect::*;
         [
+            Location,
+            Unencrypted,
             Unrestorable,
+            Vanished,
             Corrupt,
             Conflict,
             Lag,
@@ -188,6 +206,25 @@ impl Aspect {
                 "nothing can be restored",
                 "wait for the first full backup, or fix the error that `etcdctl backup status \
                  --cluster` shows",
+            ),
+            Aspect::Location => (
+                "location",
+                "the backup is not on durable storage",
+                "mount a volume or share that all members see at that directory, or use object \
+                 storage",
+            ),
+            Aspect::Unencrypted => (
+                "unencrypted",
+                "this member uploads nothing while it is the leader",
+                "start it with the --backup-encryption-key of the other members, or to turn \
+                 encryption off, remove that flag everywhere and run `etcdctl backup now \
+                 --allow-unencrypted`",
+            ),
+            Aspect::Vanished => (
+                "vanished",
+                "the earlier backup has vanished",
+                "check that its volume is mounted and that nothing deletes its objects, then run \
+                 `etcdctl backup now` to take a full backup and clear this report",
             ),
             Aspect::Corrupt => (
                 "corrupt",

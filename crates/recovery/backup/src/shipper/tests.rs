@@ -3,6 +3,7 @@
 
 mod cost;
 mod health;
+mod safeguards;
 mod shipping;
 mod timelines;
 mod timestamps;

@@ -1,7 +1,7 @@
 //! The forms in which members compare the flags that have several spellings of one value.
 
 use crate::bootstrap::Retention;
-use crate::settings::{Config, DEFAULT_QUOTA_BYTES};
+use crate::settings::Config;
 
 /// The parameters of the URL are left out, because they name files and routes of one machine.
 pub(super) fn location(config: &Config) -> String {
@@ -17,10 +17,7 @@ pub(super) fn encryption(config: &Config) -> String {
 }
 
 pub(super) fn quota(config: &Config) -> String {
-    match config.quota_backend_bytes {
-        0 => DEFAULT_QUOTA_BYTES.to_string(),
-        bytes => bytes.max(-1).to_string(),
-    }
+    config.quota_bytes().map_or("unlimited".to_owned(), |bytes| bytes.to_string())
 }
 
 /// This includes `--auto-compaction-mode`, which gives the retention its unit.

@@ -3,32 +3,54 @@
 //! Normally the WAL shows that. If the WAL was purged while the backup was unreachable or disabled, only this file
 //! tells such a gap from a data directory that was replaced. Without it the member reports a conflict, so losing
 //! the file is safe.
+//!
+//! A second file records where the member last saw a full backup, so that it notices after a restart if that
+//! backup has vanished.
 
 use std::{fs, path::PathBuf};
 
-use ::backup::names::History;
+use ::backup::{names::History, shipper::Status};
 
 use crate::handle::Handle;
 
-/// The file `member/backup-timeline`.
+const TIMELINE: &str = "backup-timeline";
+const SEEN: &str = "backup-seen";
+
+/// The files `member/backup-timeline` and `member/backup-seen`.
 pub(super) struct TimelineFile {
-    path: PathBuf,
+    directory: PathBuf,
+    /// The backup URL without its parameters.
+    place: String,
     pub(super) timeline: Option<History>,
+    /// The last timeline in which this member has seen a full backup at `place`.
+    pub(super) backed_up: Option<History>,
 }
 
 impl TimelineFile {
-    pub(super) fn open(handle: &Handle) -> TimelineFile {
-        let path = handle.snap_dir().with_file_name("backup-timeline");
-        let timeline = fs::read_to_string(&path).ok().and_then(|text| History::parse(text.trim()));
-        TimelineFile { path, timeline }
+    pub(super) fn open(handle: &Handle, place: &str) -> TimelineFile {
+        let directory = handle.snap_dir().with_file_name("");
+        let read = |name| fs::read_to_string(directory.join(name)).unwrap_or_default();
+        let timeline = History::parse(read(TIMELINE).trim());
+        let backed_up = read(SEEN).strip_suffix(&format!(" {place}\n")).and_then(History::parse);
+        TimelineFile { directory, place: place.to_owned(), timeline, backed_up }
     }
 
-    pub(super) fn record(&mut self, timeline: Option<History>) {
-        let Some(timeline) = timeline.filter(|new| self.timeline != Some(*new)) else { return };
-        self.timeline = Some(timeline);
-        tracing::info!(%timeline, "using a backup timeline");
-        if let Err(error) = fs::write(&self.path, format!("{timeline}\n")) {
-            tracing::warn!(path = %self.path.display(), %error, "failed to record the backup timeline");
+    pub(super) fn record(&mut self, status: &Status) {
+        if let Some(timeline) = status.history.filter(|new| self.timeline != Some(*new)) {
+            self.timeline = Some(timeline);
+            tracing::info!(%timeline, "using a backup timeline");
+            self.write(TIMELINE, &format!("{timeline}\n"));
+        }
+        if let Some(timeline) = status.backed_up.filter(|new| self.backed_up != Some(*new)) {
+            self.backed_up = Some(timeline);
+            self.write(SEEN, &format!("{timeline} {}\n", self.place));
+        }
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        let path = self.directory.join(name);
+        if let Err(error) = fs::write(&path, text) {
+            tracing::warn!(path = %path.display(), %error, "failed to record the backup timeline");
         }
     }
 }

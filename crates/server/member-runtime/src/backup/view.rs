@@ -50,6 +50,11 @@ impl Backup {
         let _stopping = self.messages.send(Message::Tell(Event::MakeBase { accept }));
     }
 
+    /// Allows the leader to continue an encrypted backup without encryption.
+    pub fn allow_unencrypted(&self) {
+        let _stopping = self.messages.send(Message::Tell(Event::AllowUnencrypted));
+    }
+
     /// Ships what is left, but not for long, and ends the thread.
     pub(crate) fn stop(&self) {
         let _ended = self.messages.send(Message::Stop);

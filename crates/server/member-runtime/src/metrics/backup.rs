@@ -83,7 +83,7 @@ impl Backup {
             verify_failed: gauge(
                 r,
                 "oxetcd_backup_verify_failed",
-                "1 if this member's latest backup verification failed, otherwise 0.",
+                "1 if the latest verification of the backup failed, otherwise 0.",
             ),
             ships: gauge(
                 r,

@@ -5,11 +5,11 @@ use std::sync::{Arc, OnceLock};
 use api::{
     error::Error,
     oxetcdpb::{
-        BackupProblem, BackupStatusRequest, BackupStatusResponse, MakeBaseRequest,
+        BackupProblem, BackupStatusRequest, BackupStatusResponse, BackupTimeline, MakeBaseRequest,
         MakeBaseResponse, backup_server::Backup, backup_status_response::Doing,
     },
 };
-use backup::shipper;
+use backup::{names::History, shipper};
 use member_runtime::{
     auth::{Authenticator, Caller},
     backup::view,
@@ -68,6 +68,9 @@ impl Backup for BackupService {
             return Err(Failure::from(Error::NotLeader).into());
         }
         let asked_ms = unix_ms().saturating_add_signed(-backup.status().clock_ahead_ms);
+        if request.allow_unencrypted {
+            backup.allow_unencrypted();
+        }
         backup.make_base(request.accept_timeline);
         Ok(Response::new(MakeBaseResponse { header: Some(self.status.header(0)), asked_ms }))
     }
@@ -107,10 +110,14 @@ fn status(place: &str, status: shipper::Status) -> BackupStatusResponse {
         shipper::Doing::Shipping => Doing::Shipping,
         shipper::Doing::Overflowing => Doing::Overflowing,
     };
+    let timeline = |(name, revision): &(History, i64)| BackupTimeline {
+        name: name.to_string(),
+        revision: *revision,
+    };
     BackupStatusResponse {
         header: None,
         leader: 0,
-        other_timelines: Vec::new(),
+        other_timelines: status.other_timelines.iter().map(timeline).collect(),
         problems: problems(&status),
         healthy: Some(status.problems.is_empty()),
         doing: doing.into(),

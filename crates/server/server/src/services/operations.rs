@@ -91,9 +91,13 @@ impl OperationsService {
             replacements: replacements.map(|id| id.0).collect(),
             backup_failures: backup.failures_in_a_row,
             backup_problems: super::backup::problems(&backup),
+            backup_is_settled: backup.is_settled,
             ..InspectResponse::default()
         };
         if is_admin {
+            let setup = self.oversight.setup();
+            response.shared_settings = setup.shared_settings(backup.key);
+            response.audit_log_risk = setup.audit_log_risk().unwrap_or_default().to_owned();
             self.reports.inspect(&mut response).await;
         }
         Ok(response)

@@ -31,12 +31,10 @@ pub(crate) static COMMAND: Command = Command::parent(
         &Command::new("status", "Shows the backup status of each endpoint", members::status)
             .long(
                 "Shows the backup status of each endpoint. One member uploads the backup, \
-                 and the others track its\nprogress. In the simple format, each line lists: \
-                 endpoint, backup activity, latest restorable\nrevision and time, age of the \
-                 oldest write that is not backed up yet, time of the latest full\nbackup, \
-                 time of the last verification by a test restore, consecutive failures, and \
-                 the problems.\nThe backup is healthy if no problem is listed; --check makes \
-                 that the exit code.",
+                 and the others track its\nprogress. If the output is not a terminal, the \
+                 simple format has one line for each endpoint, and\nits labels go to standard \
+                 error. The backup is healthy if no problem is listed; --check makes that\nthe \
+                 exit code.",
             )
             .flags(&[Flag::new(
                 "check",
@@ -58,6 +56,12 @@ pub(crate) static COMMAND: Command = Command::parent(
                 "make this cluster's data the latest state of the backup, and let all other \
              timelines under the URL expire",
             ),
+            Flag::new("yes", Kind::Bool, "with --accept-timeline, do not ask for confirmation at a terminal").short('y'),
+            Flag::new(
+                "allow-unencrypted",
+                Kind::Bool,
+                "continue an encrypted backup without encryption if the leader has no key",
+            ),
         ]),
         &Command::new("ls", "Lists the time ranges that can be restored from a backup", bucket::ls)
             .flags(&[FROM]),
@@ -70,9 +74,10 @@ pub(crate) static COMMAND: Command = Command::parent(
             "Restores the latest state to a temporary directory under $TMPDIR, and compares \
              its hashes with\nthose that the members recorded. Reports how long the restore \
              took and the age of the latest\nrestore point. The result is recorded in object \
-             storage, and members report it as their last\nverification.",
+             storage. After a failure, the members report an\nunhealthy backup until a test restore \
+             succeeds.",
         )
-        .flags(&[FROM, KEY_FILE, TIMELINE]),
+        .flags(&[FROM, KEY_FILE, TIMELINE, Flag::new("max-age", Kind::Duration, "fail if the backup ended longer ago than this, such as 2h")]),
         &restore_keys::COMMAND,
         &restore_keys::OLD_NAME,
         &restore_namespace::COMMAND,

@@ -88,8 +88,8 @@ fn an_emptied_bucket_is_reported_and_filled_again() {
     bench.bucket.clear();
     bench.load(MINUTE_MS);
     assert!(bench.shipper.status().lost > 0);
-    assert_eq!((bench.end().0, bench.problems()), (150, vec![]));
-    assert_eq!(bench.catalog().markers.len(), 2);
+    assert_eq!((bench.end().0, bench.problems()), (150, vec!["vanished"]));
+    assert_eq!(bench.catalog().markers.len(), 3);
 }
 
 #[test]

@@ -1,20 +1,30 @@
 //! `backup ls` and `backup verify`, which read object storage directly and need no running member.
 
-use std::time::{Duration, Instant};
+use std::{
+    fmt::Display,
+    time::{Duration, Instant},
+};
 
-use backup::{lineage::Kind, plan::Moment};
+use backup::{
+    lineage::{Fact, Kind, Marker},
+    plan::Moment,
+};
+use bytes::Bytes;
 use go_flags::{
     Invocation,
     exit::{Failure, Outcome},
 };
 use go_text::{duration, size};
-use restore::State;
+use restore::{State, flags::KEY_FILE};
 
 use super::spans::{self, Row};
 use crate::{
     printer::{Record, Records, Value},
     session::Session,
 };
+
+/// Without `--max-age`, a backup that is older than this gets a warning.
+const OLD: Duration = Duration::from_secs(24 * 3600);
 
 /// `backup ls`.
 pub(super) fn ls(invocation: &Invocation) -> Outcome {
@@ -103,8 +113,24 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
     let flags = session.flags();
     let fetch = restore::flags::open(flags)?;
     let (began, began_ms) = (Instant::now(), restore::now_ms());
-    let plan = fetch.plan(&fetch.catalog()?, &restore::flags::selection(flags)?)?;
-    let restored = State::temporary(&fetch, &plan)?;
+    let catalog = fetch.catalog()?;
+    let plan = fetch.plan(&catalog, &restore::flags::selection(flags)?)?;
+    // A result must be dated after the opposite one that it replaces, even if another clock dated that.
+    let dated = |time_ms: u64, has_passed: bool| {
+        let last = catalog.last_test_restore(plan.history).filter(|last| last.1 != has_passed);
+        last.map_or(time_ms, |(last_ms, _)| time_ms.max(last_ms.saturating_add(1)))
+    };
+    // Without any key, the attempt says nothing about an encrypted backup.
+    let lacks_key = catalog.key(plan.history) > Some(0) && flags.text(KEY_FILE.name()).is_empty();
+    let failed = |failure: Failure| {
+        if !lacks_key {
+            let fact = Fact::VerifyFailed(dated(restore::now_ms(), false));
+            let name = Marker { timeline: plan.history, fact }.to_string();
+            warn_if_unrecorded(session.run(fetch.place().put(&name, Bytes::new())));
+        }
+        failure
+    };
+    let restored = State::temporary(&fetch, &plan).map_err(failed)?;
     let state = restored.progress;
     let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let age_ms = restore::now_ms().saturating_sub(state.time_ms);
@@ -140,18 +166,38 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
     );
     Records::One(&record, &text).print(session.format())?;
     if let Some(corrupt) = restored.corrupt.first() {
-        return Err(Failure::error(format!(
+        return Err(failed(Failure::error(format!(
             "part of the backup is corrupt, and the restore had to use other objects \
              instead: {corrupt}\nIf the cluster is still running, run `etcdctl backup now` to take a \
              new full backup."
-        )));
+        ))));
     }
-    // Read-only credentials are enough to verify.
-    if let Err(failure) = fetch.record_verification(&plan, began_ms) {
+    warn_if_unrecorded(fetch.record_verification(&plan, dated(began_ms, true)));
+    // A cluster without writes leaves markers, which count although they add no restore point.
+    check_age(began_ms.saturating_sub(state.time_ms.max(plan.end_ms())), flags.duration("max-age"))
+}
+
+/// Read-only credentials are enough to verify.
+fn warn_if_unrecorded<T>(recorded: Result<T, impl Display>) {
+    if let Err(error) = recorded {
         eprintln!(
             "Warning: could not record the verification in object storage, so members will \
-             not report it: {failure}"
+             not report it: {error}"
         );
+    }
+}
+
+/// Fails if the backup is older than the limit. A limit of zero means none.
+fn check_age(age_ms: u64, limit: Duration) -> Outcome {
+    let age = Duration::from_millis(age_ms);
+    let ended = format!("the backup ended {} ago", duration::format(age));
+    if limit.is_zero() && age > OLD {
+        eprintln!("Warning: {ended}; add --max-age to make that an error");
+    } else if !limit.is_zero() && age > limit {
+        return Err(Failure::error(format!(
+            "{ended}, which is more than --max-age; check that the cluster is running and that \
+             --from is its current --backup-url"
+        )));
     }
     Ok(())
 }

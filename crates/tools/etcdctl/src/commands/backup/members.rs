@@ -1,18 +1,26 @@
 //! `backup status` and `backup now`: the commands that talk to running members.
 
-use std::time::{Duration, Instant};
+use std::{
+    io::{IsTerminal, stdin, stdout},
+    time::{Duration, Instant},
+};
 
 use api::{
     etcdserverpb::{MemberListRequest, StatusRequest},
-    oxetcdpb::{BackupStatusRequest, BackupStatusResponse, MakeBaseRequest},
+    oxetcdpb::{
+        BackupStatusRequest, BackupStatusResponse, MakeBaseRequest, backup_status_response::Doing,
+    },
 };
-use backup::plan::Moment;
+use backup::{plan::Moment, shipper::Aspect};
 use client::{client::Client, error::Error};
 use go_flags::{
     Invocation,
     exit::{Code, Failure, Outcome},
+    format::Format,
 };
+use go_text::duration;
 
+use super::apply::is_confirmed;
 use crate::{
     commands::endpoint::endpoints,
     printer::{Record, Records, Value},
@@ -21,11 +29,16 @@ use crate::{
 
 /// How often the leader is asked whether the full backup is stored.
 const ASK: Duration = Duration::from_millis(200);
+/// Single requests fail at every provider, but so many in a row are an error.
+const FAILURES: u64 = 3;
+/// The labels of the columns in [`record`].
+const LABELS: &str = "endpoint, activity, restorable revision, restorable time, lag, last full backup, \
+                      last test restore, consecutive failures, problems";
 
 /// `backup status`.
 pub(super) fn status(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let mut list = Vec::new();
+    let (mut list, mut text) = (Vec::new(), String::new());
     let mut failed = false;
     for endpoint in endpoints(&session)? {
         let client = session.client_at(&endpoint)?.with_timeout(session.timeout());
@@ -33,6 +46,7 @@ pub(super) fn status(invocation: &Invocation) -> Outcome {
             Ok(response) => {
                 failed |= session.flags().bool("check") && response.healthy != Some(true);
                 list.push(record(&endpoint, &response));
+                text += &describe(&endpoint, &response);
             }
             Err(error) => {
                 let why = told(&error);
@@ -41,7 +55,14 @@ pub(super) fn status(invocation: &Invocation) -> Outcome {
             }
         }
     }
-    Records::List(&list).print(session.format())?;
+    if stdout().is_terminal() {
+        Records::Told(&list, &text).print(session.format())?;
+    } else {
+        if matches!(session.format(), Format::Simple) && !list.is_empty() {
+            eprintln!("{LABELS}");
+        }
+        Records::List(&list).print(session.format())?;
+    }
     if failed { Err(Failure::silent(Code::Error as u8)) } else { Ok(()) }
 }
 
@@ -55,11 +76,9 @@ fn failure(error: &Error) -> Failure {
     Failure::error(told(error))
 }
 
-fn record(endpoint: &str, status: &BackupStatusResponse) -> Record {
-    let header = status.header.unwrap_or_default();
-    let number = |number: u64| Value::Number(number);
-    let text = |text: &str| Value::Text(text.to_owned());
-    let (health, error) = match status.healthy {
+/// Returns the verdict, and the problems in one line.
+fn health(status: &BackupStatusResponse) -> (&'static str, String) {
+    match status.healthy {
         Some(healthy) => {
             let messages: Vec<&str> = status.problems.iter().map(|it| &it.message[..]).collect();
             (if healthy { "healthy" } else { "unhealthy" }, messages.join("; "))
@@ -67,7 +86,41 @@ fn record(endpoint: &str, status: &BackupStatusResponse) -> Record {
         // An earlier release cannot tell.
         None if status.failures_in_a_row > 0 => ("unknown", status.last_error.clone()),
         None => ("unknown", status.verify_error.clone()),
+    }
+}
+
+/// Formats a status for a terminal.
+fn describe(endpoint: &str, status: &BackupStatusResponse) -> String {
+    let moment = |ms| if ms == 0 { "none".to_owned() } else { Moment(ms).to_string() };
+    let point = match status.base_time_ms {
+        0 => "none".to_owned(),
+        _ => format!("revision {} at {}", status.revision, Moment(status.time_ms)),
     };
+    let mut rows = vec![
+        ("location", status.url.clone()),
+        ("activity", status.doing().as_str_name().to_lowercase()),
+        ("restore point", point),
+        ("lag", duration::format(Duration::from_millis(status.behind_ms))),
+        ("last full backup", moment(status.base_time_ms)),
+        ("last test restore", moment(status.restored_ms)),
+    ];
+    for problem in &status.problems {
+        rows.extend([("problem", problem.message.clone()), ("remedy", problem.remedy.clone())]);
+    }
+    let (health, error) = health(status);
+    if status.problems.is_empty() && !error.is_empty() {
+        rows.push(("problem", error));
+    }
+    let rows: String =
+        rows.iter().map(|(label, value)| format!("  {label:<19}{value}\n")).collect();
+    format!("{endpoint}: {health}\n{rows}")
+}
+
+fn record(endpoint: &str, status: &BackupStatusResponse) -> Record {
+    let header = status.header.unwrap_or_default();
+    let number = |number: u64| Value::Number(number);
+    let text = |text: &str| Value::Text(text.to_owned());
+    let (health, error) = health(status);
     let kinds: Vec<&str> = status.problems.iter().map(|problem| &problem.kind[..]).collect();
     Record {
         columns: vec![
@@ -110,24 +163,51 @@ fn record(endpoint: &str, status: &BackupStatusResponse) -> Record {
 /// `backup now`.
 pub(super) fn now(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let began = Instant::now();
-    let end = began + session.flags().duration("timeout");
+    let (mut began, timeout) = (Instant::now(), session.flags().duration("timeout"));
     let leader = leader(&session)?;
     let call = || leader.with_timeout(session.timeout());
     let accept = session.flags().bool("accept-timeline");
+    let allow_unencrypted = session.flags().bool("allow-unencrypted");
     let ask = |accept_timeline| {
-        let response = session.run(
-            call().backup_make_base(MakeBaseRequest { accept_timeline, allow_unencrypted: false }),
-        );
+        let request = MakeBaseRequest { accept_timeline, allow_unencrypted };
+        let response = session.run(call().backup_make_base(request));
         response.map_err(|error| failure(&error))
     };
     let look = || {
         let status = session.run(call().backup_status(BackupStatusRequest {}));
-        status.map_err(|error| failure(&error))
+        let status = status.map_err(|error| failure(&error))?;
+        match refusal(&status).filter(|_| !allow_unencrypted) {
+            Some(refusal) => Err(refusal),
+            None => Ok(status),
+        }
     };
+    let pause = || session.run(async { tokio::time::sleep(ASK).await });
     let mut seen = look()?;
     if accept && seen.healthy.is_none() {
         return Err(Failure::error("the leader's release does not support --accept-timeline"));
+    }
+    while accept && !has_compared(&seen) {
+        if began.elapsed() >= timeout || seen.failures_in_a_row >= FAILURES {
+            let (_, problems) = health(&seen);
+            return Err(Failure::error(format!(
+                "the leader does not know yet which timelines would expire: {problems}"
+            )));
+        }
+        pause();
+        seen = look()?;
+    }
+    if accept && !seen.other_timelines.is_empty() {
+        eprint!("{}", expiring(&seen));
+        if stdin().is_terminal() && !session.flags().bool("yes") {
+            if !is_confirmed()? {
+                return Err(Failure::silent(Code::Error as u8));
+            }
+            let shown = std::mem::replace(&mut seen, look()?).other_timelines;
+            if seen.other_timelines.iter().any(|new| shown.iter().all(|it| it.name != new.name)) {
+                return Err(Failure::error("another timeline has appeared; run the command again"));
+            }
+            began = Instant::now();
+        }
     }
     let before = seen.clone();
     let asked_ms = ask(accept)?.asked_ms;
@@ -152,13 +232,13 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
                 "the leader changed before the full backup finished; run the command again",
             ));
         }
-        if Instant::now() >= end {
+        if began.elapsed() >= timeout {
             let text = "timed out waiting for the full backup; the leader is still working \
                         on it (see `etcdctl backup status`)";
             return Err(Failure::error(text));
         }
         seen = status;
-        session.run(async { tokio::time::sleep(ASK).await });
+        pause();
     };
     let member = status.header.unwrap_or_default().member_id;
     let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -175,6 +255,36 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
         Moment(status.base_time_ms)
     );
     Records::One(&record, &text).print(session.format())
+}
+
+/// The error if the leader uploads nothing because it has no key for an encrypted backup.
+fn refusal(status: &BackupStatusResponse) -> Option<Failure> {
+    let problem = status.problems.iter().find(|it| it.kind == Aspect::Unencrypted.name())?;
+    Some(Failure::error(format!("the leader reports: {}; {}", problem.message, problem.remedy)))
+}
+
+/// Whether the leader has found out which timelines are not its cluster's.
+fn has_compared(status: &BackupStatusResponse) -> bool {
+    matches!(status.doing(), Doing::Beginning | Doing::Shipping | Doing::Overflowing)
+        || refusal(status).is_some()
+}
+
+/// Describes what `--accept-timeline` gives up.
+fn expiring(status: &BackupStatusResponse) -> String {
+    let revision = status.header.unwrap_or_default().revision;
+    let mut text = format!(
+        "This cluster, at revision {revision}, becomes the latest state of {}.\nThese timelines \
+         will expire as --backup-keep and --backup-keep-daily specify:\n",
+        status.url
+    );
+    for timeline in &status.other_timelines {
+        text += &format!("  {}, at revision {}\n", timeline.name, timeline.revision);
+    }
+    if status.other_timelines.iter().any(|timeline| timeline.revision > revision) {
+        text += "That is ahead of this cluster. If the cluster has lost its data, restore the backup \
+                 instead.\n";
+    }
+    text
 }
 
 /// A client of the member that leads, whichever the endpoints are.

@@ -174,6 +174,8 @@ impl World {
             // The limit of some runs is below the size of a WAL file, and verifications and deletions are
             // retried only much later.
             aspects.retain(|it| !matches!(it, Aspect::WalLimit | Aspect::Verify | Aspect::Delete));
+            // Only an operator clears the report that a whole timeline was lost.
+            aspects.retain(|it| *it != Aspect::Vanished || !backup.bucket.has_lost);
             let expected = if heads.len() > 1 { &[Aspect::Conflict][..] } else { &[] };
             if aspects == expected && status.index.0 == self.history.committed() {
                 if let Some(own) = status.history {

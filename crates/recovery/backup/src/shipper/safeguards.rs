@@ -1,0 +1,171 @@
+//! Finds what is wrong with a backup although every request succeeds: it has vanished, somebody's test restore
+//! has failed, its directory is not durable, or this member would continue it without encryption.
+//!
+//! The first two are recorded as markers in the backup, so that all members report them, also after a restart.
+
+use super::{Aspect, Problem, Settings, Shipper};
+use crate::{
+    lineage::{Fact, Marker},
+    names::History,
+    plan::Moment,
+};
+
+/// The shortest interval between the listings of a follower that has no restore point.
+const SEARCH_MS: u64 = 1000;
+
+/// The findings, and what operators have decided about them.
+#[derive(Debug, Default)]
+pub(super) struct Safeguards {
+    /// When this member found the backup gone, until a marker records that or the backup is back.
+    vanished_ms: Option<u64>,
+    /// The time of the last vanishing that an operator has acknowledged to this member.
+    acknowledged_ms: Option<u64>,
+    /// When the last test restore failed, unless a later one has succeeded.
+    pub(super) failed_ms: Option<u64>,
+    /// The encrypted timeline that this member, which has no key, would have to continue.
+    encrypted: Option<History>,
+    pub(super) allows_unencrypted: bool,
+    pub(super) location_risk: Option<String>,
+    /// Whether there is a restore point, and the monotonic time since which that has been so.
+    has_point: bool,
+    pub(super) steady_since_ms: u64,
+    /// The last listing showed entries that this member could not compare, because it does not have them yet.
+    pub(super) is_behind: bool,
+}
+
+impl Safeguards {
+    /// The markers that the leader adds to the timeline that it writes.
+    pub(super) fn markers(&self, timeline: History) -> impl Iterator<Item = Marker> {
+        let facts =
+            [self.vanished_ms.map(Fact::Vanished), self.acknowledged_ms.map(Fact::Acknowledged)];
+        facts.into_iter().flatten().map(move |fact| Marker { timeline, fact })
+    }
+}
+
+impl Shipper {
+    /// Sets the last [`super::Status::backed_up`] of this data directory at this backup URL.
+    pub fn with_backed_up(mut self, timeline: Option<History>) -> Shipper {
+        self.status.backed_up = timeline.filter(|timeline| timeline.cluster == self.cluster);
+        self
+    }
+
+    /// Checks that a listing still shows the timeline in which this member last saw a full backup. Retention
+    /// deletes a timeline only once a later one has a full backup.
+    pub(super) fn find_vanished(&mut self) {
+        let Some(timeline) = self.status.backed_up else { return };
+        let catalog = &self.listing.catalog;
+        let mut later = catalog.histories.range(timeline..);
+        let remains = catalog.key(timeline).is_some()
+            || later.any(|(it, contents)| it.cluster == self.cluster && !contents.bases.is_empty());
+        if remains || self.safeguards.vanished_ms.is_some() {
+            return;
+        }
+        let after_ms = self.safeguards.acknowledged_ms.map_or(0, |time_ms| time_ms + 1);
+        self.safeguards.vanished_ms = Some(self.time_ms().max(after_ms));
+        // The writer of a timeline counts its losses as it repairs them.
+        if self.line.is_none() {
+            self.lost(format!("timeline {timeline} is missing from the storage"));
+        }
+    }
+
+    /// When the backup was last found to have vanished, unless an operator has acknowledged that.
+    fn open_vanishing(&self) -> Option<u64> {
+        let Safeguards { mut vanished_ms, mut acknowledged_ms, .. } = self.safeguards;
+        let markers = self.listing.catalog.markers.iter();
+        for marker in markers.filter(|marker| marker.timeline.cluster == self.cluster) {
+            match marker.fact {
+                Fact::Vanished(time_ms) => vanished_ms = vanished_ms.max(Some(time_ms)),
+                Fact::Acknowledged(time_ms) => acknowledged_ms = acknowledged_ms.max(Some(time_ms)),
+                _ => {}
+            }
+        }
+        vanished_ms.filter(|_| vanished_ms > acknowledged_ms)
+    }
+
+    pub(super) fn acknowledge_vanishing(&mut self) {
+        self.safeguards.acknowledged_ms =
+            self.safeguards.acknowledged_ms.max(self.open_vanishing());
+    }
+
+    /// Takes the timeline that has the restore point.
+    pub(super) fn note_restore_point(&mut self, timeline: Option<History>) {
+        let (catalog, guards) = (&self.listing.catalog, &mut self.safeguards);
+        if std::mem::replace(&mut guards.has_point, timeline.is_some()) != timeline.is_some() {
+            guards.steady_since_ms = self.tick_ms;
+        }
+        let last = timeline.and_then(|timeline| catalog.last_test_restore(timeline));
+        let failed_ms = last.and_then(|(time_ms, has_passed)| (!has_passed).then_some(time_ms));
+        // A new full backup depends on nothing that is stored.
+        let is_new = std::mem::replace(&mut guards.failed_ms, failed_ms) != failed_ms;
+        self.wants_base |= is_new && self.state.leads && failed_ms > Some(self.status.base_time_ms);
+        if timeline.is_some() {
+            self.status.backed_up = timeline;
+            if self.line.as_ref().is_none_or(|line| line.markers.is_subset(&catalog.markers)) {
+                guards.vanished_ms = None;
+            }
+        }
+    }
+
+    /// The pause before the next listing. A follower that has just joined, or whose leader is taking the first
+    /// full backup, should not report for long that nothing can be restored.
+    pub(super) fn follow_ms(&self) -> u64 {
+        if self.writes() || self.safeguards.has_point {
+            return self.settings.follow_ms;
+        }
+        (self.steady_ms() / 4).max(SEARCH_MS).min(self.settings.follow_ms)
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        let Settings { follow_ms, list_ms, cut_ms, .. } = self.settings;
+        let is_catching_up = self.safeguards.is_behind && !self.safeguards.has_point;
+        !is_catching_up && self.steady_ms() > follow_ms + list_ms + cut_ms
+    }
+
+    fn steady_ms(&self) -> u64 {
+        self.tick_ms.saturating_sub(self.safeguards.steady_since_ms)
+    }
+
+    /// Looks for an encrypted timeline that a new one without encryption would follow. A cluster that has no
+    /// timeline of its own may have been restored from any of the others.
+    pub(super) fn find_encrypted(&mut self) {
+        self.safeguards.encrypted = None;
+        if self.identity.key != 0 || self.line.is_some() {
+            return;
+        }
+        let catalog = &self.listing.catalog;
+        let (own, others): (Vec<_>, Vec<_>) =
+            catalog.tips().into_iter().partition(|tip| self.is_own(*tip));
+        let previous = if own.is_empty() { others } else { own };
+        self.safeguards.encrypted = previous.into_iter().rfind(|tip| catalog.key(*tip) > Some(0));
+    }
+
+    /// Whether this member may start a timeline with the keys that it has.
+    pub(super) fn may_begin(&self) -> bool {
+        self.safeguards.encrypted.is_none() || self.safeguards.allows_unencrypted
+    }
+
+    /// Why the last verification failed, whoever ran it.
+    pub(super) fn verify_error(&self) -> Option<String> {
+        let recorded = || {
+            let time = Moment(self.safeguards.failed_ms?);
+            Some(format!("etcdctl backup verify could not restore the backup at {time}"))
+        };
+        self.errors.get(Aspect::Verify).map(str::to_owned).or_else(recorded)
+    }
+
+    pub(super) fn safeguard_problems(&self) -> Vec<Problem> {
+        let encrypted = self.safeguards.encrypted.filter(|_| !self.may_begin()).map(|timeline| {
+            format!("timeline {timeline} is encrypted, but --backup-encryption-key is not set")
+        });
+        let vanished = self.open_vanishing().map(|time_ms| {
+            format!("it was found missing at {}, so earlier states are lost", Moment(time_ms))
+        });
+        let found = [
+            (Aspect::Location, self.safeguards.location_risk.clone()),
+            (Aspect::Unencrypted, encrypted),
+            (Aspect::Vanished, vanished),
+            (Aspect::Verify, self.safeguards.failed_ms.and_then(|_| self.verify_error())),
+        ];
+        found.into_iter().filter_map(|(aspect, why)| Some(Problem::new(aspect, &why?))).collect()
+    }
+}

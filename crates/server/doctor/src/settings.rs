@@ -1,0 +1,88 @@
+//! Findings about settings that must be the same on all members. The table of flags in the `config` crate
+//! marks them, and each member reports its values.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use go_text::quote::quote;
+
+use super::{
+    finding::{Finding, Level::Warning, list},
+    remedy::shell_word,
+    visits::{Visit, Visits},
+};
+
+/// Returns one finding for each setting that differs.
+pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
+    let settings = visits.of_members().flat_map(|visit| &visit.told.shared_settings);
+    let mut flags: BTreeSet<&str> = settings.map(|setting| &setting.flag[..]).collect();
+    // Run-time settings override these flags, so the values in effect are compared instead.
+    flags.retain(|flag| !flag.starts_with("autopilot"));
+    let differences = flags.into_iter().filter_map(|name| flag(visits, name));
+    differences.chain(autopilot(visits)).chain(run_time(visits)).collect()
+}
+
+/// Groups the members that report a value by that value, if they do not all agree.
+fn groups<'a, T: Ord>(
+    visits: &'a Visits,
+    value: impl Fn(&'a Visit) -> Option<T>,
+) -> Option<BTreeMap<T, BTreeSet<u64>>> {
+    let mut groups = BTreeMap::<T, BTreeSet<u64>>::new();
+    for (value, id) in visits.of_members().filter_map(|visit| Some((value(visit)?, visit.id))) {
+        groups.entry(value).or_default().insert(id);
+    }
+    (groups.len() > 1).then_some(groups)
+}
+
+fn flag(visits: &Visits, name: &str) -> Option<Finding> {
+    let groups = groups(visits, |visit| {
+        visit.told.shared_settings.iter().find(|it| it.flag == name).map(|it| &it.value)
+    })?;
+    let values = groups.into_iter().map(|(value, ids)| {
+        let value = if value.is_empty() { "not set".to_owned() } else { quote(value) };
+        format!("{value} on {}", visits.names(ids))
+    });
+    let problem = format!(
+        "--{} differs between members, so the behavior depends on the endpoint or the leader: {}",
+        name.escape_default(),
+        list(values)
+    );
+    Some(Warning.of("flags-differ", problem, "give all members the same value"))
+}
+
+fn autopilot(visits: &Visits) -> Option<Finding> {
+    let groups = groups(visits, |visit| {
+        let settings = visit.told.autopilot.as_ref().filter(|_| visit.serves)?;
+        let times = (settings.dead_after_ms(), settings.start_within_ms());
+        Some(settings.enabled().then(|| (times, settings.permanent_learners())))
+    })?;
+    let (settings, ids) = groups.last_key_value()?;
+    let ((dead_after_ms, start_within_ms), learners) = (*settings)?;
+    let (one, other) = (visits.name(*ids.first()?), visits.name(*groups.values().next()?.first()?));
+    let problem = format!(
+        "{one} and {other} have different autopilot settings, so the behavior depends on \
+         which member is the leader"
+    );
+    let enable = visits.etcdctl(&format!(
+        "autopilot enable --dead-after={dead_after_ms}ms --start-within={start_within_ms}ms \
+         --permanent-learners={}",
+        shell_word(learners)
+    ));
+    let remedy = format!(
+        "start all members with the same autopilot flags, or run {enable} to use the settings of \
+         {one} everywhere"
+    );
+    Some(Warning.of("autopilot-differs", problem, &remedy))
+}
+
+/// Run-time settings differ if they change while a member runs etcd.
+fn run_time(visits: &Visits) -> Option<Finding> {
+    let mut groups = groups(visits, |visit| visit.told.run_time_settings)?.into_values();
+    let first = visits.names(groups.next()?);
+    let problem = format!(
+        "the run-time quotas or autopilot settings of {} differ from those of {first}",
+        visits.names(groups.flatten())
+    );
+    let remedy = "unless they are being changed now, repeat the etcdctl quota and etcdctl autopilot \
+                  commands that made them";
+    Some(Warning.of("settings-differ", problem, remedy))
+}

@@ -1,0 +1,104 @@
+//! Backups that are not healthy although no request fails. Each command that the doctor prints is run.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use cluster::cluster::{Cluster, READY_LIMIT, until};
+
+use crate::{Ctl, measured, options};
+
+const KEYS: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../crates/recovery/object-storage/src/envelope/testdata"
+);
+
+#[test]
+fn a_member_without_the_key_is_reported_and_uploads_only_with_consent() -> Result<()> {
+    let bucket = tempfile::tempdir()?;
+    let url = format!("file://{}", bucket.path().display());
+    let options = options(2)?.tls().flag(&format!("--backup-url={url}"));
+    Cluster::with(
+        options.flag(&format!("--backup-encryption-key={KEYS}/key.txt")),
+        async |cluster| {
+            let (ctl, verify) = (Ctl::at(cluster, 0)?, format!("backup verify --from={url}"));
+            ctl.says("backup status --cluster --check", 0, &[]).await?;
+            cluster.member(1).once = vec![
+                format!("--backup-encryption-key={KEYS}/other.txt"),
+                "--max-txn-ops=64".to_owned(),
+            ];
+            cluster.restart(1).await?;
+            let differences =
+                ["--backup-encryption-key differs", "--max-txn-ops differs", "\"64\" on"];
+            ctl.says("doctor", 10, &differences).await?;
+
+            cluster.member(1).once =
+                ["--backup-encryption-key=", "--leader-priority=1"].map(Into::into).into();
+            cluster.restart(1).await?;
+            ctl.says("doctor", 10, &["is encrypted, but", "not set on", "emergency.md"]).await?;
+            let leads = async || {
+                ensure!(
+                    cluster.leader().await == Some(1),
+                    "the member without a key is not the leader"
+                );
+                Ok(())
+            };
+            until(leads, READY_LIMIT).await?;
+            ctl.says("backup now", 1, &["--allow-unencrypted"]).await?;
+            ctl.says(&verify, 1, &["encrypt"]).await?;
+            ctl.remedy("backup-unencrypted").await?.follow("").await?;
+            ctl.says(&verify, 0, &["can be restored"]).await
+        },
+    )
+}
+
+#[test]
+fn a_backup_that_has_vanished_is_unhealthy_until_the_printed_command_is_run() -> Result<()> {
+    let bucket = tempfile::tempdir()?;
+    let url = |name| format!("--backup-url=file://{}", bucket.path().join(name).display());
+    Cluster::with(options(1)?.flag(&url("first")), async |cluster| {
+        let ctl = Ctl::at(cluster, 0)?;
+        ctl.says("backup status --check", 0, &[]).await?;
+        cluster.member(0).terminate().await?;
+        fs::remove_dir_all(bucket.path().join("first"))?;
+        cluster.member(0).start()?;
+        ctl.says("backup status --check", 1, &[", shipping, ", "has vanished"]).await?;
+        let series = ["oxetcd_backup_healthy 0", "oxetcd_backup_lost_total 1"];
+        measured(&[cluster.server(0).address], &series).await?;
+        cluster.restart(0).await?;
+        ctl.remedy("backup-vanished").await?.follow("").await?;
+        ctl.says("doctor", 0, &["no action is needed"]).await?;
+
+        // A new URL is not a loss.
+        cluster.member(0).once = vec![url("second")];
+        cluster.restart(0).await?;
+        ctl.says("backup status --check -w json", 0, &["/second"]).await
+    })
+}
+
+#[test]
+fn a_verification_that_fails_elsewhere_is_reported_until_one_succeeds() -> Result<()> {
+    let bucket = tempfile::tempdir()?;
+    let url = format!("file://{}", bucket.path().display());
+    Cluster::with(options(1)?.flag(&format!("--backup-url={url}")), async |cluster| {
+        let (ctl, verify) = (Ctl::at(cluster, 0)?, format!("backup verify --from={url}"));
+        ctl.says("backup status --check", 0, &[]).await?;
+        cluster.member(0).terminate().await?;
+        ctl.says(&format!("{verify} --max-age=1h"), 0, &[]).await?;
+        ctl.says(&format!("{verify} --max-age=1ms"), 1, &["more than --max-age"]).await?;
+        for timeline in fs::read_dir(bucket.path().join("v1"))? {
+            for base in fs::read_dir(timeline?.path().join("base"))? {
+                fs::write(base?.path().join("db"), "corrupt")?;
+            }
+        }
+        ctl.says(&verify, 1, &["cannot restore"]).await?;
+
+        cluster.member(0).start()?;
+        ctl.says("backup status --check", 1, &["the last verification failed"]).await?;
+        let series = ["oxetcd_backup_healthy 0", "oxetcd_backup_verify_failed 1"];
+        measured(&[cluster.server(0).address], &series).await?;
+        ctl.remedy_with("backup-fails", &[("URL", &url)]).await?.follow("").await?;
+        // An idle leader lists the backup only twice a minute.
+        ctl.says("put key value", 0, &[]).await?;
+        ctl.says("doctor", 0, &["no action is needed"]).await
+    })
+}
