@@ -102,3 +102,25 @@ fn a_verification_that_fails_elsewhere_is_reported_until_one_succeeds() -> Resul
         ctl.says("doctor", 0, &["no action is needed"]).await
     })
 }
+
+#[test]
+fn the_commands_for_a_conflict_and_for_a_missing_backup_work_as_printed() -> Result<()> {
+    let bucket = tempfile::tempdir()?;
+    let flag = format!("--backup-url=file://{}", bucket.path().display());
+    Cluster::with(options(1)?.tls().flag(&flag), async |cluster| {
+        let ctl = Ctl::at(cluster, 0)?;
+        ctl.says("put key value", 0, &[]).await?;
+        ctl.says("backup now", 0, &[]).await?;
+        cluster.member(0).kill();
+        fs::remove_dir_all(cluster.member(0).data_dir())?;
+        cluster.member(0).start()?;
+        ctl.remedy("backup-conflict").await?.follow("").await?;
+        ctl.says("backup status --check", 0, &[]).await?;
+
+        cluster.member(0).once = vec!["--backup-url=file:///dev/null/backup".to_owned()];
+        cluster.restart(0).await?;
+        let status = ctl.remedy("backup-unrestorable").await?.follow("").await?;
+        ensure!(status.contains("nothing can be restored"), "{status}");
+        Ok(())
+    })
+}
