@@ -31,6 +31,7 @@ pub(super) const VALUES: &[(&str, &str)] = &[
     ("mvcc::HashKv", "a result of three numbers"),
     ("mvcc::RangeQuery", "named arguments of a read"),
     ("repair::Log", "the positions of a WAL that has been read"),
+    ("repair::Order", "a message from etcdutl to a member"),
     ("repair::Standing", "a message between members and tools"),
     ("backend::LmdbOptions", "named arguments of opening a store"),
     ("server::Settings", "the parsed flags of a member"),

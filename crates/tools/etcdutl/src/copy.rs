@@ -14,9 +14,9 @@ use std::{
 
 use backend::{Backend, Bucket};
 use bbolt::{Db, Plan, Source, Writer};
-use go_flags::exit::Failure;
+use go_flags::{exit::Failure, progress::Progress};
 
-use crate::{exit::io, progress::Progress};
+use crate::exit::io;
 
 /// More buckets than that, and it is no file of etcd.
 const BUCKETS_MAX: usize = 1000;

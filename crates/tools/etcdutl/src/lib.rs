@@ -31,8 +31,6 @@ pub mod snapshot;
 
 use std::{ffi::OsString, process::ExitCode};
 
-use go_flags::progress;
-
 /// Runs a command line; the first argument is the program's name.
 pub fn main(args: Vec<OsString>) -> ExitCode {
     cli::run(args)

@@ -8,11 +8,12 @@ use std::{
 use anyhow::{Result, anyhow, ensure};
 use api::walpb::Metadata;
 use datadir::{Acting, DataDir, Held};
+use go_flags::progress::Step;
 use repair::standing::Standing;
 use vfs::os::OsFs;
 use wal::Wal;
 
-use crate::{open::Timeout, progress::Step};
+use crate::open::Timeout;
 
 /// The pause between two attempts to take the lock.
 const RETRY: Duration = Duration::from_millis(50);

@@ -13,10 +13,10 @@ use backend::{
 };
 use bbolt::{Db, Source};
 use datadir::DataDir;
-use go_flags::exit::Failure;
+use go_flags::{exit::Failure, progress::Step};
 use repair::tail;
 
-use crate::{exit::io, progress::Step};
+use crate::exit::io;
 
 /// How often a lock that another process has is tried.
 const RETRY: Duration = Duration::from_millis(50);

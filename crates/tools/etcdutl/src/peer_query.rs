@@ -6,10 +6,11 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use datadir::DataDir;
 use futures_util::future::join_all;
+use go_flags::progress::Step;
 use rafthttp::{Dial, url::PeerUrl};
 use repair::standing::{ANSWER_BYTES_MAX, PATH, QUORUM_QUERY, Standing};
 
-use crate::{certificates::Certificates, progress::Step};
+use crate::certificates::Certificates;
 
 /// The time for a connection to open, which is what a machine that is gone costs.
 const DIAL_LIMIT: Duration = Duration::from_secs(3);

@@ -18,6 +18,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::ids::{ClusterId, MemberId};
 use datadir::{DataDir, DroppedRows, Failure, Repair, Superseded};
+use go_flags::progress::Step;
 use repair::{
     plan::{self, Order, Refusal, Wishes},
     standing::{Standing, State},
@@ -28,7 +29,6 @@ use crate::{
     certificates::Certificates,
     member_dir::MemberDir,
     peer_query::{PeerQuery, Reply},
-    progress::Step,
 };
 
 pub(crate) use collect::Sources;

@@ -13,6 +13,7 @@ use export::{EXPORTED_NAME, Files, Target};
 use go_flags::{
     exit::Failure,
     flag::{Flag, Flags, Kind},
+    progress::{Progress, Step},
 };
 use membership::Membership;
 use repair::tail;
@@ -24,7 +25,6 @@ use crate::{
     member_dir::MemberDir,
     migrate::{parse_target, short},
     open::{self, Database, Timeout},
-    progress::{Progress, Step},
     rebuild::has_pending_snapshot,
 };
 

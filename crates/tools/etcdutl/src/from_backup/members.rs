@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use backup::info;
 use datadir::shell_word;
-use go_flags::exit::Failure;
+use go_flags::{exit::Failure, progress::warn};
 use membership::Member;
 
 use super::FromBackup;
-use crate::{progress::warn, snapshot};
+
+use crate::snapshot;
 
 const REMEDY: &str = "pass --initial-cluster and --initial-advertise-peer-urls";
 

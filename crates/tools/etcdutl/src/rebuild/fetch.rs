@@ -13,6 +13,7 @@ use client::{
     endpoint::{Address, Endpoint, Security},
 };
 use datadir::{DataDir, Superseded, TlsFiles};
+use go_flags::progress::{Progress, Step};
 use repair::standing::State;
 use tokio::io::AsyncReadExt;
 
@@ -23,7 +24,6 @@ use super::{
 use crate::{
     certificates::Certificates,
     peer_query::{PeerQuery, Reply},
-    progress::{Progress, Step},
 };
 
 /// The time for a member to respond.

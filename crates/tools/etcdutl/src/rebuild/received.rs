@@ -11,11 +11,12 @@ use api::{
     raftpb::{HardState, Snapshot, SnapshotMetadata},
 };
 use backend::{Backend, Bucket, DbSum, engine::Share, image, mem::MemBackend, schema::meta};
+use go_flags::progress::Step;
 use membership::Membership;
 use vfs::os::OsFs;
 use wal::Wal;
 
-use crate::{defrag::sync_dir, open, progress::Step, snapshot};
+use crate::{defrag::sync_dir, open, snapshot};
 
 /// A snapshot that has been verified.
 pub(super) struct Received {

@@ -20,6 +20,7 @@ use api::{
 };
 use backend::engine::STORE_NAME;
 use datadir::{DataDir, Repair, Roster, Superseded};
+use go_flags::progress::Step;
 use repair::{
     log::Log,
     standing::{Peer, Standing, State},
@@ -31,7 +32,7 @@ use super::{
     fetch::{Dialer, RESPONSE_LIMIT, Refused, Source},
     received::Received,
 };
-use crate::{lost_writes, member_dir::MemberDir, peer_query::Reply, progress::Step};
+use crate::{lost_writes, member_dir::MemberDir, peer_query::Reply};
 
 /// The time for the other members to become a healthy cluster, which is required to change the membership.
 const HEALTHY_LIMIT: Duration = Duration::from_secs(15);

@@ -10,12 +10,12 @@ use backup::{
     revisions::{self, Earlier},
 };
 use datadir::{BackupLocation, DataDir, shell_word};
+use go_flags::progress::Step;
 use object_storage::envelope::Keys;
 use repair::plan::Plan;
 use restore::{Fetch, flags::REPORTER};
 
 use super::collect::Found;
-use crate::progress::Step;
 
 /// The result of the comparison.
 #[derive(Debug, Default)]

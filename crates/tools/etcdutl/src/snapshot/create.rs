@@ -37,7 +37,10 @@ use backend::{
 };
 use bytes::Bytes;
 use datadir::DataDir;
-use go_flags::exit::Failure;
+use go_flags::{
+    exit::Failure,
+    progress::{self, Step},
+};
 use membership::{InitialCluster, Membership, member_to_json};
 use prost::Message;
 use vfs::os::OsFs;
@@ -47,11 +50,11 @@ use super::{
     places::{Places, TERM, nearest_existing},
     scratch::Scratch,
 };
+
 use crate::{
     copy::{Copy, Edit, Rows, etcd_buckets},
     defrag::sync_dir,
     exit::io,
-    progress::{self, Step},
 };
 
 /// What to restore, and as which member of which cluster.

@@ -14,7 +14,7 @@ use backend::{
     schema,
 };
 use datadir::DataDir;
-use go_flags::exit::Failure;
+use go_flags::{exit::Failure, progress::Step};
 use repair::{
     log::Log,
     tail::{self, Tail, Until},
@@ -23,7 +23,8 @@ use vfs::os::OsFs;
 use wal::Wal;
 
 use super::create::Restore;
-use crate::{copy::Rows, exit::io, open, progress::Step};
+
+use crate::{copy::Rows, exit::io, open};
 
 /// The writes that a backend lacks if nothing is known about its WAL.
 const USUAL_LOSS: &str = "A member that shut down gracefully has none, but one that crashed may lack \

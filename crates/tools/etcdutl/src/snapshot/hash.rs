@@ -5,9 +5,9 @@ use std::path::Path;
 use aws_lc_rs::digest::{self, Context, SHA256, SHA256_OUTPUT_LEN};
 use backend::engine::DbFile;
 use bbolt::{Db, Source};
-use go_flags::exit::Failure;
+use go_flags::{exit::Failure, progress::Progress};
 
-use crate::{exit::io, open, progress::Progress};
+use crate::{exit::io, open};
 
 /// Files are read in pieces of this.
 const BUFFER_BYTES: usize = 1 << 20;
