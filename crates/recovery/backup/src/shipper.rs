@@ -49,13 +49,12 @@ use mvcc::HashKv;
 use self::{
     calls::{Call, Calls},
     clock::Clocks,
-    health::{Commits, Errors},
+    health::{Commits, Errors, Safeguards},
     idle::Idling,
     join::{Identity, Review},
     line::{Line, Put, Stored},
     listing::Listing,
     notes::Notes,
-    safeguards::Safeguards,
     upkeep::Upkeep,
 };
 pub use self::{

@@ -5,7 +5,7 @@ use super::{
         Finding,
         Level::{Note, Warning},
     },
-    visits::{Visit, Visits},
+    visits::Visits,
 };
 
 const UNRESTORABLE: &str = "unrestorable";
@@ -17,18 +17,18 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let mut answered: Vec<_> = visits.of_members().collect();
     answered.sort_by_key(|visit| visit.id != visit.status.leader);
     let (mut findings, mut kinds) = (Vec::new(), Vec::new());
-    let lacks_point =
-        |visit: &Visit| visit.told.backup_problems.iter().any(|it| it.kind == UNRESTORABLE);
     let uploader = visits.leader().filter(|leader| {
         let mut settings = leader.told.shared_settings.iter();
         let has_no_backup = settings.any(|it| it.flag == "backup-url" && it.value.is_empty());
-        leader.serves && leader.told.setup.is_some() && !has_no_backup && !lacks_point(leader)
+        let lacks_point = leader.told.backup_problems.iter().any(|it| it.kind == UNRESTORABLE);
+        leader.serves && leader.told.setup.is_some() && !has_no_backup && !lacks_point
     });
     for visit in answered {
         let (name, told) = (visits.name(visit.id), &visit.told);
         for problem in &told.backup_problems {
             if let Some(leader) = uploader.filter(|_| problem.kind == UNRESTORABLE) {
-                findings.push(unseen(visits, visit, leader).about(visit.id));
+                let is_lasting = told.backup_is_settled && leader.told.backup_is_settled;
+                findings.push(unseen(&name, &visits.name(leader.id), is_lasting).about(visit.id));
             } else if !kinds.contains(&&problem.kind) {
                 kinds.push(&problem.kind);
                 let text = format!("{name} reports a backup problem: {}", problem.message);
@@ -49,9 +49,8 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
 }
 
 /// Describes a follower that has no restore point although the leader has one.
-fn unseen(visits: &Visits, follower: &Visit, leader: &Visit) -> Finding {
-    let (name, uploader) = (visits.name(follower.id), visits.name(leader.id));
-    if !(follower.told.backup_is_settled && leader.told.backup_is_settled) {
+fn unseen(name: &str, uploader: &str, is_lasting: bool) -> Finding {
+    if !is_lasting {
         let problem = format!("{name} has not yet seen the backup that {uploader} uploads");
         let remedy = "this is normal just after a start, so run the doctor again in a minute";
         return Note.of("backup-view-differs", problem, remedy);

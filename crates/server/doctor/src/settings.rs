@@ -8,7 +8,7 @@ use go_text::quote::quote;
 use super::{
     finding::{Finding, Level::Warning, list},
     remedy::shell_word,
-    visits::{Visit, Visits},
+    visits::Visits,
 };
 
 /// Returns one finding for each setting that differs.
@@ -21,22 +21,22 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     differences.chain(autopilot(visits)).chain(run_time(visits)).collect()
 }
 
-/// Groups the members that report a value by that value, if they do not all agree.
-fn groups<'a, T: Ord>(
-    visits: &'a Visits,
-    value: impl Fn(&'a Visit) -> Option<T>,
+/// Groups member IDs by the values that the members report, if those do not all agree.
+fn groups<T: Ord>(
+    values: impl Iterator<Item = (Option<T>, u64)>,
 ) -> Option<BTreeMap<T, BTreeSet<u64>>> {
     let mut groups = BTreeMap::<T, BTreeSet<u64>>::new();
-    for (value, id) in visits.of_members().filter_map(|visit| Some((value(visit)?, visit.id))) {
+    for (value, id) in values.filter_map(|(value, id)| Some((value?, id))) {
         groups.entry(value).or_default().insert(id);
     }
     (groups.len() > 1).then_some(groups)
 }
 
 fn flag(visits: &Visits, name: &str) -> Option<Finding> {
-    let groups = groups(visits, |visit| {
-        visit.told.shared_settings.iter().find(|it| it.flag == name).map(|it| &it.value)
-    })?;
+    let groups = groups(visits.of_members().map(|visit| {
+        let setting = visit.told.shared_settings.iter().find(|it| it.flag == name);
+        (setting.map(|it| &it.value), visit.id)
+    }))?;
     let values = groups.into_iter().map(|(value, ids)| {
         let value = if value.is_empty() { "not set".to_owned() } else { quote(value) };
         format!("{value} on {}", visits.names(ids))
@@ -50,11 +50,13 @@ fn flag(visits: &Visits, name: &str) -> Option<Finding> {
 }
 
 fn autopilot(visits: &Visits) -> Option<Finding> {
-    let groups = groups(visits, |visit| {
-        let settings = visit.told.autopilot.as_ref().filter(|_| visit.serves)?;
-        let times = (settings.dead_after_ms(), settings.start_within_ms());
-        Some(settings.enabled().then(|| (times, settings.permanent_learners())))
-    })?;
+    let groups = groups(visits.of_members().filter(|visit| visit.serves).map(|visit| {
+        let in_effect = visit.told.autopilot.as_ref().map(|settings| {
+            let times = (settings.dead_after_ms(), settings.start_within_ms());
+            settings.enabled().then(|| (times, settings.permanent_learners()))
+        });
+        (in_effect, visit.id)
+    }))?;
     let (settings, ids) = groups.last_key_value()?;
     let ((dead_after_ms, start_within_ms), learners) = (*settings)?;
     let (one, other) = (visits.name(*ids.first()?), visits.name(*groups.values().next()?.first()?));
@@ -76,7 +78,8 @@ fn autopilot(visits: &Visits) -> Option<Finding> {
 
 /// Run-time settings differ if they change while a member runs etcd.
 fn run_time(visits: &Visits) -> Option<Finding> {
-    let mut groups = groups(visits, |visit| visit.told.run_time_settings)?.into_values();
+    let hashes = visits.of_members().map(|visit| (visit.told.run_time_settings, visit.id));
+    let mut groups = groups(hashes)?.into_values();
     let first = visits.names(groups.next()?);
     let problem = format!(
         "the run-time quotas or autopilot settings of {} differ from those of {first}",

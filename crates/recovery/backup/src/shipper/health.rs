@@ -1,10 +1,15 @@
-//! The error state of each kind of operation, and the age of entries that cannot be restored yet.
+//! The error state of each kind of operation, the findings of the safeguards, and the age of entries that cannot
+//! be restored yet.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use api::ids::RaftIndex;
 
 use super::status::{Aspect, Problem};
+use crate::{
+    lineage::{Fact, Marker},
+    names::History,
+};
 
 /// Single requests fail at every provider. An operation is reported after this many consecutive failures, or
 /// when it has not succeeded for `PATIENCE_MS` after the first.
@@ -81,6 +86,35 @@ impl Errors {
                 || failing.since_ms + PATIENCE_MS <= now_ms
         });
         lasting.map(|(aspect, failing)| Problem::new(*aspect, &failing.error))
+    }
+}
+
+/// What the safeguards have found, and what operators have decided about it.
+#[derive(Debug, Default)]
+pub(super) struct Safeguards {
+    /// When this member found the backup gone, until a marker records that or the backup is back.
+    pub(super) vanished_ms: Option<u64>,
+    /// The time of the last vanishing that an operator has acknowledged to this member.
+    pub(super) acknowledged_ms: Option<u64>,
+    /// When the last test restore failed, unless a later one has succeeded.
+    pub(super) failed_ms: Option<u64>,
+    /// The encrypted timeline that this member, which has no key, would have to continue.
+    pub(super) encrypted: Option<History>,
+    pub(super) allows_unencrypted: bool,
+    pub(super) location_risk: Option<String>,
+    /// Whether there is a restore point, and the monotonic time since which that has been so.
+    pub(super) has_point: bool,
+    pub(super) steady_since_ms: u64,
+    /// The last listing showed entries that this member could not compare, because it does not have them yet.
+    pub(super) is_behind: bool,
+}
+
+impl Safeguards {
+    /// The markers that the leader adds to the timeline that it writes.
+    pub(super) fn markers(&self, timeline: History) -> impl Iterator<Item = Marker> {
+        let facts =
+            [self.vanished_ms.map(Fact::Vanished), self.acknowledged_ms.map(Fact::Acknowledged)];
+        facts.into_iter().flatten().map(move |fact| Marker { timeline, fact })
     }
 }
 

@@ -3,44 +3,11 @@
 //!
 //! The first two are recorded as markers in the backup, so that all members report them, also after a restart.
 
-use super::{Aspect, Problem, Settings, Shipper};
-use crate::{
-    lineage::{Fact, Marker},
-    names::History,
-    plan::Moment,
-};
+use super::{Aspect, Problem, Settings, Shipper, health::Safeguards};
+use crate::{lineage::Fact, names::History, plan::Moment};
 
 /// The shortest interval between the listings of a follower that has no restore point.
 const SEARCH_MS: u64 = 1000;
-
-/// The findings, and what operators have decided about them.
-#[derive(Debug, Default)]
-pub(super) struct Safeguards {
-    /// When this member found the backup gone, until a marker records that or the backup is back.
-    vanished_ms: Option<u64>,
-    /// The time of the last vanishing that an operator has acknowledged to this member.
-    acknowledged_ms: Option<u64>,
-    /// When the last test restore failed, unless a later one has succeeded.
-    pub(super) failed_ms: Option<u64>,
-    /// The encrypted timeline that this member, which has no key, would have to continue.
-    encrypted: Option<History>,
-    pub(super) allows_unencrypted: bool,
-    pub(super) location_risk: Option<String>,
-    /// Whether there is a restore point, and the monotonic time since which that has been so.
-    has_point: bool,
-    pub(super) steady_since_ms: u64,
-    /// The last listing showed entries that this member could not compare, because it does not have them yet.
-    pub(super) is_behind: bool,
-}
-
-impl Safeguards {
-    /// The markers that the leader adds to the timeline that it writes.
-    pub(super) fn markers(&self, timeline: History) -> impl Iterator<Item = Marker> {
-        let facts =
-            [self.vanished_ms.map(Fact::Vanished), self.acknowledged_ms.map(Fact::Acknowledged)];
-        facts.into_iter().flatten().map(move |fact| Marker { timeline, fact })
-    }
-}
 
 impl Shipper {
     /// Sets the last [`super::Status::backed_up`] of this data directory at this backup URL.
