@@ -125,7 +125,11 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
         verifier: Verifier::new(handle, options.url, options.key_file),
         handle: handle.clone(),
     };
-    let thread = executor::spawn_thread("backup", move || work.run(&inbox));
+    let thread = executor::spawn_thread("backup", move || {
+        work.run(&inbox);
+        // The process may exit before a test restore notices the shutdown.
+        work.verifier.remove_files();
+    });
     let thread = thread.context("failed to start a thread")?;
     tracing::info!(to = place, "starting continuous backup");
     Ok(Backup::new(messages, status, place, thread))

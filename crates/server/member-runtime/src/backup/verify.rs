@@ -65,8 +65,14 @@ impl Verifier {
     /// Removes what a test restore has left that ended with its member.
     pub(super) fn new(handle: &Handle, url: String, key_file: Option<PathBuf>) -> Verifier {
         let directory = handle.snap_dir().with_file_name(DIRECTORY);
-        let _none = fs::remove_dir_all(&directory);
-        Verifier { url, key_file, directory, turn: Arc::default() }
+        let verifier = Verifier { url, key_file, directory, turn: Arc::default() };
+        verifier.remove_files();
+        verifier
+    }
+
+    /// Removes the files of a test restore, even if it is still running.
+    pub(super) fn remove_files(&self) {
+        let _none = fs::remove_dir_all(&self.directory);
     }
 
     /// Verifies the newest state as well as this member can, and logs the result.
@@ -120,7 +126,7 @@ impl Verifier {
         let attempt = result.and_then(|result| supervise(handle, objects, &result));
         // Nothing waits for a cancelled restore, which may be in a long step.
         cancel.store(true, Ordering::Relaxed);
-        let _none = fs::remove_dir_all(&self.directory);
+        self.remove_files();
         attempt
     }
 
