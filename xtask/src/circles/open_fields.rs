@@ -34,6 +34,7 @@ pub(super) const VALUES: &[(&str, &str)] = &[
     ("repair::Order", "a message from etcdutl to a member"),
     ("repair::Standing", "a message between members and tools"),
     ("backend::LmdbOptions", "named arguments of opening a store"),
+    ("backend::Size", "a measurement of four numbers"),
     ("server::Settings", "the parsed flags of a member"),
     ("sim::Disk", "the file systems of a simulated member"),
     ("sim::Live", "the parts of a simulated member, which the world drives one by one"),
