@@ -2,7 +2,7 @@
 
 use api::ids::RaftIndex;
 
-use super::{Aspect, Request, Shipper, Work, calls::Call};
+use super::{Aspect, Request, Settings, Shipper, Work, calls::Call};
 
 impl Shipper {
     /// Takes a full backup if one was requested, if there is none, if the last one is old or far behind, or if a
@@ -31,7 +31,8 @@ impl Shipper {
         }
         self.wants_base = false;
         let work = Work::Base { history: line.history, clock_ahead_ms: self.clocks.ahead_ms() };
-        self.calls.ask(Call::Base, work, now_ms + settings.base_ms, out);
+        let limit_ms = settings.base_ms + Settings::transfer_ms(self.state.backend_bytes);
+        self.calls.ask(Call::Base, work, now_ms + limit_ms, out);
     }
 
     pub(super) fn base_done(&mut self, now_ms: u64) {

@@ -6,7 +6,7 @@
 use api::ids::RaftIndex;
 use mutants::{Mutant, is_on};
 
-use super::{Aspect, Request, Shipper, Work, calls::Call, listing::Layers};
+use super::{Aspect, Request, Settings, Shipper, Work, calls::Call, listing::Layers};
 use crate::{
     catalog::Contents,
     merge,
@@ -20,8 +20,6 @@ const READ_COUNT_MAX: usize = 128;
 const REREAD_BYTES: u64 = 64 << 20;
 /// The time allowed for each segment of a request, beyond its bytes.
 const SEGMENT_MS: u64 = 200;
-/// The slowest connection that is waited for, in bytes per millisecond.
-const SLOWEST_BYTES_PER_MS: u64 = 250;
 
 impl Shipper {
     /// Combines the recent segments before a listing. Returns whether the listing should wait for that.
@@ -94,7 +92,7 @@ impl Shipper {
             return;
         }
         let into = merge::name(&chain).filter(|_| matches!(call, Call::Merge(_)));
-        let time_ms = segments.iter().map(|(_, bytes)| SEGMENT_MS + bytes / SLOWEST_BYTES_PER_MS);
+        let time_ms = segments.iter().map(|(_, bytes)| SEGMENT_MS + Settings::transfer_ms(*bytes));
         let deadline_ms = now_ms + self.settings.request_ms + time_ms.sum::<u64>();
         self.calls.ask(call, Work::Copy { history: line.history, chain, into }, deadline_ms, out);
     }

@@ -81,6 +81,8 @@ pub struct LogState {
     pub revision: i64,
     /// Bytes of the log on the disk.
     pub log_bytes: u64,
+    /// The size of the backend.
+    pub backend_bytes: u64,
 }
 
 /// Something that a shipper wants done.

@@ -23,7 +23,7 @@ pub struct Settings {
     pub listed_max: usize,
     /// The time limit of a request, long enough for a segment on a slow connection.
     pub request_ms: u64,
-    /// The time limit of a full backup, a verification or an audit: 100 GB at 250 Mbit/s.
+    /// The time limit of a full backup, a verification or an audit, in addition to the time for its bytes.
     pub base_ms: u64,
     /// The first and the longest pause after a failure; it doubles with each failure.
     pub pause_ms: (u64, u64),
@@ -50,6 +50,11 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Returns the time that `bytes` take on the slowest connection that is waited for, which has 2 Mbit/s.
+    pub(super) fn transfer_ms(bytes: u64) -> u64 {
+        bytes / 250
+    }
+
     /// The default settings with another interval between segments.
     pub fn uploading_every(cut_ms: u64) -> Settings {
         let defaults = Settings::default();

@@ -54,6 +54,7 @@ struct Bench {
     ahead_ms: i64,
     has_clock: bool,
     tick_ms: u64,
+    backend_bytes: u64,
 }
 
 /// The requests that object storage would bill, and the bytes of segments that they carry. Full backups are
@@ -89,6 +90,7 @@ impl Bench {
             ahead_ms: 0,
             has_clock: true,
             tick_ms: 100,
+            backend_bytes: 0,
         }
     }
 
@@ -165,6 +167,7 @@ impl Bench {
             applied: last,
             revision: last.0 as i64,
             log_bytes: 0,
+            backend_bytes: self.backend_bytes,
         }
     }
 

@@ -243,7 +243,7 @@ impl Shipper {
         let segments = plan.segments.iter().map(|(it, _)| Object::Segment(timeline, *it));
         let base = [Object::Info(timeline, plan.base), Object::Image(timeline, plan.base)];
         self.upkeep.pinned = segments.chain(base).map(|object| object.to_string()).collect();
-        let deadline_ms = now_ms + self.settings.base_ms;
+        let deadline_ms = now_ms + self.settings.base_ms + Settings::transfer_ms(plan.bytes());
         self.calls.ask(Call::Verify, Work::Verify(Box::new(plan)), deadline_ms, out);
     }
 

@@ -56,6 +56,7 @@ impl LogOnDisk {
             applied,
             revision,
             log_bytes: self.bytes,
+            backend_bytes: progress.db_size().0,
         }
     }
 

@@ -211,6 +211,19 @@ fn late_answers_do_not_count() {
 }
 
 #[test]
+fn a_large_backend_gets_more_time_for_its_full_backup() {
+    let attempts = |backend_bytes| {
+        let settings = Settings { base_ms: 2000, ..quick() };
+        let stalls = |work: &Work| matches!(work, Work::Base { .. });
+        let mut bench = Bench { backend_bytes, stalls, ..Bench::new(settings) };
+        bench.load(30_000);
+        bench.asked.matches('b').count()
+    };
+    assert!(attempts(0) > 1);
+    assert_eq!(attempts(10_000_000), 1);
+}
+
+#[test]
 fn who_stops_ships_the_rest_at_once() {
     let mut bench = Bench::new(Settings::default());
     bench.commit(5);

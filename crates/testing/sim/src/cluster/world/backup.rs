@@ -327,6 +327,7 @@ impl Live {
             applied,
             revision: env.shared.store().revision(),
             log_bytes: segments.len() as u64 * env.identity.tuning.wal.segment_bytes,
+            backend_bytes: 0,
         }
     }
 
