@@ -127,6 +127,19 @@ pub enum ReplayError {
     },
 }
 
+impl ReplayError {
+    /// Returns whether the backup is at fault, and not this machine or the age of this program.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            ReplayError::Storage(error) | ReplayError::Open(OpenError::Storage(error)) => {
+                error.is_damage()
+            }
+            ReplayError::Open(OpenError::OlderThanCluster(_)) => false,
+            _ => true,
+        }
+    }
+}
+
 /// How far a replay has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {

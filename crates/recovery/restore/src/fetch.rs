@@ -87,6 +87,7 @@ pub struct Fetch {
     pub(crate) reporter: Reporter,
     /// The flag that cancels the work, if that runs in the background.
     cancel: Option<Arc<AtomicBool>>,
+    has_found_damage: AtomicBool,
 }
 
 impl Fetch {
@@ -96,7 +97,8 @@ impl Fetch {
         let keys = key_file.map(Keys::read).transpose().map_err(Failure::error)?;
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(2).enable_all().build().map_err(Failure::error)?;
-        Ok(Fetch { runtime, bucket, keys: keys.unwrap_or_default(), reporter, cancel: None })
+        let (keys, has_found_damage) = (keys.unwrap_or_default(), AtomicBool::new(false));
+        Ok(Fetch { runtime, bucket, keys, reporter, cancel: None, has_found_damage })
     }
 
     /// Makes restores decode and apply on the calling thread alone, one part at a time, and fail soon after
@@ -110,6 +112,16 @@ impl Fetch {
             true => Err(Failure::error("the restore was cancelled")),
             false => Ok(()),
         }
+    }
+
+    /// Returns whether a restore has found the backup corrupt or incomplete. Any other failure, such as a
+    /// full disk, a wrong key or an unreachable server, says nothing about the backup.
+    pub fn has_found_damage(&self) -> bool {
+        self.has_found_damage.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_damage(&self, is_damage: bool) {
+        self.has_found_damage.fetch_or(is_damage, Ordering::Relaxed);
     }
 
     /// Returns the location, which displays as a URL without options.

@@ -26,12 +26,12 @@ pub(crate) struct Layered {
 
 impl Layered {
     /// Validates every row of a snapshot, and creates the backend for the changes in `directory`. `advance`
-    /// receives the bytes that were read, and can end the work with an error.
+    /// receives the bytes that were read, and can end the work with an error, which becomes the inner result.
     pub(crate) fn open(
         snapshot: &Path,
         directory: &Path,
         advance: &mut dyn FnMut(u64) -> Result<(), Failure>,
-    ) -> Result<Layered, Failure> {
+    ) -> Result<Result<Layered, Failure>, Error> {
         let snapshot = open_db(snapshot)?;
         let changes = LmdbBackend::open(directory, LmdbOptions::default())?;
         let mut ended = Ok(());
@@ -40,7 +40,7 @@ impl Layered {
             ended = advance(op.as_ref().map_or(0, Op::bytes) as u64);
             ended.is_ok().then(|| op.map(without_value))
         }))?;
-        ended.map(|()| Layered { snapshot, changes })
+        Ok(ended.map(|()| Layered { snapshot, changes }))
     }
 }
 
@@ -169,8 +169,8 @@ mod tests {
         drop(view);
         let store = directory.path().join("store");
         let cancelled = Layered::open(&path, &store, &mut |_| Err(Failure::error("cancelled")));
-        assert_eq!(cancelled.err(), Some(Failure::error("cancelled")));
-        let layered = Layered::open(&path, &store, &mut |_| Ok(())).unwrap();
+        assert_eq!(cancelled.unwrap().err(), Some(Failure::error("cancelled")));
+        let layered = Layered::open(&path, &store, &mut |_| Ok(())).unwrap().unwrap();
         assert!(layered.size().unwrap().in_use < fs::metadata(&path).unwrap().len() / 4);
 
         let deleted = (1..=ROWS).filter(|main| main % 3 != 2);

@@ -6,7 +6,7 @@ use api::{etcdserverpb::RangeRequest, kv::KeyValue};
 use backend::Backend;
 use backup::{
     plan::{Plan, Selection},
-    replay::{self, Change, Replay},
+    replay::{self, Change, Replay, ReplayError},
     segment::SAMPLING_MS,
 };
 use go_flags::exit::Failure;
@@ -65,22 +65,33 @@ impl State {
         let mut loading =
             (fetch.reporter.begin)("loading the full backup", fs::metadata(&db)?.len());
         // Its checksum was verified during the download.
-        let backend: Arc<dyn Backend> = Arc::new(Layered::open(&db, &store, &mut |bytes| {
+        let layered = Layered::open(&db, &store, &mut |bytes| {
             loading(bytes);
             fetch.check_cancelled()
-        })?);
+        });
+        let backend: Arc<dyn Backend> = Arc::new(layered.inspect_err(|error| {
+            fetch.note_damage(match error {
+                backend::Error::Image(error) => !matches!(error, bbolt::Error::Io(_)),
+                error => error.is_damage(),
+            });
+        })??);
 
+        let failed = |error: ReplayError| {
+            fetch.note_damage(error.is_damage());
+            Failure::error(error)
+        };
         let replay = Replay::open(backend.clone(), info.rules(), &route.plan);
-        let mut replay = replay.map_err(Failure::error)?;
-        let hash = replay.hash().map_err(Failure::error)?;
+        let mut replay = replay.map_err(failed)?;
+        let hash = replay.hash().map_err(failed)?;
         if (hash.hash, hash.revision) != (info.hash_kv, info.revision) {
+            fetch.note_damage(true);
             let (found, expected) = (hash.hash, info.hash_kv);
             let message = format!("the full backup has hash {found:08x}, expected {expected:08x}");
             return Err(Failure::error(message));
         }
         drop(loading);
         route.apply(&mut replay, observe)?;
-        let progress = replay.finish().map_err(Failure::error)?;
+        let progress = replay.finish().map_err(failed)?;
         if let Some(before) = progress.coarse_after {
             (fetch.reporter.warn)(&format!(
                 "an earlier release wrote this part of the backup with coarser \
