@@ -34,6 +34,15 @@ async fn after_a_key_rotation_the_new_secret_key_is_enough() -> Result<()> {
     shipped.from(&["backup", "verify", "--encryption-key", &new])?;
     ensure!(fs::read_to_string(shipped.newest("base")?.join("info.json"))?.contains(&public));
     ensure!(shipped.from(&["backup", "verify", "--encryption-key", &old]).is_err());
+    let verify = ["ctl", "backup", "verify", "--encryption-key", &new, "--from", &shipped.url];
+    let local = Command::new(oxetcd()?).args(verify).env("TMPDIR", file.path()).output()?;
+    ensure!(printed(&local).contains("mkdir"), "{}", printed(&local));
+    // Neither a wrong key nor an unusable directory is a fault of the backup.
+    for entry in fs::read_dir(shipped.newest("base")?.ancestors().nth(2).context("a timeline")?)? {
+        ensure!(!entry?.file_name().to_string_lossy().starts_with("verify-failed"));
+    }
+    let negative = shipped.any(&[&verify[1..], &["--max-age=-1h"]].concat())?;
+    ensure!(negative.contains("must not be negative"), "{negative}");
     let timeline = before.as_str().context("a timeline")?;
     shipped.from(&["backup", "verify", "--encryption-key", &old, "--timeline", timeline])?;
 

@@ -1,6 +1,12 @@
 //! `etcdctl backup restore-namespace`, `history`, and the selection of keys in `restore-keys`.
 
-use anyhow::{Result, ensure};
+use std::{
+    io::Read,
+    process::{Command, Stdio},
+};
+
+use anyhow::{Context, Result, ensure};
+use conformance::tool::{oxetcd, printed};
 
 use super::Shipped;
 
@@ -14,7 +20,9 @@ async fn a_namespace_is_restored_from_before_its_mark_in_an_earlier_full_backup(
     let shipped = Shipped::start().await?;
     let any =
         |words: &[&str]| shipped.any(&[&["backup"], words, &["--from", &shipped.url]].concat());
-    let (pod, event) = ("/registry/pods/shop/web", "/registry/events/shop/web.1");
+    // A listing with this event does not fit into a pipe.
+    let event = format!("/registry/events/shop/web.{}", "1".repeat(100_000));
+    let (pod, event) = ("/registry/pods/shop/web", event.as_str());
     for (key, value) in [
         ("/registry/namespaces/default", "{}"),
         (NAMESPACE, ACTIVE),
@@ -55,6 +63,41 @@ async fn a_namespace_is_restored_from_before_its_mark_in_an_earlier_full_backup(
     ensure!(nothing.contains("add --glob") && nothing.ends_with("exit 1\n"), "{nothing}");
     let restored = any(&[&keys[..], &["--glob", "--exclude", "/registry/events"]].concat())?;
     ensure!(restored.contains(pod) && restored.ends_with("Keys restored: 1\n"), "{restored}");
+
+    shipped.run(&["del", pod])?;
+    shipped.shipped().await?;
+    // The namespace is marked again while the command is printing its plan.
+    let mut child = Command::new(oxetcd()?)
+        .args(["ctl", "--endpoints", &shipped.member.client_url(), "--command-timeout=60s"])
+        .args(["backup", "restore-namespace", "shop", "--yes", "--list", "--from", &shipped.url])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()?;
+    child.stdout.as_mut().context("a pipe")?.read_exact(&mut [0])?;
+    shipped.run(&["put", NAMESPACE, MARKED])?;
+    let refused = printed(&child.wait_with_output()?);
+    ensure!(refused.contains("still terminating"), "{refused}");
+    assert_eq!(shipped.run(&["get", pod])?, "");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_transaction_that_is_too_large_is_found_before_the_first_write() -> Result<()> {
+    let shipped = Shipped::with(&["--max-request-bytes=100000"]).await?;
+    for (key, bytes) in [("k1", 1), ("k2", 1), ("k3", 60_000), ("k4", 60_000)] {
+        shipped.run(&["put", key, &"x".repeat(bytes)])?;
+    }
+    shipped.shipped().await?;
+    shipped.run(&["del", "k", "--prefix"])?;
+    let restore = |limit| {
+        let words = ["backup", "restore-keys", "k", "--prefix", "--revision=5", "--brief", "--yes"];
+        shipped.any(&[&words[..], &[limit, "--from", &shipped.url]].concat())
+    };
+    let refused = restore("--max-txn-ops=2")?;
+    ensure!(refused.contains("--max-txn-ops=1") && refused.ends_with("k4\nexit 1\n"), "{refused}");
+    assert_eq!(shipped.run(&["get", "k", "--prefix"])?, "");
+    let restored = restore("--max-txn-ops=1")?;
+    ensure!(restored.ends_with("Keys restored: 4\n"), "{restored}");
     Ok(())
 }
 

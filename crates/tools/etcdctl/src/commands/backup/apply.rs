@@ -86,8 +86,8 @@ fn check_quotas(
     quotas::check(session, &commands(invocation.flags(), session), &puts)
 }
 
-/// Checks the quotas again, and the permissions, and then writes the changes in order. Fails unless all of
-/// them were written.
+/// Checks the quotas again, the permissions and the request size, and then writes the changes in order. Fails
+/// unless all of them were written.
 pub(super) fn write(invocation: &Invocation, session: &Session, changes: &[Change]) -> Outcome {
     check_quotas(invocation, session, changes)?;
     let ops_max = usize::try_from(session.flags().uint(MAX_TXN_OPS.name())).unwrap_or(usize::MAX);
@@ -103,6 +103,16 @@ pub(super) fn write(invocation: &Invocation, session: &Session, changes: &[Chang
     for batch in changes.chunks(ops_max.max(1)) {
         send(changes::probe(batch))
             .map_err(|error| Failure::error(format!("{error}; nothing was written")))?;
+    }
+    if let Some(request) = changes::largest_probe(changes, ops_max)? {
+        let keys = list(&Vec::from_iter(request.compare.iter().map(|compare| &compare.key)));
+        send(request).map_err(|error| {
+            Failure::error(format!(
+                "{error}; nothing was written. If the request is too large, use --max-txn-ops=1, \
+                 leave out large values with --exclude, or raise --max-request-bytes on the members \
+                 and for this command. The largest transaction has these keys:{keys}"
+            ))
+        })?;
     }
     let mut advance = progress::begin("Writing the changes", changes.len() as u64);
     let mut commit = |request: TxnRequest| {

@@ -15,7 +15,7 @@ use go_flags::{
     exit::{Failure, Outcome},
 };
 use go_text::{duration, size};
-use restore::{State, flags::KEY_FILE};
+use restore::State;
 
 use super::spans::{self, Row};
 use crate::{
@@ -111,6 +111,9 @@ fn describe(row: &Row) -> String {
 pub(super) fn verify(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let flags = session.flags();
+    if flags.signed_duration("max-age").nanos() < 0 {
+        return Err(Failure::bad_args("--max-age must not be negative"));
+    }
     let fetch = restore::flags::open(flags)?;
     let (began, began_ms) = (Instant::now(), restore::now_ms());
     let catalog = fetch.catalog()?;
@@ -120,10 +123,8 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
         let last = catalog.last_test_restore(plan.history).filter(|last| last.1 != has_passed);
         last.map_or(time_ms, |(last_ms, _)| time_ms.max(last_ms.saturating_add(1)))
     };
-    // Without any key, the attempt says nothing about an encrypted backup.
-    let lacks_key = catalog.key(plan.history) > Some(0) && flags.text(KEY_FILE.name()).is_empty();
     let failed = |failure: Failure| {
-        if !lacks_key {
+        if fetch.has_found_damage() {
             let fact = Fact::VerifyFailed(dated(restore::now_ms(), false));
             let name = Marker { timeline: plan.history, fact }.to_string();
             warn_if_unrecorded(session.run(fetch.place().put(&name, Bytes::new())));

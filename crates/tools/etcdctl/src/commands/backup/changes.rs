@@ -13,6 +13,7 @@ use api::{
 use bytes::Bytes;
 use client::kv::{delete_op, put_op, txn, written_at};
 use go_flags::exit::{Failure, Outcome};
+use prost::Message;
 
 use super::{object::is_kubernetes, source::Keys};
 
@@ -115,6 +116,24 @@ pub(super) fn probe(batch: &[Change]) -> TxnRequest {
     let writes = batch.iter().map(|of| if of.then.is_some() { put(of) } else { delete(of) });
     let never = batch.iter().take(1).map(|change| written_at(change.key(), -1));
     txn(never.collect(), writes.collect(), Vec::new())
+}
+
+/// Returns the largest transaction that [`write`] would send, but with a comparison that never holds.
+pub(super) fn largest_probe(
+    changes: &[Change],
+    ops_max: usize,
+) -> Result<Option<TxnRequest>, Failure> {
+    let (mut largest, mut bytes) = (TxnRequest::default(), 0);
+    let mut measure = |request: TxnRequest| {
+        if request.encoded_len() > bytes {
+            (bytes, largest) = (request.encoded_len(), request);
+        }
+        Ok(true)
+    };
+    write(changes, ops_max, &mut measure, &mut Written::default())?;
+    let Some(first) = largest.compare.first_mut() else { return Ok(None) };
+    *first = written_at(first.key.clone(), -1);
+    Ok(Some(largest))
 }
 
 fn transaction(batch: &[Change]) -> TxnRequest {

@@ -126,19 +126,17 @@ fn run(invocation: &Invocation) -> Outcome {
     if count == 0 || flags.bool(DRY_RUN.name()) || asks && !apply::is_confirmed()? {
         return Ok(());
     }
-    if asks {
-        // The cluster can change while the question is open, above all until the controllers are stopped.
-        let confirmed: HashSet<_> = plan.restored().map(|item| item.kv.key.clone()).collect();
-        plan = Plan::new(&layout, &cluster()?, &then, &exclusions)?;
-        check_conflicts(&plan, skips_conflicts)?;
-        if plan.restored().count() != count
-            || plan.restored().any(|item| !confirmed.contains(&item.kv.key))
-        {
-            return Err(Failure::error(
-                "the cluster has changed since the summary, and nothing was written; run the \
-                 command again",
-            ));
-        }
+    // The cluster can change during the search for deletions, and while the question is open.
+    let confirmed: HashSet<_> = plan.restored().map(|item| item.kv.key.clone()).collect();
+    plan = Plan::new(&layout, &cluster()?, &then, &exclusions)?;
+    check_conflicts(&plan, skips_conflicts)?;
+    if plan.restored().count() != count
+        || plan.restored().any(|item| !confirmed.contains(&item.kv.key))
+    {
+        return Err(Failure::error(
+            "the cluster has changed since the summary, and nothing was written; run the \
+             command again",
+        ));
     }
     apply::write(invocation, &session, &changes(&plan))?;
     eprintln!("Objects restored: {count}. Start the controllers that you stopped.");
