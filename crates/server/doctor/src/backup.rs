@@ -5,7 +5,7 @@ use super::{
         Finding,
         Level::{Note, Warning},
     },
-    visits::Visits,
+    visits::{Visit, Visits},
 };
 
 const UNRESTORABLE: &str = "unrestorable";
@@ -18,17 +18,22 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     answered.sort_by_key(|visit| visit.id != visit.status.leader);
     let (mut findings, mut kinds) = (Vec::new(), Vec::new());
     let uploader = visits.leader().filter(|leader| {
-        let mut settings = leader.told.shared_settings.iter();
-        let has_no_backup = settings.any(|it| it.flag == "backup-url" && it.value.is_empty());
         let lacks_point = leader.told.backup_problems.iter().any(|it| it.kind == UNRESTORABLE);
-        leader.serves && leader.told.setup.is_some() && !has_no_backup && !lacks_point
+        leader.serves && has_backup(leader) && !lacks_point
     });
     for visit in answered {
         let (name, told) = (visits.name(visit.id), &visit.told);
         for problem in &told.backup_problems {
-            if let Some(leader) = uploader.filter(|_| problem.kind == UNRESTORABLE) {
-                let is_lasting = told.backup_is_settled && leader.told.backup_is_settled;
-                findings.push(unseen(&name, &visits.name(leader.id), is_lasting).about(visit.id));
+            // The excuse ends when the follower has settled. The storage is blamed only if the leader has too.
+            let leader = uploader.filter(|leader| {
+                problem.kind == UNRESTORABLE
+                    && has_backup(visit)
+                    && (!told.backup_is_settled || leader.told.backup_is_settled)
+            });
+            if let Some(leader) = leader {
+                findings.push(
+                    unseen(&name, &visits.name(leader.id), told.backup_is_settled).about(visit.id),
+                );
             } else if !kinds.contains(&&problem.kind) {
                 kinds.push(&problem.kind);
                 let text = format!("{name} reports a backup problem: {}", problem.message);
@@ -46,6 +51,14 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Returns whether a member is known to have a backup. Earlier releases send neither of these fields, and
+/// only administrators receive the settings.
+fn has_backup(visit: &Visit) -> bool {
+    let mut settings = visit.told.shared_settings.iter();
+    visit.told.backup_is_settled
+        || settings.any(|it| it.flag == "backup-url" && !it.value.is_empty())
 }
 
 /// Describes a follower that has no restore point although the leader has one.

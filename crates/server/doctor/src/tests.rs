@@ -231,7 +231,8 @@ fn the_leader_decides_whether_the_backup_is_restorable() {
     check_all(&["backup-unrestorable"], 10, report(0));
     for (settled, codes, exit) in [
         ([true, false], &["healthy", "backup-view-differs"][..], 0),
-        ([false, true], &["healthy", "backup-view-differs"], 0),
+        ([false, false], &["healthy", "backup-view-differs"], 0),
+        ([false, true], &["backup-unrestorable"], 10),
         ([true, true], &["backup-not-shared"], 10),
     ] {
         let text = check_all(codes, exit, |visits| {
@@ -239,6 +240,13 @@ fn the_leader_decides_whether_the_backup_is_restorable() {
             (0..2).for_each(|at| visits.answered[at].told.backup_is_settled = settled[at]);
         });
         assert_eq!(text.contains("docs/operate/emergency.md"), exit != 0, "{text}");
+    }
+    // A leader that may have no backup excuses nobody, and a follower of an earlier release never settles.
+    for silent in 0..2 {
+        check_all(&["backup-unrestorable", "unchecked"], 10, |visits| {
+            report(1)(visits);
+            visits.answered[silent].told.shared_settings.clear();
+        });
     }
 }
 
