@@ -1,7 +1,7 @@
 //! Listings, which are complete or fail. Foreign objects whose names this crate could not have
 //! written are left out. `requests/page.rs` checks the pages that a server sends.
 
-use std::{fs, io, path::Path as File, time::UNIX_EPOCH};
+use std::{collections::HashSet, fs, io, path::Path as File, time::UNIX_EPOCH};
 
 use futures_util::TryStreamExt as _;
 use object_store::{
@@ -16,6 +16,8 @@ use crate::{
     place::Provider,
     progress::Progress,
 };
+
+const REPEATED: &str = "the listing is incomplete, because the server repeats a name";
 
 /// An object in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +57,16 @@ impl Bucket {
                 Some(offset) => self.objects().list_with_offset(Some(&path), offset),
                 None => self.objects().list(Some(&path)),
             };
-            let object = |meta| std::future::ready(Ok(object(&root, &meta)));
+            // A server that repeats pages with new tokens would never reach the end.
+            let mut seen = HashSet::new();
+            let object = |meta: ObjectMeta| {
+                std::future::ready(match seen.insert(meta.location.clone()) {
+                    true => Ok(object(&root, &meta)),
+                    false => {
+                        Err(object_store::Error::Generic { store: "list", source: REPEATED.into() })
+                    }
+                })
+            };
             listing.try_filter_map(object).try_collect().await
         };
         let mut found: Vec<Object> = within(&attempt, self.limit(0), listing).await?;

@@ -87,6 +87,14 @@ async fn another_document_is_not_an_empty_listing() {
 async fn a_page_that_leads_to_itself_is_an_error() {
     for scheme in SCHEMES {
         assert_fails(scheme, &page(scheme, &[], &[], "a+b&amp;c="), "repeats a page").await;
+
+        let server = Server::start().await;
+        server.page("GET", &page(scheme, &[], &[], ""));
+        for (name, token) in [("p/a", "1"), ("p/b", "2"), ("p/a", "3")] {
+            server.fail("GET", Fault::SlowText(Duration::ZERO, page(scheme, &[name], &[], token)));
+        }
+        let error = open(&server, scheme).list("").await.unwrap_err().to_string();
+        assert!(error.contains("repeats a name"), "{scheme}: {error}");
     }
 }
 
