@@ -24,10 +24,18 @@ pub fn value(name: &str, value: &str) -> String {
         // etcd's help suggests user:password.
         "discovery-user" | "discovery-config.client.auth.username" => up_to(':', value),
         // Other tools accept access keys and signatures in these URLs, so users may try that.
-        "backup-url" if value.contains('@') => REDACTED.to_string(),
+        "backup-url" if has_credentials(value) => REDACTED.to_string(),
         "backup-url" => up_to('?', value),
         _ => value.to_string(),
     }
+}
+
+/// Whether a backup URL begins with a user name or a password, which may contain any character. The name of a
+/// bucket has no colon, and an `@` in the path or the parameters is not a credential.
+fn has_credentials(url: &str) -> bool {
+    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let bucket = rest.split(['/', '?']).next().unwrap_or_default();
+    rest.contains('@') && bucket.contains([':', '@'])
 }
 
 /// Replaces the user name and password of every URL in a text. Quotes and escape sequences are

@@ -5,10 +5,9 @@ use crate::settings::Config;
 
 /// The parameters of the URL are left out, because they name files and routes of one machine.
 pub(super) fn location(config: &Config) -> String {
-    let url = config.backup_url.as_str();
-    // A password can contain a question mark. A URL with one stays whole, so that it is redacted.
-    let cut = url.split_once('?').filter(|_| !url.contains('@'));
-    cut.map_or(url, |(location, _)| location).trim_end_matches('/').to_owned()
+    // A password can contain a question mark, so it is redacted before the URL is cut.
+    let url = logging::redact::value("backup-url", &config.backup_url);
+    url.split('?').next().unwrap_or_default().trim_end_matches('/').to_owned()
 }
 
 /// The path of the key file may differ. A running member reports the keys in it instead.

@@ -137,6 +137,8 @@ fn shared_settings_differ_only_in_meaning_and_hold_no_secret() {
     };
     for (flag, one, same, other) in [
         ("backup-url", "s3://b/p", "s3://b/p/?profile=x", "s3://b/q"),
+        ("backup-url", "file:///b@1", "file:///b@1/", "file:///b@2"),
+        ("backup-url", "s3://b?profile=x@y", "s3://b", "s3://c?profile=x@y"),
         ("backup-encryption-key", "/a", "/b", ""),
         ("quota-backend-bytes", "0", "2147483648", "-1"),
         ("quota-prefixes", "/a=1,/b=2", "/b=2,/a=1", "/a=1"),
@@ -147,7 +149,12 @@ fn shared_settings_differ_only_in_meaning_and_hold_no_secret() {
         assert_ne!(shared(&[(flag, one)]), shared(&[(flag, other)]), "{flag}");
     }
     assert_eq!(shared(&[("name", "other")]), shared(&[]));
-    for url in ["s3://b/p?token=hunter2", "s3://id:hunter2?x@b/p"] {
+    for url in [
+        "s3://b/p?token=a@hunter2",
+        "s3://id:hunter2?x@b/p",
+        "s3://id:a/hunter2@b",
+        "s3://hunter2@b",
+    ] {
         assert!(!format!("{:?}", shared(&[("backup-url", url)])).contains("hunter2"), "{url}");
     }
 }
