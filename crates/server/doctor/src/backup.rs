@@ -1,11 +1,13 @@
 //! Findings about the continuous backup. The members judge it, and the doctor repeats their verdict.
 
+use api::oxetcdpb::InspectResponse;
+
 use super::{
     finding::{
         Finding,
         Level::{Note, Warning},
     },
-    visits::{Visit, Visits},
+    visits::Visits,
 };
 
 const UNRESTORABLE: &str = "unrestorable";
@@ -19,7 +21,7 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let (mut findings, mut kinds) = (Vec::new(), Vec::new());
     let uploader = visits.leader().filter(|leader| {
         let lacks_point = leader.told.backup_problems.iter().any(|it| it.kind == UNRESTORABLE);
-        leader.serves && has_backup(leader) && !lacks_point
+        leader.serves && has_backup(&leader.told) && !lacks_point
     });
     for visit in answered {
         let (name, told) = (visits.name(visit.id), &visit.told);
@@ -27,7 +29,7 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
             // The excuse ends when the follower has settled. The storage is blamed only if the leader has too.
             let leader = uploader.filter(|leader| {
                 problem.kind == UNRESTORABLE
-                    && has_backup(visit)
+                    && has_backup(told)
                     && (!told.backup_is_settled || leader.told.backup_is_settled)
             });
             if let Some(leader) = leader {
@@ -55,10 +57,9 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
 
 /// Returns whether a member is known to have a backup. Earlier releases send neither of these fields, and
 /// only administrators receive the settings.
-fn has_backup(visit: &Visit) -> bool {
-    let mut settings = visit.told.shared_settings.iter();
-    visit.told.backup_is_settled
-        || settings.any(|it| it.flag == "backup-url" && !it.value.is_empty())
+fn has_backup(told: &InspectResponse) -> bool {
+    let mut settings = told.shared_settings.iter();
+    told.backup_is_settled || settings.any(|it| it.flag == "backup-url" && !it.value.is_empty())
 }
 
 /// Describes a follower that has no restore point although the leader has one.
