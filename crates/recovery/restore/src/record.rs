@@ -1,8 +1,9 @@
 //! Records of restores, which `etcdutl restore` keeps alongside the backup when it may write there.
 //!
 //! ```text
-//! restores/<number>           JSON: what was restored, and where its revisions start
-//! restores/<number>-<member>  empty: another member of that cluster was restored
+//! restores/<number>                 JSON: what is restored, and where its revisions start
+//! restores/<number>-<member>.begun  empty: a member began to join that restore
+//! restores/<number>-<member>        empty: a member of that cluster was restored
 //! ```
 //!
 //! They let the members of one restore agree on the start revision when each is given the same command, and
@@ -32,7 +33,11 @@ pub(crate) struct Record {
     pub(crate) state: String,
     /// Its initial cluster and token.
     pub(crate) cluster: String,
-    /// The members that were restored, starting with the one that wrote the record.
+    /// The member that wrote the record.
+    pub(crate) first: String,
+    /// Its `--bump-revision`.
+    pub(crate) bump: u64,
+    /// The members whose data dirs were completed.
     pub(crate) members: Vec<String>,
 }
 
@@ -57,7 +62,9 @@ impl Record {
         let joined = format!("{number:08}-");
         let parse = || {
             let revision = text("start_revision")?.parse().ok()?;
-            let mut members = vec![text("member")?];
+            let first = text("member")?;
+            // Earlier releases wrote no separate object for the first member.
+            let mut members = Vec::from_iter((json["is_pending"] != true).then(|| first.clone()));
             members.extend(names().filter_map(|name| unhex(name.strip_prefix(&joined)?)));
             let start = Earlier { revision, time_ms: json["time_ms"].as_u64()? };
             Some(Record {
@@ -65,6 +72,8 @@ impl Record {
                 start,
                 state: text("state")?,
                 cluster: text("cluster")?,
+                first,
+                bump: json["bump_revision"].as_u64().unwrap_or(0),
                 members,
             })
         };
@@ -78,17 +87,27 @@ impl Record {
             "time_ms": self.start.time_ms,
             "state": self.state,
             "cluster": self.cluster,
-            "member": self.members.first(),
+            "member": self.first,
+            "bump_revision": self.bump,
+            "is_pending": true,
         });
         let put =
             fetch.put(&format!("{PREFIX}{:08}", self.number), format!("{json:#}\n").into())?;
         Ok(put == Put::Created)
     }
 
-    /// Records that another member was restored.
+    /// Checks that a member can be recorded, by writing an object that nothing reads.
+    pub(crate) fn begin_member(&self, fetch: &Fetch, member: &str) -> Result<(), Failure> {
+        fetch.put(&(self.object_of(member) + ".begun"), Default::default()).map(drop)
+    }
+
+    /// Records that a member was restored.
     pub(crate) fn add_member(&self, fetch: &Fetch, member: &str) -> Result<(), Failure> {
-        let member = go_text::hex::encode(member.as_bytes());
-        fetch.put(&format!("{PREFIX}{:08}-{member}", self.number), Default::default()).map(drop)
+        fetch.put(&self.object_of(member), Default::default()).map(drop)
+    }
+
+    fn object_of(&self, member: &str) -> String {
+        format!("{PREFIX}{:08}-{}", self.number, go_text::hex::encode(member.as_bytes()))
     }
 
     /// Returns whether a member can still join this restore.
@@ -103,7 +122,9 @@ impl Record {
 
 impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the restore of {} at {}", self.members.join(", "), Moment(self.start.time_ms))
+        let others = self.members.iter().filter(|member| **member != self.first);
+        let others: String = others.map(|member| format!(", {member}")).collect();
+        write!(f, "the restore of {}{others} at {}", self.first, Moment(self.start.time_ms))
     }
 }
 

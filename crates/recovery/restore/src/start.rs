@@ -1,8 +1,10 @@
 //! Determines the start revision of a restored member: that of the other members of its restore, or one above
 //! all earlier restores.
 //!
-//! The record of a restore of another state or cluster only raises the start revision. It causes no advice,
-//! because it may be that of a drill.
+//! The record of a restore of another state or cluster only raises the start revision. It causes no advice to
+//! join, because it may be that of a drill.
+//!
+//! A member counts as restored only once its data dir is complete, so a failed restore can be repeated.
 
 use backup::{
     catalog::Catalog,
@@ -32,6 +34,8 @@ pub struct Start {
     pub revision: i64,
     /// A description of the recorded restore that the member belongs to, if another member began it.
     pub joined: Option<String>,
+    /// The record to which the member is added once it is restored.
+    record: Option<Record>,
 }
 
 impl NewMember<'_> {
@@ -42,26 +46,37 @@ impl NewMember<'_> {
 
 impl Start {
     /// Takes the revision that the operator has given. This creates no record. If the revision is that of a
-    /// recorded restore, it counts the member as restored, so that a later restore does not join a cluster
+    /// recorded restore, the member will be added to it, so that a later restore does not join a cluster
     /// that is complete.
     pub fn given(fetch: &Fetch, member: &NewMember<'_>, revision: i64) -> Start {
-        let mut start = Start { revision, joined: None };
-        let record = Record::newest(fetch).ok().flatten();
-        let Some(record) = record.filter(|record| member.is_like(record)) else { return start };
-        let is_same = revision == record.start.revision;
-        if revision < record.start.revision || is_same && record.has(member.name) {
+        let start = Start { revision, joined: None, record: None };
+        let Ok(Some(record)) = Record::newest(fetch) else { return start };
+        if revision == record.start.revision && member.is_like(&record) && !record.has(member.name)
+        {
+            return Start::joining(&record);
+        }
+        if revision <= record.start.revision {
             (fetch.reporter.warn)(&format!(
                 "{record} already uses this or a higher start revision. If clients have used that \
                  cluster, revisions will repeat: restore all members again, the first one without \
                  --start-revision."
             ));
-        } else if is_same {
-            start.joined = Some(record.to_string());
-            if let Err(error) = record.add_member(fetch, member.name) {
-                warn_unrecorded(fetch, &error);
-            }
         }
         start
+    }
+
+    fn joining(record: &Record) -> Start {
+        let joined = Some(record.to_string());
+        Start { revision: record.start.revision, joined, record: Some(record.clone()) }
+    }
+
+    /// Records that the member's data dir is complete.
+    pub fn finish(&self, fetch: &Fetch, member: &str) {
+        if let Some(Err(error)) =
+            self.record.as_ref().map(|record| record.add_member(fetch, member))
+        {
+            warn_unrecorded(fetch, &error);
+        }
     }
 
     /// Joins the newest recorded restore if that has the same state and cluster, and lacks this member.
@@ -79,6 +94,7 @@ impl Start {
             if let Some(record) = earlier
                 && member.is_like(record)
                 && record.awaits(member.name, time_ms)
+                && !is_outdated_attempt(record, catalog, member.name, bump)
             {
                 return join(fetch, record, member.name, next);
             }
@@ -90,17 +106,20 @@ impl Start {
                 start: Earlier { revision, time_ms },
                 state: member.state.to_owned(),
                 cluster: member.cluster.to_owned(),
-                members: vec![member.name.to_owned()],
+                first: member.name.to_owned(),
+                bump,
+                members: Vec::new(),
             };
-            match newest.and_then(|_| record.create(fetch)) {
-                Ok(true) => {}
+            let record = match newest.and_then(|_| record.create(fetch)) {
+                Ok(true) => Some(record),
                 Ok(false) => continue,
                 Err(error) => {
                     warn_unrecorded(fetch, &error);
                     warn_if_ahead(fetch, record.start);
+                    None
                 }
-            }
-            return Ok(Start { revision, joined: None });
+            };
+            return Ok(Start { revision, joined: None, record });
         }
         Err(Failure::error(
             "other restores of this backup are running at the same time; restore one member first, \
@@ -109,11 +128,17 @@ impl Start {
     }
 }
 
-/// Adds a member to a recorded restore. A member that cannot write to the record may have been restored
+/// Returns whether a record is that of the member's own failed attempt, whose start revision is now too low.
+fn is_outdated_attempt(record: &Record, catalog: &Catalog, member: &str, bump: u64) -> bool {
+    let is_too_low = bump > record.bump || revisions::highest(catalog) >= record.start.revision;
+    record.first == member && record.members.is_empty() && is_too_low
+}
+
+/// Joins a recorded restore. A member that cannot write to the record may have been restored
 /// before without a trace, and would repeat that cluster's revisions. A new restore would start at `next`.
 fn join(fetch: &Fetch, record: &Record, member: &str, next: i64) -> Result<Start, Failure> {
     let revision = record.start.revision;
-    if let Err(error) = record.add_member(fetch, member) {
+    if let Err(error) = record.begin_member(fetch, member) {
         return Err(Failure::error(format!(
             "cannot tell whether this member belongs to {record}, because its record cannot be \
              updated: {error}. If that cluster has not been started yet, join it with \
@@ -125,7 +150,7 @@ fn join(fetch: &Fetch, record: &Record, member: &str, next: i64) -> Result<Start
          revisions will repeat: remove this data directory and run the command again, which starts \
          a new restore."
     ));
-    Ok(Start { revision, joined: Some(record.to_string()) })
+    Ok(Start::joining(record))
 }
 
 fn warn_unrecorded(fetch: &Fetch, error: &Failure) {
@@ -159,7 +184,19 @@ mod tests {
     }
 
     fn decide(fetch: &Fetch, member: NewMember<'_>) -> Result<i64, Failure> {
-        Start::decide(fetch, &Catalog::default(), &member, 0).map(|start| start.revision)
+        let start = Start::decide(fetch, &Catalog::default(), &member, 0)?;
+        start.finish(fetch, member.name);
+        Ok(start.revision)
+    }
+
+    #[test]
+    fn a_failed_attempt_is_continued_unless_it_starts_too_low() {
+        let (_directory, fetch) = empty_backup();
+        let attempt =
+            |bump| Start::decide(&fetch, &Catalog::default(), &member("a"), bump).unwrap().revision;
+        let first = attempt(1);
+        assert_eq!(attempt(1), first);
+        assert!(attempt(1 << 40) > first + (1 << 39));
     }
 
     #[test]
@@ -178,10 +215,10 @@ mod tests {
     #[test]
     fn only_a_missing_member_of_the_same_state_and_cluster_joins() {
         let (_directory, fetch) = empty_backup();
-        Start::given(&fetch, &member("a"), 1 << 50);
+        Start::given(&fetch, &member("a"), 1 << 50).finish(&fetch, "a");
         assert_eq!(fetch.list(""), Ok(Vec::new()));
         let first = decide(&fetch, member("a")).unwrap();
-        Start::given(&fetch, &member("b"), first);
+        Start::given(&fetch, &member("b"), first).finish(&fetch, "b");
         let second = decide(&fetch, member("b")).unwrap();
         let third = decide(&fetch, NewMember { state: "other", ..member("a") }).unwrap();
         let fourth = decide(&fetch, NewMember { name: "c", state: "other", cluster: "other" });

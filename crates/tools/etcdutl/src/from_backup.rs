@@ -76,10 +76,11 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
     let point = format!("--timeline {} --index {}", plan.history, state.index);
     let cluster = members::cluster(&config.member);
     let new = NewMember { name: &config.member.name, state: &point, cluster: &cluster };
-    let Start { revision, joined } = match config.start_revision {
+    let start = match config.start_revision {
         Some(revision) => Start::given(&fetch, &new, revision),
         None => Start::decide(&fetch, &catalog, &new, config.bump_revision)?,
     };
+    let revision = start.revision;
     let member = snapshot::Restore {
         bump_revision: u64::try_from(revision.saturating_sub(state.revision)).unwrap_or(0),
         mark_compacted: true,
@@ -91,6 +92,7 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
     let skipped: String = restored.corrupt.iter().map(|of| format!("skipped: {of}\n")).collect();
     drop(restored);
     creation.finish(0)?;
+    start.finish(&fetch, &member.name);
     Ok(format!(
         "{}{skipped}restored revision {} as of {}; entries replayed after the full backup: \
          {}; hashes verified: {}\nrestored member {} of {}\nnew cluster ID {}\n\
@@ -103,7 +105,7 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         member.name,
         member.initial_cluster,
         written.cluster.cluster_id(),
-        joined.map_or(String::new(), |restore| format!("this member belongs to {restore}\n")),
+        start.joined.map_or(String::new(), |restore| format!("this member belongs to {restore}\n")),
         next_steps(&config, &point, revision),
     ))
 }

@@ -111,8 +111,28 @@ fn members_of_one_restore_agree_and_the_next_restore_starts_higher() -> Result<(
         restore(directory.path(), own.next().with_context(|| output.to_owned())?)
     };
 
-    let first = member("a", "--revision 3 --bump-revision 5000000000000")?;
-    assert_eq!(identity(&printed_for(&first, "b")?)?, identity(&first)?);
+    // The first attempt of each member fails while it writes the data dir.
+    fs::write(directory.path().join("file"), "")?;
+    let fail = |name: &str, flags: &str| {
+        let output = member(name, &format!("{flags} --wal-dir file/wal"))?;
+        ensure!(output.contains("mkdir file"), "{output}");
+        Ok(())
+    };
+    let bumped = "--revision 3 --bump-revision 5000000000000";
+    fail("a", bumped)?;
+    let first = member("a", bumped)?;
+    ensure!(!directory.path().join("b/restores/00000002").exists(), "{first}");
+    let start = identity(&first)?.0;
+    fail("b", &format!("--revision 3 --start-revision {start}"))?;
+    let repeated = printed_for(&first, "b")?;
+    ensure!(!repeated.contains("Warning"), "{repeated}");
+    assert_eq!(identity(&repeated)?, identity(&first)?);
+    for start in [start, 1000] {
+        let other =
+            member("c", &format!("--revision 4 --start-revision {start} --data-dir {start}"))?;
+        ensure!(other.contains("revisions will repeat"), "{other}");
+    }
+    fail("c", "--revision 3")?;
     let joined = member("c", "--revision 3")?;
     assert_eq!(identity(&joined)?, identity(&first)?);
     ensure!(joined.contains("revisions will repeat") && joined.contains("--name a "), "{joined}");
