@@ -286,6 +286,11 @@ async fn a_member_proves_its_backup_by_a_restore() -> Result<()> {
     tempfile::NamedTempFile::new()?.persist(shipped.newest("base")?.join("db"))?;
     let status = shipped.write_until(|status| status["bases"].as_u64() >= Some(2)).await?;
     ensure!(status["error"].to_string().contains("it is empty"), "{status}");
+    // The other members learn of it from a marker, which the next successful test restore overrides.
+    let base = shipped.newest("base")?;
+    let mut objects = fs::read_dir(base.ancestors().nth(2).context("a timeline")?)?.flatten();
+    ensure!(objects.any(|it| it.file_name().to_string_lossy().starts_with("verify-failed-")));
+    shipped.write_until(|status| status["verify_error"] == "").await?;
     shipped.from(&["backup", "verify"])?;
     Ok(())
 }

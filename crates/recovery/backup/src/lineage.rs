@@ -212,6 +212,13 @@ impl Catalog {
         failed.chain(passed).max()
     }
 
+    /// The time with which to record the result of a test restore. It follows the opposite result that it
+    /// replaces, even if another clock dated that.
+    pub fn date_test_restore(&self, timeline: History, time_ms: u64, has_passed: bool) -> u64 {
+        let last = self.last_test_restore(timeline).filter(|last| last.1 != has_passed);
+        last.map_or(time_ms, |(last_ms, _)| time_ms.max(last_ms.saturating_add(1)))
+    }
+
     /// How a timeline began. For one without markers, as earlier releases wrote them, it is inferred.
     pub fn origins(&self, timeline: History) -> Vec<Origin> {
         let stated = self.markers_of(timeline).filter_map(|marker| match marker.fact {

@@ -62,8 +62,9 @@ impl Shipper {
         }
         let last = timeline.and_then(|timeline| catalog.last_test_restore(timeline));
         let failed_ms = last.and_then(|(time_ms, has_passed)| (!has_passed).then_some(time_ms));
-        // A new full backup depends on nothing that is stored.
-        let is_new = std::mem::replace(&mut guards.failed_ms, failed_ms) != failed_ms;
+        // A new full backup depends on nothing that is stored. The member's own failure has requested one.
+        let is_new = std::mem::replace(&mut guards.failed_ms, failed_ms) != failed_ms
+            && self.errors.get(Aspect::Verify).is_none();
         self.wants_base |= is_new && self.state.leads && failed_ms > Some(self.status.base_time_ms);
         if timeline.is_some() {
             self.status.backed_up = timeline;
@@ -115,7 +116,7 @@ impl Shipper {
     pub(super) fn verify_error(&self) -> Option<String> {
         let recorded = || {
             let time = Moment(self.safeguards.failed_ms?);
-            Some(format!("etcdctl backup verify could not restore the backup at {time}"))
+            Some(format!("a test restore of the backup failed at {time}"))
         };
         self.errors.get(Aspect::Verify).map(str::to_owned).or_else(recorded)
     }

@@ -17,7 +17,9 @@ use std::{
 };
 
 use ::backup::{
+    catalog::Catalog,
     info::Info,
+    lineage::{Fact, Marker},
     names::{History, Object, Proof},
     plan::{Plan, Selection, Target},
     shipper::Answer,
@@ -43,9 +45,11 @@ const MEMORY_BYTES: u64 = 256 << 20;
 /// How often these limits are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How an attempt at a test restore ended, unless it failed.
+/// How an attempt at a test restore ended, unless it failed for a reason other than the backup.
 enum Attempt {
     Restored,
+    /// The backup is corrupt or incomplete, or has made the restore panic.
+    Failed(anyhow::Error),
     /// The member cannot restore, which says nothing about the backup. A text is logged as a warning.
     Skipped(Option<&'static str>),
 }
@@ -85,7 +89,17 @@ impl Verifier {
                 }
                 ("checksums", check(objects, plan))
             }
-            restored => ("restore", restored.map(drop)),
+            Ok(Attempt::Restored) => ("restore", Ok(())),
+            Ok(Attempt::Failed(error)) if !handle.progress().stopping() => {
+                if let Err(error) = record_failure(objects, plan.history) {
+                    tracing::warn!(
+                        error = format!("{error:#}"),
+                        "could not record the failed test restore in the backup"
+                    );
+                }
+                ("restore", Err(error))
+            }
+            Ok(Attempt::Failed(error)) | Err(error) => ("restore", Err(error)),
         };
         match &verified {
             Ok(()) => tracing::info!(by = how, "verified the backup"),
@@ -131,35 +145,48 @@ impl Verifier {
     }
 
     /// Restores the latest state of a timeline, and records the success in the backup.
-    fn restore(&self, timeline: History, cancel: Arc<AtomicBool>) -> Result<()> {
+    fn restore(&self, timeline: History, cancel: Arc<AtomicBool>) -> Result<Attempt> {
         let failed = |failure| anyhow!("{failure}");
         let fetch = Fetch::open(&self.url, self.key_file.as_deref(), Reporter::SILENT);
         let (fetch, began_ms) = (fetch.map_err(failed)?.in_background(cancel), unix_ms());
         let latest =
             Selection { timeline: Some(timeline), ..Selection::new(Target::Latest, began_ms) };
-        let plan = fetch.plan(&fetch.catalog().map_err(failed)?, &latest).map_err(failed)?;
-        let state = State::restore(&fetch, &plan, &self.directory, &mut |_| {}).map_err(failed)?;
+        let catalog = fetch.catalog().map_err(failed)?;
+        let plan = fetch.plan(&catalog, &latest).map_err(failed)?;
+        let damaged = |why| Ok(Attempt::Failed(anyhow!("the test restore failed: {why}")));
+        let state = match State::restore(&fetch, &plan, &self.directory, &mut |_| {}) {
+            Err(failure) if fetch.has_found_damage() => return damaged(failure.to_string()),
+            state => state.map_err(failed)?,
+        };
         if let Some(corrupt) = state.corrupt.first() {
-            bail!(
+            return damaged(format!(
                 "part of the backup is corrupt, and the restore had to use other objects instead: {corrupt}"
-            );
+            ));
         }
         // The backup is intact even without the marker, and uploads report storage that refuses writes.
-        let _unrecorded = fetch.record_verification(&plan, began_ms);
-        Ok(())
+        let time_ms = catalog.date_test_restore(timeline, began_ms, true);
+        let _unrecorded = fetch.record_verification(&plan, time_ms);
+        Ok(Attempt::Restored)
     }
+}
+
+/// Leaves a marker, which all members report until a test restore succeeds.
+fn record_failure(objects: &Objects, timeline: History) -> Result<()> {
+    let time_ms = Catalog::read(objects.list("")?).date_test_restore(timeline, unix_ms(), false);
+    let marker = Marker { timeline, fact: Fact::VerifyFailed(time_ms) };
+    objects.wait(objects.bucket.put(&marker.to_string(), Bytes::new())).map(drop)
 }
 
 /// Waits until the test restore has ended or must be cancelled.
 fn supervise(
     handle: &Handle,
     objects: &Objects,
-    result: &Receiver<Result<Result<()>, String>>,
+    result: &Receiver<Result<Result<Attempt>, String>>,
 ) -> Result<Attempt> {
     loop {
         match result.recv_timeout(CHECK_INTERVAL) {
-            Ok(Ok(restored)) => return restored.map(|()| Attempt::Restored),
-            Ok(Err(panic)) => bail!("the test restore {panic}"),
+            Ok(Ok(attempt)) => return attempt,
+            Ok(Err(panic)) => return Ok(Attempt::Failed(anyhow!("the test restore {panic}"))),
             Err(RecvTimeoutError::Disconnected) => bail!("the test restore ended without a result"),
             Err(RecvTimeoutError::Timeout) => {}
         }

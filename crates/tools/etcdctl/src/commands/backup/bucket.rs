@@ -118,11 +118,7 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
     let (began, began_ms) = (Instant::now(), restore::now_ms());
     let catalog = fetch.catalog()?;
     let plan = fetch.plan(&catalog, &restore::flags::selection(flags)?)?;
-    // A result must be dated after the opposite one that it replaces, even if another clock dated that.
-    let dated = |time_ms: u64, has_passed: bool| {
-        let last = catalog.last_test_restore(plan.history).filter(|last| last.1 != has_passed);
-        last.map_or(time_ms, |(last_ms, _)| time_ms.max(last_ms.saturating_add(1)))
-    };
+    let dated = |time_ms, has_passed| catalog.date_test_restore(plan.history, time_ms, has_passed);
     let failed = |failure: Failure| {
         if fetch.has_found_damage() {
             let fact = Fact::VerifyFailed(dated(restore::now_ms(), false));
