@@ -1,6 +1,9 @@
 //! What `etcdutl recover` knows of the backup and of earlier revisions, and the commands that it suggests.
 
-use std::os::fd::AsRawFd;
+use std::{
+    io::{BufRead, BufReader},
+    os::fd::AsRawFd,
+};
 
 use serde_json::{Value, json};
 
@@ -44,8 +47,20 @@ fn writes_that_only_the_backup_has_are_offered_reported_and_kept() {
     let plan = format!("{RECOVER} --dry-run");
     check(&survivor, &plan, true, "m0 has all of this cluster's writes");
 
+    // Both members start without their data, and begin a newer timeline with the same cluster ID.
+    copy(&survivor, &[backup.to_str().unwrap(), hidden.to_str().unwrap()]);
+    for member in [&mut survivor, &mut gone] {
+        ["data", "wal"].iter().for_each(|dir| fs::remove_dir_all(member.path(dir)).unwrap());
+        member.respawn(&[]);
+    }
+    eventually(&survivor, "etcdctl backup now", "");
+    kill(&mut gone);
     reset(&mut survivor);
-    fs::rename(&backup, &hidden).unwrap();
+    let offer = check(&survivor, &plan, true, "The revision will increase to");
+    check(&survivor, remedy(&offer, "restore"), true, &format!("restored revision {late}"));
+
+    reset(&mut survivor);
+    fs::remove_dir_all(&backup).unwrap();
     check(&survivor, &plan, true, "could not be compared");
     fs::rename(&hidden, &backup).unwrap();
     let offer = check(&survivor, &plan, true, "Lost: entries that the backup has");
@@ -132,6 +147,34 @@ fn a_request_is_dropped_if_a_quorum_has_returned_before_it_is_carried_out() {
     assert!(survivor.log().contains("enough members have returned"), "{}", survivor.log());
     assert!(!survivor.path("data/member.before-recovery").exists());
     put(&other, "b");
+}
+
+#[test]
+fn a_running_survivor_of_an_earlier_release_is_refused_if_it_would_ignore_the_start_revision() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let peer =
+        |id: u64| json!({"id": id, "name": format!("m{id}"), "urls": [url], "is_learner": false});
+    let report = json!({
+        "cluster": 7, "member": 1, "state": "Running", "last": {"term": 2, "index": 9}, "commit": 9,
+        "applied": 9, "revision": 5, "members": [peer(1), peer(2)], "removed": [], "kubernetes": true,
+    });
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let _closed = write!(stream, "HTTP/1.0 200 OK\r\n\r\n{report}");
+        }
+    });
+    let run = |flags: &[&str]| {
+        let mut tool = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+        tool.args(["utl", "recover", "--dry-run", "--peer-urls", &url])
+            .args(flags)
+            .output()
+            .unwrap()
+    };
+    let refusal = String::from_utf8(run(&[]).stderr).unwrap();
+    assert!(refusal.contains("m1 runs an earlier release"), "{refusal}");
+    assert!(run(&["--bump-revision=1000"]).status.success());
 }
 
 #[test]

@@ -143,6 +143,14 @@ pub struct Standing {
     /// Why that activity makes no progress; empty if it does.
     #[serde(default)]
     pub waiting_for: String,
+    /// Whether its process ignores [`crate::plan::Order::start_revision`]. Only earlier releases do, and
+    /// their reports lack this field.
+    #[serde(default = "is_earlier_release")]
+    pub ignores_start_revision: bool,
+}
+
+fn is_earlier_release() -> bool {
+    true
 }
 
 impl Standing {

@@ -122,7 +122,18 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
              conflict until you give them up with `etcdctl backup now --accept-timeline`."
         );
     }
-    fence_all(&others.collect::<Vec<_>>(), &Superseded::of(&new), config)
+    let fenced = fence_all(&others.collect::<Vec<_>>(), &Superseded::of(&new), config)?;
+    // A member of an earlier release may have started after its data dir was read.
+    if let Some(start) = proposal.start.revision.filter(|start| new.revision < *start) {
+        bail!(
+            "{name} was recovered at revision {} instead of {start}, so revisions may repeat: stop \
+             it, and restore its backend with etcdutl snapshot restore, --mark-compacted and \
+             --bump-revision={}",
+            new.revision,
+            start - new.revision
+        );
+    }
+    Ok(fenced)
 }
 
 /// Names the members whose state differs between two surveys.

@@ -1,12 +1,16 @@
 //! Compares the survivor with the cluster's continuous backup, which may have writes that it lacks.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use api::ids::{ClusterId, RaftIndex, Term};
 use backup::{
     catalog::Catalog,
     lineage::RecoveryPoint,
     names::History,
+    plan::Target,
     revisions::{self, Earlier},
 };
 use datadir::{BackupLocation, DataDir, shell_word};
@@ -67,7 +71,11 @@ impl Comparison {
         let (highest, cluster) = (revisions::highest(&catalog), ClusterId(plan.order.cluster));
         let restorable = catalog.histories.iter().filter(|(_, it)| !it.bases.is_empty());
         let timelines: Vec<History> = restorable.map(|(timeline, _)| *timeline).collect();
-        let Some(timeline) = timelines.iter().copied().rfind(|it| it.cluster == cluster) else {
+        let own = Vec::from_iter(timelines.iter().copied().filter(|it| it.cluster == cluster));
+        let heads = heads_among(&catalog, &own);
+        let Some((revision, timeline)) =
+            heads.iter().map(|it| (catalog.last_revision(*it), *it)).max()
+        else {
             let why = format!("{} has no full backup of cluster {cluster}", location.url);
             return Comparison { highest, restore, ..unknown(why) };
         };
@@ -77,14 +85,28 @@ impl Comparison {
             committed: RaftIndex(plan.certain),
             revision: survivor_revision,
         };
-        let end = catalog.end_beyond(timeline, &point);
-        let later = timelines.last().copied().filter(|newest| *newest != timeline);
-        let lacking = end.map(|_| timeline).into_iter().chain(later);
-        let verdict = end.map_or(Verdict::Covered, |end| Verdict::Ahead {
-            end,
-            revision: catalog.last_revision(timeline),
-            advice: restore_advice(dir, &found.label(id), &location, timeline),
-        });
+        // Several heads have different Raft logs, so only their revisions can be compared. Each entry that
+        // the survivor has yet to commit adds one revision at most.
+        let uncommitted = point.index.0.saturating_sub(point.committed.0);
+        let is_higher = revision > survivor_revision.saturating_add_unsigned(uncommitted);
+        let has_rivals = heads.len() > 1;
+        let end = match has_rivals && is_higher {
+            true => catalog.plan(Target::Latest, Some(timeline)).ok().map(|plan| plan.end()),
+            false => catalog
+                .end_beyond(timeline, &point)
+                .filter(|_| !has_rivals || revision >= survivor_revision),
+        };
+        let later = timelines.last().copied().filter(|newest| newest.cluster != cluster);
+        let is_covered = end.is_none() && !has_rivals;
+        let lacking = own.into_iter().filter(|it| !is_covered || *it != timeline).chain(later);
+        let verdict = match end {
+            Some(end) => {
+                let advice = restore_advice(dir, &found.label(id), &location, timeline);
+                Verdict::Ahead { end, revision, advice }
+            }
+            None if is_covered => Verdict::Covered,
+            None => Verdict::Unknown(format!("it has conflicting timelines of cluster {cluster}")),
+        };
         let lost = lacking.map(|it| catalog.last_revision(it)).max().unwrap_or(0);
         Comparison { verdict, highest, lost, restore, later }
     }
@@ -125,6 +147,19 @@ impl Comparison {
         }));
         text
     }
+}
+
+/// Returns those of the sorted timelines that none of the others supersedes. There are several if members have
+/// started without their data, and formed another cluster under the same ID.
+fn heads_among(catalog: &Catalog, timelines: &[History]) -> Vec<History> {
+    let (mut heads, mut superseded) = (Vec::new(), BTreeSet::new());
+    for timeline in timelines.iter().rev() {
+        if !superseded.contains(timeline) {
+            heads.push(*timeline);
+            superseded.extend(catalog.lineage(*timeline));
+        }
+    }
+    heads
 }
 
 /// Lists a backup with the file permissions of the member's user, who can edit the recorded URL.
