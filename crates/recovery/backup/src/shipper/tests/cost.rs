@@ -1,4 +1,4 @@
-//! Counts the requests and bytes of the real shipper with the shipped settings. `docs/operate/backup.md` quotes
+//! Counts the requests and bytes of the real shipper with the shipped settings. `docs/reference/backup.md` quotes
 //! these counts; `--nocapture` prints them.
 
 use super::*;
