@@ -186,6 +186,7 @@ impl Shipper {
             self.ship(now_ms, out);
             self.mark_idle(now_ms, out);
             self.end_drain(now_ms);
+            self.note_resolved_problems();
         }
     }
 

@@ -107,6 +107,7 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
     let mut shipper = Shipper::new(settings, handle.cluster())
         .with_past(timeline_file.timeline, ancestors)
         .with_backed_up(timeline_file.backed_up)
+        .with_encrypted(timeline_file.encrypted)
         .with_recovery_points(recovery_points(handle));
     shipper.handle(Event::Key(Ok(fingerprint(&objects.keys))), 0, &mut Vec::new());
     let (messages, inbox) = mpsc::channel();

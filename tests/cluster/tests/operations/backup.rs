@@ -45,8 +45,20 @@ fn a_member_without_the_key_is_reported_and_uploads_only_with_consent() -> Resul
             until(leads, READY_LIMIT).await?;
             ctl.says("backup now", 1, &["--allow-unencrypted"]).await?;
             ctl.says(&verify, 1, &["encrypt"]).await?;
+
+            // Neither the loss of the backup nor a restart counts as consent.
+            for slot in 0..2 {
+                cluster.member(slot).terminate().await?;
+                cluster.member(slot).once = vec!["--backup-encryption-key=".into()];
+            }
+            fs::remove_dir_all(bucket.path().join("v1"))?;
+            (0..2).try_for_each(|slot| cluster.member(slot).start())?;
+            ctl.says("backup now", 1, &["--allow-unencrypted"]).await?;
+            ensure!(!bucket.path().join("v1").exists(), "a member uploaded without consent");
             ctl.remedy("backup-unencrypted").await?.follow("").await?;
-            ctl.says(&verify, 0, &["can be restored"]).await
+            ctl.says("doctor", 0, &["healthy: 2 of 2"]).await?;
+            let verify = format!("{verify} --encryption-key={KEYS}/key.txt");
+            ctl.says(&verify, 0, &["can be restored", "is not encrypted"]).await
         },
     )
 }

@@ -105,6 +105,8 @@ pub(super) struct Safeguards {
     /// Whether there is a restore point, and the monotonic time since which that has been so.
     pub(super) has_point: bool,
     pub(super) steady_since_ms: u64,
+    /// The number of conflicts and of problems that the safeguards had found after the last event.
+    pub(super) problems: usize,
     /// The last listing showed entries that this member could not compare, because it does not have them yet.
     pub(super) is_behind: bool,
 }

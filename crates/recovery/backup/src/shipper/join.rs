@@ -262,7 +262,9 @@ impl Shipper {
         // One secret key must be enough for a whole timeline, and that of an earlier release is unknown.
         let key = Marker { timeline, fact: Fact::Key(self.identity.key) };
         let catalog = &self.listing.catalog;
-        if writes && catalog.markers.contains(&key) && self.identity.closed != Some(timeline) {
+        let is_closed = self.identity.closed == Some(timeline)
+            || self.identity.key == 0 && self.precedes_encrypted(timeline);
+        if writes && catalog.markers.contains(&key) && !is_closed {
             let mut line = Line::resume(timeline, end, catalog);
             line.presumed = self.presumed(timeline);
             self.line = Some(line);

@@ -16,6 +16,12 @@ impl Shipper {
         self
     }
 
+    /// Sets the last [`super::Status::encrypted`] of this data directory.
+    pub fn with_encrypted(mut self, timeline: Option<History>) -> Shipper {
+        self.status.encrypted = timeline;
+        self
+    }
+
     /// Checks that a listing still shows the timeline in which this member last saw a full backup. Retention
     /// deletes a timeline only once a later one has a full backup.
     pub(super) fn find_vanished(&mut self) {
@@ -89,22 +95,40 @@ impl Shipper {
         !is_catching_up && self.steady_ms() > follow_ms + list_ms + cut_ms
     }
 
+    /// Followers report a problem that the leader has resolved until their next listing, so the leader is not
+    /// settled until then.
+    pub(super) fn note_resolved_problems(&mut self) {
+        let count = self.identity.rivals.len() + self.safeguard_problems().len();
+        if std::mem::replace(&mut self.safeguards.problems, count) > count && self.state.leads {
+            self.safeguards.steady_since_ms = self.tick_ms;
+        }
+    }
+
     fn steady_ms(&self) -> u64 {
         self.tick_ms.saturating_sub(self.safeguards.steady_since_ms)
     }
 
     /// Looks for an encrypted timeline that a new one without encryption would follow. A cluster that has no
-    /// timeline of its own may have been restored from any of the others.
+    /// timeline of its own may have been restored from any of the others. The timeline is remembered, because
+    /// its disappearance is no consent.
     pub(super) fn find_encrypted(&mut self) {
-        self.safeguards.encrypted = None;
-        if self.identity.key != 0 || self.line.is_some() {
-            return;
-        }
         let catalog = &self.listing.catalog;
         let (own, others): (Vec<_>, Vec<_>) =
             catalog.tips().into_iter().partition(|tip| self.is_own(*tip));
+        let is_plain =
+            own.iter().any(|tip| catalog.key(*tip) == Some(0) && !self.precedes_encrypted(*tip));
         let previous = if own.is_empty() { others } else { own };
-        self.safeguards.encrypted = previous.into_iter().rfind(|tip| catalog.key(*tip) > Some(0));
+        let listed = previous.into_iter().rfind(|tip| catalog.key(*tip) > Some(0));
+        self.status.encrypted = listed.or(self.status.encrypted.filter(|_| !is_plain));
+        self.safeguards.encrypted =
+            self.status.encrypted.filter(|_| self.identity.key == 0 && self.line.is_none());
+    }
+
+    /// Whether a timeline is older than an encrypted one that has vanished.
+    pub(super) fn precedes_encrypted(&self, timeline: History) -> bool {
+        let vanished =
+            self.status.encrypted.filter(|seen| self.listing.catalog.key(*seen).is_none());
+        Some(timeline) < vanished
     }
 
     /// Whether this member may start a timeline with the keys that it has.

@@ -18,12 +18,14 @@ pub struct Status {
     pub history: Option<History>,
     /// The last timeline in which this member has seen a full backup of this cluster.
     pub backed_up: Option<History>,
+    /// The last encrypted timeline that this member has seen, until it sees the backup continue without encryption.
+    pub encrypted: Option<History>,
     /// The timelines that this cluster does not continue, each with the revision that it has reached.
     pub other_timelines: Vec<(History, i64)>,
     /// The fingerprint of this member's encryption keys; 0 if it has none.
     pub key: u64,
     /// Whether this member has had a restore point, or has lacked one, for longer than all members need to
-    /// notice a change in the backup.
+    /// notice a change in the backup. On the leader, that time starts again when a problem of the backup ends.
     pub is_settled: bool,
     /// The last entry of the restore point.
     pub index: RaftIndex,

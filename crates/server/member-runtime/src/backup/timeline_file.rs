@@ -5,7 +5,7 @@
 //! the file is safe.
 //!
 //! A second file records where the member last saw a full backup, so that it notices after a restart if that
-//! backup has vanished.
+//! backup has vanished. A third records that the backup was encrypted, whatever its URL.
 
 use std::{fs, path::PathBuf};
 
@@ -15,8 +15,9 @@ use crate::handle::Handle;
 
 const TIMELINE: &str = "backup-timeline";
 const SEEN: &str = "backup-seen";
+const ENCRYPTED: &str = "backup-encrypted";
 
-/// The files `member/backup-timeline` and `member/backup-seen`.
+/// The files `member/backup-timeline`, `member/backup-seen` and `member/backup-encrypted`.
 pub(super) struct TimelineFile {
     directory: PathBuf,
     /// The backup URL without its parameters.
@@ -24,6 +25,8 @@ pub(super) struct TimelineFile {
     pub(super) timeline: Option<History>,
     /// The last timeline in which this member has seen a full backup at `place`.
     pub(super) backed_up: Option<History>,
+    /// See [`Status::encrypted`].
+    pub(super) encrypted: Option<History>,
 }
 
 impl TimelineFile {
@@ -32,7 +35,8 @@ impl TimelineFile {
         let read = |name| fs::read_to_string(directory.join(name)).unwrap_or_default();
         let timeline = History::parse(read(TIMELINE).trim());
         let backed_up = read(SEEN).strip_suffix(&format!(" {place}\n")).and_then(History::parse);
-        TimelineFile { directory, place: place.to_owned(), timeline, backed_up }
+        let encrypted = History::parse(read(ENCRYPTED).trim());
+        TimelineFile { directory, place: place.to_owned(), timeline, backed_up, encrypted }
     }
 
     pub(super) fn record(&mut self, status: &Status) {
@@ -44,6 +48,12 @@ impl TimelineFile {
         if let Some(timeline) = status.backed_up.filter(|new| self.backed_up != Some(*new)) {
             self.backed_up = Some(timeline);
             self.write(SEEN, &format!("{timeline} {}\n", self.place));
+        }
+        if std::mem::replace(&mut self.encrypted, status.encrypted) != status.encrypted {
+            self.write(
+                ENCRYPTED,
+                &status.encrypted.map(|it| format!("{it}\n")).unwrap_or_default(),
+            );
         }
     }
 

@@ -33,9 +33,13 @@ fn a_vanished_backup_is_reported_by_all_members_until_it_is_acknowledged() {
         assert_eq!(bench.end().0, bench.log.len() as u64);
 
         let mut next = peer(&bench, true);
-        assert_eq!(next.problems(), ["vanished"]);
+        next.run(MINUTE_MS);
+        assert_eq!((next.problems(), next.shipper.status().is_settled), (vec!["vanished"], true));
         next.tell(Event::MakeBase { accept: false });
         next.run(2000);
+        assert!(!next.shipper.status().is_settled);
+        next.run(MINUTE_MS);
+        assert!(next.shipper.status().is_settled);
         assert_eq!((next.problems(), peer(&next, false).problems()), (vec![], vec![]));
         next.bucket.clear();
         next.load(2 * MINUTE_MS);
@@ -97,6 +101,23 @@ fn an_encrypted_backup_continues_unencrypted_only_with_consent() {
         bench.tell(Event::MakeBase { accept: false });
         bench.load(15_000);
         assert_eq!((bench.problems(), bench.catalog().histories.len()), (vec![], 2));
+    }
+
+    // The encrypted timeline vanishes, alone or together with an unencrypted one before it.
+    for keeps_older in [false, true] {
+        let mut first = running(0);
+        let older = if keeps_older { first.bucket.clone() } else { BTreeMap::new() };
+        first.tell(Event::Key(Ok(5)));
+        first.load(15_000);
+        let mut bench = peer(&first, true);
+        bench.bucket = older.clone();
+        bench.load(2 * MINUTE_MS);
+        assert_eq!((bench.problems()[0], &bench.bucket), ("unencrypted", &older));
+
+        bench.tell(Event::AllowUnencrypted);
+        bench.tell(Event::MakeBase { accept: false });
+        bench.load(15_000);
+        assert_eq!((bench.problems(), bench.shipper.status().encrypted), (vec![], None));
     }
 }
 

@@ -162,6 +162,13 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
         time(took_ms),
     );
     Records::One(&record, &text).print(session.format())?;
+    if catalog.key(plan.history) == Some(0) && !flags.text("encryption-key").is_empty() {
+        eprintln!(
+            "Warning: this state of the backup is not encrypted, so --encryption-key was not needed; \
+             anybody who can read the storage can read the data. To encrypt the backup, start all \
+             members with --backup-encryption-key."
+        );
+    }
     if let Some(corrupt) = restored.corrupt.first() {
         return Err(failed(Failure::error(format!(
             "part of the backup is corrupt, and the restore had to use other objects \
