@@ -11,6 +11,8 @@ use super::{
 };
 
 const UNRESTORABLE: &str = "unrestorable";
+/// The problems that a follower reports until its next listing shows that they were resolved.
+const LISTED: [&str; 4] = ["conflict", "vanished", "unencrypted", "verify"];
 /// Members of an earlier release report only a count. Single requests fail at every provider.
 const FAILURES: u64 = 3;
 
@@ -32,7 +34,22 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
                     && has_backup(told)
                     && (!told.backup_is_settled || leader.told.backup_is_settled)
             });
-            if let Some(leader) = leader {
+            // This excuse ends when the leader has settled after it resolved the problem.
+            let resolver = uploader.filter(|leader| {
+                LISTED.contains(&&*problem.kind)
+                    && !leader.told.backup_is_settled
+                    && leader.told.backup_problems.iter().all(|it| it.kind != problem.kind)
+            });
+            if let Some(leader) = resolver {
+                let text = format!(
+                    "{name} reports a backup problem that the leader {} does not have: {}",
+                    visits.name(leader.id),
+                    problem.message
+                );
+                let remedy = "the reports of followers may be up to 30 seconds old, so run the doctor \
+                              again in a minute";
+                findings.push(Note.of("backup-view-differs", text, remedy).about(visit.id));
+            } else if let Some(leader) = leader {
                 findings.push(
                     unseen(&name, &visits.name(leader.id), told.backup_is_settled).about(visit.id),
                 );

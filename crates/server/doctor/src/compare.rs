@@ -256,6 +256,7 @@ async fn hash(
     };
     let response = response.map_err(|error| match error.etcd() {
         Some(Etcd::Compacted) => NoHash::Compacted,
+        Some(Etcd::Corrupt) => NoHash::Skipped(Skipped::Corrupt),
         Some(Etcd::PermissionDenied | Etcd::UserEmpty) => NoHash::Skipped(Skipped::Denied),
         _ => NoHash::Skipped(Skipped::Failed(cause(&error))),
     })?;

@@ -37,6 +37,12 @@ pub fn examine(access: Access, commands: Commands, hashes: bool) -> Result<Visit
     if cluster::several(&visits).is_none() {
         visits.comparison = compare::run(&querier, &visits, hashes)?;
     }
+    // The members described themselves before the hash made them read every row.
+    for visit in visits.answered.iter_mut().filter(|visit| visit.told.damage.is_empty()) {
+        if visits.comparison.skipped.contains(&(visit.id, Skipped::Corrupt)) {
+            visit.told.damage = "a corrupt row was found while the data was hashed".to_owned();
+        }
+    }
     Ok(visits)
 }
 

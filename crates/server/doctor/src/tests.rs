@@ -241,6 +241,16 @@ fn the_leader_decides_whether_the_backup_is_restorable() {
         });
         assert_eq!(text.contains("docs/operate/emergency.md"), exit != 0, "{text}");
     }
+    for (is_settled, codes, exit) in
+        [(false, &["healthy", "backup-view-differs"][..], 0), (true, &["backup-conflict"], 10)]
+    {
+        let text = check_all(codes, exit, |visits| {
+            report(1)(visits);
+            visits.answered[1].told.backup_problems[0].kind = "conflict".into();
+            visits.answered[0].told.backup_is_settled = is_settled;
+        });
+        assert_eq!(text.contains("up to 30 seconds old"), !is_settled, "{text}");
+    }
     // A leader that may have no backup excuses nobody, and a follower of an earlier release never settles.
     for silent in 0..2 {
         check_all(&["backup-unrestorable", "unchecked"], 10, |visits| {

@@ -64,6 +64,7 @@ fn uncompared(visits: &Visits) -> Vec<Finding> {
             Skipped::Learner => {
                 Note.of(UNCHECKED, problem, "only learners that run this release report a hash")
             }
+            Skipped::Corrupt => continue,
             Skipped::Failed(why) => {
                 let remedy = format!("run {}", visits.slow_etcdctl("doctor"));
                 Warning.of(UNCHECKED, format!("{problem} ({why})"), &remedy)

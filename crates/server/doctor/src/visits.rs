@@ -115,6 +115,8 @@ pub enum Skipped {
     Denied,
     /// It is a learner that does not compute hashes for clients.
     Learner,
+    /// The member met a corrupt row, which is reported as such.
+    Corrupt,
     /// The attempt failed for this reason.
     Failed(String),
 }

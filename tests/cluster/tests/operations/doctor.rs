@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use api::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, alarm_request::AlarmAction};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT},
+    cluster::{Cluster, Options, READY_LIMIT, until},
 };
 
 use crate::patient::{Patient, patiently};
@@ -133,6 +133,40 @@ fn the_commands_for_alarms_the_quota_and_learners_work_as_printed() -> Result<()
     })
 }
 
+/// Restarts a member with one bit changed wherever its backend contains `text`.
+async fn corrupt(cluster: &mut Cluster, slot: usize, text: &str) -> Result<()> {
+    cluster.member(slot).terminate().await?;
+    let path = cluster.member(slot).data_dir().join("member/snap/oxetcd/data.mdb");
+    let mut bytes = fs::read(&path)?;
+    while let Some(at) = bytes.windows(text.len()).position(|it| it == text.as_bytes()) {
+        bytes[at] ^= 1;
+    }
+    fs::write(&path, bytes)?;
+    cluster.member(slot).start()
+}
+
+#[test]
+fn a_corrupt_row_that_only_the_hash_meets_is_reported_in_the_same_run() -> Result<()> {
+    Cluster::with(options(3)?, async |cluster| {
+        let ctl = Ctl::at(cluster, 0)?;
+        cluster.put_patiently(0, "key", "never-read").await?;
+        cluster.wait_equal(READY_LIMIT).await?;
+        corrupt(cluster, 2, "never-read").await?;
+        let mut said = String::new();
+        let first_mention = async || {
+            let mut doctor = tokio::process::Command::new(ctl.0.path());
+            let output = doctor.args(["ctl", "doctor"]).args(&ctl.1).output().await?;
+            let text = String::from_utf8(output.stdout)?;
+            ensure!(text.contains("corrupt"), "{text}");
+            said = text;
+            Ok(())
+        };
+        until(first_mention, READY_LIMIT).await?;
+        ensure!(said.starts_with("critical: ") && said.contains("`etcdutl rebuild "), "{said}");
+        Ok(())
+    })
+}
+
 #[test]
 fn corrupt_rows_of_the_only_member_are_cured_as_printed() -> Result<()> {
     Cluster::with(options(1)?, async |cluster| {
@@ -143,14 +177,7 @@ fn corrupt_rows_of_the_only_member_are_cured_as_printed() -> Result<()> {
                 true => cluster.put_patiently(0, value, "new").await? - 1,
                 false => 0,
             };
-            cluster.member(0).terminate().await?;
-            let path = cluster.member(0).data_dir().join("member/snap/oxetcd/data.mdb");
-            let (mut bytes, text) = (fs::read(&path)?, format!("{value}-value"));
-            while let Some(at) = bytes.windows(text.len()).position(|it| it == text.as_bytes()) {
-                bytes[at] ^= 1;
-            }
-            fs::write(&path, bytes)?;
-            cluster.member(0).start()?;
+            corrupt(cluster, 0, &format!("{value}-value")).await?;
             ctl.says(&format!("get {value} --rev={revision}"), 1, &["corrupt"]).await?;
             ctl.remedy("damaged").await?.follow("").await?;
             if !is_overwritten {
