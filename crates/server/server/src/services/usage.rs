@@ -115,13 +115,9 @@ impl Usage for UsageService {
         &self,
         request: Request<SetQuotaRequest>,
     ) -> Result<Response<QuotasResponse>, Status> {
-        let pattern = request.get_ref().quota.as_ref().map(|quota| quota.pattern.clone());
+        let pattern = request.get_ref().quota.clone().unwrap_or_default().pattern;
         // The audit record of a refused change names its prefix.
-        let note = |_: &Status| {
-            member_runtime::calls::note(|call| {
-                call.touches(&pattern.clone().unwrap_or_default().into())
-            });
-        };
+        let note = |_: &Status| _ = member_runtime::calls::note(|call| call.touches(&pattern));
         let (caller, request) = self.of_admin(request).await.inspect_err(note)?;
         self.reader.linearizable().await?;
         self.check(&request).inspect_err(note)?;
