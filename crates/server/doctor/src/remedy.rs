@@ -24,12 +24,7 @@ pub struct Commands {
 
 impl Commands {
     /// Returns an etcdctl command for these endpoints, in backticks. `extra` are further global flags.
-    pub fn etcdctl(
-        &self,
-        arguments: &str,
-        endpoints: &[String],
-        extra: &[(&str, &str)],
-    ) -> String {
+    pub fn etcdctl(&self, arguments: &str, endpoints: &[String], extra: &[(&str, &str)]) -> String {
         let joined = endpoints.join(",");
         let is_implicit = self.has_implicit_endpoints && endpoints == self.endpoints;
         let endpoints = (!is_implicit).then_some(("endpoints", joined.as_str()));
