@@ -108,7 +108,8 @@ fn a_verification_that_fails_elsewhere_is_reported_until_one_succeeds() -> Resul
         ctl.says("backup status --check", 1, &["the last verification failed"]).await?;
         let series = ["oxetcd_backup_healthy 0", "oxetcd_backup_verify_failed 1"];
         measured(&[cluster.server(0).address], &series).await?;
-        ctl.remedy_with("backup-fails", &[("URL", &url)]).await?.follow("").await?;
+        let verified = ctl.remedy_with("backup-fails", &[("URL", &url)]).await?.follow("").await?;
+        ensure!(verified.contains("The backup can be restored"), "{verified}");
         // An idle leader lists the backup only twice a minute.
         ctl.says("put key value", 0, &[]).await?;
         ctl.says("doctor", 0, &["no action is needed"]).await

@@ -111,7 +111,8 @@ fn the_commands_for_alarms_the_quota_and_learners_work_as_printed() -> Result<()
         for _ in 0..17 {
             connection.put("key", &value).await?;
         }
-        ctl.remedy("quota-near").await?.follow("").await?;
+        let sizes = ctl.remedy("quota-near").await?.follow("").await?;
+        ensure!(sizes.contains("1 key  total"), "{sizes}");
         ctl.says("doctor", 0, &["healthy: "]).await?;
 
         for command in [&format!("user add root:{PASSWORD}"), "user add guest:guest"] {
@@ -169,7 +170,7 @@ fn a_corrupt_row_that_only_the_hash_meets_is_reported_in_the_same_run() -> Resul
 
 #[test]
 fn corrupt_rows_of_the_only_member_are_cured_as_printed() -> Result<()> {
-    Cluster::with(options(1)?, async |cluster| {
+    Cluster::with(options(1)?.spare(1), async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;
         for (is_overwritten, value) in [(true, "an-old-revision"), (false, "a-current-revision")] {
             ctl.says(&format!("put {value} {value}-value"), 0, &[]).await?;
@@ -188,7 +189,25 @@ fn corrupt_rows_of_the_only_member_are_cured_as_printed() -> Result<()> {
             }
             ctl.says("doctor", 0, &["healthy: 1 of 1"]).await?;
         }
-        ctl.says("get an-old-revision", 0, &["new"]).await
+        ctl.says("get an-old-revision", 0, &["new"]).await?;
+
+        // With an intact learner, the remedy loses nothing.
+        ctl.says("put shared on-both-members", 0, &[]).await?;
+        add_learner(cluster, 1).await?;
+        cluster.member(1).start()?;
+        Ctl::at(cluster, 1)?.says("get shared --consistency=s", 0, &["on-both-members"]).await?;
+        corrupt(cluster, 0, "on-both-members").await?;
+        ctl.says("get shared", 1, &["corrupt"]).await?;
+        let mut promotion = ctl.remedy("damaged").await?;
+        let rebuild = promotion.split_last()?;
+        ensure!(promotion.follow("").await?.contains("promoted"));
+        // Only a member that knows of its promotion serves linearizable reads.
+        Ctl::at(cluster, 1)?.says("get shared", 0, &["on-both-members"]).await?;
+        cluster.member(0).terminate().await?;
+        rebuild.follow("").await?;
+        cluster.member(0).start()?;
+        ctl.says("doctor", 0, &["healthy: 2 of 2", "hashes match"]).await?;
+        ctl.says("get shared", 0, &["on-both-members"]).await
     })
 }
 
@@ -244,8 +263,20 @@ fn compare_under_load(options: Options) -> Result<()> {
 
 #[test]
 fn the_commands_for_a_migration_skipped_hashes_and_autopilot_flags_work_as_printed() -> Result<()> {
-    Cluster::with(options(2)?.flag("--reversible-to=3.5"), async |cluster| {
+    Cluster::with(options(2)?.flag("--reversible-to=3.6"), async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;
+        // etcd 3.6 has no v2 API, so this member cannot keep a database for it.
+        cluster.member(1).once = vec!["--enable-v2".to_owned()];
+        cluster.restart(1).await?;
+        ctl.says("doctor", 10, &["the v2 API is enabled"]).await?;
+        let mut export = ctl.remedy("swap-needs-export").await?;
+        // The last command is the alternative, which ends the migration.
+        export.split_last()?;
+        cluster.member(1).terminate().await?;
+        export.follow("").await?;
+        ensure!(cluster.member(1).data_dir().join("member/snap/db").exists());
+        cluster.member(1).start()?;
+        ctl.says("doctor", 0, &["healthy: 2 of 2"]).await?;
         ctl.remedy("reversible").await?.follow("").await?;
         let partial = Ctl::at(cluster, 0)?.with("--skip-hashes").remedy("unchecked").await?;
         partial.follow("").await?;

@@ -75,6 +75,14 @@ impl Remedy {
         Ok(printed)
     }
 
+    /// Removes the last command and returns it, for a remedy that has a manual step before it.
+    pub(crate) fn split_last(&mut self) -> Result<Remedy> {
+        let commands = vec![self.commands.pop().context("no command")?];
+        let mut shell = Shell::new()?;
+        shell.environment.clone_from(&self.shell.environment);
+        Ok(Remedy { commands, shell })
+    }
+
     /// Returns the path of a file that a command has written to its working directory.
     pub(crate) fn file(&self, name: &str) -> std::path::PathBuf {
         self.shell.file(name)

@@ -10,6 +10,7 @@ use api::{
     oxetcdpb::{TopRequest, WatchersRequest, WritersRequest, usage_client::UsageClient},
 };
 use cluster::{
+    advice::Shell,
     binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT, until},
     connection::Connection,
@@ -127,7 +128,8 @@ fn a_quota_set_at_run_time_counts_existing_data_and_survives_restarts_and_snapsh
         ctl.says("doctor", 10, &["/events/"]).await?;
         Ctl::at(cluster, 1)?.says("get /other", 0, &[]).await?;
         rejects(cluster, 1, "/events/new").await?;
-        ctl.remedy("prefix-full").await?.follow("").await?;
+        let top = ctl.remedy("prefix-full").await?.follow("").await?;
+        ensure!(top.contains("REFUSED CLIENT") && top.contains("addr:127.0.0.1"), "{top}");
         ctl.says("put /events/new v", 0, &["OK"]).await?;
         cluster.member(1).kill();
         ctl.says(
@@ -206,6 +208,8 @@ fn top_attributes_load_watchers_leases_and_writes_and_requires_root() -> Result<
             .await?;
         ctl.says("top -w json --sort-by=leases", 0, &[r#""prefixes":[{"name":"/registry/pods/""#])
             .await?;
+        ctl.says("quota set /full/ 1", 0, &[]).await?;
+        ensure!(fill(&c, "/full/k").await? == 0);
         for line in ["user add root:r", "user add u:u", "user grant-role root root", "auth enable"]
         {
             ctl.says(line, 0, &[]).await?;
@@ -217,6 +221,19 @@ fn top_attributes_load_watchers_leases_and_writes_and_requires_root() -> Result<
         ctl.says("quota list", 1, &["user name is empty"]).await?;
         ensure!(usage.watchers(WatchersRequest::default()).await.is_err());
         ensure!(usage.writers(WritersRequest::default()).await.is_err());
-        ctl.says("top --user=root:r", 0, &["user:root"]).await
+        ctl.says("top --user=root:r", 0, &["user:root"]).await?;
+
+        // The doctor names the client that was refused last, and its command lists the other one too.
+        ctl.says("put /full/k v --user=root:r", 1, &["database space exceeded"]).await?;
+        let mut shell = Shell::new()?;
+        shell.environment.push(("ETCDCTL_USER".to_owned(), "root:r".to_owned()));
+        let doctor = shell.run(&format!("etcdctl doctor {}", ctl.1.join(" ")), "").await?.stdout;
+        let finding = doctor.lines().find(|line| line.contains("lists other clients"));
+        let top = shell.follow(finding.context("no refusals")?, " top").await?.success()?.stdout;
+        for client in ["user:root", "addr:127.0.0.1"] {
+            let is_refused = |line: &str| line.split_whitespace().take(2).eq([client, "quota"]);
+            ensure!(top.lines().any(is_refused), "{top}");
+        }
+        Ok(())
     })
 }
