@@ -122,7 +122,7 @@ async fn a_revision_above_the_budget_is_sent_whole_within_the_budget() -> Result
     let bytes = used(&member, 256 << 10).await?;
     assert!(bytes < BUDGET / 4, "a stalled watcher holds {bytes} bytes");
 
-    // A compaction does not affect a watcher that goes on reading.
+    // A compaction does not affect a watcher that continues to read.
     let (response, mut requests) =
         connect(&member, 100_000).await?.send_request(watch_call(), false)?;
     requests.send_data(framed(with_previous()), false)?;
