@@ -43,8 +43,10 @@ cargo xtask TASK
   mutants [--seeds N] [--threads N] [--mutant NAME,..] [--table FILE]
                     find the first seed that catches each mutant; without --mutant, write the table to
                     FILE or docs/internals/mutants.md
-  bench [OPTION..]  compare a release build with a real etcd ($REAL_ETCD, or 3.5) and write
-                    docs/reference/performance.md; options are those of `oxetcd bench compare`
+  bench [SECTION..] [OPTION..]
+                    compare a release build (or $OXETCD_BIN) with a real etcd ($REAL_ETCD, or 3.5) and
+                    write all or some sections of docs/reference/performance.md; options go to the
+                    sections' commands, or without a section to `oxetcd bench compare`
   dist [OPTION..]   the files of a release: images, archives, deb, rpm, chart, checksums; options:
                     --arch amd64|arm64, --binary PATH, --out DIR, --repository HOST/PATH,
                     --revision N, --trial (packaging/README.md)

@@ -22,6 +22,8 @@ pub(super) const VALUES: &[(&str, &str)] = &[
     ("backup::History", "an id of two numbers"),
     ("backup::Moment", "a time to display"),
     ("backup::Segment", "the numbers in an object's name"),
+    ("bench::Endpoint", "the parts of a parsed URL"),
+    ("bench::Program", "named arguments of starting a server"),
     ("client::Endpoint", "public in the client library"),
     ("doctor::Finding", "a line of the report"),
     ("doctor::Visits", "the responses that the checks read"),

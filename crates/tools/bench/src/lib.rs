@@ -11,6 +11,7 @@
 //! without a server, uses the store.
 
 mod args;
+mod capacity;
 mod compare;
 mod grpc;
 mod isolation;
@@ -74,6 +75,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Page(args) => plot::page::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Idle(args) => single::idle::run(&args).await.map(|()| ExitCode::SUCCESS),
         Command::Restart(args) => single::restart::run(&args).await.map(|()| ExitCode::SUCCESS),
+        Command::Capacity(args) => capacity::run(&args).await.map(|()| ExitCode::SUCCESS),
         Command::Scale(args) => {
             let worked = scale::run(&args).await?;
             Ok(if worked { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -148,6 +148,29 @@ pub(crate) struct ScaleArgs {
     pub(crate) json: Option<PathBuf>,
 }
 
+/// Options of `capacity`.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct CapacityArgs {
+    /// Path to the oxetcd binary, which is started under the name `etcd`.
+    #[arg(long)]
+    pub(crate) oxetcd: Option<PathBuf>,
+    /// Path to the etcd binary.
+    #[arg(long)]
+    pub(crate) etcd: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) host: HostArgs,
+    /// Instead of the `kubernetes` workload, store a Lease object and ten pods for this many nodes,
+    /// and find how many of the nodes can renew their Lease every 10 s.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1000..))]
+    pub(crate) nodes: Option<u32>,
+    /// How long a rate must be held.
+    #[arg(long, default_value = "2m", value_parser = duration)]
+    pub(crate) duration: Duration,
+    /// How long to try each rate during the search.
+    #[arg(long, default_value = "3s", value_parser = duration)]
+    pub(crate) probe_duration: Duration,
+}
+
 /// Options of `compare`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CompareArgs {

@@ -57,6 +57,9 @@ pub(crate) struct LoadArgs {
     /// their CPU time, context switches, disk writes and memory usage.
     #[arg(long, value_delimiter = ',')]
     pub(crate) server_pid: Vec<u32>,
+    /// An endpoint without TLS for the metrics of a member that this process has started.
+    #[arg(skip)]
+    pub(crate) metrics_endpoint: Option<Endpoint>,
     /// Background activity to run; the workload is measured once without it and once with it.
     #[arg(long = "background", alias = "beside", value_name = "ACTIVITY", value_enum)]
     pub(crate) beside: Option<Beside>,

@@ -25,7 +25,7 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// A load on a running server.
     #[command(flatten)]
-    Verb(Verb),
+    Verb(Box<Verb>),
     /// Benchmark the storage engine in this process, without the network or the WAL.
     #[command(subcommand)]
     Mvcc(mvcc::MvccCommand),
@@ -36,6 +36,8 @@ pub(crate) enum Command {
     Restart(compare::RestartArgs),
     /// Run the same workloads against oxetcd and etcd alternately, and compare the results.
     Compare(compare::CompareArgs),
+    /// Find the highest rate of Kubernetes requests that three members serve with a p99 of 100 ms.
+    Capacity(compare::CapacityArgs),
     /// Measure restart time, memory, disk usage and CPU per operation as the number of keys grows.
     Scale(compare::ScaleArgs),
     /// Measure how much greedy clients delay a modest one, whether a member with limited memory

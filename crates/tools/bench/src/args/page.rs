@@ -20,7 +20,11 @@ pub(crate) struct PageArgs {
     /// JSON files written by `compare`; their workloads are combined on one page.
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
-    /// Markdown file to update; text outside its generated section is preserved.
+    /// Markdown file to update; text outside its generated section is preserved. With -, the tables
+    /// are printed instead.
     #[arg(long, default_value = "docs/reference/performance.md")]
     pub(crate) out: PathBuf,
+    /// File for the bar chart [default: next to the Markdown file].
+    #[arg(long)]
+    pub(crate) chart: Option<PathBuf>,
 }

@@ -14,7 +14,7 @@ fn parse(line: &str) -> Cli {
 
 fn verb(line: &str) -> Verb {
     match parse(line).command {
-        Command::Verb(verb) => verb,
+        Command::Verb(verb) => *verb,
         other => panic!("{other:?} is no load"),
     }
 }

@@ -4,6 +4,7 @@
 //! a slow drift of the machine falls on both alike.
 
 pub(crate) mod machine;
+pub(crate) mod members;
 mod mutual_tls;
 pub(crate) mod quiet;
 mod reconnect;

@@ -4,13 +4,11 @@ use crate::{
     args::compare::{CompareArgs, FillArgs},
     compare::{
         machine,
-        mutual_tls::MutualTls,
+        members::Members,
         quiet, reconnect, table,
         workloads::{self, Kind, Layout, Workload},
     },
-    grpc::target::Target,
-    launch::{Home, Ports, Program, Server},
-    probe::{self, threads::Role},
+    launch::Program,
     report::{Report, emit, figures::Figures},
     single, verbs,
 };
@@ -19,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
 
 /// Rest of `idle` and `restart` before memory is read.
-pub(crate) const REST: Duration = Duration::from_secs(3);
+const REST: Duration = Duration::from_secs(3);
 /// Bytes of a value in `restart`.
 const RESTART_VALUE_BYTES: usize = 1024;
 
@@ -45,6 +43,11 @@ impl RunResult {
     pub(crate) fn new(workload: &str, server: &str, round: usize) -> Self {
         let (workload, server) = (workload.to_owned(), server.to_owned());
         Self { workload, server, round, figures: Figures::default(), report: None, error: None }
+    }
+
+    /// Names the run in a message.
+    pub(crate) fn place(&self) -> String {
+        format!("{} on {}, round {}", self.workload, self.server, self.round + 1)
     }
 }
 
@@ -108,6 +111,9 @@ pub(crate) async fn run(args: &CompareArgs) -> Result<bool> {
     let mut text = table::text(&names, &medians);
     for run in &runs {
         text += &complaints(run);
+        if let Some(warning) = run.report.as_ref().and_then(Report::unsteady) {
+            eprintln!("warning: {}: {warning}", run.place());
+        }
     }
     let failed = runs.iter().any(|run| run.error.is_some());
     let cores = std::thread::available_parallelism().map_or(0, |cores| cores.get());
@@ -123,7 +129,7 @@ pub(crate) async fn run(args: &CompareArgs) -> Result<bool> {
 
 /// Returns a line for each kind of error of a run, and one if it did not reach its rate.
 pub(crate) fn complaints(run: &RunResult) -> String {
-    let place = format!("{} on {}, round {}", run.workload, run.server, run.round + 1);
+    let place = run.place();
     let errors = run.report.iter().flat_map(|report| &report.outcome.errors);
     let refused = errors.map(|error| {
         format!("request errors: {place}: {} x {}: {}\n", error.count, error.code, error.text)
@@ -187,41 +193,10 @@ async fn load(
     program: &Program,
     layout: Layout,
 ) -> Result<Report> {
-    let members = if layout.cluster { 3 } else { 1 };
-    let mut program =
-        if verb.load().beside.is_some() { program.with_room() } else { program.clone() };
-    let mut ports = (0..members).map(|_| Ports::free()).collect::<Result<Vec<_>>>()?;
-    let tls = layout.tls.then(MutualTls::new).transpose()?;
-    if let Some(tls) = tls.as_ref().filter(|_| layout.cluster) {
-        ports = ports.into_iter().map(Ports::with_peer_tls).collect();
-        program.args.extend(tls.flags("peer-"));
-    }
-    let mut servers = Vec::new();
-    for index in 0..members {
-        let (home, mut program) = (Home::create(&args.host)?, program.clone());
-        let secure = tls.as_ref().map(|tls| tls.serve(&mut program, ports[index])).transpose()?;
-        let server = Server::start_member(&program, &home, &ports, index)?;
-        let endpoint = secure.unwrap_or_else(|| server.endpoint().clone());
-        servers.push((server, home, endpoint));
-    }
-    for (server, home, _) in &mut servers {
-        server.ready(home).await?;
-    }
-    // A workload with one connection must not depend on which member has won the election.
-    let first = if layout.follower { Role::Follower } else { Role::Leader };
-    for index in 0..members {
-        if probe::role(&Target::plain(servers[index].0.endpoint().clone())).await == first {
-            servers.swap(0, index);
-            break;
-        }
-    }
+    let program = if verb.load().beside.is_some() { program.with_room() } else { program.clone() };
     let mut verb = verb.clone();
     let load = verb.load_mut();
-    load.endpoints = servers.iter().map(|(_, _, endpoint)| endpoint.clone()).collect();
-    if let Some(tls) = &tls {
-        load.security = tls.security();
-    }
-    load.server_pid = servers.iter().map(|(server, ..)| server.pid()).collect();
+    let members = Members::start(program, &args.host, layout, load).await?;
     load.warmup = load.warmup.max(args.warmup);
     if load.total.is_none() && load.duration.is_none() {
         load.duration = Some(args.duration);
@@ -230,12 +205,7 @@ async fn load(
     if let Some(error) = report.failure() {
         bail!("{} x {}: {}", error.count, error.code, error.text);
     }
-    // The members of a cluster are killed when they are dropped. Stopping them one by one would
-    // spend seconds on leadership transfers.
-    if !layout.cluster {
-        let (server, _home, _) = servers.remove(0);
-        server.stop().await?;
-    }
+    members.stop().await?;
     Ok(report)
 }
 

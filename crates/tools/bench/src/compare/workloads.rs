@@ -45,7 +45,9 @@ pub(crate) struct Layout {
 }
 
 /// The workloads that are closest to a real cluster.
-const KUBERNETES: [(&str, &str); 3] = [
+const KUBERNETES: [(&str, &str); 4] = [
+    // A new cluster fills its first WAL segment after about 120 s at this rate.
+    ("kubernetes-200", "cluster tls kubernetes --rate 200 --compact-interval 60s --duration 130s"),
     ("kubernetes-50", "cluster tls kubernetes --rate 50 --compact-interval 3s"),
     ("kubernetes-500", "cluster tls kubernetes --rate 500 --compact-interval 3s"),
     ("kubernetes-5000", "cluster tls kubernetes --rate 5000 --compact-interval 3s"),
@@ -148,6 +150,7 @@ const LOADS: &[(&str, &str)] = &[
     ("keepalive-100", "lease-keepalive --clients 100 --connections 10"),
     ("keepalive", "lease-keepalive --clients 1000 --connections 10"),
     ("tls-put-100", "tls put --clients 100 --connections 10 --val-size 256"),
+    ("tls-put-100k", "tls put --clients 100 --connections 10 --total 100000 --val-size 256"),
     ("tls-range-l-100", "tls range --fill --key-space-size 10000 --clients 100 --connections 10"),
     (
         "tls-list-10k",
@@ -171,7 +174,12 @@ const RESTARTS: [(&str, &str); 4] = [
     ("restart-2rev-cold", "restart --revisions 2 --cold"),
 ];
 /// Loads on three members, as their command lines.
-const CLUSTERS: [(&str, &str); 4] = [
+const CLUSTERS: [(&str, &str); 5] = [
+    // With a fixed number of puts, the faster server does not end up with more data.
+    (
+        "cluster-put-100k",
+        "cluster put --clients 1000 --connections 99 --total 100000 --val-size 256",
+    ),
     ("cluster-put-1000", "cluster put --clients 1000 --connections 99 --val-size 256"),
     // These are not saturated. A busy Kubernetes control plane writes at about this rate.
     (
@@ -249,7 +257,7 @@ fn workload(name: &str, line: &str) -> Result<Workload> {
 pub(crate) fn verb(line: &str) -> Result<Verb> {
     let words = std::iter::once("bench").chain(line.split_whitespace());
     match Cli::try_parse_from(words)?.command {
-        Command::Verb(verb) => Ok(verb),
+        Command::Verb(verb) => Ok(*verb),
         _ => bail!("{line:?} is not a load command"),
     }
 }

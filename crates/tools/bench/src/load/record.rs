@@ -38,6 +38,11 @@ impl Latencies {
         self.0.len()
     }
 
+    /// Returns the number of latencies above `limit`.
+    pub(crate) fn count_above(&self, limit: Duration) -> u64 {
+        self.count() - self.0.count_between(0, limit.as_nanos() as u64)
+    }
+
     /// The figures of a report.
     pub(crate) fn summary(&self) -> Summary {
         let at = |quantile| nanos_to_us(self.0.value_at_quantile(quantile));

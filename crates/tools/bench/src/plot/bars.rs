@@ -1,4 +1,4 @@
-//! The bar chart of the README: the CPU time of one server as a share of another's.
+//! The bar chart of the README: the costs of one server as a share of another's.
 
 use super::svg::escape;
 use std::fmt::Write as _;

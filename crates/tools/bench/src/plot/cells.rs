@@ -11,7 +11,7 @@ pub(super) fn cell(row: Option<&Row>, factor: f64) -> String {
 }
 
 /// A number with as many decimals as its size deserves, and commas.
-pub(super) fn number(value: f64) -> String {
+pub(crate) fn number(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => {
             let digits = format!("{value:.0}");

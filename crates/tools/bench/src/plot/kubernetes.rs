@@ -17,13 +17,14 @@ const CHARTS: [(&str, &str); 3] = [
     ("watch", "Latency from a write to its watch events"),
 ];
 /// The rows of the table: the label, the figure, and the factor to the label's unit.
-const ROWS: [(&str, &str, f64); 12] = [
+const ROWS: [(&str, &str, f64); 13] = [
     ("Requests/s reached", "ops/s", 1.0),
     ("CPU per request, all members, ms", "server CPU, ms/1000 ops", 1e-3),
     ("Context switches per write, leader", "leader switches/write", 1.0),
     ("Context switches per write, follower", "follower switches/write", 1.0),
     ("Written to the device per request, kB", "on the disk by all, B/op", 1e-3),
-    ("Private memory, all members, MiB", "private memory, MiB", 1.0),
+    ("Mean private memory, all members, MiB", "mean private memory, MiB", 1.0),
+    ("Final private memory, all members, MiB", "private memory, MiB", 1.0),
     ("Write p50, ms", "write p50, us", 1e-3),
     ("Write p99, ms", "write p99, us", 1e-3),
     ("Read p50, ms", "read p50, us", 1e-3),
@@ -66,12 +67,12 @@ pub(super) fn steps(comparisons: &[Comparison]) -> Vec<Step<'_>> {
     steps
 }
 
-/// Returns the section with the table, and with links to the charts named `STEM-SERIES.svg`.
-pub(super) fn section(steps: &[Step], stem: &str) -> String {
+/// Returns the table of the medians and that of the rounds.
+pub(super) fn section(steps: &[Step]) -> String {
     let Some(first) = steps.first() else { return String::new() };
     let rates: Vec<_> = steps.iter().map(|step| rate(step.rate)).collect();
     let mut out = format!(
-        "\n## Kubernetes workload\n\nEach cell shows {} (ratio).\n\n\
+        "\nEach cell shows {} (ratio).\n\n\
          | Requests/s offered | {} |\n|---|{}\n",
         first.comparison.servers.join(" / "),
         rates.join(" | "),
@@ -93,10 +94,43 @@ pub(super) fn section(steps: &[Step], stem: &str) -> String {
             }
         }
     }
-    for (series, title) in CHARTS {
-        let _ = writeln!(out, "\n![{title}, by request rate]({stem}-{series}.svg)");
+    out += "\n| Round | Seconds | Write p99, ms | Slowest request, ms | Backend commits \
+            | Compactions | Raft snapshots | WAL rotations |\n|---|--:|--:|--:|--:|--:|--:|--:|\n";
+    for step in steps {
+        for run in step.comparison.runs.iter().filter(|run| run.workload == step.workload) {
+            let Some(report) = &run.report else { continue };
+            let millis =
+                |name| run.figures.get(name).map_or("-".into(), |us| number(us.value / 1e3));
+            let times =
+                [number(report.outcome.seconds), millis("write p99, us"), millis("max, us")];
+            let counts = report
+                .costs
+                .periodic_work()
+                .map(|(_, count)| count.map_or("-".into(), |count| count.to_string()));
+            let _ = writeln!(
+                out,
+                "| {} | {} | {} |",
+                run.place(),
+                times.join(" | "),
+                counts.join(" | ")
+            );
+        }
     }
     out
+}
+
+/// Draws the costs at the lowest rate as shares of etcd's, if both servers were measured.
+pub(super) fn bars(steps: &[Step]) -> Option<String> {
+    let step = steps.first()?;
+    let bar = |(label, figure, _): &(&'static str, &str, f64)| {
+        Some((label.rsplit_once(", ")?.0, step.row(figure)?.ratio?))
+    };
+    let bars: Vec<_> =
+        ROWS.iter().filter(|(_, figure, _)| !figure.contains("switches")).filter_map(bar).collect();
+    let (rate, version) = (rate(step.rate), step.comparison.versions.last()?.rsplit(' ').next()?);
+    let title =
+        format!("Kubernetes at {rate} requests/s, as a share of etcd {version} (lower is better)");
+    (!bars.is_empty()).then(|| super::bars::draw(&title, &bars))
 }
 
 fn rate(rate: f64) -> String {
@@ -187,7 +221,7 @@ mod tests {
             runs,
         }];
         let steps = steps(&comparisons);
-        let text = section(&steps, "page");
+        let text = section(&steps);
         assert!(text.contains("| Requests/s offered | 50 | 5,000 |"), "{text}");
         assert!(
             text.contains("| Write p50, ms | 2.0 / 4.0 (0.50x) | 4.0 / 40.0 (0.10x) |"),
@@ -197,8 +231,8 @@ mod tests {
             text.contains("\nb did not reach 5,000") && !text.contains("\na did not"),
             "{text}"
         );
-        let (series, chart) = charts(&steps).remove(0);
-        assert!(text.contains(&format!("(page-{series}.svg)")), "{text}");
+        let (_, chart) = charts(&steps).remove(0);
+        assert!(text.contains("| k5000 on b, round 1 | 0.00 | 40.0 |"), "{text}");
         let hollow = chart.marks.iter().filter(|mark| !mark.filled).map(|mark| mark.line);
         assert_eq!(hollow.collect::<Vec<_>>(), [2, 3]);
     }

@@ -1,7 +1,7 @@
 //! Plots of finished runs: latency over time, throughput against clients, latency against load.
 
 mod bars;
-mod cells;
+pub(crate) mod cells;
 mod kubernetes;
 pub(crate) mod page;
 mod svg;

@@ -20,8 +20,9 @@ struct Device {
 /// The devices of some servers' WALs and backends.
 #[derive(Clone, Debug)]
 pub(crate) struct Disks {
-    /// Each device with the root of its file system, if that holds only the servers' directories.
-    devices: Vec<(Device, Option<PathBuf>)>,
+    /// Each device with the root of its file system.
+    devices: Vec<(Device, PathBuf)>,
+    shared: bool,
 }
 
 impl Disks {
@@ -38,29 +39,41 @@ impl Disks {
                 }
             }
         }
-        let device = |(id, files): (&u64, &Vec<PathBuf>)| {
+        let mut disks = Self { devices: Vec::new(), shared: false };
+        for (id, files) in &files {
             let on_device = |path: &&Path| path.metadata().is_ok_and(|found| found.dev() == *id);
-            let root = files[0].ancestors().skip(1).take_while(on_device).last();
-            let root = root.filter(|root| holds_only(root, files)).map(Path::to_owned);
-            (Device { major: rustix::fs::major(*id), minor: rustix::fs::minor(*id) }, root)
-        };
-        (!files.is_empty()).then(|| Self { devices: files.iter().map(device).collect() })
+            let root = files[0].ancestors().skip(1).take_while(on_device).last()?;
+            let device = Device { major: rustix::fs::major(*id), minor: rustix::fs::minor(*id) };
+            disks.shared |= !holds_only(root, files);
+            disks.devices.push((device, root.to_owned()));
+        }
+        (!files.is_empty()).then_some(disks)
     }
 
     /// Returns whether a device holds other files too, so that other processes may write to it.
     pub(crate) fn is_shared(&self) -> bool {
-        self.devices.iter().any(|(_, root)| root.is_none())
+        self.shared
     }
 
     /// Returns the bytes written since the machine started, or `None` if a file system has no block
-    /// device. The servers' own file systems are synced first, so that cached writes are counted.
+    /// device. The file systems are synced first, so that cached writes are counted.
     pub(crate) fn written(&self) -> Option<u64> {
-        for root in self.devices.iter().filter_map(|(_, root)| root.as_ref()) {
+        for (_, root) in &self.devices {
             rustix::fs::syncfs(File::open(root).ok()?).ok()?;
         }
         let text = fs::read_to_string("/proc/diskstats").ok()?;
         self.devices.iter().map(|(device, _)| parse(&text, *device)).sum()
     }
+}
+
+/// Returns the sequence number of the newest WAL segment that the process `pid` has open.
+pub(crate) fn wal_sequence(pid: u32) -> Option<u64> {
+    let sequence = |link: fs::DirEntry| {
+        let path = fs::read_link(link.path()).ok()?;
+        let (sequence, _) = path.file_name()?.to_str()?.strip_suffix(".wal")?.split_once('-')?;
+        u64::from_str_radix(sequence, 16).ok()
+    };
+    fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten().filter_map(sequence).max()
 }
 
 /// Returns whether every entry of `root`, apart from `lost+found`, leads to one of `files`.

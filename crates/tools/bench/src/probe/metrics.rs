@@ -18,6 +18,10 @@ pub(crate) struct DiskMetrics {
     pub(crate) wal_sync_seconds: f64,
     /// Commits of the store.
     pub(crate) backend_commits: f64,
+    /// Completed compactions, if the server reports them.
+    pub(crate) compactions: Option<f64>,
+    /// Raft snapshots that were saved to disk, if the server reports them.
+    pub(crate) raft_snapshots: Option<f64>,
 }
 
 impl DiskMetrics {
@@ -27,6 +31,11 @@ impl DiskMetrics {
             wal_syncs: self.wal_syncs - earlier.wal_syncs,
             wal_sync_seconds: self.wal_sync_seconds - earlier.wal_sync_seconds,
             backend_commits: self.backend_commits - earlier.backend_commits,
+            compactions: self.compactions.zip(earlier.compactions).map(|(now, then)| now - then),
+            raft_snapshots: self
+                .raft_snapshots
+                .zip(earlier.raft_snapshots)
+                .map(|(now, then)| now - then),
         }
     }
 }
@@ -55,6 +64,11 @@ fn disk_metrics(text: &str) -> Option<DiskMetrics> {
         wal_syncs: sample(text, "etcd_disk_wal_fsync_duration_seconds_count")?,
         wal_sync_seconds: sample(text, "etcd_disk_wal_fsync_duration_seconds_sum")?,
         backend_commits: sample(text, "etcd_disk_backend_commit_duration_seconds_count")?,
+        compactions: sample(
+            text,
+            "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count",
+        ),
+        raft_snapshots: sample(text, "etcd_snap_fsync_duration_seconds_count"),
     })
 }
 
@@ -77,16 +91,27 @@ etcd_disk_wal_fsync_duration_seconds_sum 0.0125
 etcd_disk_wal_fsync_duration_seconds_count 12
 etcd_disk_wal_fsync_duration_seconds_count_other 9
 etcd_disk_backend_commit_duration_seconds_count 1.2e+06
+etcd_snap_fsync_duration_seconds_count 3
 ";
 
     #[test]
     fn reads_samples() {
-        let wanted =
-            DiskMetrics { wal_syncs: 12.0, wal_sync_seconds: 0.0125, backend_commits: 1.2e6 };
+        let wanted = DiskMetrics {
+            wal_syncs: 12.0,
+            wal_sync_seconds: 0.0125,
+            backend_commits: 1.2e6,
+            compactions: None,
+            raft_snapshots: Some(3.0),
+        };
         assert_eq!(disk_metrics(TEXT), Some(wanted));
         assert_eq!(disk_metrics(""), None);
-        let earlier =
-            DiskMetrics { wal_syncs: 2.0, wal_sync_seconds: 0.0025, backend_commits: 1.0 };
+        let earlier = DiskMetrics {
+            wal_syncs: 2.0,
+            wal_sync_seconds: 0.0025,
+            raft_snapshots: Some(1.0),
+            ..wanted
+        };
+        assert_eq!(wanted.since(earlier).raft_snapshots, Some(2.0));
         assert_eq!(wanted.since(earlier).wal_syncs, 10.0);
     }
 }

@@ -13,6 +13,7 @@ pub(crate) mod threads;
 use crate::{
     grpc::{
         channel::{Channel, Keep},
+        endpoint::Endpoint,
         frame::framed,
         method::Method,
         target::Target,
@@ -30,6 +31,8 @@ use tokio::time::timeout;
 
 /// How long a member may take to report its status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time between two samples of memory.
+const MEMORY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Where the figures of a server come from.
 #[derive(Clone)]
@@ -39,6 +42,8 @@ pub(crate) struct Probe {
     /// The members, which are matched with the processes if there are as many.
     targets: Vec<Target>,
     disks: Option<Disks>,
+    /// An endpoint of the first member without TLS.
+    metrics: Option<Endpoint>,
 }
 
 /// Asks a member whether it is the leader or a follower.
@@ -62,6 +67,7 @@ pub(crate) struct Reading {
     write_bytes: Option<u64>,
     disk_bytes: Option<u64>,
     disk_shared: bool,
+    wal_sequence: Option<u64>,
     threads: Vec<Threads>,
     roles: Vec<Role>,
     memory: Option<Memory>,
@@ -71,7 +77,27 @@ pub(crate) struct Reading {
 impl Probe {
     /// Probes the processes `pids`, and the members at `targets`.
     pub(crate) fn new(pids: &[u32], targets: &[Target]) -> Self {
-        Self { pids: pids.to_vec(), targets: targets.to_vec(), disks: Disks::of(pids) }
+        let plain = targets.first().filter(|first| first.scheme() == tls::Scheme::Plain);
+        let metrics = plain.map(|first| first.endpoint().clone());
+        Self { pids: pids.to_vec(), targets: targets.to_vec(), disks: Disks::of(pids), metrics }
+    }
+
+    /// Reads the metrics from `endpoint` instead, if one is given.
+    pub(crate) fn with_metrics_at(self, endpoint: Option<Endpoint>) -> Self {
+        Self { metrics: endpoint.or(self.metrics), ..self }
+    }
+
+    /// Runs `work`, and returns the mean of the private memory during it in KiB. A single reading
+    /// would depend on the time since the last garbage collection or backend commit.
+    pub(crate) async fn mean_private_kib(&self, work: impl Future<Output = ()>) -> Option<u64> {
+        let (mut work, mut samples) = (std::pin::pin!(work), Vec::new());
+        loop {
+            let finished = timeout(MEMORY_INTERVAL, &mut work).await.is_ok();
+            samples.extend(self.memory().map(|memory| memory.rss_anon_kib));
+            if finished {
+                return samples.iter().sum::<u64>().checked_div(samples.len() as u64);
+            }
+        }
     }
 
     /// Reads before a load. The peak of memory counts from here.
@@ -98,10 +124,9 @@ impl Probe {
         self.sum(procfs::memory)
     }
 
-    /// Reads the metrics of the first member, unless it uses TLS.
+    /// Reads the metrics of the first member, unless it has only TLS.
     async fn scrape(&self) -> Option<metrics::DiskMetrics> {
-        let first = self.targets.first().filter(|first| first.scheme() == tls::Scheme::Plain)?;
-        metrics::scrape(&first.endpoint().authority).await.ok()
+        metrics::scrape(&self.metrics.as_ref()?.authority).await.ok()
     }
 
     async fn roles(&self) -> Vec<Role> {
@@ -130,6 +155,7 @@ impl Probe {
             machine: procfs::machine_time(),
             write_bytes: self.sum(procfs::write_bytes),
             disk_shared: self.disks.as_ref().is_some_and(Disks::is_shared),
+            wal_sequence: self.pids.first().copied().and_then(disk::wal_sequence),
             threads: threads.unwrap_or_default(),
             ..Reading::default()
         }
@@ -168,6 +194,14 @@ pub(crate) struct Costs {
     pub(crate) wal_sync_ms: Option<f64>,
     /// Commits of the store.
     pub(crate) backend_commits: Option<f64>,
+    /// Compactions that the first member completed.
+    pub(crate) compactions: Option<f64>,
+    /// Raft snapshots that it saved.
+    pub(crate) raft_snapshots: Option<f64>,
+    /// WAL segments that it started.
+    pub(crate) wal_rotations: Option<f64>,
+    /// The mean of the private memory during the load, in KiB.
+    pub(crate) mean_private_kib: Option<u64>,
     /// Memory of the server after the load.
     pub(crate) memory: Option<Memory>,
     /// How far its peak during the load was above what it had before, KiB.
@@ -175,6 +209,16 @@ pub(crate) struct Costs {
 }
 
 impl Costs {
+    /// Returns how often the first member did each kind of periodic work.
+    pub(crate) fn periodic_work(&self) -> [(&'static str, Option<f64>); 4] {
+        [
+            ("backend commits", self.backend_commits),
+            ("compactions", self.compactions),
+            ("Raft snapshots", self.raft_snapshots),
+            ("WAL rotations", self.wal_rotations),
+        ]
+    }
+
     /// Returns what a reader must know about the bytes at the device, if the servers were probed.
     pub(crate) fn disk_caveat(&self) -> Option<&'static str> {
         self.server_cores?;
@@ -239,6 +283,13 @@ pub(crate) fn costs(
             .filter(|d| d.wal_syncs > 0.0)
             .map(|d| ratio(d.wal_sync_seconds * 1e3, d.wal_syncs)),
         backend_commits: disk.map(|d| d.backend_commits),
+        compactions: disk.and_then(|d| d.compactions),
+        raft_snapshots: disk.and_then(|d| d.raft_snapshots),
+        wal_rotations: before
+            .wal_sequence
+            .zip(after.wal_sequence)
+            .map(|(a, b)| b.saturating_sub(a) as f64),
+        mean_private_kib: None,
         memory,
         peak_rise_kib: before
             .memory
@@ -263,6 +314,7 @@ mod tests {
                 wal_syncs: syncs,
                 wal_sync_seconds: syncs / 1000.0,
                 backend_commits: syncs / 10.0,
+                ..DiskMetrics::default()
             }),
             ..Reading::default()
         }

@@ -129,6 +129,11 @@ impl Figures {
         if let Some(memory) = &costs.memory {
             figures.push_memory(memory);
         }
+        let mean = costs.mean_private_kib.map(|kib| kib as f64 / 1024.0);
+        figures.push_known("mean private memory, MiB", mean, Better::Lower);
+        for (name, count) in costs.periodic_work() {
+            figures.push_known(name, count, Better::Neither);
+        }
         let rise = costs.peak_rise_kib.map(|kib| kib as f64 / 1024.0);
         figures.push_known("peak above start, MiB", rise, Better::Lower);
         let errors: u64 = outcome.errors.iter().map(|error| error.count).sum();

@@ -15,6 +15,8 @@ use std::path::Path;
 pub(crate) const KUBERNETES: &str = "kubernetes";
 /// The share of an open loop's rate at which it counts as reached.
 const REACHED_SHARE: f64 = 0.95;
+/// The shortest round that can show a steady state.
+const STEADY_SECONDS: f64 = 120.0;
 
 /// Returns whether a throughput of `ops_per_second` keeps up with `rate`.
 pub(crate) fn reached(ops_per_second: f64, rate: f64) -> bool {
@@ -53,6 +55,22 @@ impl Report {
             .then(|| format!("the rate was not reached: {ops:.0} of {rate} requests/s"))
     }
 
+    /// Returns a warning if the round was too short for a steady state, or lacked periodic work.
+    pub(crate) fn unsteady(&self) -> Option<String> {
+        let (seconds, mut reasons) = (self.outcome.seconds, Vec::new());
+        if seconds.ceil() < STEADY_SECONDS {
+            reasons.push(format!("lasted {seconds:.1} s instead of at least {STEADY_SECONDS} s"));
+        }
+        let work = self.costs.periodic_work().into_iter();
+        let absent: Vec<_> =
+            work.filter(|(_, count)| *count == Some(0.0)).map(|(name, _)| name).collect();
+        if !absent.is_empty() {
+            reasons.push(format!("had no {}", absent.join(", no ")));
+        }
+        (!reasons.is_empty())
+            .then(|| format!("not a steady state: the round {}", reasons.join(" and ")))
+    }
+
     /// Returns the number of operations for each write, if the workload tells writes apart.
     pub(crate) fn ops_per_write(&self) -> Option<f64> {
         Some(self.outcome.ops as f64 / self.outcome.series.get("write")?.count as f64)
@@ -73,4 +91,24 @@ pub(crate) fn emit(value: &impl Serialize, text: &str, json: Option<&Path>) -> R
     }
     print!("{text}");
     std::fs::write(path, encoded).with_context(|| format!("failed to write {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::load::record::Recorder;
+
+    #[test]
+    fn a_round_that_is_short_or_lacks_periodic_work_has_a_warning() {
+        let warning = |seconds, rotations| {
+            let outcome = Outcome { seconds, ..Recorder::new(std::time::Instant::now()).outcome() };
+            let costs = Costs { wal_rotations: Some(rotations), ..Costs::default() };
+            let (verb, endpoint) = Default::default();
+            Report { verb, endpoint, clients: 1, connections: 1, rate: None, outcome, costs }
+                .unsteady()
+        };
+        assert_eq!(warning(119.99, 1.0), None);
+        assert!(warning(30.0, 1.0).is_some_and(|text| text.contains("lasted 30.0 s")));
+        assert!(warning(130.0, 0.0).is_some_and(|text| text.ends_with("had no WAL rotations")));
+    }
 }

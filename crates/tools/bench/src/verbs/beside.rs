@@ -227,6 +227,13 @@ impl Disturbance {
 }
 
 impl Disturbing {
+    /// Waits until the activity has finished. One that repeats never does.
+    pub(crate) async fn finished(&self) {
+        while !self.thread.is_finished() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
     /// Ends it; what was done.
     pub(crate) fn end(self) -> Result<Done> {
         self.stop.store(true, Ordering::Relaxed);

@@ -1,7 +1,7 @@
 //! The loads, one file per family, and the one way they are all measured.
 
 pub(crate) mod beside;
-mod kubernetes;
+pub(crate) mod kubernetes;
 pub(crate) mod lease;
 pub(crate) mod mvcc;
 pub(crate) mod put;
@@ -126,12 +126,26 @@ async fn measure(name: &str, args: &LoadArgs, mut load: impl Load) -> Result<Rep
     if let Some(disturbance) = &disturbance {
         disturbance.arm().await.context("failed to prepare the background activity")?;
     }
-    let probe = Probe::new(&args.server_pid, &targets);
+    let probe =
+        Probe::new(&args.server_pid, &targets).with_metrics_at(args.metrics_endpoint.clone());
     let before = probe.before().await;
     let begun = Instant::now();
     let run = Run::new(Pacer::begin(args.limit(), args.rate)?);
     let disturbing = disturbance.map(beside::Disturbance::begin).transpose()?;
-    drive(&mut load, &fleet, &run, args.stall(), Progress::new(name)).await;
+    // Requests after the end of a background activity would dilute its effect on the percentiles.
+    let mut active = None;
+    let note_active = async {
+        if let Some(disturbing) = &disturbing {
+            disturbing.finished().await;
+            active = Some(run.recorder.borrow().latencies().summary());
+        }
+        std::future::pending().await
+    };
+    let driven = drive(&mut load, &fleet, &run, args.stall(), Progress::new(name));
+    let mean_private_kib = tokio::select! {
+        mean = probe.mean_private_kib(driven) => mean,
+        never = note_active => never,
+    };
     let elapsed = begun.elapsed();
     let after = probe.after().await;
     let mut outcome = run.recorder.borrow().outcome();
@@ -139,13 +153,19 @@ async fn measure(name: &str, args: &LoadArgs, mut load: impl Load) -> Result<Rep
         let slower = ratio(outcome.latency.p99_us, quiet.p99_us);
         outcome.ratios.insert("p99 / quiet p99".to_owned(), slower);
         outcome.series.insert("quiet".to_owned(), quiet);
+        let active = active.unwrap_or(outcome.latency);
+        outcome
+            .ratios
+            .insert("active p99 / quiet p99".to_owned(), ratio(active.p99_us, quiet.p99_us));
+        outcome.series.insert("active".to_owned(), active);
     }
     if let Some(disturbing) = disturbing {
         let done = disturbing.end().context("the background activity failed")?;
         outcome.counters.insert("beside".to_owned(), done.count);
         outcome.counters.insert("beside, ms".to_owned(), done.took.as_millis() as u64);
     }
-    let costs = costs(&before, &after, outcome.ops, elapsed, probe.memory());
+    let mut costs = costs(&before, &after, outcome.ops, elapsed, probe.memory());
+    costs.mean_private_kib = mean_private_kib;
     Ok(Report {
         verb: name.to_owned(),
         endpoint: names(&args.endpoints),

@@ -11,8 +11,8 @@ use crate::{
     verbs::txn::{delete, put_with_lease, range, unchanged},
 };
 use api::etcdserverpb::{
-    LeaseGrantRequest, LeaseGrantResponse, RangeRequest, RangeResponse, RequestOp, StatusRequest,
-    TxnRequest, TxnResponse,
+    Compare, LeaseGrantRequest, LeaseGrantResponse, RangeRequest, RangeResponse, RequestOp,
+    StatusRequest, TxnRequest, TxnResponse,
 };
 use bytes::Bytes;
 use rand::{Rng as _, RngCore as _, SeedableRng as _, rngs::SmallRng};
@@ -48,9 +48,9 @@ const RESOURCES: [Resource; 7] = [
     Resource { name: "deployments", value_bytes: 2600, initial: 60, writes: [60, 675, 60] },
 ];
 /// Indexes into [`RESOURCES`].
-const PODS: usize = 0;
+pub(super) const PODS: usize = 0;
 const EVENTS: usize = 1;
-const LEASES: usize = 2;
+pub(super) const LEASES: usize = 2;
 
 /// The weights of everything but the writes.
 const OTHERS: [(Action, u32); 7] = [
@@ -114,6 +114,7 @@ pub(super) struct Mix {
     actions: Vec<(Action, u32)>,
     /// The objects of each resource that have no write in flight.
     idle: [Vec<Object>; RESOURCES.len()],
+    value_bytes: [usize; RESOURCES.len()],
     created: u64,
     lease: i64,
     revision: i64,
@@ -156,12 +157,20 @@ impl Mix {
         Self {
             actions: actions.collect(),
             idle: Default::default(),
+            value_bytes: RESOURCES.map(|resource| resource.value_bytes),
             created: 0,
             lease: 0,
             revision: 0,
             pods: Pods::new(seed),
             rng: SmallRng::seed_from_u64(seed),
         }
+    }
+
+    /// Starts a series that only renews node Leases, and whose pods have no random extension.
+    pub(super) fn renewals(seed: u64) -> Self {
+        let mut mix = Self { actions: vec![(Action::Update(LEASES), 1)], ..Self::new(seed) };
+        mix.value_bytes[PODS] = mix.pods.next().len();
+        mix
     }
 
     /// Returns the highest revision that a write has had.
@@ -188,10 +197,21 @@ impl Mix {
 
     /// Returns a transaction that creates `count` objects.
     pub(super) fn create(&mut self, resource: usize, count: u64) -> Request {
+        self.create_if(vec![unchanged(key(resource, self.created), 0)], resource, count)
+    }
+
+    /// Returns a transaction that creates `count` objects if `compare` holds. Without comparisons,
+    /// it can be sent again after a timeout.
+    pub(super) fn create_if(
+        &mut self,
+        compare: Vec<Compare>,
+        resource: usize,
+        count: u64,
+    ) -> Request {
         let written = self.created..self.created + count;
         self.created = written.end;
         let txn = TxnRequest {
-            compare: vec![unchanged(key(resource, written.start), 0)],
+            compare,
             success: written.clone().map(|number| self.put(resource, number)).collect(),
             failure: Vec::new(),
         };
@@ -284,8 +304,8 @@ impl Mix {
     /// instead would compress better than real objects do.
     fn put(&mut self, resource: usize, number: u64) -> RequestOp {
         let mut value = Vec::from(self.pods.next());
-        let generated = value.len().min(RESOURCES[resource].value_bytes);
-        value.resize(RESOURCES[resource].value_bytes, 0);
+        let generated = value.len().min(self.value_bytes[resource]);
+        value.resize(self.value_bytes[resource], 0);
         self.rng.fill_bytes(&mut value[generated..]);
         let lease = if resource == EVENTS { self.lease } else { 0 };
         put_with_lease(key(resource, number), value.into(), lease)

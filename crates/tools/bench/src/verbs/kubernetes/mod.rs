@@ -5,6 +5,7 @@
 
 mod deliveries;
 mod mix;
+pub(crate) mod trials;
 
 use crate::{
     args::kubernetes::KubernetesArgs,
@@ -124,6 +125,27 @@ impl ControlPlane {
         Ok(())
     }
 
+    /// Starts the watchers and the compactor.
+    async fn start_background(&mut self, fleet: &Fleet, stall: Duration) -> Result<()> {
+        for target in self.targets.clone() {
+            let unused = (0..).map(|number| format!("unused-{number}"));
+            for directory in mix::watched().map(str::to_owned).chain(unused).take(WATCHERS) {
+                timeout(stall, self.watch(&target, &directory))
+                    .await
+                    .context("timed out creating a watcher")??;
+            }
+        }
+        let (state, interval) = (Rc::clone(&self.state), self.args.compact_interval);
+        if !interval.is_zero() {
+            let channel = fleet.channel(0);
+            self.background.spawn_local(async move {
+                let failure = compact(channel, interval, &state).await;
+                state.borrow_mut().fail(failure);
+            });
+        }
+        Ok(())
+    }
+
     /// Starts a watcher on a connection of its own.
     async fn watch(&mut self, target: &Target, directory: &str) -> Result<()> {
         let mut channel = Channel::connect(target).await?;
@@ -153,23 +175,7 @@ impl ControlPlane {
 impl Load for ControlPlane {
     async fn prepare(&mut self, fleet: &Fleet, stall: Duration) -> Result<()> {
         self.fill(fleet.channel(0), stall).await.context("failed to create the initial objects")?;
-        for target in self.targets.clone() {
-            let unused = (0..).map(|number| format!("unused-{number}"));
-            for directory in mix::watched().map(str::to_owned).chain(unused).take(WATCHERS) {
-                timeout(stall, self.watch(&target, &directory))
-                    .await
-                    .context("timed out creating a watcher")??;
-            }
-        }
-        let (state, interval) = (Rc::clone(&self.state), self.args.compact_interval);
-        if !interval.is_zero() {
-            let channel = fleet.channel(0);
-            self.background.spawn_local(async move {
-                let failure = compact(channel, interval, &state).await;
-                state.borrow_mut().fail(failure);
-            });
-        }
-        Ok(())
+        self.start_background(fleet, stall).await
     }
 
     fn spawn(&mut self, fleet: &Fleet, run: &Rc<Run>, clients: &mut JoinSet<()>) {

@@ -14,7 +14,8 @@ use std::time::Instant;
 
 fn updates(line: &str) -> Updates {
     let cli = Cli::try_parse_from(line.split(' ')).expect("parses");
-    let Command::Verb(Verb::TxnK8s(args)) = cli.command else { panic!("txn-k8s") };
+    let Command::Verb(verb) = cli.command else { panic!("a load") };
+    let Verb::TxnK8s(args) = *verb else { panic!("txn-k8s") };
     Updates::new(&args).expect("valid")
 }
 
@@ -114,7 +115,8 @@ fn a_fill_goes_on_from_any_key() {
 fn sequential_transactions_put_each_key_once() {
     let line = "bench txn-put --sequential --txn-ops 3 --key-size 2 --key-space-size 20";
     let cli = Cli::try_parse_from(line.split(' ')).expect("parses");
-    let Command::Verb(Verb::TxnPut(args)) = cli.command else { panic!("txn-put") };
+    let Command::Verb(verb) = cli.command else { panic!("a load") };
+    let Verb::TxnPut(args) = *verb else { panic!("txn-put") };
     let mut puts = Puts::new(&args).expect("valid");
     let keys: Vec<_> = (0..2).flat_map(|_| keys_put(&sent(&mut puts).1)).collect();
     assert_eq!(keys, ["00", "01", "02", "03", "04", "05"]);

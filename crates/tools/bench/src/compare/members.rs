@@ -1,0 +1,71 @@
+//! The new member or cluster that one measurement runs on.
+
+use super::{mutual_tls::MutualTls, workloads::Layout};
+use crate::{
+    args::{compare::HostArgs, load::LoadArgs},
+    grpc::{endpoint::Endpoint, target::Target},
+    launch::{Home, Ports, Program, Server},
+    probe::{self, threads::Role},
+};
+use anyhow::Result;
+
+/// Running members, which are killed when this is dropped.
+pub(crate) struct Members {
+    servers: Vec<(Server, Home, Endpoint)>,
+    _tls: Option<MutualTls>,
+}
+
+impl Members {
+    /// Starts the members, waits until they serve, and points `load` at them.
+    pub(crate) async fn start(
+        mut program: Program,
+        host: &HostArgs,
+        layout: Layout,
+        load: &mut LoadArgs,
+    ) -> Result<Self> {
+        let members = if layout.cluster { 3 } else { 1 };
+        let mut ports = (0..members).map(|_| Ports::free()).collect::<Result<Vec<_>>>()?;
+        let tls = layout.tls.then(MutualTls::new).transpose()?;
+        if let Some(tls) = tls.as_ref().filter(|_| layout.cluster) {
+            ports = ports.into_iter().map(Ports::with_peer_tls).collect();
+            program.args.extend(tls.flags("peer-"));
+        }
+        let mut servers = Vec::new();
+        for index in 0..members {
+            let (home, mut program) = (Home::create(host)?, program.clone());
+            let secure =
+                tls.as_ref().map(|tls| tls.serve(&mut program, ports[index])).transpose()?;
+            let server = Server::start_member(&program, &home, &ports, index)?;
+            let endpoint = secure.unwrap_or_else(|| server.endpoint().clone());
+            servers.push((server, home, endpoint));
+        }
+        for (server, home, _) in &mut servers {
+            server.ready(home).await?;
+        }
+        // A workload with one connection must not depend on which member has won the election.
+        let first = if layout.follower { Role::Follower } else { Role::Leader };
+        for index in 0..members {
+            if probe::role(&Target::plain(servers[index].0.endpoint().clone())).await == first {
+                servers.swap(0, index);
+                break;
+            }
+        }
+        load.endpoints = servers.iter().map(|(_, _, endpoint)| endpoint.clone()).collect();
+        if let Some(tls) = &tls {
+            load.security = tls.security();
+        }
+        load.server_pid = servers.iter().map(|(server, ..)| server.pid()).collect();
+        load.metrics_endpoint = Some(servers[0].0.endpoint().clone());
+        Ok(Self { servers, _tls: tls })
+    }
+
+    /// Stops a single member gracefully. A cluster is killed, because stopping its members one by
+    /// one would spend seconds on leadership transfers.
+    pub(crate) async fn stop(mut self) -> Result<()> {
+        if self.servers.len() == 1 {
+            let (server, _home, _) = self.servers.remove(0);
+            server.stop().await?;
+        }
+        Ok(())
+    }
+}
