@@ -1,5 +1,5 @@
 //! The one place that names raft-rs's messages: etcd's `raftpb` in, `eraftpb` out, and back. Payloads
-//! are moved, never copied (both sides hold `Bytes`).
+//! are moved, because both sides hold `Bytes`. Only those of a peer's entries are copied ([`detached`]).
 //!
 //! The two protocols share their field numbers up to 12. Beyond, etcd has `vote` (13) and `responses`
 //! (14), which never leave a member, and raft-rs has `request_snapshot`, `commit_term` and priorities,
@@ -229,7 +229,8 @@ pub(crate) fn message_in(message: raftpb::Message, own: u64) -> Result<Message, 
         context,
         ..
     } = message;
-    let entries: Option<Vec<Entry>> = message.entries.into_iter().map(entry_in).collect();
+    let entries: Option<Vec<Entry>> =
+        message.entries.into_iter().map(detached).map(entry_in).collect();
     let entries = entries.ok_or(Refusal::WrongEntries)?;
     let snapshot = match (msg_type, message.snapshot) {
         (MessageType::MsgSnapshot, snapshot) => {
@@ -252,6 +253,12 @@ pub(crate) fn message_in(message: raftpb::Message, own: u64) -> Result<Message, 
         context,
         ..Message::default()
     })
+}
+
+/// Gives a received entry an allocation of its own. Its payload is usually a slice of the connection's
+/// read buffer, and would keep all of that buffer allocated for as long as it is in the Raft log.
+fn detached(entry: raftpb::Entry) -> raftpb::Entry {
+    raftpb::Entry { data: Bytes::copy_from_slice(&entry.data), ..entry }
 }
 
 /// raft indexes into these without looking.
@@ -300,4 +307,28 @@ fn message_type_in(kind: i32) -> Option<MessageType> {
         | Etcd::MsgStorageApplyResp
         | Etcd::MsgForgetLeader => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn received_entries_do_not_keep_the_read_buffer_allocated() {
+        for (kind, term) in [(raftpb::MessageType::MsgApp, 1), (raftpb::MessageType::MsgProp, 0)] {
+            let buffer = Bytes::from(vec![7; 8192]);
+            let entry = raftpb::Entry { index: 1, data: buffer.slice(..3), ..Default::default() };
+            let message = raftpb::Message {
+                r#type: kind as i32,
+                from: 2,
+                to: 1,
+                term,
+                entries: vec![entry],
+                ..Default::default()
+            };
+            let received = message_in(message, 1).unwrap();
+            assert!(buffer.is_unique(), "{kind:?}");
+            assert_eq!(received.entries[0].data[..], [7; 3]);
+        }
+    }
 }
