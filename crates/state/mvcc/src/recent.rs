@@ -1,9 +1,10 @@
 //! The ring of recent revisions. It holds those that the backend does not have yet, and caches older
 //! ones for watchers that are a little behind and for reads of what was just written.
 //!
-//! A cache is useless to a member that mostly writes. Whenever as much has been written as the limits
-//! allow, the ring therefore compares the reads of that period with its writes. If reads were rare, it
-//! keeps only a part of its limits during the next period.
+//! A write costs far more than a read from the backend, so a large cache pays only for a member that
+//! mostly reads. Whenever as much has been written as the limits allow, the ring therefore compares the
+//! reads of that period with its writes. If reads were rare, it keeps only a part of its limits during
+//! the next period.
 //!
 //! Invariants:
 //! - Its main revisions are consecutive and end with the current one.
@@ -20,8 +21,9 @@ use api::{
     kv::RawKeyValue,
 };
 
-/// Reads are rare if there is less than one for this many revisions.
-const REVISIONS_PER_READ: usize = 8;
+/// Reads are rare if there are fewer than this many for each revision. A watcher with `prev_kv` alone
+/// causes up to one.
+const READS_PER_REVISION: usize = 2;
 /// The limits are divided by this while reads are rare.
 const SHRINKAGE: usize = 16;
 
@@ -92,14 +94,14 @@ impl Recent {
         period.bytes += bytes;
         if period.revisions > self.limits.revisions || period.bytes > self.limits.bytes {
             let Period { revisions, reads, .. } = std::mem::take(period);
-            self.is_rarely_read = reads.into_inner().saturating_mul(REVISIONS_PER_READ) < revisions;
+            self.is_rarely_read = reads.into_inner() / READS_PER_REVISION < revisions;
         }
     }
 
     /// Counts values or revisions that a reader wants, whether or not the ring has them.
     pub(crate) fn count_reads(&self, reads: usize) {
         // Beyond this the count decides nothing, and readers need not write to shared memory.
-        if self.period.reads.load(Ordering::Relaxed) <= self.limits.revisions {
+        if self.period.reads.load(Ordering::Relaxed) / READS_PER_REVISION <= self.limits.revisions {
             self.period.reads.fetch_add(reads, Ordering::Relaxed);
         }
     }
@@ -187,7 +189,7 @@ mod tests {
         let limits = RecentLimits { bytes: 32 << 20, revisions: 35 };
         let mut recent = Recent::new(1, limits);
         for revision in 2..100 {
-            recent.count_reads(1);
+            recent.count_reads(2);
             recent.push(changes(revision, 1 << 20));
         }
         assert_eq!(recent.first(), Some(2));
@@ -205,7 +207,7 @@ mod tests {
         assert_eq!(since(100), []);
         assert_eq!(since(0).len(), (100 - first) as usize);
         for revision in 100..200 {
-            recent.count_reads(1);
+            recent.count_reads(2);
             recent.push(changes(revision, 1));
             recent.committed(revision - 1);
         }
@@ -216,8 +218,8 @@ mod tests {
     fn the_cache_shrinks_while_it_is_rarely_read() {
         let mut recent = Recent::new(1, RecentLimits { bytes: usize::MAX, revisions: 160 });
         let mut revision = 1;
-        let mut held_after = |writes: usize, reads| {
-            recent.count_reads(reads);
+        let mut held_after = |writes: usize, reads: usize| {
+            (0..reads).for_each(|_| recent.count_reads(1));
             for _ in 0..writes {
                 revision += 1;
                 recent.push(changes(revision, 1));
@@ -227,9 +229,9 @@ mod tests {
         };
         assert_eq!(held_after(160, 0), 160, "everything fits");
         assert_eq!(held_after(1, 0), 10);
-        assert_eq!(held_after(161, 19), 10);
-        assert_eq!(held_after(161, 21), 11);
-        assert_eq!(held_after(161, 21), 160);
+        assert_eq!(held_after(161, 321), 10);
+        assert_eq!(held_after(161, 322), 11);
+        assert_eq!(held_after(161, 322), 160);
         assert_eq!(held_after(161, 0), 10);
     }
 }
