@@ -23,7 +23,7 @@ const ALIGN_MAX: usize = 16;
 const PURGE_DELAY: std::ffi::c_int = 15;
 
 unsafe extern "C" {
-    fn mi_option_set(option: std::ffi::c_int, value: std::ffi::c_long);
+    fn mi_option_set_default(option: std::ffi::c_int, value: std::ffi::c_long);
     fn mi_collect(force: bool);
     #[cfg(target_env = "gnu")]
     fn malloc_trim(pad: usize) -> std::ffi::c_int;
@@ -42,10 +42,11 @@ pub(crate) fn give_back() {
     let _released = unsafe { malloc_trim(0) };
 }
 
-/// Returns pages to the kernel as soon as they become free. Call this before other threads are busy.
-pub(crate) fn retain_nothing() {
+/// Sets how long free pages are retained before they return to the kernel, unless `MIMALLOC_PURGE_DELAY`
+/// does. Call this before other threads are busy.
+pub(crate) fn retain_for(millis: u16) {
     // SAFETY: this stores one number, which mimalloc reads whenever it frees a page.
-    unsafe { mi_option_set(PURGE_DELAY, 0) };
+    unsafe { mi_option_set_default(PURGE_DELAY, millis.into()) };
 }
 
 /// Whether a block of this size is aligned without asking. Shorter ones are aligned to 8 or to what

@@ -37,7 +37,7 @@ fn main() -> ExitCode {
         Role::Server | Role::Unnamed => {
             let allocator = server::Allocator {
                 give_back: allocator::give_back,
-                retain_nothing: allocator::retain_nothing,
+                retain_for: allocator::retain_for,
                 in_use: allocator::in_use,
             };
             server::main(named("etcd", args), allocator)

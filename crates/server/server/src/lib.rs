@@ -50,8 +50,11 @@ use settings::Settings;
 /// defragmentation would keep it.
 const GIVE_BACK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// With at most this much memory, the allocator retains none that is free. Under a load of large values it
-/// would otherwise retain about 50 MiB, which saves page faults.
+/// The time for which the allocator retains free memory. A busy member reuses most of it sooner, without
+/// page faults. With the allocator's default of a second, half of such a member's memory would be free.
+const RETAIN_MS: u16 = 25;
+
+/// With at most this much memory, the allocator retains none that is free.
 const SMALL_MEMORY_BYTES: usize = 256 << 20;
 
 /// The server's requests to the program's allocator.
@@ -59,8 +62,8 @@ const SMALL_MEMORY_BYTES: usize = 256 << 20;
 pub struct Allocator {
     /// Returns free memory to the kernel. It is called periodically.
     pub give_back: fn(),
-    /// Makes the allocator return free memory immediately from now on.
-    pub retain_nothing: fn(),
+    /// Makes the allocator retain free memory for this many milliseconds from now on.
+    pub retain_for: fn(u16),
     /// How many bytes are allocated.
     pub in_use: fn() -> u64,
 }
@@ -73,9 +76,8 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
         Err(status) => return ExitCode::from(u8::try_from(status).unwrap_or(1)),
     };
     datadir::create_files_as_owner(config.data_dir().as_ref());
-    if member_runtime::limits::Limits::new(&config).memory_bytes <= SMALL_MEMORY_BYTES {
-        (allocator.retain_nothing)();
-    }
+    let is_small = member_runtime::limits::Limits::new(&config).memory_bytes <= SMALL_MEMORY_BYTES;
+    (allocator.retain_for)(if is_small { 0 } else { RETAIN_MS });
     let runtime = runtime_builder(&config).build();
     let result = runtime
         .context("failed to start the runtime")
