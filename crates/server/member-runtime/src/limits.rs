@@ -11,6 +11,11 @@ const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 /// A connection to a peer keeps at most one thread busy, and a leader of five members has four peers.
 const TASK_THREADS_MAX: usize = 4;
 
+/// The bytes and changes above which the window is committed at once, unless a flag sets the batches. A
+/// commit holds its rows in memory twice, and LMDB never frees the page buffers of its largest one.
+const COMMIT_BYTES: usize = 2 << 20;
+const COMMIT_OPS: usize = 2500;
+
 /// Passwords that may wait to be compared or hashed.
 pub(crate) const PASSWORDS_WAITING_MAX: usize = 16_384;
 /// Passwords of one user that may wait.
@@ -225,14 +230,19 @@ impl Limits {
 fn commit_rule(config: &Config, catchup_entries: u64, window_bytes_wait: usize) -> commits::Rule {
     let (usual, interval) = (commits::Rule::default(), config.backend_commit_interval().to_std());
     let is_explicit = !config.backend_batch_interval().is_zero();
+    let (full_bytes, full_ops) = if is_explicit || config.backend_batch_limit() > 0 {
+        (usual.full_bytes, usize::try_from(config.backend_commit_ops()).unwrap_or(usual.full_ops))
+    } else {
+        (COMMIT_BYTES, COMMIT_OPS)
+    };
     commits::Rule {
         interval,
         lazy_interval: if is_explicit { interval } else { usual.lazy_interval },
         // The Raft log in memory is trimmed only after a commit.
         prompt_ops: catchup_entries.min(usual.prompt_ops as u64) as usize,
-        full_ops: usize::try_from(config.backend_commit_ops()).unwrap_or(usual.full_ops),
+        full_ops,
         // The commit must begin before writes have to wait for it.
-        full_bytes: usual.full_bytes.min(window_bytes_wait / 2),
+        full_bytes: full_bytes.min(window_bytes_wait / 2),
         ..usual
     }
 }
@@ -245,6 +255,19 @@ fn if_zero(value: u64, default: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn commits_are_small_unless_a_flag_sets_the_batches() {
+        let full_with = |flag, value| {
+            let mut config = Config::default();
+            config.set(flag, value).unwrap();
+            let rule = commit_rule(&config, 5000, usize::MAX);
+            (rule.full_bytes >> 20, rule.full_ops)
+        };
+        assert_eq!(full_with("backend-batch-limit", "0"), (2, 2500));
+        assert_eq!(full_with("backend-batch-limit", "50000"), (16, 50_000));
+        assert_eq!(full_with("backend-batch-interval", "1s"), (16, 10_000));
+    }
 
     #[test]
     fn an_explicit_batch_interval_applies_to_every_commit() {

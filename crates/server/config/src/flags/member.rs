@@ -67,7 +67,7 @@ pub(super) const MEMBER: &[Flag] = rows! { Group::Member;
     "Maximum time before applied changes are committed to the backend; 0 means 100ms, or 10s \
      while little has changed. Until then, the WAL keeps them durable.";
     "backend-batch-limit", Kind::Int("int", |c| &mut c.backend_batch_limit), AS_IN_ETCD,
-    "Number of pending operations that triggers a backend commit; 0 means 10000.";
+    "Number of pending operations that triggers a backend commit; 0 means 2500, or 10000 with --backend-batch-interval.";
     "max-txn-ops", Kind::Uint("uint", |c| &mut c.max_txn_ops), AS_IN_ETCD,
     "Maximum number of operations in each of the compare, success and failure lists of a \
      transaction.",
