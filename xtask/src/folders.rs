@@ -26,7 +26,7 @@ const ORDER: &[&str] = &[
 ];
 
 /// The crates of `crates/testing` that every crate may use. They depend on nothing.
-const OPEN_TO_ALL: &[&str] = &["mutants", "test-ports"];
+const OPEN_TO_ALL: &[&str] = &["interleave", "mutants", "test-ports"];
 
 /// The crates that the simulator runs. They may not use a clock, a thread, a socket or a file.
 const DETERMINISTIC: &[&str] = &[

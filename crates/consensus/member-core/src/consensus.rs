@@ -170,6 +170,11 @@ impl Consensus {
         self.priority.set(priority);
     }
 
+    /// Makes a member without peers run inline, or on other threads, whatever its load.
+    pub fn force_inline(&mut self, inline: bool) {
+        self.inline.force(inline);
+    }
+
     /// Reports what consensus cannot see about this member's ability to lead: whether the rest of the
     /// member works, and to which members it is connected. A member that could not win the election or
     /// serve afterwards does not attract leadership, whatever its priority.

@@ -10,6 +10,7 @@ mod isolated;
 mod migration;
 pub mod priority;
 mod queue;
+mod shortcuts;
 mod tasks;
 mod threads;
 mod ticks;
@@ -22,6 +23,7 @@ pub use fault_domain::{
 pub use isolated::spawn_isolated;
 pub use migration::LongAnswer;
 pub use queue::{JobBatch, ThreadQueue};
+pub use shortcuts::Shortcut;
 pub use tasks::{blocking, spawn};
 pub use threads::Cores;
 pub use ticks::next_tick;

@@ -23,6 +23,7 @@ use tokio::runtime::Handle;
 
 use crate::{
     fault_domain, priority,
+    shortcuts::Shortcut,
     threads::{Away, Task},
 };
 
@@ -85,12 +86,14 @@ impl Future for MigratingConnection {
             return Poll::Ready(());
         }
         let has_long = self.answers.load(Ordering::Relaxed) > 0;
+        let has_long = Shortcut::Migration.forced().unwrap_or(has_long);
         if has_long == self.is_away {
             return Poll::Pending;
         }
         let there = if has_long { self.away.runtime(&self.home) } else { Some(self.home.clone()) };
         // Without a background thread, the response is sent from here.
         let Some(there) = there else { return Poll::Pending };
+        Shortcut::Migration.count();
         let next = MigratingConnection {
             work: std::mem::replace(&mut self.work, Box::pin(async {})),
             answers: self.answers.clone(),

@@ -19,6 +19,10 @@ use std::{
     task::{Context, Poll, Wake, Waker},
 };
 
+use executor::Shortcut;
+#[cfg(test)]
+use interleave::Mutex;
+#[cfg(not(test))]
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
@@ -103,10 +107,13 @@ impl Task {
         let mut cx = Context::from_waker(&waker);
         for _ in 0..POLLS_MAX {
             let mut work = self.work.lock();
+            // The future may create timers.
+            let context = self.runtime.enter();
             let polled = work.as_mut().map_or(Poll::Ready(()), |work| work.as_mut().poll(&mut cx));
             if polled.is_ready() {
                 *work = None;
             }
+            drop(context);
             drop(work);
             let mut state = self.state.lock();
             if polled.is_ready() || !std::mem::take(&mut state.is_woken) {
@@ -137,8 +144,7 @@ impl Wake for Task {
         state.is_polled = polls_here;
         drop(state);
         if polls_here {
-            // The future may create timers.
-            let _context = self.runtime.enter();
+            Shortcut::DirectSend.count();
             if self.poll().is_pending() {
                 return;
             }
@@ -222,5 +228,40 @@ mod tests {
         })
         .await;
         assert_eq!(turns, 3);
+    }
+
+    /// The messages that wait for a writer, the writer's waker, and the bytes on its socket.
+    type Stream = Mutex<(Vec<[u8; 2]>, Option<Waker>, Vec<u8>)>;
+
+    /// Writes messages one byte at a time, until the socket has `bytes`.
+    fn writer(stream: Arc<Stream>, bytes: usize) -> impl Future<Output = ()> {
+        poll_fn(move |cx| {
+            stream.lock().1 = Some(cx.waker().clone());
+            let messages = std::mem::take(&mut stream.lock().0);
+            messages.into_iter().flatten().for_each(|byte| stream.lock().2.push(byte));
+            if stream.lock().2.len() >= bytes { Poll::Ready(()) } else { Poll::Pending }
+        })
+    }
+
+    #[tokio::test]
+    async fn messages_are_written_whole_once_and_in_order_in_any_interleaving() {
+        interleave::check(|| {
+            let stream = Arc::new(Stream::default());
+            for (sender, wake) in (0..).zip([poll_here, poll_here, Waker::wake]) {
+                let stream = stream.clone();
+                interleave::thread::spawn(move || {
+                    for number in [10, 11] {
+                        stream.lock().0.push([sender, number]);
+                        let waker = stream.lock().1.take();
+                        waker.into_iter().for_each(wake);
+                    }
+                });
+            }
+            interleave::block_on(direct(writer(stream.clone(), 12)));
+            let socket = stream.lock().2.clone();
+            let mut messages = Vec::from_iter(socket.chunks(2));
+            messages.sort_by_key(|message| message[0]);
+            assert_eq!(messages, [[0, 10], [0, 11], [1, 10], [1, 11], [2, 10], [2, 11]]);
+        });
     }
 }

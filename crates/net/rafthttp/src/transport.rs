@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, task::Waker, time::Instant};
 
 use api::{ids::MemberId, raftpb::Message};
+use executor::Shortcut;
 use logging::strings;
 use parking_lot::RwLock;
 
@@ -170,7 +171,8 @@ impl Transport {
             }
         }
         drop(members);
-        wakers.into_iter().for_each(if is_small { poll_here } else { Waker::wake });
+        let is_direct = Shortcut::DirectSend.forced().unwrap_or(is_small);
+        wakers.into_iter().for_each(if is_direct { poll_here } else { Waker::wake });
     }
 
     /// Sends the store to a peer: `message` is the MsgSnap, `database` the file of `size` bytes.

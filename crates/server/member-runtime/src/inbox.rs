@@ -8,10 +8,13 @@
 //! A consumer may register a [`StandIn`], through which a producer handles an item itself.
 
 use std::{
-    sync::{OnceLock, Weak},
+    sync::{Arc, OnceLock, Weak},
     time::{Duration, Instant},
 };
 
+#[cfg(test)]
+use interleave::{Condvar, Mutex};
+#[cfg(not(test))]
 use parking_lot::{Condvar, Mutex};
 
 /// A multi-producer queue drained in batches by one thread.
@@ -24,6 +27,9 @@ pub struct Inbox<T> {
 
 /// Does the consumer's work on the thread of a producer.
 pub(crate) trait StandIn<T>: Send + Sync {
+    /// Returns whether a producer may handle this item. Otherwise only the consumer does.
+    fn accepts(&self, item: &T) -> bool;
+
     /// Handles an item without waiting, or returns it.
     fn try_handle(&self, item: T) -> Result<(), T>;
 }
@@ -87,7 +93,12 @@ impl<T> Inbox<T> {
             has_stand_in: false,
             quiet,
         };
-        Inbox { state: Mutex::new(state), filled: Condvar::new(), limit, stand_in: OnceLock::new() }
+        Inbox {
+            state: Mutex::new(state),
+            filled: Condvar::default(),
+            limit,
+            stand_in: OnceLock::new(),
+        }
     }
 
     /// Registers the consumer's stand-in. Panics if there is one already.
@@ -95,9 +106,13 @@ impl<T> Inbox<T> {
         assert!(self.stand_in.set(stand_in).is_ok(), "an inbox has one consumer");
     }
 
+    fn stand_in_for(&self, item: &T) -> Option<Arc<dyn StandIn<T>>> {
+        self.stand_in.get()?.upgrade().filter(|stand_in| stand_in.accepts(item))
+    }
+
     /// Handles an item on this thread, or returns it if there is no stand-in or it declines.
     pub(crate) fn try_handle(&self, item: T) -> Result<(), T> {
-        match self.stand_in.get().and_then(Weak::upgrade) {
+        match self.stand_in_for(&item) {
             Some(stand_in) => stand_in.try_handle(item),
             None => Err(item),
         }
@@ -106,7 +121,8 @@ impl<T> Inbox<T> {
     /// Handles an item on this thread if possible. Otherwise it leaves the item to a stand-in that is at
     /// work, or works like [`Inbox::push_always`].
     pub(crate) fn handle_or_push(&self, item: T) {
-        let Err(item) = self.try_handle(item) else { return };
+        let Some(stand_in) = self.stand_in_for(&item) else { return self.push_always(item) };
+        let Err(item) = stand_in.try_handle(item) else { return };
         let mut state = self.state.lock();
         if state.has_stand_in {
             state.urgent.push(item);
@@ -291,47 +307,6 @@ mod tests {
             assert!(!inbox.is_idle());
         });
         assert_eq!(batch, [2]);
-    }
-
-    #[test]
-    fn a_stand_in_overtakes_no_item_that_the_consumer_has_taken_or_will_take() {
-        let inbox = Inbox::new(1);
-        inbox.push_quietly(1);
-        assert_eq!(inbox.take_if_asleep(), None, "the consumer is at work");
-        std::thread::scope(|scope| {
-            let consumer = scope.spawn(|| {
-                let mut batch = Vec::new();
-                inbox.drain_many(None, Gather::For(2, Duration::from_secs(3600)), &mut batch);
-                batch
-            });
-            let taken = loop {
-                match inbox.take_if_asleep() {
-                    Some(taken) => break taken,
-                    None => std::thread::sleep(Duration::from_millis(1)),
-                }
-            };
-            inbox.push(2).unwrap();
-            let while_gathering = inbox.take_if_asleep();
-            inbox.handle_or_push(3);
-            // The stand-in has no time for that item, so the consumer must get it.
-            assert_eq!((inbox.take_more(false), taken, while_gathering), (None, vec![1], None));
-            assert_eq!(consumer.join().unwrap(), [3]);
-        });
-        inbox.drain(None, &mut Vec::new());
-        assert_eq!(inbox.take_if_asleep(), None, "the consumer has an item to handle");
-    }
-
-    #[test]
-    fn items_that_arrive_during_the_turn_of_a_stand_in_are_left_to_it() {
-        let inbox = Inbox::new(0);
-        inbox.state.lock().is_waiting = true;
-        assert_eq!(inbox.take_if_asleep(), Some(Vec::new()));
-        inbox.handle_or_push(1);
-        inbox.push_quietly(2);
-        assert_eq!(inbox.take_more(true), Some(vec![1, 2]));
-        assert_eq!(inbox.take_more(true), None);
-        inbox.handle_or_push(3);
-        assert!(inbox.state.lock().woken, "the turn has ended");
     }
 
     #[test]

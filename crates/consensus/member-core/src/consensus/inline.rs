@@ -22,6 +22,15 @@ impl InlinePolicy {
         InlinePolicy { entries_max, calm: 0, chosen: None }
     }
 
+    /// Makes all further steps count as light or as heavy, and shortens the wait for the inline mode.
+    pub(super) fn force(&mut self, inline: bool) {
+        self.entries_max = if inline { usize::MAX } else { 0 };
+        // A member with peers has no calm steps, and must stay far from the inline mode.
+        if inline && self.calm > 0 {
+            self.calm = self.calm.max(CALM_STEPS - 1);
+        }
+    }
+
     /// Returns whether jobs run inline. This is `false` before the first choice.
     pub(super) fn is_inline(&self) -> bool {
         self.chosen == Some(true)
@@ -67,6 +76,22 @@ mod tests {
         assert!(!policy.is_far_from_inline());
         assert_eq!(policy.choose(false, 1, false), None, "the others are still at work");
         assert_eq!(policy.choose(false, 1, true), Some(true));
+    }
+
+    #[test]
+    fn forcing_overrides_the_load_but_not_peers_or_unfinished_jobs() {
+        let mut policy = InlinePolicy::new(10);
+        let mut step = |inline, has_others, entries, is_idle| {
+            policy.force(inline);
+            policy.choose(has_others, entries, is_idle)
+        };
+        assert_eq!(step(false, false, 0, true), Some(false));
+        assert_eq!(step(true, false, 99, true), None);
+        assert_eq!(step(true, false, 99, false), None);
+        assert_eq!(step(true, false, 99, true), Some(true));
+        assert_eq!(step(true, true, 0, true), Some(false));
+        policy.force(true);
+        assert!(policy.is_far_from_inline());
     }
 
     #[test]

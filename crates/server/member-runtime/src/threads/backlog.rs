@@ -13,8 +13,12 @@ use std::{
 };
 
 use api::event::Changes;
+use executor::Shortcut;
+#[cfg(test)]
+use interleave::{Mutex, MutexGuard};
 use member_core::history::StoreHistory;
 use mvcc::Store;
+#[cfg(not(test))]
 use parking_lot::{Mutex, MutexGuard};
 use watch::{
     delivery::{Delivery, Full, Sink, StreamId},
@@ -93,13 +97,15 @@ impl Backlog {
         inbox: &Inbox<WatchCommand>,
         changes: &[Changes],
         store: &Store,
-        stats: &Mutex<Option<Stats>>,
+        stats: &parking_lot::Mutex<Option<Stats>>,
     ) -> bool {
         let Some(mut watchers) = self.watchers.try_lock() else { return false };
         let Some(Watchers { hub, outlets }) = &mut *watchers else { return false };
-        if !inbox.is_idle() || !hub.is_light(changes, |prev| store.is_in_memory(prev)) {
+        let is_light = || hub.is_light(changes, |prev| store.is_in_memory(prev));
+        if !inbox.is_idle() || !Shortcut::DirectWatch.forced().unwrap_or_else(is_light) {
             return false;
         }
+        Shortcut::DirectWatch.count();
         let starved = outlets.starved.len();
         hub.notify(changes, &history(store), outlets);
         *stats.lock() = Some(hub.stats());
@@ -151,6 +157,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::threads::outlet::Item;
 
     /// Creates a stream with one watcher of the key `k` and its previous values.
     fn watch(backlog: &Backlog, outlet: Arc<Outlet>) {
@@ -193,7 +200,8 @@ mod tests {
     #[test]
     fn light_changes_are_delivered_without_the_watch_thread_while_it_is_idle() {
         let store = Store::open(Arc::new(MemBackend::new())).unwrap().store;
-        let (inbox, backlog, stats) = (Inbox::new(0), Backlog::default(), Mutex::default());
+        let (inbox, backlog, stats) =
+            (Inbox::new(0), Backlog::default(), parking_lot::Mutex::default());
         let (outlet, items) = Outlet::new(8);
         backlog.open(store.revision(), usize::MAX);
         watch(&backlog, outlet);
@@ -218,5 +226,44 @@ mod tests {
         assert!(matches!(commands[..], [WatchCommand::Changed(_)]));
         assert_eq!(items.len(), 1);
         assert_eq!(stats.lock().unwrap().delivered_events, 1);
+    }
+
+    #[test]
+    fn changes_are_delivered_once_and_in_order_in_any_interleaving() {
+        interleave::check(|| {
+            let store = Store::open(Arc::new(MemBackend::new())).unwrap().store;
+            let shared = Arc::new((store, Inbox::new(0), Backlog::default()));
+            let (store, inbox, backlog) = &*shared.clone();
+            let (outlet, mut items) = Outlet::new(8);
+            backlog.open(store.revision(), usize::MAX);
+            watch(backlog, outlet);
+            let watch_thread = interleave::thread::spawn(move || {
+                let ((store, inbox, backlog), mut batch) = (&*shared, Vec::new());
+                loop {
+                    inbox.drain(None, &mut batch);
+                    let mut watchers = backlog.lock();
+                    let Watchers { hub, outlets } = watchers.as_mut().unwrap();
+                    for command in batch.drain(..) {
+                        let WatchCommand::Changed(changes) = command else { return };
+                        hub.notify(&changes, &history(store), outlets);
+                    }
+                }
+            });
+            // The large change always goes to the watch thread, and later ones must not overtake it.
+            for changes in [1, 1 << 17, 1, 1].map(|bytes| put(store, bytes)) {
+                if !backlog.try_deliver(inbox, &changes, store, &parking_lot::Mutex::default()) {
+                    backlog.hand_over(inbox, changes, usize::MAX);
+                }
+            }
+            inbox.push_always(WatchCommand::Stop);
+            watch_thread.join().unwrap();
+            let mut revisions = Vec::new();
+            while let Ok(Item::Delivery(Delivery::Events { header_revision, .. })) =
+                items.try_recv()
+            {
+                revisions.push(header_revision);
+            }
+            assert_eq!(revisions, [2, 3, 4, 5]);
+        });
     }
 }

@@ -16,12 +16,12 @@ use api::{
     raftpb::{Entry, Snapshot},
 };
 use config::GoDuration;
+use executor::Shortcut;
 use member_core::{
     consensus::{COMMIT_SYNC_MS, Consensus, Job, JobRunner, Ticked},
     renewals::is_outdated,
     wal_writer::WalJob,
 };
-use parking_lot::Mutex;
 use raft_node::{Input, Refusal};
 
 use super::{
@@ -58,13 +58,16 @@ impl NodeLoop {
 
     /// Runs until [`NodeEvent::Stop`].
     pub(crate) fn run(self, handle: &Handle) {
+        if let Err(error) = Shortcut::check_switch() {
+            fatal("failed to read OXETCD_SHORTCUTS", &error);
+        }
         if handle.shared().membership().is_removed(handle.member()) {
             announce_removal(handle);
         }
         let mut batch = Vec::new();
         let mut next_tick = Instant::now() + self.tick;
         let mut deadline = next_tick;
-        let shared = Arc::new(SharedNode { handle: handle.clone(), node: Mutex::new(Some(self)) });
+        let shared = Arc::new(SharedNode::new(handle.clone(), self));
         handle.node_inbox().set_stand_in(Arc::<SharedNode>::downgrade(&shared));
         loop {
             handle.node_inbox().drain_many(Some(deadline), Self::gather(handle), &mut batch);
@@ -79,6 +82,9 @@ impl NodeLoop {
                 executor::guard(|| node.tick(handle, now, handle.status().clock().now_ms()));
                 // Missed ticks are not repeated, because that would shorten Raft's timeouts.
                 next_tick = now + node.tick;
+            }
+            if let Some(inline) = Shortcut::Inline.forced() {
+                node.consensus.force_inline(inline);
             }
             let stop = batch.iter().any(|event| matches!(event, NodeEvent::Stop));
             executor::guard(|| node.run_events(handle, batch.drain(..)));
@@ -300,7 +306,10 @@ impl Workers {
                 self.handle.progress().add_unapplied(size_of_entries(&entries));
                 self.apply.send(ApplyJob::Apply(entries));
             }
-            Some(apply) => apply.apply_batch(&self.handle, &entries),
+            Some(apply) => {
+                Shortcut::Inline.count();
+                apply.apply_batch(&self.handle, &entries);
+            }
         }
     }
 
@@ -342,7 +351,8 @@ fn leader_changed(handle: &Handle, leader: MemberId) {
         handle.observers().metrics().leader_changes.inc();
     }
     log_leader_change(handle, before, leader);
-    // The apply thread may hold this lock for long, so only a former leader takes it.
+    // The apply thread may hold this lock for long, so only a former leader takes it. A stand-in never
+    // gets here with that role, because it declines the events that end a leadership.
     if before == handle.member() {
         handle.shared().lessor().lock().demote();
     }

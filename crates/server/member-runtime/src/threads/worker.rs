@@ -6,7 +6,12 @@
 //! One thread at a time owns the worker's state, and the state moves only after all earlier jobs have
 //! finished. Jobs therefore run in the order in which the node thread issues them.
 
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
+#[cfg(not(test))]
+use std::sync::mpsc;
+
+#[cfg(test)]
+use interleave::mpsc;
 
 use crate::inbox::Inbox;
 
@@ -102,13 +107,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jobs_run_in_order_while_the_state_moves_between_threads() {
+    fn jobs_run_once_and_in_order_in_any_interleaving() {
+        interleave::check(move_back_and_forth);
+    }
+
+    fn move_back_and_forth() {
         let (mut worker, thread) = Worker::<Vec<u32>, u32>::new(Vec::new());
-        let thread = std::thread::spawn(move || {
+        let thread = interleave::thread::spawn(move || {
             thread.run(|done, batch| done.extend(batch.drain(..).flatten()));
         });
         worker.inline().expect("it starts inline").push(0);
-        for round in 0..100 {
+        for round in 0..2 {
             worker.move_to_thread();
             assert!(worker.inline().is_none());
             worker.send_lazily(4 * round + 1);
@@ -117,7 +126,7 @@ mod tests {
             worker.move_inline();
             worker.inline().expect("it is inline again").push(4 * round + 4);
         }
-        assert_eq!(worker.stop(), (0..=400).collect::<Vec<_>>());
+        assert_eq!(worker.stop(), (0..=8).collect::<Vec<_>>());
         thread.join().unwrap();
     }
 }
