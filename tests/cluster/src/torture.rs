@@ -10,6 +10,7 @@
 //! | `repairs`, `recoveries` | the procedures of an operator |
 //! | `members`, `concurrency`, `durability` | membership changes, also concurrent ones, and crashes right after acknowledgements |
 //! | `swaps` | changes between etcd and oxetcd on the same data directory |
+//! | [`shortcuts`] | the switches that force shortcuts on and off |
 //! | [`shrink`] | the search for a shorter schedule that fails in the same way |
 //! | [`tally`] | the counts of steps and claims |
 
@@ -24,6 +25,7 @@ mod repairs;
 mod run;
 mod scenario;
 pub mod schedule;
+pub mod shortcuts;
 pub mod shrink;
 mod swaps;
 pub mod tally;

@@ -18,6 +18,7 @@ use cluster::{
     torture::{
         Failure, Scenario,
         schedule::{self, Facilities, Step},
+        shortcuts::{self, Switch},
         shrink::shrink,
         tally::{Claim, Tally},
     },
@@ -52,6 +53,10 @@ struct Arguments {
     /// Fails unless each of these claims was checked.
     #[arg(long, value_delimiter = ',', default_value = "history,doctor")]
     require: Vec<Claim>,
+    /// Sets these shortcuts on all members, such as `stand-in=always,inline=never`. The seed draws the
+    /// others. Fails if one that is `always` or `random` was never used.
+    #[arg(long, value_delimiter = ',')]
+    shortcuts: Vec<Switch>,
     /// After a failure, looks for a shorter schedule for this many minutes; 0 disables that.
     #[arg(long, value_parser = minutes, default_value = "10")]
     shrink_minutes: Duration,
@@ -115,7 +120,8 @@ fn main() -> Result<ExitCode> {
             return Ok(ExitCode::SUCCESS);
         }
         let (oxetcd, etcd, directory) = (oxetcd.clone(), etcd.clone(), directory(&out, seed)?);
-        let scenario = Scenario { seed, config, oxetcd, etcd, rate: arguments.rate, directory };
+        let (rate, shortcuts) = (arguments.rate, arguments.shortcuts.clone());
+        let scenario = Scenario { seed, config, oxetcd, etcd, rate, shortcuts, directory };
         if let Err(failure) = scenario.run(&steps, deadline, &mut tally) {
             print!("{tally}{untested}");
             report(&arguments, &scenario, &steps[..failure.steps], &failure);
@@ -132,7 +138,10 @@ fn main() -> Result<ExitCode> {
         }
     }
     print!("{tally}{untested}");
-    let missing = tally.missing(&arguments.require);
+    let mut missing = tally.missing(&arguments.require);
+    let unused =
+        arguments.shortcuts.iter().filter(|it| it.is_on() && tally.shortcuts[it.name] == 0);
+    missing.extend(unused.map(|it| format!("the shortcut {} was never used", it.name)));
     ensure!(missing.is_empty(), "result: FAILED, because {}", missing.join(", and "));
     println!("result: PASSED");
     Ok(ExitCode::SUCCESS)
@@ -154,6 +163,8 @@ fn report(arguments: &Arguments, scenario: &Scenario, steps: &[Step], failure: &
             format!("--seed {seed} --rate {rate} --binary {}", scenario.oxetcd.path().display());
         line.extend(scenario.etcd.iter().map(|etcd| format!(" --etcd {}", etcd.path().display())));
         line.extend(arguments.swaps.map(|count| format!(" --swaps {count}")));
+        let forced = shortcuts::text(&scenario.shortcuts);
+        line.extend((!forced.is_empty()).then(|| format!(" --shortcuts {forced}")));
         line.extend((!steps.is_empty()).then(|| format!(" --steps {}", schedule::text(steps))));
         println!("replay: cargo xtask torture {line}");
     };

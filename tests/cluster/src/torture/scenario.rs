@@ -11,10 +11,11 @@ use tokio::time::timeout;
 use super::{
     run::Run,
     schedule::{Config, Origin, Step},
+    shortcuts::{self, Switch},
     tally::{Claim, Tally},
 };
 use crate::{
-    binary::Binary,
+    binary::{Binary, Kind},
     chaos,
     cluster::{Cluster, Options},
     load,
@@ -38,6 +39,8 @@ pub struct Scenario {
     pub etcd: Option<Binary>,
     /// Requests per second.
     pub rate: u32,
+    /// The switches that all members get instead of those that the seed draws.
+    pub shortcuts: Vec<Switch>,
     /// Where logs and data are written.
     pub directory: PathBuf,
 }
@@ -75,6 +78,9 @@ impl Scenario {
         let prepare = |cluster: &mut Cluster| {
             for slot in 0..=self.scratch() {
                 cluster.member(slot).successor = Some(self.oxetcd.clone());
+                let switches = shortcuts::text(&shortcuts::draw(self.seed, slot, &self.shortcuts));
+                println!("shortcuts of slot {slot}: {switches}");
+                cluster.member(slot).environment.push(("OXETCD_SHORTCUTS", switches));
             }
             if let (Origin::Reversible, Some(etcd)) = (self.config.origin, &self.etcd) {
                 // The spare slot does not have it, because a joining member must not need it.
@@ -97,10 +103,36 @@ impl Scenario {
                 run.nemesis.say(&format!("step {begun}: {step}"));
                 timeout(STEP_LIMIT, run.step(step)).await.context("the step has stalled")??;
             }
-            timeout(STEP_LIMIT, run.finish()).await.context("the final checks have stalled")?
+            timeout(STEP_LIMIT, run.finish()).await.context("the final checks have stalled")??;
+            self.check_shortcuts(run.cluster, &plan, run.tally)
         });
         tally.seeds += usize::from(result.is_ok());
         result.map_err(|error| Failure { steps: begun, error })
+    }
+
+    /// Counts the shortcuts that were taken. A member that ran oxetcd at the start and at the end must
+    /// have taken those that were forced on.
+    fn check_shortcuts(
+        &self,
+        cluster: &mut Cluster,
+        plan: &chaos::Plan,
+        tally: &mut Tally,
+    ) -> Result<()> {
+        let (members, configured) = (self.config.members, cluster.configured());
+        // The member of a test restore does not count, because it gets no load.
+        for slot in 0..self.scratch() {
+            let member = cluster.member(slot);
+            let kinds = [plan.binaries[slot].kind(), member.binary().kind()];
+            let has_stayed =
+                slot < members && configured.contains(&slot) && kinds == [Kind::Oxetcd; 2];
+            let log = member.log();
+            for switch in shortcuts::draw(self.seed, slot, &self.shortcuts) {
+                let uses = switch.check(&log, has_stayed && switch.suits(members));
+                *tally.shortcuts.entry(switch.name.to_owned()).or_default() +=
+                    uses.with_context(|| format!("slot {slot}"))?;
+            }
+        }
+        Ok(())
     }
 
     fn plan(&self) -> chaos::Plan {

@@ -54,6 +54,8 @@ pub struct Tally {
     pub claims: BTreeMap<Claim, usize>,
     /// Swaps, by direction and kind of stop, and again by their circumstances.
     pub swaps: BTreeMap<String, usize>,
+    /// A lower bound of the uses of each shortcut.
+    pub shortcuts: BTreeMap<String, usize>,
     /// Other outcomes, such as a refused restore or an action that did not apply.
     pub notes: BTreeMap<String, usize>,
     /// Requests with a response.
@@ -95,6 +97,7 @@ impl fmt::Display for Tally {
             ("actions", &self.actions),
             ("claims checked", &claims),
             ("swaps", &self.swaps),
+            ("shortcuts taken, at least", &self.shortcuts),
             ("notes", &self.notes),
         ] {
             writeln!(f, "{title}:")?;
