@@ -332,6 +332,7 @@ impl Proposer {
         self.status.progress().add_unsynced(size);
         let event = NodeEvent::Propose { id, data, as_leader_of };
         let is_light = self.pending() <= STAND_IN_PENDING_MAX;
+        let is_light = executor::Shortcut::StandIn.forced().unwrap_or(is_light);
         let handled = if is_light { self.node_inbox.try_handle(event) } else { Err(event) };
         if handled.or_else(|event| self.node_inbox.push(event)).is_err() {
             self.status.progress().remove_unsynced(size);
