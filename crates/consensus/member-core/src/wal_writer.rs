@@ -26,7 +26,7 @@ use api::{
     walpb,
 };
 use mutants::{Mutant, is_on};
-use vfs::Fs;
+use vfs::{File, Fs};
 use wal::{Preparation, Prepared, Stats, Wal};
 
 /// The part of a Raft ready that must be made durable.
@@ -81,8 +81,11 @@ pub enum WalStep<T> {
 }
 
 /// The old files that were deleted after a snapshot.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Purged {
+    /// Deleted segments that are still open. Closing them frees their blocks, which takes too long for
+    /// the thread that writes the WAL.
+    pub open: Vec<Box<dyn File>>,
     /// The number of WAL segments.
     pub segments: usize,
     /// The number of `.snap` files.
@@ -241,6 +244,7 @@ impl<T> WalWriter<T> {
     /// amount of space, so that a member with a nearly full disk can still write.
     pub fn shrink(&mut self, is_shrunk: bool, segment_bytes: u64) -> Result<Purged, WalError> {
         self.is_shrunk = is_shrunk;
+        self.wal.suspend_padding(is_shrunk);
         self.wal.set_segment_bytes(segment_bytes).attempt("failed to resize the WAL segment")?;
         let mut purged = Purged::default();
         purged.error = self.purge(&mut purged).err();
@@ -329,8 +333,11 @@ impl<T> WalWriter<T> {
             }
         }
         if self.keep.segments > 0 {
-            purged.segments =
-                self.wal.purge(if self.is_shrunk { 1 } else { self.keep.segments })?;
+            purged.segments = match self.is_shrunk {
+                // The next write may need the space.
+                true => self.wal.purge(1, drop)?,
+                false => self.wal.purge(self.keep.segments, |file| purged.open.push(file))?,
+            };
         }
         Ok(())
     }

@@ -81,6 +81,11 @@ pub trait File: Send {
     /// Has the disk begin with what was written in a range: a hint, after which nothing is durable.
     fn write_back(&self, _from: u64, _bytes: u64) {}
 
+    /// Returns whether a sync is cheaper for blocks that were written before than for reserved ones.
+    fn has_cheaper_overwrites(&self) -> bool {
+        true
+    }
+
     /// The length in bytes.
     fn len(&self) -> io::Result<u64>;
 

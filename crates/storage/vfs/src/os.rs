@@ -9,7 +9,7 @@ use std::{
     io::{self, ErrorKind},
     os::{
         fd::AsRawFd,
-        unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt},
+        unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
     },
     path::Path,
 };
@@ -136,6 +136,19 @@ impl File for OsFile {
         }
     }
 
+    fn has_cheaper_overwrites(&self) -> bool {
+        const EXT4: u32 = 0xef53;
+        const BTRFS: u32 = 0x9123_683e;
+        const ZFS: u32 = 0x2fc1_2fc1;
+        match rustix::fs::fstatfs(&self.0).map(|it| it.f_type as u32) {
+            // These copy a block instead of overwriting it.
+            Ok(BTRFS | ZFS) => false,
+            // Without a journal, a sync writes the inode in either case.
+            Ok(EXT4) => self.has_ext4_journal().unwrap_or(true),
+            _ => true,
+        }
+    }
+
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
     }
@@ -162,6 +175,14 @@ impl File for OsFile {
 }
 
 impl OsFile {
+    fn has_ext4_journal(&self) -> Option<bool> {
+        let device = self.0.metadata().ok()?.dev();
+        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+        let device = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
+        let task = Path::new("/sys/fs/ext4").join(device.file_name()?).join("journal_task");
+        Some(fs::read_to_string(task).ok()?.trim() != "<none>")
+    }
+
     /// Takes the older kind of lock, which also belongs to the open file.
     fn try_flock(&self) -> io::Result<bool> {
         // SAFETY: a plain system call on a descriptor this handle keeps open.

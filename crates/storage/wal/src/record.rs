@@ -92,11 +92,20 @@ impl Encoder {
     }
 
     pub(crate) fn state(&mut self, state: &HardState) {
-        self.message(Kind::State, &[], |head| {
-            field(head, 1, state.term);
-            field(head, 2, state.vote);
-            field(head, 3, state.commit);
-        });
+        self.message(Kind::State, &[], |head| state_fields(head, state));
+    }
+
+    /// Encodes a state record whose frame has exactly `bytes`, a multiple of 8, or nothing if it does not
+    /// fit. The record begins with repetitions of the `term` field, of which protobuf uses the last. The
+    /// checksum covers them, and they contain no zeros that could be taken for a torn write.
+    pub(crate) fn padding(&mut self, state: &HardState, bytes: usize) {
+        static TERMS: [[u8; 2]; 2048] = [[1 << 3, 1]; 2048];
+        let mut fields = Vec::new();
+        state_fields(&mut fields, state);
+        // The record's header takes 6 to 11 bytes, and the frame's alignment absorbs the difference.
+        if let Some(rest) = bytes.checked_sub(FRAME_BYTES as usize + 11 + fields.len()) {
+            self.frame(Kind::State, TERMS[..rest / 2].as_flattened(), Some(&fields));
+        }
     }
 
     pub(crate) fn snapshot(&mut self, snapshot: &walpb::Snapshot) {
@@ -140,6 +149,12 @@ impl Encoder {
         self.buffer[start..body].copy_from_slice(&word.to_le_bytes());
         self.buffer.resize(self.buffer.len() + padding, 0);
     }
+}
+
+fn state_fields(out: &mut Vec<u8>, state: &HardState) {
+    field(out, 1, state.term);
+    field(out, 2, state.vote);
+    field(out, 3, state.commit);
 }
 
 /// A number, zero or not.

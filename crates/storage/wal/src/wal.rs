@@ -1,5 +1,6 @@
 //! Creates, opens, appends to and purges a WAL. `tail.rs` writes to its last segment.
 
+mod blocks;
 mod tail;
 
 use std::{
@@ -14,7 +15,7 @@ use api::{
 };
 use bytes::Bytes;
 use mutants::{Mutant, is_on};
-use vfs::{Fs, OpenMode};
+use vfs::{File, Fs, OpenMode};
 
 use crate::{
     Error, Keep, Recovered,
@@ -30,10 +31,6 @@ use crate::{
 /// Records that need no sync are buffered until they reach this size.
 const UNSYNCED_BYTES_MAX: usize = thresholds::WAL_UNSYNCED_BYTES_MAX;
 
-/// If the average sync writes at least this many bytes, the next segment is not zero-filled. A sync
-/// without the zeros makes ext4 write about three more pages, to its journal.
-const ZERO_FILL_SYNC_BYTES_MAX: u64 = 8 << 10;
-
 /// After a large write, the buffer shrinks back to this capacity.
 const BUFFER_BYTES_MAX: usize = 4 << 20;
 
@@ -46,8 +43,8 @@ pub struct Options {
     /// Whether segments are synced. Without syncs (`--unsafe-no-fsync`), a power loss can lose saved
     /// entries.
     pub sync: bool,
-    /// Whether new segments are zero-filled in advance while syncs are small (see `prepare.rs`). This
-    /// is useless without `sync`.
+    /// Whether zeros are written ahead of the records where that makes syncs cheaper (see
+    /// `wal/src/wal/blocks.rs`).
     pub zero_fill: bool,
 }
 
@@ -65,7 +62,7 @@ pub struct Stats {
     pub syncs: u64,
     /// The number of entries saved.
     pub entries: u64,
-    /// The number of bytes written to segments, including headers.
+    /// The number of bytes written to segments, including headers and padding.
     pub bytes: u64,
     /// The number of segments that were started because the previous one was full.
     pub segments_cut: u64,
@@ -83,9 +80,7 @@ pub struct Wal {
     segments: Vec<Segment>,
     /// The offset in the last segment at which the encoder's buffer will be written.
     offset: u64,
-    /// The offset up to which zeros are written ahead of the records, or `None` if the last segment does
-    /// not get any more of them.
-    zeroed_to: Option<u64>,
+    blocks: blocks::Blocks,
     encoder: Encoder,
     /// The last hard state that was saved.
     hard_state: HardState,
@@ -95,8 +90,6 @@ pub struct Wal {
     /// A token that is alive while a segment is being prepared.
     in_work: Weak<()>,
     stats: Stats,
-    /// The counters at the time when the last segment was started or opened.
-    stats_before: Stats,
     /// Entries from this index on are retained, even if a restart would not need them.
     held_from: Option<RaftIndex>,
     /// The first write error. Nothing may be written after it.
@@ -146,7 +139,7 @@ impl Wal {
             fs.create_dir_all(&temporary).attempt("create", &temporary)?;
             temporary.join(name.to_string())
         };
-        let file = prepare::allocate(&*fs, &path, &options, options.zero_fill && options.sync)?;
+        let file = prepare::allocate(&*fs, &path, &options)?;
         let mut raw = Vec::new();
         record::field(&mut raw, 1, metadata.node_id);
         record::field(&mut raw, 2, metadata.cluster_id);
@@ -167,6 +160,7 @@ impl Wal {
         if !is_on(Mutant::LogDirNotSynced) {
             wal.fs.sync_dir(parent).attempt("sync", parent)?;
         }
+        wal.begin_zeroing_ahead();
         Ok(wal)
     }
 
@@ -255,14 +249,13 @@ impl Wal {
             metadata,
             segments,
             offset: 0,
-            zeroed_to: None,
+            blocks: blocks::Blocks::default(),
             encoder: Encoder::new(0),
             hard_state: HardState::default(),
             last_index: 0,
             prepared: None,
             in_work: Weak::new(),
             stats: Stats::default(),
-            stats_before: Stats::default(),
             held_from: None,
             poison: None,
         }
@@ -341,6 +334,7 @@ impl Wal {
             if wal.offset + buffered as u64 >= wal.options.segment_bytes {
                 wal.cut()
             } else if must_sync {
+                wal.pad();
                 wal.flush()?;
                 wal.sync_tail()
             } else if buffered >= UNSYNCED_BYTES_MAX {
@@ -402,7 +396,13 @@ impl Wal {
 
     /// Deletes segments, oldest first, until `keep` remain, and returns how many it deleted. It stops
     /// at a segment that any process has locked or that [`Wal::hold_from`] protects.
-    pub fn purge(&mut self, keep: usize) -> Result<usize, Error> {
+    ///
+    /// Each deleted segment is passed to `close`. Closing it frees its blocks, which can take long.
+    pub fn purge(
+        &mut self,
+        keep: usize,
+        mut close: impl FnMut(Box<dyn File>),
+    ) -> Result<usize, Error> {
         self.check()?;
         let oldest_held = self.segments[0].name;
         let names = segment::list(&*self.fs, &self.dir)?;
@@ -421,6 +421,7 @@ impl Wal {
             self.fs.remove(&path).attempt("remove", &path)?;
             // Each deletion is synced, so that a crash cannot leave a gap between segments.
             self.fs.sync_dir(&self.dir).attempt("sync", &self.dir)?;
+            close(lock);
             purged += 1;
         }
         Ok(purged)
@@ -434,17 +435,7 @@ impl Wal {
         }
         let token = Arc::new(());
         self.in_work = Arc::downgrade(&token);
-        let zero_fill = self.options.zero_fill && !self.has_large_syncs();
-        let options = Options { zero_fill, ..self.options.clone() };
-        Some(Preparation::new(Arc::clone(&self.fs), &self.dir, options, token))
-    }
-
-    /// Returns whether the syncs of the last segment were so large that zero-filling, which doubles the
-    /// bytes written, would cost more than it saves.
-    fn has_large_syncs(&self) -> bool {
-        let syncs = self.stats.syncs - self.stats_before.syncs;
-        let bytes = self.stats.bytes - self.stats_before.bytes;
-        syncs > 0 && bytes / syncs >= ZERO_FILL_SYNC_BYTES_MAX
+        Some(Preparation::new(Arc::clone(&self.fs), &self.dir, self.options.clone(), token))
     }
 
     /// Accepts the next segment from a [`Preparation`] of this WAL.

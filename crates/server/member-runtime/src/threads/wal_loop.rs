@@ -10,7 +10,7 @@ use config::GoDuration;
 use member_core::wal_writer::{Keep, Purged, WalJob, WalStep, WalWriter};
 use wal::Wal;
 
-use super::{NodeEvent, snapshots, spread::Spread, worker::WorkerThread};
+use super::{NodeEvent, snapshots, worker::WorkerThread};
 use crate::{fatal::fatal, handle::Handle, room::SMALL_SEGMENT_BYTES};
 
 /// Notifies the apply thread that the WAL has durably recorded a snapshot from the leader.
@@ -18,9 +18,6 @@ pub(crate) type RestoreSignal = mpsc::Sender<()>;
 
 /// The next segment is prepared once this many bytes have been written to the current one.
 const PREPARE_AFTER_BYTES: u64 = 24 << 20;
-/// The rate of that preparation in bytes per second. The WAL would have to grow by 30 MB/s to overtake
-/// it.
-const PREPARE_RATE: f64 = (48 << 20) as f64;
 /// With more bytes than this waiting, the WAL thread starts the next sync instead of standing in for the
 /// node thread.
 const STAND_IN_BACKLOG_BYTES: usize = 16 << 10;
@@ -42,7 +39,8 @@ pub(crate) fn run(handle: &Handle, thread: WorkerThread<WalLoop, WalJob<RestoreS
     thread.run(|wal, batch| {
         wal.run_jobs(handle, batch.drain(..).flatten(), |ready| {
             let event = NodeEvent::Persisted { ready };
-            if handle.progress().unsynced() <= STAND_IN_BACKLOG_BYTES {
+            let is_light = handle.progress().unsynced() <= STAND_IN_BACKLOG_BYTES;
+            if executor::Shortcut::StandIn.forced().unwrap_or(is_light) {
                 handle.node_inbox().handle_or_push(event);
             } else {
                 handle.node_inbox().push_always(event);
@@ -76,10 +74,10 @@ impl WalLoop {
                 WalStep::Released(index, purged) => {
                     // The backend has passed this index, so snapshots received earlier are obsolete.
                     snapshots::remove_covered(handle.snap_dir(), index);
-                    log_purge(&purged);
+                    finish_purge(purged);
                 }
                 WalStep::Restored(_, purged, signal) => {
-                    log_purge(&purged);
+                    finish_purge(purged);
                     let _stopping = signal.send(());
                 }
             }
@@ -166,15 +164,12 @@ impl WalLoop {
     }
 }
 
-/// Creates and zero-fills the next segment on a background thread, so that no write has to wait for
-/// that.
+/// Creates the next segment on a background thread, so that no write has to wait for that.
 fn prepare_segment(writer: &mut WalWriter<RestoreSignal>, handle: &Handle) {
     let Some(preparation) = writer.preparation() else { return };
     let handle = handle.clone();
     let work = move || {
-        let mut spread = Spread::at_rate(PREPARE_RATE);
-        let mut pause = |bytes| spread.pass(handle.progress().stopping(), bytes as usize);
-        match preparation.run_in_pieces(&mut pause) {
+        match preparation.run() {
             Ok(segment) => handle.node_inbox().push_always(NodeEvent::Prepared(segment)),
             // The write that fills the current segment will create the next one itself, or fail.
             Err(error) => tracing::warn!(%error, "failed to prepare the next WAL segment"),
@@ -196,9 +191,11 @@ fn warn_of_sync(took: Duration) {
     }
 }
 
-/// Logs a purge of the WAL.
-fn log_purge(purged: &Purged) {
-    let Purged { segments, snapshots, error } = purged;
+/// Logs a purge of the WAL, and closes the deleted segments on a background thread.
+fn finish_purge(Purged { open, segments, snapshots, error }: Purged) {
+    if !open.is_empty() {
+        let _closed_here_on_failure = executor::spawn_thread("wal-purge", move || drop(open));
+    }
     if segments + snapshots > 0 {
         tracing::info!(segments, snapshots, "purged old WAL segments and snapshot files");
     }

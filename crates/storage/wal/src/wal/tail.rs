@@ -15,16 +15,12 @@ use crate::{
     segment::{Name, Segment},
 };
 
-/// The pieces of zeros double from the first size to the second. One sync has to wait for each piece.
-const ZERO_AHEAD_BYTES_MIN: u64 = 64 << 10;
-const ZERO_AHEAD_BYTES_MAX: u64 = 1 << 20;
-
 impl Wal {
     fn tail(&self) -> &Segment {
         self.segments.last().expect("a log has a segment")
     }
 
-    fn file(&self) -> &dyn File {
+    pub(super) fn file(&self) -> &dyn File {
         &*self.tail().file
     }
 
@@ -33,7 +29,11 @@ impl Wal {
     }
 
     /// Adds the last segment's path to an error. The path is built only if there is an error.
-    fn at_tail<T>(&self, outcome: io::Result<T>, action: &'static str) -> Result<T, Error> {
+    pub(super) fn at_tail<T>(
+        &self,
+        outcome: io::Result<T>,
+        action: &'static str,
+    ) -> Result<T, Error> {
         outcome.or_else(|error| Err(error).attempt(action, &self.tail_path()))
     }
 
@@ -55,36 +55,6 @@ impl Wal {
         self.encoder.buffer.clear();
         self.encoder.buffer.shrink_to(BUFFER_BYTES_MAX);
         self.zero_ahead()
-    }
-
-    /// Makes later writes zero-fill the first segment in pieces. No earlier segment gave time to prepare
-    /// it, and filling it at once would delay the first start.
-    pub(super) fn begin_zeroing_ahead(&mut self) {
-        let is_wanted = self.options.zero_fill && self.options.sync;
-        self.zeroed_to = (is_wanted && self.tail().name.sequence == 0).then_some(self.offset);
-    }
-
-    /// Writes the next piece of zeros once the records have used up the last one. The space already reads
-    /// as zeros, so a crash finds the same contents either way. `prepare.rs` explains the gain.
-    fn zero_ahead(&mut self) -> Result<(), Error> {
-        if self.zeroed_to.is_none_or(|zeroed_to| self.offset <= zeroed_to) {
-            return Ok(());
-        }
-        let to = self.offset + self.offset.clamp(ZERO_AHEAD_BYTES_MIN, ZERO_AHEAD_BYTES_MAX);
-        self.zeroed_to = Some(to);
-        if self.has_large_syncs() {
-            return Ok(());
-        }
-        // Only reserved space is filled, which a full disk may not have granted.
-        let reserved = self.at_tail(self.file().len(), "measure")?;
-        match self.file().zero(self.offset, to.min(reserved)) {
-            // Some file systems reserve nothing. The records do not need the zeros.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                self.zeroed_to = None;
-                Ok(())
-            }
-            zeroed => self.at_tail(zeroed, "zero"),
-        }
     }
 
     pub(super) fn sync_tail(&mut self) -> Result<(), Error> {
@@ -119,7 +89,7 @@ impl Wal {
     /// Truncates the last segment after its last record and starts a new one. This is crash-safe,
     /// because the new segment gets its final name only when its header is durable.
     pub(super) fn cut(&mut self) -> Result<(), Error> {
-        self.zeroed_to = None;
+        self.blocks.zeroed_to = None;
         self.flush()?;
         let next = self.tail().name.sequence.checked_add(1).zip(self.last_index.checked_add(1));
         let (sequence, first_index) = next.ok_or(Error::NumbersExhausted)?;
@@ -132,7 +102,6 @@ impl Wal {
         };
         self.segments.push(Segment { name, file });
         self.offset = 0;
-        self.stats_before = self.stats;
         self.write_header();
         self.flush()?;
         self.sync_tail()?;
@@ -140,6 +109,7 @@ impl Wal {
         self.fs.rename(&temporary, &path).attempt("rename to", &path)?;
         self.fs.sync_dir(&self.dir).attempt("sync", &self.dir)?;
         self.stats.segments_cut += 1;
+        self.begin_zeroing_ahead();
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! Tests of the log, and what they share.
 
+mod blocks;
 mod crash;
 mod entries;
 mod faults;

@@ -190,7 +190,7 @@ impl History {
                 if self.newest.index <= self.images[0].state.commit {
                     let index = RaftIndex(self.newest.index);
                     self.wal().release_to(index);
-                    if self.wal().purge(keep).is_err() {
+                    if self.wal().purge(keep, drop).is_err() {
                         self.crash(keep as u64);
                     }
                 }

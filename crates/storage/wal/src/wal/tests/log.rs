@@ -42,37 +42,6 @@ fn an_existing_directory_is_not_replaced_and_its_leftovers_are_overwritten() {
 }
 
 #[test]
-fn a_first_segment_that_was_created_small_is_zero_filled_in_pieces() {
-    let memory = disk();
-    let fs = vfs::fault::FaultFs::new(Arc::new(memory.clone()));
-    let writes = || fs.count(vfs::fault::Operation::Write);
-    drop(Wal::create(Arc::new(fs.clone()), dir(), &METADATA, options(4 << 10)).unwrap());
-    let (mut wal, _) =
-        Wal::open(Arc::new(fs.clone()), dir(), &snapshot(0, 0), options(1 << 20)).unwrap();
-    let mut zeroing = Vec::new();
-    for index in 1..=200 {
-        let before = writes();
-        wal.save(None, &[entry(index, 1, 1000)]).unwrap();
-        if writes() > before + 1 {
-            zeroing.push(index);
-        }
-    }
-    assert_eq!((zeroing.len(), zeroing[0]), (3, 1), "{zeroing:?}");
-    let recovered = Wal::read_only(&memory.crash_clone(1), dir(), &snapshot(0, 0)).unwrap();
-    assert_eq!(recovered.entries.len(), 200);
-
-    // A full disk ends the zero-filling, and not the WAL.
-    drop(wal);
-    let (mut wal, _) =
-        Wal::open(Arc::new(fs.clone()), dir(), &snapshot(0, 0), options(1 << 20)).unwrap();
-    let before = writes();
-    fs.fail(vfs::fault::Operation::Write, 2, vfs::fault::Fault::ShortWrite(0));
-    wal.save(None, &[entry(201, 1, 1000)]).unwrap();
-    wal.save(None, &[entry(202, 1, 1000)]).unwrap();
-    assert_eq!(writes(), before + 3);
-}
-
-#[test]
 fn one_write_and_one_sync_a_save() {
     let fs = vfs::fault::FaultFs::new(Arc::new(disk()));
     let counts = || (fs.count(vfs::fault::Operation::Write), fs.count(vfs::fault::Operation::Sync));
@@ -192,41 +161,6 @@ fn the_newest_snapshot_is_found_without_the_segments_before_it() {
     assert_eq!(told, error(Wal::valid_snapshots(&fs, dir())));
 }
 
-/// Zeros are as many bytes again as the log itself: they are for small syncs alone.
-#[test]
-fn segments_are_filled_with_zeros_only_for_small_syncs() {
-    use vfs::fault::{FaultFs, Operation};
-    let fs = FaultFs::new(Arc::new(disk()));
-    let made = Wal::create(Arc::new(fs.clone()), dir(), &METADATA, options(256 << 10));
-    let mut wal = made.unwrap();
-    let mut next = 1;
-    let mut written_ahead = |entries_in_one: u64, bytes: usize| {
-        let cut = wal.stats().segments_cut;
-        while wal.stats().segments_cut == cut {
-            let entries: Vec<_> =
-                (next..next + entries_in_one).map(|index| entry(index, 1, bytes)).collect();
-            next += entries_in_one;
-            wal.save(None, &entries).unwrap();
-        }
-        let some = wal.stats().bytes;
-        while wal.stats().bytes < some + (128 << 10) {
-            let entries: Vec<_> =
-                (next..next + entries_in_one).map(|index| entry(index, 1, bytes)).collect();
-            next += entries_in_one;
-            wal.save(None, &entries).unwrap();
-        }
-        let before = fs.count(Operation::Write);
-        let prepared = wal.preparation().unwrap().run().unwrap();
-        let writes = fs.count(Operation::Write) - before;
-        wal.prepared(prepared);
-        writes
-    };
-    assert_eq!(written_ahead(1, 1 << 10), 64, "a page at a time");
-    assert_eq!(written_ahead(10, 1 << 10), 0, "several entries share a sync");
-    assert_eq!(written_ahead(50, 1 << 10), 0);
-    assert_eq!(written_ahead(1, 1 << 10), 64, "it is the last segment that counts");
-}
-
 #[test]
 fn segments_are_cut() {
     let fs = disk();
@@ -282,15 +216,15 @@ fn released_segments_are_purged() {
     let fs = disk();
     let mut wal = long_log(&fs);
     let segments = |fs: &MemFs| names(fs).iter().filter(|name| name.ends_with(".wal")).count();
-    assert_eq!(wal.purge(5).unwrap(), 0, "all are locked");
+    assert_eq!(wal.purge(5, drop).unwrap(), 0, "all are locked");
     wal.release_to(RaftIndex(60));
-    assert_eq!(wal.purge(11).unwrap(), 2);
+    assert_eq!(wal.purge(11, drop).unwrap(), 2);
     assert_eq!(segments(&fs), 11);
     // Segment 7 begins with entry 57; 0 to 6 are not needed.
     assert_eq!(names(&fs)[5], "0000000000000007-0000000000000039.wal");
-    assert_eq!(wal.purge(1).unwrap(), 5);
+    assert_eq!(wal.purge(1, drop).unwrap(), 5);
     assert_eq!(segments(&fs), 6);
-    assert_eq!(wal.purge(1).unwrap(), 0);
+    assert_eq!(wal.purge(1, drop).unwrap(), 0);
     wal.close().unwrap();
     assert_eq!(Wal::valid_snapshots(&fs, dir()).unwrap(), [snapshot(60, 1)]);
     let (mut wal, recovered) = open(&fs, &snapshot(60, 1)).unwrap();
@@ -301,9 +235,9 @@ fn released_segments_are_purged() {
     wal.release_to(RaftIndex(90));
     let other = fs.open(&dir().join(&names(&fs)[1]), OpenMode::Write).unwrap();
     assert!(other.try_lock().unwrap());
-    assert_eq!(wal.purge(1).unwrap(), 1);
+    assert_eq!(wal.purge(1, drop).unwrap(), 1);
     drop(other);
-    assert!(wal.purge(1).unwrap() > 0);
+    assert!(wal.purge(1, drop).unwrap() > 0);
 }
 
 #[test]
@@ -312,12 +246,12 @@ fn held_segments_are_not_purged() {
     let mut wal = long_log(&fs);
     wal.release_to(RaftIndex(90));
     wal.hold_from(Some(RaftIndex(0)));
-    assert_eq!(wal.purge(1).unwrap(), 0);
+    assert_eq!(wal.purge(1, drop).unwrap(), 0);
     wal.hold_from(Some(RaftIndex(60)));
-    assert_eq!(wal.purge(1).unwrap(), 7);
+    assert_eq!(wal.purge(1, drop).unwrap(), 7);
     assert_eq!(names(&fs)[0], "0000000000000007-0000000000000039.wal");
     wal.hold_from(None);
-    assert!(wal.purge(1).unwrap() > 0);
+    assert!(wal.purge(1, drop).unwrap() > 0);
 }
 
 #[test]
@@ -411,7 +345,7 @@ fn a_snapshot_saved_long_before_its_entries() {
     let (mut wal, recovered) = open(&fs, &at).unwrap();
     assert_eq!(recovered.entries, [entry(5, 1, 1000)]);
     // It was saved again, so the segment that had it can go.
-    assert_eq!(wal.purge(1).unwrap(), 2);
+    assert_eq!(wal.purge(1, drop).unwrap(), 2);
     drop(wal);
     assert_eq!(Wal::valid_snapshots(&fs, dir()).unwrap(), std::slice::from_ref(&at));
     assert_eq!(open(&fs, &at).unwrap().1, recovered);
@@ -459,13 +393,13 @@ fn on_the_real_disk() {
         }
         wal.save(Some(&state(1, index)), &[entry(index, 1, 3000)]).unwrap();
     }
-    assert_eq!(wal.stats().segments_cut, 4);
+    assert_eq!(wal.stats().segments_cut, 5);
     let locked = Wal::open(Arc::clone(&fs), &dir, &snapshot(0, 0), options(64 << 10));
     assert!(matches!(locked, Err(Error::Locked(_))));
     let prepared = wal.preparation().unwrap().run().unwrap();
     wal.prepared(prepared);
     wal.close().unwrap();
-    assert_eq!(OsFs.list(&dir).unwrap().len(), 5, "the prepared segment is gone");
+    assert_eq!(OsFs.list(&dir).unwrap().len(), 6, "the prepared segment is gone");
     let (_, recovered) = Wal::open(fs, &dir, &snapshot(0, 0), options(64 << 10)).unwrap();
     assert_eq!(recovered.entries.len(), 100);
     assert_eq!(recovered.repaired, None);
