@@ -264,20 +264,20 @@ async fn receive(mut receiver: Receiver, state: &RefCell<State>) -> Failure {
     }
 }
 
-/// Compacts once in each interval, to the revision of half an interval ago, until that fails. The
-/// interval is far shorter than a real one, so the revisions that a watcher still needs are kept.
+/// Compacts once in each interval, to the revision of a few seconds ago, and counts the compactions that
+/// have finished, until one fails. The revisions that a watcher still needs are kept.
 async fn compact(mut channel: Channel, interval: Duration, state: &RefCell<State>) -> Failure {
-    let mut compacted = 0;
+    let (mut compacted, kept) = (0, (interval / 2).min(Duration::from_secs(5)));
     loop {
-        sleep(interval / 2).await;
+        sleep(interval - kept).await;
         let earlier = state.borrow().mix.revision();
-        sleep(interval / 2).await;
+        sleep(kept).await;
         let oldest = state.borrow().deliveries.oldest();
         let revision = oldest.map_or(earlier, |oldest| earlier.min(oldest - 1));
         if revision <= compacted {
             continue;
         }
-        let request = framed(&CompactionRequest { revision, physical: false });
+        let request = framed(&CompactionRequest { revision, physical: true });
         if let Err(failure) = channel.unary(Method::Compact, request, Keep::Nothing).await {
             return failure;
         }

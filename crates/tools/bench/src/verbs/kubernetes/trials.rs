@@ -144,7 +144,7 @@ impl Trials {
         let driven = drive(plane, &self.fleet, &run, stall, Progress::new("capacity"));
         let mean_private_kib = probe.mean_private_kib(driven).await;
         let elapsed = run.pacer.begun().elapsed();
-        if let Some(failure) = too_late(&run, allowed) {
+        if let Some(failure) = too_late(&run, allowed).or_else(|| deferred_work(&run)) {
             run.failed(failure);
         }
         let outcome = run.recorder.borrow().outcome();
@@ -158,6 +158,19 @@ fn too_late(run: &Run, allowed: u64) -> Option<Failure> {
     (late > allowed).then(|| {
         Failure::Transport(format!("more than {allowed} requests took over {LATENCY_LIMIT:?}"))
     })
+}
+
+/// Fails a server that kept its latency low by falling behind with watch events or compactions.
+fn deferred_work(run: &Run) -> Option<Failure> {
+    let outcome = run.recorder.borrow().outcome();
+    let text = if outcome.series.get("watch").is_some_and(|watch| watch.p99_us > 1e6) {
+        "the p99 of watch events was above 1s"
+    } else if outcome.seconds.round() >= 120.0 && !outcome.counters.contains_key("compactions") {
+        "a compaction did not finish within a minute"
+    } else {
+        return None;
+    };
+    Some(Failure::Transport(text.into()))
 }
 
 /// Creates objects, and retries while the member refuses the request or times out.
