@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Judges the samples of a soak test: soak_verdict.py SAMPLES
 
-The rounds after the warm-up are divided into thirds. A series is flat if its level in the last third is within its
-limit of the level in the first. The leader deletes expired backups only once an hour, so the backup must grow at a
+The rounds after the warm-up are divided into thirds. A series is flat if its median in the last third is within its
+limit of the median in the first. The leader deletes expired backups only once an hour, so the backup must grow at a
 flat rate, and must fall below its size at the end of the warm-up during the last hour.
 
 The exit code is 0 if the test passed, 1 if it failed, and 2 if it is too short to judge.
@@ -26,17 +26,11 @@ GRACE_SECONDS = 30
 PASSED, FAILED, TOO_SHORT = range(3)
 
 
-def lower_quartile(values: list[float]) -> float:
-    """Returns a level that ignores the rounds in which other processes slowed the machine down."""
-    return sorted(values)[len(values) // 4]
-
-
 class Limit(NamedTuple):
     """A series may grow to `factor` times its first level plus `slack`."""
 
     factor: float
     slack: float
-    level: Callable[[list[float]], float] = median
 
 
 LIMITS = {
@@ -48,8 +42,8 @@ LIMITS = {
     "backup_added_mb": Limit(1.25, 0),
     "descriptors": Limit(1, 3),
     "threads": Limit(1, 2),
-    "p50_ms": Limit(1.5, 0, lower_quartile),
-    "p99_ms": Limit(2, 5, lower_quartile),
+    "p50_ms": Limit(1.5, 0),
+    "p99_ms": Limit(2, 5),
 }
 
 # What must hold in every round.
@@ -77,7 +71,7 @@ def judge(samples: list[Sample]) -> tuple[int, str]:
         lines += ["| Series | First third | Last third | Limit |", "|---|--:|--:|--:|"]
         for name, limit in LIMITS.items():
             values = [sample[name] for sample in judged]
-            first, last = limit.level(values[:third]), limit.level(values[-third:])
+            first, last = median(values[:third]), median(values[-third:])
             allowed = first * limit.factor + limit.slack
             lines.append(f"| `{name}` | {first:.1f} | {last:.1f} | {allowed:.1f} |")
             if last > allowed:

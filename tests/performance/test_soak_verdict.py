@@ -29,9 +29,12 @@ class Verdict(unittest.TestCase):
         samples = run(
             private_memory_mb=lambda at: 6 * min(at, 15),
             wal_mb=lambda at: 192 + 64 * (at // 7 % 2),
-            p99_ms=lambda at: 300 if at > 52 else 9,
+            p99_ms=lambda at: 300 if at > 55 else 9,
         )
         self.expect(samples, PASSED, "PASS")
+
+    def test_stalls_in_most_of_the_last_rounds_fail(self) -> None:
+        self.expect(run(p99_ms=lambda at: 300 if at > 52 else 9), FAILED, "p99_ms grew")
 
     def test_growth_of_any_series_fails(self) -> None:
         for name in LIMITS:
