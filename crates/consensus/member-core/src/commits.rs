@@ -2,13 +2,12 @@
 //!
 //! The WAL makes writes durable, so a commit only shortens a restart and releases memory and WAL
 //! segments. However little has changed, it rewrites a dozen pages and syncs twice. Small amounts of
-//! data therefore wait for seconds, and everything else for at most the short interval.
+//! data therefore wait for a second, and everything else for at most the short interval. A longer wait
+//! would save few bytes, and it is what a member loses with its WAL.
 //!
 //! Code that reads the backend directly, such as a hash or a snapshot, commits first instead of waiting.
 
 use std::time::Duration;
-
-use backend::Window;
 
 /// How soon the window must be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +41,7 @@ impl Default for Rule {
     fn default() -> Rule {
         Rule {
             interval: Duration::from_millis(100),
-            lazy_interval: Duration::from_secs(10),
+            lazy_interval: Duration::from_secs(1),
             // The fixed cost of a commit is then a few percent of what it writes.
             prompt_bytes: 1 << 20,
             prompt_ops: 2000,
@@ -58,8 +57,8 @@ impl Rule {
     /// Metadata, such as members, users and alarms, is committed promptly. It rarely changes, and
     /// startup checks and offline tools read it from the backend. A Raft snapshot needs a prompt commit
     /// too, because it is recorded only afterwards; the caller requests that.
-    pub fn urgency(&self, window: &Window, queued: backend::Queued) -> Urgency {
-        if window.pending_bytes() > self.full_bytes || window.pending_ops() > self.full_ops {
+    pub fn urgency(&self, queued: backend::Queued) -> Urgency {
+        if queued.bytes > self.full_bytes || queued.ops > self.full_ops {
             Urgency::Now
         } else if queued.has_metadata
             || queued.bytes >= self.prompt_bytes
@@ -107,7 +106,7 @@ impl Schedule {
 #[cfg(test)]
 mod tests {
     use api::ids::{RaftIndex, Term};
-    use backend::{Bucket, Op, mem::MemBackend};
+    use backend::{Bucket, Op, Window, mem::MemBackend};
     use bytes::Bytes;
 
     use super::*;
@@ -124,7 +123,7 @@ mod tests {
             }
             if now_ms % period_ms == 0 {
                 window.append(vec![put.clone()], (RaftIndex(now_ms), Term(1)), 1);
-                schedule.request(rule.urgency(&window, window.queued().0), now_ms);
+                schedule.request(rule.urgency(window.queued().0), now_ms);
             }
             if schedule.take_due(&rule, now_ms) {
                 window.flush(&backend).unwrap();
@@ -135,15 +134,16 @@ mod tests {
     }
 
     #[test]
-    fn small_writes_are_committed_after_seconds() {
-        assert_eq!(commits(Rule::default(), Bucket::Key, 500, 500), [10_000, 20_500, 31_000]);
-        assert_eq!(commits(Rule::default(), Bucket::Lease, 20, 60_000), [10_000]);
+    fn small_writes_are_committed_after_a_second() {
+        assert_eq!(commits(Rule::default(), Bucket::Key, 500, 500), [1000, 2500, 4000]);
+        assert_eq!(commits(Rule::default(), Bucket::Lease, 20, 60_000), [1000]);
     }
 
     #[test]
     fn a_moderate_load_is_committed_by_its_bytes_or_its_changes() {
         assert_eq!(commits(Rule::default(), Bucket::Key, 4095, 2)[..2], [510, 1022]);
-        assert_eq!(commits(Rule::default(), Bucket::Key, 1, 1)[..2], [1999, 3999]);
+        let few = Rule { prompt_ops: 500, ..Rule::default() };
+        assert_eq!(commits(few, Bucket::Key, 1, 1)[..2], [499, 999]);
     }
 
     #[test]

@@ -9,6 +9,7 @@
 pub mod apply;
 pub mod autopilot;
 pub mod commits;
+pub mod compaction;
 pub mod consensus;
 pub mod defrag;
 mod disk;

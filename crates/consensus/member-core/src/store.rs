@@ -1,8 +1,6 @@
 //! Writes to a member's backend: flushes of the window, compaction steps, and the installation of a
 //! snapshot from the leader.
 
-use std::time::Duration;
-
 use api::{ids::RaftIndex, ids::Term};
 use backend::{Backend, Bucket, Error, Flushed, Op, Window, schema::meta};
 use mutants::{Mutant, is_on};
@@ -19,9 +17,6 @@ pub struct Parts<'a> {
     pub backend: &'a dyn Backend,
 }
 
-/// etcd's pause between two batches of a compaction, and the longest pause here.
-const PAUSE_MAX: Duration = Duration::from_millis(10);
-
 /// A step of a compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
@@ -33,17 +28,8 @@ pub struct Step {
     pub must_flush: bool,
     /// Whether the step did nothing because the compaction is not recorded in the backend yet.
     pub is_blocked: bool,
-}
-
-impl Step {
-    /// Returns the pause after this step, which took `took` including its commit.
-    ///
-    /// A `fixed` pause comes from the flags. Without one, the pause is half as long as the step. The length
-    /// of a step determines how long a request can be delayed, so steps stay small, and a fixed pause after
-    /// each would make a large compaction take minutes.
-    pub fn pause(&self, took: Duration, fixed: Option<Duration>) -> Duration {
-        fixed.unwrap_or(if self.is_blocked { PAUSE_MAX } else { (took / 2).min(PAUSE_MAX) })
-    }
+    /// Whether the compaction must hurry, for example because a later one is already waiting.
+    pub is_behind: bool,
 }
 
 impl Parts<'_> {
@@ -57,14 +43,15 @@ impl Parts<'_> {
         Ok(flushed)
     }
 
-    /// Takes the next compaction step of about `batch` revisions, or returns `None` if no compaction is
-    /// running. The deletions are committed with, or after, the entry that requested the compaction.
-    pub fn compact(&self, batch: usize) -> Result<Option<Step>, Error> {
+    /// Takes the next compaction step, which examines about `batch` revisions or deletes `deletions`.
+    /// Returns `None` if no compaction is running. The deletions are committed with, or after, the entry
+    /// that requested the compaction.
+    pub fn compact(&self, batch: usize, deletions: usize) -> Result<Option<Step>, Error> {
         if self.store.compacting().is_none() {
             return Ok(None);
         }
         let mut ops = Vec::new();
-        let step = self.store.advance_compaction(batch, &mut ops)?;
+        let step = self.store.advance_compaction(batch, deletions, &mut ops)?;
         let is_hidden =
             || is_on(Mutant::CompactionsStarveWaiters) && self.store.compacting().is_some();
         let finished = match step {
@@ -76,7 +63,9 @@ impl Parts<'_> {
         let removed = ops.iter().filter(is_key).count();
         let must_flush = !ops.is_empty();
         self.window.append_background(ops);
-        Ok(Some(Step { finished, removed, must_flush, is_blocked: step == CompactionStep::Idle }))
+        let is_blocked = step == CompactionStep::Idle;
+        let is_behind = self.store.has_waiting_compaction();
+        Ok(Some(Step { finished, removed, must_flush, is_blocked, is_behind }))
     }
 
     /// Replaces the backend with the rows of a snapshot that ends with the entry `at`, and with the v2
@@ -127,13 +116,13 @@ mod tests {
         let store = Store::open(backend.clone()).unwrap().store;
         let parts = Parts { store: &store, window: &window, backend: &*backend };
         let mut queued = vec![overwrite_and_compact(parts), overwrite_and_compact(parts)];
-        assert!(parts.compact(5).unwrap().unwrap().is_blocked);
+        assert!(parts.compact(5, 5).unwrap().unwrap().is_blocked);
         parts.flush().unwrap();
         let mut finished = Vec::new();
         for _ in 0..100 {
-            let step = parts.compact(5).unwrap().expect("the queue is never empty");
+            let step = parts.compact(5, 5).unwrap().expect("the queue is never empty");
             if let Some(revision) = step.finished {
-                assert!(step.must_flush);
+                assert!(step.must_flush && step.is_behind);
                 queued.push(overwrite_and_compact(parts));
                 parts.flush().unwrap();
                 let recorded = meta::read_finished_compact(&*backend.read().unwrap()).unwrap();
@@ -142,14 +131,5 @@ mod tests {
             }
         }
         assert!(finished.len() >= 3 && queued.starts_with(&finished), "{finished:?}, {queued:?}");
-    }
-
-    #[test]
-    fn the_pause_follows_the_length_of_the_step_unless_it_is_fixed() {
-        let ms = Duration::from_millis;
-        let step = Step { finished: None, removed: 0, must_flush: false, is_blocked: false };
-        assert_eq!([step.pause(ms(2), None), step.pause(ms(900), None)], [ms(1), PAUSE_MAX]);
-        assert_eq!(step.pause(ms(2), Some(ms(300))), ms(300));
-        assert_eq!(Step { is_blocked: true, ..step }.pause(ms(0), None), PAUSE_MAX);
     }
 }

@@ -434,7 +434,7 @@ impl Replay {
         while self.shared.store().compacting().is_some() {
             // The first step waits for the mark of the compaction to be committed.
             self.parts().flush()?;
-            self.parts().compact(COMPACTION_BATCH)?;
+            self.parts().compact(COMPACTION_BATCH, COMPACTION_BATCH)?;
         }
         Ok(())
     }

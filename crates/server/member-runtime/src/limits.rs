@@ -276,7 +276,7 @@ mod tests {
             let rule = Limits::new(config).commits;
             (rule.interval.as_millis(), rule.lazy_interval.as_millis())
         };
-        assert_eq!(intervals(&config), (100, 10_000));
+        assert_eq!(intervals(&config), (100, 1000));
         for (flag, millis) in [("100ms", 100), ("1m", 60_000)] {
             config.set("backend-batch-interval", flag).unwrap();
             assert_eq!(intervals(&config), (millis, millis));

@@ -51,7 +51,7 @@ impl Original {
         let parts = Parts { store, window: &self.window, backend: &self.backend };
         parts.flush().unwrap();
         while store.compacting().is_some() {
-            parts.compact(3).unwrap();
+            parts.compact(3, 3).unwrap();
             parts.flush().unwrap();
         }
         self.entries.push(entry);

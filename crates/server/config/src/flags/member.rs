@@ -64,7 +64,7 @@ pub(super) const MEMBER: &[Flag] = rows! { Group::Member;
     Status::Harmless("The backend is not bbolt."),
     "Type of bbolt's freelist: array or map.";
     "backend-batch-interval", Kind::Duration(|c| &mut c.backend_batch_interval), AS_IN_ETCD,
-    "Maximum time before applied changes are committed to the backend; 0 means 100ms, or 10s \
+    "Maximum time before applied changes are committed to the backend; 0 means 100ms, or 1s \
      while little has changed. Until then, the WAL keeps them durable.";
     "backend-batch-limit", Kind::Int("int", |c| &mut c.backend_batch_limit), AS_IN_ETCD,
     "Number of pending operations that triggers a backend commit; 0 means 2500, or 10000 with --backend-batch-interval.";

@@ -39,6 +39,13 @@ fn space(handle: &StoreHandle) -> Space {
     }
 }
 
+/// Returns whether writes are rejected for lack of space, or would be once the data grew by a quarter.
+pub(crate) fn is_space_scarce(handle: &StoreHandle) -> bool {
+    let space = space(handle);
+    space.lacks(space.counted / 4).is_some()
+        || handle.status().shared().alarms().has(AlarmType::Nospace)
+}
+
 impl StoreHandle {
     /// Rejects a write that does not fit. Like etcd, callers check this before anything else. Exceeding
     /// the quota raises the NOSPACE alarm. A full disk affects only this member, until there is space.

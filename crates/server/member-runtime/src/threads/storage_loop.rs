@@ -12,6 +12,7 @@ use backend::Op;
 use bytes::Bytes;
 use member_core::{
     commits::{Schedule, Urgency},
+    compaction::Pace,
     store::Parts,
     transfer::received,
 };
@@ -49,10 +50,9 @@ pub(crate) enum StorageEvent {
 
 /// Schedules the commit of entries that were just added to the window, and counts their size.
 pub(crate) fn appended(handle: &Handle, inbox: &Inbox<StorageEvent>) {
-    let window = handle.store().window();
-    let (queued, growth) = window.queued();
+    let (queued, growth) = handle.store().window().queued();
     handle.progress().set_db_growth(growth);
-    request_commit(handle, inbox, handle.limits().commits.urgency(window, queued));
+    request_commit(handle, inbox, handle.limits().commits.urgency(queued));
 }
 
 /// Wakes the storage thread, unless it has already scheduled a commit that is at least as urgent.
@@ -67,6 +67,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
     let (rule, now_ms) = (&handle.limits().commits, || handle.status().clock().now_ms());
     let (mut batch, mut schedule) = (Vec::new(), Schedule::default());
     let mut step_at = first_step(handle);
+    let mut pace = Pace::new(handle.limits().compaction_batch, handle.limits().compaction_pause);
     let mut look_at = Instant::now() + IDLE_LOOK;
     loop {
         let wait_ms = schedule.due_ms(rule).map(|due_ms| due_ms.saturating_sub(now_ms()));
@@ -102,7 +103,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
             return;
         }
         if is_due(step_at) {
-            step_at = compaction_step(handle);
+            step_at = compaction_step(handle, &mut pace);
         }
     }
 }
@@ -119,14 +120,14 @@ fn first_step(handle: &Handle) -> Option<Instant> {
 
 /// Takes one step of the oldest compaction and commits what it removes. Returns when to take the next
 /// step, if any compaction is left.
-fn compaction_step(handle: &Handle) -> Option<Instant> {
+fn compaction_step(handle: &Handle, pace: &mut Pace) -> Option<Instant> {
+    // The commit includes what clients have written, which takes up to twice its size in pages.
+    let of_clients = 2 * handle.store().window().pending_bytes() as u64;
     let began = Instant::now();
-    let step = parts(handle.store()).compact(handle.limits().compaction_batch);
-    let step = step.unwrap_or_else(|error| fatal("failed to compact the backend", &error))?;
+    let step = parts(handle.store()).compact(handle.limits().compaction_batch, pace.deletions());
+    let mut step = step.unwrap_or_else(|error| fatal("failed to compact the backend", &error))?;
     let first = *handle.observers().metrics().compaction_began.lock().get_or_insert(began);
-    if step.must_flush {
-        flush(handle.store());
-    }
+    let written = if step.must_flush { bytes_written_by(|| flush(handle.store())) } else { 0 };
     count_step(&handle.observers().metrics().compactions, began, step.removed);
     if let Some(revision) = step.finished {
         *handle.observers().metrics().compaction_began.lock() = None;
@@ -139,8 +140,21 @@ fn compaction_step(handle: &Handle) -> Option<Instant> {
             "finished scheduled compaction"
         );
     }
-    let pause = step.pause(began.elapsed(), handle.limits().compaction_pause);
+    step.is_behind |= room::keeper::is_space_scarce(handle.store());
+    let pause = pace.after(&step, began.elapsed(), written.saturating_sub(of_clients));
     handle.shared().store().compacting().map(|_| Instant::now() + pause)
+}
+
+/// Runs `work` and returns the bytes that it passed to write calls, which LMDB does not report. The result
+/// is 0 if the kernel does not count them.
+fn bytes_written_by(work: impl FnOnce()) -> u64 {
+    let count = || -> Option<u64> {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").ok()?;
+        counters.lines().find_map(|line| line.strip_prefix("wchar: "))?.parse().ok()
+    };
+    let before = count();
+    work();
+    before.zip(count()).map_or(0, |(before, after)| after.saturating_sub(before))
 }
 
 fn parts(handle: &StoreHandle) -> Parts<'_> {
@@ -236,5 +250,26 @@ pub(crate) fn refresh_size(handle: &StoreHandle) {
 pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) {
     if let Err(error) = room::keeper::measure(handle, rows_changed) {
         fatal("failed to read the backend size", &error);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use backend::{Backend, Bucket, engine::LmdbBackend};
+
+    use super::*;
+
+    #[test]
+    fn scattered_deletions_are_seen_to_write_more_than_adjacent_ones() {
+        let dir = tempfile::tempdir().unwrap();
+        let backend = LmdbBackend::open(dir.path(), Default::default()).unwrap();
+        let (bucket, key) = (Bucket::Key, |number: u32| number.to_be_bytes().to_vec().into());
+        let put = |number| Op::Put { bucket, key: key(number), value: vec![7; 300].into() };
+        backend.commit(&Vec::from_iter((0..3000).map(put))).unwrap();
+        let [adjacent, scattered] = [1, 30].map(|stride| {
+            let delete = |number: u32| Op::Delete { bucket, key: key(number * stride) };
+            bytes_written_by(|| backend.commit(&Vec::from_iter((0..100).map(delete))).unwrap())
+        });
+        assert!(adjacent > 0 && scattered > 2 * adjacent, "{adjacent}, {scattered}");
     }
 }

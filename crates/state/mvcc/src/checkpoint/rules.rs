@@ -13,8 +13,8 @@ const ROOM_BYTES_PER_VERSION: u64 = 64;
 /// Bytes that are written between two syncs: a sync of the log may wait for as much.
 pub(super) const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 
-/// The least pause after a step that is on time, which makes 100 MB/s at most.
-pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(5);
+/// The least pause after a step that is on time, which makes 35 MB/s at most.
+pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(15);
 /// The longest, and that between two looks at a large store.
 pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Between two looks at a store that gets no checkpoint.
@@ -70,9 +70,10 @@ impl CheckpointRules {
         versions >= self.versions_min && free_bytes >= FREE_BYTES_MIN.saturating_add(room)
     }
 
-    /// Whether the writing must hurry to be done within a third of the interval.
-    pub(crate) fn is_late(&self, versions: u64, written: u64, changes_since: i64) -> bool {
-        3 * i128::from(changes_since) * i128::from(versions)
+    /// Returns whether the writing must hurry to finish before writers have `added` a third of the
+    /// interval. Removals do not count, because the file cannot be sealed before their compaction ends.
+    pub(crate) fn is_late(&self, versions: u64, written: u64, added: i64) -> bool {
+        3 * i128::from(added) * i128::from(versions)
             > i128::from(written) * i128::from(self.interval(versions))
     }
 }

@@ -24,7 +24,7 @@ pub enum CheckpointStep {
     Current,
     /// A part was written.
     Wrote {
-        /// Whether the index changes faster than it is written.
+        /// Whether the index grows faster than it is written.
         is_late: bool,
     },
     /// The file is whole, and waits for a commit of the store or the end of a compaction.
@@ -76,6 +76,8 @@ struct Writing {
     file: file::Writer,
     rest: Option<Bounds>,
     versions: u64,
+    /// The number of versions in the index when the file was begun.
+    versions_before: u64,
     block: Vec<u8>,
     marks: Marks,
 }
@@ -140,13 +142,16 @@ impl Checkpointer {
         match mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Idle if is_wanted && since >= self.rules.interval(versions) => {
                 self.begun_at = Some(changes);
-                self.begin(store)?;
+                self.begin(store, versions)?;
                 Ok(CheckpointStep::Wrote { is_late: false })
             }
             Phase::Idle if self.sealed.is_some() => Ok(CheckpointStep::Current),
             Phase::Idle => self.discard(store).map(|()| CheckpointStep::Unused),
             Phase::Writing(writing) => {
-                let is_late = self.rules.is_late(versions, writing.versions, since);
+                // The changes are additions plus removals, and the growth is their difference.
+                let growth = versions as i64 - writing.versions_before as i64;
+                let is_late =
+                    self.rules.is_late(versions, writing.versions, since.midpoint(growth));
                 self.write(store, writing)?;
                 Ok(CheckpointStep::Wrote { is_late })
             }
@@ -154,7 +159,7 @@ impl Checkpointer {
         }
     }
 
-    fn begin(&mut self, store: &Store) -> Result<(), CheckpointError> {
+    fn begin(&mut self, store: &Store, versions_before: u64) -> Result<(), CheckpointError> {
         self.is_clean = false;
         // Before the index is read: a version in the file leaves the index later, and its row after that.
         store.notes_removals.store(true, Ordering::Release);
@@ -165,6 +170,7 @@ impl Checkpointer {
             file: file::Writer::open(&self.dir, is_second, revision)?,
             rest: Some(Bounds::all()),
             versions: 0,
+            versions_before,
             block: Vec::new(),
             marks: Marks { newest: revision, pruned: -1, finished },
         });

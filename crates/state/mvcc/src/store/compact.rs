@@ -176,6 +176,11 @@ impl Store {
         queue.waiting.back().or(queue.running.as_ref()).map(|request| request.revision)
     }
 
+    /// Returns whether a compaction is queued and has not begun.
+    pub fn has_waiting_compaction(&self) -> bool {
+        !self.compaction.queue.lock().waiting.is_empty()
+    }
+
     /// The compact revision before the compaction at `revision`, if the hash of that is still to come.
     pub(super) fn hashes_from(&self, revision: i64) -> Option<i64> {
         let queue = self.compaction.queue.lock();
@@ -190,26 +195,28 @@ impl Store {
         batch_limit: usize,
         out: &mut Vec<Op>,
     ) -> Result<Compaction, Error> {
-        self.advance_compaction(batch_limit, out)?;
+        self.advance_compaction(batch_limit, batch_limit, out)?;
         Ok(if self.compacting().is_some() { Compaction::More } else { Compaction::Done })
     }
 
-    /// Hashes or removes about `batch_limit` revisions for the oldest unfinished compaction. The
-    /// operations that it adds to `out` must be committed in the order of the steps, but may be in any
-    /// order with those of entries. It may read from the disk, so the apply thread must not call it.
+    /// Advances the oldest unfinished compaction. A step hashes about `batch_limit` revisions, removes
+    /// as many from the index, or deletes `deletions` of them from the backend. The operations that it
+    /// adds to `out` must be committed in the order of the steps, but may be in any order with those of
+    /// entries. It may read from the disk, so the apply thread must not call it.
     pub fn advance_compaction(
         &self,
         batch_limit: usize,
+        deletions: usize,
         out: &mut Vec<Op>,
     ) -> Result<CompactionStep, Error> {
-        let batch_limit = batch_limit.max(1);
         let mut running = self.compaction.job.lock();
         if running.is_none() {
             *running = self.next_job()?;
         }
         let Some(job) = &mut *running else { return Ok(CompactionStep::Idle) };
         loop {
-            let turn = self.phase_step(job, batch_limit, out)?;
+            let limit = if matches!(job.phase, Phase::Delete(_)) { deletions } else { batch_limit };
+            let turn = self.phase_step(job, limit.max(1), out)?;
             job.pieces += 1;
             match turn {
                 Turn::Again => return Ok(CompactionStep::Advanced),

@@ -343,3 +343,20 @@ fn the_default_rules_write_a_checkpoint_while_a_compaction_joins_chunks() {
     node.seal();
     assert!(matches!(node.restarted().origin(), Origin::Checkpoint { removed: 1.., .. }));
 }
+
+#[test]
+fn writes_hurry_a_checkpoint_but_a_compaction_does_not() {
+    for is_compacted in [false, true] {
+        let mut node = Node::sealed(MemBackend::new(), "k");
+        node.fill("k");
+        node.checkpointer.step(&node.member.store, ROOM).unwrap();
+        if is_compacted {
+            node.member.compact(node.member.store.revision()).unwrap();
+            node.member.settle();
+        } else {
+            node.fill("k");
+        }
+        let step = node.checkpointer.step(&node.member.store, ROOM).unwrap();
+        assert_eq!(step, CheckpointStep::Wrote { is_late: !is_compacted });
+    }
+}

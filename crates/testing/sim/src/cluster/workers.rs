@@ -113,7 +113,7 @@ impl ApplyHooks for Environment {
 
     fn buffer_ops(&mut self, ops: Vec<Op>, at: At) {
         self.window.append(ops, at, self.shared.store().revision());
-        let urgency = self.commit_rule.urgency(&self.window, self.window.queued().0);
+        let urgency = self.commit_rule.urgency(self.window.queued().0);
         self.next_commit.request(urgency, self.now_ms);
     }
 
