@@ -53,7 +53,7 @@ const SECTIONS: [Section; 10] = [
     (
         "scale",
         r#""$OXETCD" bench scale --oxetcd "$OXETCD" --etcd "$ETCD""#,
-        &["--keys=100000,1000000", "--duration=0"],
+        &["--duration=0", "--keys=1000000,10000000", "--etcd-max-keys=1000000"],
     ),
 ];
 
