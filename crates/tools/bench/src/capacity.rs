@@ -13,6 +13,7 @@ use crate::{
     load::record::Outcome,
     plot::cells::number,
     probe::Costs,
+    report::STEADY_SECONDS,
     verbs::kubernetes::trials::{Trial, Trials},
 };
 use anyhow::{Result, ensure};
@@ -37,6 +38,9 @@ struct Capacity {
 pub(crate) async fn run(args: &CapacityArgs) -> Result<()> {
     ensure!(!args.duration.is_zero(), "--duration must be greater than zero");
     ensure!(!args.probe_duration.is_zero(), "--probe-duration must be greater than zero");
+    if args.duration.as_secs_f64() < STEADY_SECONDS {
+        eprintln!("warning: rounds of less than {STEADY_SECONDS} s do not show a steady state");
+    }
     let programs = Program::both(args.oxetcd.as_deref(), args.etcd.as_deref(), &args.host)?;
     let (unit, factor) =
         if args.nodes.is_some() { ("Nodes", RENEWAL_SECONDS) } else { ("Requests/s", 1.0) };

@@ -16,7 +16,7 @@ pub(crate) const KUBERNETES: &str = "kubernetes";
 /// The share of an open loop's rate at which it counts as reached.
 const REACHED_SHARE: f64 = 0.95;
 /// The shortest round that can show a steady state.
-const STEADY_SECONDS: f64 = 120.0;
+pub(crate) const STEADY_SECONDS: f64 = 120.0;
 
 /// Returns whether a throughput of `ops_per_second` keeps up with `rate`.
 pub(crate) fn reached(ops_per_second: f64, rate: f64) -> bool {

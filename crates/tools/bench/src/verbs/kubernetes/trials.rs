@@ -173,7 +173,7 @@ fn deferred_work(run: &Run) -> Option<Failure> {
     Some(Failure::Transport(text.into()))
 }
 
-/// Creates objects, and retries while the member refuses the request or times out.
+/// Creates objects, and retries while the member is overloaded or times out.
 async fn create(
     mut channel: Channel,
     state: Rc<RefCell<State>>,
@@ -185,7 +185,10 @@ async fn create(
     let response = loop {
         let call = channel.unary(request.method, request.message.clone(), Keep::Message);
         match timeout(RECOVERY_TIMEOUT, call).await.context("a write timed out")? {
-            Err(Failure::Status { .. }) if begun.elapsed() < RECOVERY_TIMEOUT => {
+            Err(Failure::Status { text, .. })
+                if !text.ends_with("database space exceeded")
+                    && begun.elapsed() < RECOVERY_TIMEOUT =>
+            {
                 sleep(LATENCY_LIMIT).await
             }
             response => break response?,
